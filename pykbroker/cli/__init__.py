@@ -1,11 +1,12 @@
-"""The command line: what runs brokers (`pykbroker serve`, `cluster`, `dev` ...), and what asks them (`topic`, `group` ...).
+"""The `pykbroker` command line: commands that run brokers (`serve`, `cluster`, `dev`) and client commands (`topic`,
+`group`).
 
-`serve` is read without Click where its arguments are well-formed, because it has to be quick (serve.py); all else is
-Click's (commands.py).
+To start quickly, `serve` parses well-formed arguments without Click (serve.py). Click handles everything else
+(commands.py).
 
-Exit codes: 0 done; 1 a broker has refused it; 2 the command line is wrong; 64 to 78 (sysexits) the broker could not start,
-or none answered, with one line on stderr that says why; 130 Ctrl-C. That line is the text of a StartError, which any
-function of the commands may raise: docstrings name other errors alone.
+Exit codes: 0 for success, 1 if a broker rejected the request, 2 for a usage error, 64 to 78 (sysexits) if startup
+failed or no broker responded, and 130 for Ctrl-C. The reason is one line on standard error, taken from a StartError.
+Any function in this package may raise that, so docstrings mention only other errors.
 """
 
 from __future__ import annotations
@@ -19,12 +20,12 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 if os.getpid() == 1:
-    # A container's first process does not get a signal that it has no handler for, and whoever stops it waits in vain.
+    # PID 1 receives only the signals that it handles, so `docker stop` would otherwise wait for its timeout.
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
 
 if (on_interrupt := signal.getsignal(signal.SIGINT)) is signal.default_int_handler:
-    # Ctrl-C during the imports that follow ends the process, and not with a traceback.
-    with suppress(ValueError):  # a program imports this in another thread
+    # Let Ctrl-C during the following imports end the process without a traceback.
+    with suppress(ValueError):  # raised if this module is imported outside the main thread
         signal.signal(signal.SIGINT, signal.SIG_DFL)
 
 from pykbroker.name_clashes import prefer_own_packages
@@ -37,17 +38,16 @@ if on_interrupt is signal.default_int_handler:
     with suppress(ValueError):
         signal.signal(signal.SIGINT, on_interrupt)
 
-TAKES_NOTHING = errno.EPIPE, errno.ENOSPC, errno.EDQUOT, errno.EIO
-"""How standard output fails: its reader is gone, its disk is full, its terminal is closed."""
+OUTPUT_ERRORS = errno.EPIPE, errno.ENOSPC, errno.EDQUOT, errno.EIO
+"""The errors of a standard output whose reader has exited, whose disk is full, or whose terminal is closed."""
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Runs a command line; without arguments the process's own. Returns the exit code."""
+    """Run a command line, by default that of this process, and return the exit code."""
     return exit_code_of(lambda: dispatch(list(sys.argv[1:] if arguments is None else arguments)))
 
 
 def dispatch(arguments: Sequence[str]) -> int:
-    """Raises: KeyboardInterrupt."""
     from pykbroker.program_log import settle_process
 
     settle_process()
@@ -60,36 +60,36 @@ def dispatch(arguments: Sequence[str]) -> int:
 
 
 def run_click(arguments: Sequence[str]) -> int:
-    """Also where what a command prints cannot be written. Raises: KeyboardInterrupt."""
+    """Run a Click command, and handle a failure to write its output."""
     if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.errors == "strict":
-        sys.stdout.reconfigure(errors="backslashreplace")  # for a terminal that lacks a letter
+        sys.stdout.reconfigure(errors="backslashreplace")  # The terminal's encoding may lack a character.
     try:
         exit_code = call_click(arguments)
         if sys.stdout is not None:
             sys.stdout.flush()
     except OSError as error:
-        if error.errno not in TAKES_NOTHING:
+        if error.errno not in OUTPUT_ERRORS:
             raise
-        # What is left would have the interpreter complain at exit.
+        # Otherwise the interpreter would report the unflushed output at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
-        if error.errno != errno.EPIPE:  # then the reader has enough (settings | head)
+        if error.errno != errno.EPIPE:  # EPIPE is normal, as in `pykbroker settings | head`.
             from pykbroker.program_log import tell
 
-            tell(sys.stderr, f"pykbroker: standard output takes nothing: {error.strerror}")
+            tell(sys.stderr, f"pykbroker: cannot write to standard output: {error.strerror}")
         return 1
     return exit_code
 
 
 def call_click(arguments: Sequence[str]) -> int:
-    """Raises: StartError, KeyboardInterrupt, and OSError for standard output."""
+    """Run a Click command and return its exit code. Raise OSError if standard output fails."""
     import click
 
     from pykbroker.cli.commands import commands
 
     try:
         result = commands.main(list(arguments), prog_name="pykbroker", standalone_mode=False)
-    except click.exceptions.Exit as done:
-        return done.exit_code
+    except click.exceptions.Exit as early_exit:
+        return early_exit.exit_code
     except click.ClickException as error:
         with suppress(OSError):
             error.show()

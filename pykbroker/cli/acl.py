@@ -1,4 +1,4 @@
-"""`pykbroker acl`: who may do what to which topics, groups and other resources."""
+"""`pykbroker acl`: list, add and remove ACLs. Kafka counterpart: AclCommand."""
 
 from __future__ import annotations
 
@@ -16,19 +16,21 @@ if TYPE_CHECKING:
     from pykbroker.client.acl_requests import Acl
     from pykbroker.core.security.acls import Pattern
 
-WORDS = ["all", *(each.name.lower().replace("_", "-") for each in AclOperation)]
+OPERATION_NAMES = ["all", *(each.name.lower().replace("_", "-") for each in AclOperation)]
 
 
-class Said(Options):
-    """Of whom, and about what."""
+class AclSelection(Options):
+    """The principal, operations and resources that a command line names."""
 
     user: str = argument()
-    operations: tuple[str, ...] = argument("OPERATION...", required=False, among=WORDS)
-    topics: tuple[str, ...] = option("--topic NAME", "'*' is all of them.")
-    groups: tuple[str, ...] = option("--group NAME")
-    transactional_ids: tuple[str, ...] = option("--transactional-id ID")
-    of_cluster: bool = flag("The cluster itself.", "--cluster")
-    prefix: bool = flag("The names are how names begin.")
+    operations: tuple[str, ...] = argument("OPERATION...", required=False, among=OPERATION_NAMES)
+    topics: tuple[str, ...] = option("--topic NAME", "A topic, or '*' for all topics; may be repeated.")
+    groups: tuple[str, ...] = option("--group NAME", "A group, or '*' for all groups; may be repeated.")
+    transactional_ids: tuple[str, ...] = option(
+        "--transactional-id ID", "A transactional ID; may be repeated."
+    )
+    of_cluster: bool = flag("The cluster resource.", "--cluster")
+    prefix: bool = flag("Match the names as prefixes.")
 
     def patterns(self) -> list[Pattern]:
         from pykbroker.client.acl_requests import CLUSTER_NAME
@@ -39,13 +41,15 @@ class Said(Options):
             Kind.GROUP: self.groups,
             Kind.TRANSACTIONAL_ID: self.transactional_ids,
         }
-        form = PREFIXED if self.prefix else LITERAL
-        patterns = [Pattern(kind, name, form) for kind, of_kind in names.items() for name in of_kind]
+        pattern_type = PREFIXED if self.prefix else LITERAL
+        patterns = [Pattern(kind, name, pattern_type) for kind, of_kind in names.items() for name in of_kind]
         return [*patterns, Pattern(Kind.CLUSTER, CLUSTER_NAME)] if self.of_cluster else patterns
 
 
-class Rule(Said):
-    host: str | None = option("ADDRESS", "Only from this address, or network (10.0.0.0/8). [any]")
+class NewAcl(AclSelection):
+    host: str | None = option(
+        "ADDRESS", "Apply only to clients at this IP address or network (10.0.0.0/8). [any]"
+    )
 
 
 @command_group(
@@ -55,27 +59,27 @@ class Rule(Said):
     usual="list",
 )
 def acl() -> None:
-    """List, add and remove access control lists."""
+    """List, add and remove ACLs (access control lists)."""
 
 
 @acl.command("pykbroker acl list", "pykbroker acl list --user reader --output json", name="list")
 def list_acls(
-    user: str | None = option("NAME", "Only what is said of this user."),
-    topic: str | None = option("NAME", "Only what bears on this topic."),
+    user: str | None = option("NAME", "List only the ACLs of this user."),
+    topic: str | None = option("NAME", "List only the ACLs that apply to this topic."),
     output: str = OUTPUT,
     cluster: Cluster = CLUSTER,
 ) -> None:
-    """List who may do what."""
+    """List ACLs."""
     from pykbroker.client.acl_requests import acls_found
     from pykbroker.core.security.acls import ANY, MATCH, Filter
 
-    wanted = Filter(principal=None if user is None else principal_of(user))
+    acl_filter = Filter(principal=None if user is None else principal_of(user))
     if topic is not None:
-        wanted = wanted._replace(kind=Kind.TOPIC, name=topic, form=MATCH)
-    rows = [row_of(each) for each in acls_found(cluster, wanted._replace(operation=ANY))]
+        acl_filter = acl_filter._replace(kind=Kind.TOPIC, name=topic, form=MATCH)
+    rows = [acl_row(each) for each in acls_found(cluster, acl_filter._replace(operation=ANY))]
     show(rows, output)
     if not rows and output == "table":
-        say("There are no access control lists for this.")
+        say("No matching ACLs.")
 
 
 @acl.command(
@@ -83,38 +87,50 @@ def list_acls(
     "pykbroker acl allow writer write describe --topic shop- --prefix",
     "pykbroker acl allow CN=client all --topic '*'",
 )
-def allow(rule: Rule = options(Rule), cluster: Cluster = CLUSTER) -> None:
-    """Let a user do something."""
-    add(cluster, "allow", rule)
+def allow(rule: NewAcl = options(NewAcl), cluster: Cluster = CLUSTER) -> None:
+    """Add ACLs that allow operations.
+
+    An OPERATION is one of Kafka's, in lower case: read, write, create, delete, alter, describe, cluster-action,
+    describe-configs, alter-configs, idempotent-write, or all.
+    """
+    add_acls(cluster, "allow", rule)
 
 
 @acl.command("pykbroker acl deny reader write --topic orders", "pykbroker acl deny '*' delete --topic '*'")
-def deny(rule: Rule = options(Rule), cluster: Cluster = CLUSTER) -> None:
-    """Forbid a user something, whatever else allows it."""
-    add(cluster, "deny", rule)
+def deny(rule: NewAcl = options(NewAcl), cluster: Cluster = CLUSTER) -> None:
+    """Add ACLs that deny operations.
+
+    A deny ACL overrides every allow ACL. The operations are those of `pykbroker acl allow`.
+    """
+    add_acls(cluster, "deny", rule)
 
 
 @acl.command("pykbroker acl remove reader", "pykbroker acl remove reader write --topic orders --yes")
-def remove(said: Said = options(Said), yes: bool = YES, cluster: Cluster = CLUSTER) -> None:
-    """Remove what was allowed and forbidden to a user; all of it, or some."""
+def remove(
+    selection: AclSelection = options(AclSelection), yes: bool = YES, cluster: Cluster = CLUSTER
+) -> None:
+    """Remove a user's ACLs.
+
+    Give operations or resources to remove only the ACLs for these.
+    """
     from pykbroker.client.acl_requests import OPERATIONS, acls_found, delete_acls
     from pykbroker.core.security.acls import Filter
 
-    principal, patterns = principal_of(said.user), said.patterns()
-    numbers = {OPERATIONS[word] for word in said.operations}
-    doomed = [
+    principal, patterns = principal_of(selection.user), selection.patterns()
+    codes = {OPERATIONS[word] for word in selection.operations}
+    matching = [
         each
         for each in acls_found(cluster, Filter(principal=principal))
-        if (not patterns or each.pattern in patterns) and (not numbers or each.entry.operation in numbers)
+        if (not patterns or each.pattern in patterns) and (not codes or each.entry.operation in codes)
     ]
-    if not doomed:
-        raise Failed(f"nothing like this is said of {principal}; `pykbroker acl list` shows what there is")
-    show([row_of(each) for each in doomed], "table")
-    confirm(f"This removes {counted(len(doomed), 'rule')}. Go on?", yes)
-    delete_acls(cluster, doomed)
+    if not matching:
+        raise Failed(f"{principal} has no matching ACL; `pykbroker acl list` lists the ACLs")
+    show([acl_row(each) for each in matching], "table")
+    confirm(f"This removes {counted(len(matching), 'ACL')}. Continue?", yes)
+    delete_acls(cluster, matching)
 
 
-def add(cluster: Cluster, permission: str, rule: Rule) -> None:
+def add_acls(cluster: Cluster, permission: str, rule: NewAcl) -> None:
     from pykbroker.client.acl_requests import OPERATIONS, PERMISSIONS, Acl, create_acls
     from pykbroker.core.security.acls import EVERY_HOST, Entry
     from pykbroker.core.security.quota_entities import is_address
@@ -122,37 +138,40 @@ def add(cluster: Cluster, permission: str, rule: Rule) -> None:
     principal, operations, host = principal_of(rule.user), rule.operations, rule.host
     patterns = rule.patterns()
     if not operations:
-        raise Failed(f"say what {rule.user} may do or not: {', '.join(WORDS)}", exit_code=2)
+        raise Failed(f"give an operation after {rule.user}: {', '.join(OPERATION_NAMES)}", exit_code=2)
     if not principal.removeprefix("User:").strip():
-        raise Failed("say who: a user's name, or '*' for everybody", exit_code=2)
+        raise Failed("give a user name, or '*' for all users", exit_code=2)
     if host not in (None, EVERY_HOST) and not is_address(host):
         raise Failed(
-            f"{host!r} is no IP address, and brokers compare nothing else: the rule would never apply",
+            f"{host!r} is not an IP address; brokers do not match host names, so the ACL would never apply",
             exit_code=2,
         )
     if not patterns:
-        raise Failed("say with what: --topic, --group, --transactional-id or --cluster", exit_code=2)
+        raise Failed("give a resource: --topic, --group, --transactional-id or --cluster", exit_code=2)
     for pattern in patterns:
         kind = Kind(pattern.kind)
         known = ["all", *(each.name.lower().replace("_", "-") for each in MEANT[kind])]
-        if odd := [word for word in operations if word not in known]:
-            what = f"a {kind.name.lower().replace('_', ' ')}"
-            raise Failed(f"{odd[0]} means nothing for {what}; there are {', '.join(known)}", exit_code=2)
-    made = [
+        if invalid := [word for word in operations if word not in known]:
+            resource = f"a {kind.name.lower().replace('_', ' ')}"
+            raise Failed(
+                f"{invalid[0]} does not apply to {resource}; its operations are {', '.join(known)}",
+                exit_code=2,
+            )
+    acls = [
         Acl(pattern, Entry(principal, host or EVERY_HOST, OPERATIONS[word], PERMISSIONS[permission]))
         for pattern in patterns
         for word in operations
     ]
-    create_acls(cluster, made)
-    show([row_of(each) for each in made], "table")
+    create_acls(cluster, acls)
+    show([acl_row(each) for each in acls], "table")
 
 
 def principal_of(user: str) -> str:
-    """alice stands for User:alice."""
+    """Return the principal for a user name: `alice` becomes `User:alice`."""
     return user if user.startswith("User:") else f"User:{user}"
 
 
-def row_of(acl: Acl) -> dict[str, Any]:
+def acl_row(acl: Acl) -> dict[str, Any]:
     from pykbroker.client.acl_requests import FORMS, KINDS, OPERATIONS, PERMISSIONS, word_for
 
     pattern, entry = acl

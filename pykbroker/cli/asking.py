@@ -1,9 +1,9 @@
-"""What commands that ask a broker have in common: where it is, how to log in, and how the answer is printed.
+"""Options and helpers that all client commands share: the connection, the output format and confirmation prompts.
 
     @topic.command("pykbroker topic list")
     def list_topics(output: str = OUTPUT, cluster: Cluster = CLUSTER) -> None: ...
 
-A command imports what asks brokers when it runs, so that `--help` is quick.
+Commands import the client only when they run, so that `--help` is fast.
 """
 
 from __future__ import annotations
@@ -25,42 +25,45 @@ if TYPE_CHECKING:
     from pykbroker.client.cluster import Cluster as Cluster
     from pykbroker.client.settings import ClientSettings
 else:
-    Cluster = object  # annotations alone name it here: to import it takes longer than --help
+    Cluster = object  # Only annotations use it here, and importing it takes longer than --help.
 
 TERMINATED = 128 + signal.SIGTERM
 
-OUTPUT = option("", "A table for people, or JSON for scripts.", usual="table", among=["table", "json"])
-YES = flag("Do not ask.")
-DRY_RUN = flag("Only have the broker check it.")
+OUTPUT = option("", "Print a table, or JSON for scripts.", usual="table", among=["table", "json"])
+YES = flag("Do not ask for confirmation.")
+DRY_RUN = flag("Only let the broker validate the request.")
 
 
-def reached(servers: str, client: ClientSettings, waits: bool = False) -> Cluster:
-    """Until the command ends. waits: for a broker that is not there yet."""
+def connect_cluster(servers: str, client: ClientSettings, retries: bool = False) -> Cluster:
+    """Connect to the cluster for the duration of the command. With `retries`, wait for a broker that is not up yet."""
     from pykbroker.client import cluster
 
     context = click.get_current_context()
-    context.with_resource(ended_by_signal())
-    kind = cluster.PatientCluster if waits else cluster.Cluster
-    return context.with_resource(kind.reach(servers, client))
+    context.with_resource(exit_on_sigterm())
+    cluster_class = cluster.PatientCluster if retries else cluster.Cluster
+    return context.with_resource(cluster_class.reach(servers, client))
 
 
-PATIENTLY = partial(reached, waits=True)
+PATIENTLY = partial(connect_cluster, retries=True)
 
 
 def brokers(
     address: str = "",
     settings: str = "",
     properties: str = "",
-    reach: Callable[[str, ClientSettings], Any] = reached,
+    reach: Callable[[str, ClientSettings], Any] = connect_cluster,
 ) -> Any:
-    """What `reach` makes of the options that say where brokers are, and how to log in there.
+    """Declare the connection options. The parameter receives what `connect` returns for their values.
 
-    address, settings: their other names. properties: options for single settings of the client; with blanks between several.
+    Args:
+        address: Further names for --bootstrap-server, separated by spaces.
+        settings: Further names for --command-config.
+        properties: The names of an option that sets single client settings, if the command has one.
     """
 
-    def way(
+    def connection(
         command_property: tuple[str, ...] = option(
-            f"{properties} NAME=VALUE", "A setting of the client; it comes before those in FILE."
+            f"{properties} NAME=VALUE", "A client setting; it overrides --command-config."
         )
         if properties
         else (),
@@ -69,7 +72,7 @@ def brokers(
         ),
         command_config: str | None = option(
             f"--command-config {settings} FILE",
-            "Client settings, if that broker wants a login or TLS.",
+            "Client settings for brokers that require SASL or TLS.",
             envvar="PYKBROKER_COMMAND_CONFIG",
         ),
     ) -> Any:
@@ -78,41 +81,41 @@ def brokers(
         client = read_client_settings(command_config, dict(pairs("--command-property", command_property)))
         return reach(client.servers(bootstrap_server), client)
 
-    return options(way)
+    return options(connection)
 
 
 CLUSTER = brokers()
-"""The cluster that a command asks."""
+"""The connected cluster of a client command."""
 
 
 @contextmanager
-def ended_by_signal() -> Iterator[None]:
-    """`timeout 10 pykbroker ...` ends a command as Ctrl-C does: it removes what is not whole, and leaves its group."""
+def exit_on_sigterm() -> Iterator[None]:
+    """Handle SIGTERM like Ctrl-C, so that a command under `timeout` removes partial files and leaves its group."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return
-    before = signal.signal(signal.SIGTERM, lambda *_: sys.exit(TERMINATED))
+    previous = signal.signal(signal.SIGTERM, lambda *_: sys.exit(TERMINATED))
     try:
         yield
     finally:
-        signal.signal(signal.SIGTERM, before)
+        signal.signal(signal.SIGTERM, previous)
 
 
-def confirm(question: str, is_sure: bool) -> None:
-    """Before what cannot be undone. is_sure: by --yes. Raises: Failed, click.Abort."""
-    if is_sure:
+def confirm(question: str, is_confirmed: bool) -> None:
+    """Ask for confirmation unless --yes was given. Raise click.Abort if the user declines."""
+    if is_confirmed:
         return
     if not sys.stdin.isatty():
-        raise Failed(f"{question} Nobody can be asked; add --yes if so.", exit_code=2)
+        raise Failed(f"{question} Standard input is not a terminal; add --yes to confirm.", exit_code=2)
     click.confirm(question, abort=True)
 
 
 def pairs(option: str, given: Iterable[str]) -> list[tuple[str, str]]:
-    """NAME=VALUE, as options and arguments of several commands take it. option: where it was said."""
-    found = []
+    """Parse NAME=VALUE arguments. `option` names their source in the error message."""
+    parsed = []
     for text in given:
         name, equals, value = text.partition("=")
         if not equals or not name:
-            raise Failed(f"{option} {text}: this is not NAME=VALUE", exit_code=2)
-        found.append((name.strip(), value))
-    return found
+            raise Failed(f"{option} {text}: expected NAME=VALUE", exit_code=2)
+        parsed.append((name.strip(), value))
+    return parsed

@@ -1,6 +1,6 @@
-"""What all commands have in common: examples in --help, other names for a command, and the right one behind a typo.
+"""Click classes for all commands. They add examples in --help, command aliases, and suggestions for typos.
 
-A group imports a command when it is asked for, so that each command pays for itself alone.
+A group imports a command only when it is used, so that no command pays for the imports of the others.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from pykbroker.text.paths import path_of
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
-PAIR = "NAME=VALUE"
-PATHS = "FILE", "DIR", "FILE|DIR"
-"""What help says where a path is to stand."""
-KAFKAS = "In place of Kafka's scripts"
-SAME = {
+PAIR_METAVAR = "NAME=VALUE"
+PATH_METAVARS = "FILE", "DIR", "FILE|DIR"
+"""The metavars of parameters that take a path."""
+SCRIPTS_HEADING = "Replacements for Kafka's scripts"
+SYNONYMS = {
     "add": "create",
     "backup": "export",
     "alter": "set",
@@ -50,11 +50,11 @@ SAME = {
     "start": "serve",
     "write": "produce",
 }
-"""What people type -> what it may be called here."""
+"""Maps command names of other tools to the command to suggest."""
 
 
-class Path(click.ParamType):  # type: ignore[type-arg]  # older ones of click take none
-    """Shells replace `~` only where a word begins with it, and not in --to=~/orders.jsonl. kind: what else it has to be."""
+class ExpandedPath(click.ParamType):  # type: ignore[type-arg]  # not generic in older Click releases
+    """A path with `~` expanded, which shells do not do in --to=~/orders.jsonl. `kind` validates it further."""
 
     name = "path"
 
@@ -74,7 +74,7 @@ class Path(click.ParamType):  # type: ignore[type-arg]  # older ones of click ta
 
 
 class ScriptOption(click.Option):
-    """only_for: what its command has to do for it to have a meaning, with blanks between several; "": anything."""
+    """An option. `only_for` lists the actions of a Kafka script to which it applies; if empty, it applies to all."""
 
     def __init__(self, *args: Any, only_for: str = "", **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -82,7 +82,7 @@ class ScriptOption(click.Option):
 
 
 class WithExamples(click.Command):
-    """examples: whole command lines for --help."""
+    """A command whose --help ends with example command lines."""
 
     def __init__(self, *args: Any, examples: Sequence[str] = (), **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -96,50 +96,58 @@ class WithExamples(click.Command):
 
 
 class Command(WithExamples):
-    """Its parameters are declared by its function (options.py)."""
+    """A command whose parameters are declared by its function's signature (options.py)."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
-        task: Callable[..., Any] = self.callback or print
-        self.params = [*parameters_of(task), *self.params]
-        self.made = made_of(task)
+        function: Callable[..., Any] = self.callback or print
+        self.params = [*parameters_of(function), *self.params]
+        self.factories = made_of(function)
         for each in self.params:
-            if isinstance(each, click.Option | click.Argument) and each.metavar in PATHS:
-                each.type = Path(each.type)
+            if isinstance(each, click.Option | click.Argument) and each.metavar in PATH_METAVARS:
+                each.type = ExpandedPath(each.type)
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Raises: UsageError, which tells what may have been meant."""
-        own = {name for parameter in self.params for name in parameter.opts}
-        end = args.index("--") if "--" in args else len(args)  # what follows is passed on as it is
-        args = [*(typing_mistakes.with_hyphens(word, own) for word in args[:end]), *args[end:]]
+        """Parse the arguments, and add a suggestion to usage errors."""
+        option_names = {name for parameter in self.params for name in parameter.opts}
+        end = args.index("--") if "--" in args else len(args)  # Arguments after `--` stay unchanged.
+        args = [*(typing_mistakes.with_hyphens(word, option_names) for word in args[:end]), *args[end:]]
         try:
             return super().parse_args(ctx, args)
         except click.NoSuchOption as error:
             takes_pairs = any(
-                isinstance(each, click.Argument) and PAIR in (each.metavar or "") for each in self.params
+                isinstance(each, click.Argument) and PAIR_METAVAR in (each.metavar or "")
+                for each in self.params
             )
-            said, helps = error.message, typing_mistakes.of_option(error.option_name, own, takes_pairs)
-            if not helps:
+            message, hint = (
+                error.message,
+                typing_mistakes.of_option(error.option_name, option_names, takes_pairs),
+            )
+            if not hint:
                 raise
         except click.UsageError as error:
-            said, helps = error.message, typing_mistakes.of_argument(error.message, self.name or "", own)
-            if not helps:
+            message, hint = (
+                error.message,
+                typing_mistakes.of_argument(error.message, self.name or "", option_names),
+            )
+            if not hint:
                 raise
-        raise click.UsageError(f"{said.rstrip('.')}. {helps}", ctx)
+        raise click.UsageError(f"{message.rstrip('.')}. {hint}", ctx)
 
     def invoke(self, ctx: click.Context) -> Any:
-        for name, make in self.made.items():
-            declared = {each.name or "" for each in parameters_of(make)}
-            ctx.params[name] = make(**{each: ctx.params.pop(each) for each in declared})
+        for name, factory in self.factories.items():
+            declared = {each.name or "" for each in parameters_of(factory)}
+            ctx.params[name] = factory(**{each: ctx.params.pop(each) for each in declared})
         return super().invoke(ctx)
 
 
 class Commands(WithExamples, click.Group):
     """A group of commands.
 
-    modules: command -> the module that has it as a function of the module's name, imported when it is asked for.
-    same: other name -> command.
-    usual: the command that is meant where none is named; the group's own options stay the group's.
+    Attributes:
+        modules: The module of each lazily imported command. The command's function has the module's name.
+        aliases: Maps other names to commands.
+        default_command: The command that runs if none is named.
     """
 
     command_class = Command
@@ -157,9 +165,9 @@ class Commands(WithExamples, click.Group):
         self.same = same or {}
         self.usual = usual
 
-    def command(self, *examples: str, **more: Any) -> Callable[[Callable[..., Any]], click.Command]:  # type: ignore[override]
-        """Makes a command of a function. more: as Command takes it."""
-        return super().command(examples=examples, **more)
+    def command(self, *examples: str, **kwargs: Any) -> Callable[[Callable[..., Any]], click.Command]:  # type: ignore[override]
+        """Return a decorator that adds a function as a command with these examples."""
+        return super().command(examples=examples, **kwargs)
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return sorted({*self.commands, *self.modules})
@@ -175,24 +183,24 @@ class Commands(WithExamples, click.Group):
         if args:
             args = [typing_mistakes.with_hyphens(args[0]), *args[1:]]
         if args and args[0].startswith("-") and not ctx.resilient_parsing:
-            args = self.command_first(ctx, args)
+            args = self.move_command_first(ctx, args)
         if args[:1] == ["help"] and self.get_command(ctx, "help") is None:
             args = [*args[1:], "--help"]
-        names_none = not args or (args[0].startswith("-") and args[0] not in ctx.help_option_names)
-        # A shell asks what could follow.
-        if self.usual is not None and names_none and not ctx.resilient_parsing:
+        lacks_command = not args or (args[0].startswith("-") and args[0] not in ctx.help_option_names)
+        # `resilient_parsing` is set during shell completion.
+        if self.usual is not None and lacks_command and not ctx.resilient_parsing:
             args = [self.usual, *args]
         try:
             return super().parse_args(ctx, args)
         except click.NoSuchOption as error:
             example = self.examples[-1] if self.examples else ctx.command_path
-            where = f"Options stand behind a command, as in `{example} {error.option_name} ...`"
-            raise click.UsageError(f"{error.message} {where}", ctx) from None
+            advice = f"Options go after the command, as in `{example} {error.option_name} ...`"
+            raise click.UsageError(f"{error.message} {advice}", ctx) from None
 
-    def command_first(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Options of a command may stand before its name, too."""
-        own = {name for parameter in self.get_params(ctx) for name in parameter.opts}
-        if args[0].partition("=")[0] in own:
+    def move_command_first(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Move the command name before any of its options that precede it."""
+        option_names = {name for parameter in self.get_params(ctx) for name in parameter.opts}
+        if args[0].partition("=")[0] in option_names:
             return args
         for at, word in enumerate(args):
             command = None if word.startswith("-") else self.get_command(ctx, word)
@@ -203,52 +211,58 @@ class Commands(WithExamples, click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """Raises: UsageError, which names the nearest command."""
+        """Look up a command. For an unknown one, raise a UsageError that suggests the closest."""
         if args and not args[0].startswith("-") and self.get_command(ctx, args[0]) is None:
-            near = self.nearest(ctx, args)
-            meant = f" Did you mean '{ctx.command_path} {near}'?" if near else ""
-            raise click.UsageError(f"No such command {args[0]!r}.{meant}", ctx)
+            closest = self.suggest_command(ctx, args)
+            suggestion = f" Did you mean '{ctx.command_path} {closest}'?" if closest else ""
+            raise click.UsageError(f"No such command {args[0]!r}.{suggestion}", ctx)
         return super().resolve_command(ctx, args)
 
-    def nearest(self, ctx: click.Context, args: Sequence[str]) -> str | None:
+    def suggest_command(self, ctx: click.Context, args: Sequence[str]) -> str | None:
         name, known = args[0], self.list_commands(ctx)
         other = self.get_command(ctx, args[1]) if len(args) > 1 else None
         if isinstance(other, Commands) and other.get_command(ctx, name) is not None:
-            return f"{other.name} {name}"  # list topics
-        if SAME.get(name, "").partition(" ")[0] in known:
-            return SAME[name]
+            return f"{other.name} {name}"  # as in `pykbroker list topics`
+        if SYNONYMS.get(name, "").partition(" ")[0] in known:
+            return SYNONYMS[name]
         from difflib import get_close_matches
 
-        near = get_close_matches(name.lower(), [*known, *self.same], 1)
-        if near:
-            return self.same.get(near[0], near[0])
-        return f"describe {name}" if "describe" in known and len(args) == 1 else None  # topic orders
+        closest = get_close_matches(name.lower(), [*known, *self.same], 1)
+        if closest:
+            return self.same.get(closest[0], closest[0])
+        # as in `pykbroker topic orders`
+        return f"describe {name}" if "describe" in known and len(args) == 1 else None
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Those with the names of Kafka's scripts stand by themselves."""
+        """List the commands, with the replacements for Kafka's scripts in a section of their own."""
         names = self.list_commands(ctx)
-        kafkas = [name for name in names if name.startswith("kafka-")]
-        for head, listed in (("Commands", [name for name in names if name not in kafkas]), (KAFKAS, kafkas)):
+        scripts = [name for name in names if name.startswith("kafka-")]
+        for heading, listed in (
+            ("Commands", [name for name in names if name not in scripts]),
+            (SCRIPTS_HEADING, scripts),
+        ):
             commands = [(name, self.get_command(ctx, name)) for name in listed]
             widest = max(map(len, listed), default=0)
-            shown = formatter.width - 6 - widest
-            rows = [(name, each.get_short_help_str(shown)) for name, each in commands if each is not None]
+            help_width = formatter.width - 6 - widest
+            rows = [
+                (name, each.get_short_help_str(help_width)) for name, each in commands if each is not None
+            ]
             if rows:
-                with formatter.section(head):
+                with formatter.section(heading):
                     formatter.write_dl(rows)
 
 
-def command(*examples: str, **more: Any) -> Callable[[Callable[..., Any]], Command]:
-    """The same for one that belongs to no group."""
-    return click.command(cls=Command, examples=examples, **more)
+def command(*examples: str, **kwargs: Any) -> Callable[[Callable[..., Any]], Command]:
+    """Return a decorator that turns a function into a top-level command with these examples."""
+    return click.command(cls=Command, examples=examples, **kwargs)
 
 
-def command_group(*examples: str, **more: Any) -> Callable[[Callable[..., Any]], Commands]:
-    """more: as Commands takes it."""
-    return click.group(cls=Commands, examples=examples, **more)
+def command_group(*examples: str, **kwargs: Any) -> Callable[[Callable[..., Any]], Commands]:
+    """Return a decorator that turns a function into a `CommandGroup` with these examples."""
+    return click.group(cls=Commands, examples=examples, **kwargs)
 
 
 def takes_value(command: click.Command, option: str) -> bool:
-    """Whether a word behind the option is its value."""
-    found = [each for each in command.params if isinstance(each, click.Option) and option in each.opts]
-    return bool(found) and not found[0].is_flag and not found[0].count
+    """Return whether the word after this option is its value."""
+    matches = [each for each in command.params if isinstance(each, click.Option) and option in each.opts]
+    return bool(matches) and not matches[0].is_flag and not matches[0].count

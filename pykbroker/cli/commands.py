@@ -1,4 +1,4 @@
-"""All commands of `pykbroker` as Click sees them. What they need is imported when they run."""
+"""The root command group, and the commands that run servers or work on their files. Each imports its code when it runs."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ from pykbroker.text.words import same_name
 if TYPE_CHECKING:
     from pykbroker.config.setting import Setting
 
-HELP = {name: declared.more["help"] for name, _, declared in declarations(ServeOptions)}
+SERVE_HELP = {name: declared.more["help"] for name, _, declared in declarations(ServeOptions)}
 
 
-def tell_version(context: click.Context, _option: click.Parameter, given: bool) -> None:
+def print_version(context: click.Context, _option: click.Parameter, given: bool) -> None:
     if given:
         context.exit(context.invoke(version) or 0)
 
 
-ASKING = [
+CLIENT_COMMANDS = [
     "acl",
     "config",
     "conformance",
@@ -50,11 +50,13 @@ KAFKA_SCRIPTS = [
     for file in os.listdir(os.path.join(os.path.dirname(__file__), "kafka_scripts"))
     if file.startswith("kafka_")
 ]
-"""Those that stand in for a script of Kafka's: each has a module."""
-MODULES = {name: f"pykbroker.cli.{name}" for name in (*ASKING, "compile", "dev", "fault", "run", "tls")}
+"""The replacements for Kafka's scripts. Each has its own module."""
+MODULES = {
+    name: f"pykbroker.cli.{name}" for name in (*CLIENT_COMMANDS, "compile", "dev", "fault", "run", "tls")
+}
 MODULES |= {name: f"pykbroker.cli.kafka_scripts.{name.replace('-', '_')}" for name in KAFKA_SCRIPTS}
-MODULES["import"] = "pykbroker.cli.import_records"  # the word is Python's own
-SAME = {
+MODULES["import"] = "pykbroker.cli.import_records"  # `import` is a Python keyword.
+ALIASES = {
     "acls": "acl",
     "configs": "config",
     "consumer-groups": "group",
@@ -63,7 +65,7 @@ SAME = {
     "transaction": "transactions",
     "users": "user",
 }
-"""Other names that people type -> command."""
+"""Maps aliases to commands."""
 
 
 @command_group(
@@ -72,7 +74,7 @@ SAME = {
     "pykbroker topic list",
     name="pykbroker",
     modules=MODULES,
-    same=SAME,
+    same=ALIASES,
     context_settings={"help_option_names": ["--help", "-h"]},
 )
 @click.option(
@@ -80,11 +82,11 @@ SAME = {
     is_flag=True,
     is_eager=True,
     expose_value=False,
-    callback=tell_version,
+    callback=print_version,
     help="Show the version.",
 )
 def commands() -> None:
-    """A broker that Kafka's clients can talk to."""
+    """A Kafka-compatible broker, and tools for any Kafka cluster."""
 
 
 @commands.command(name="serve")
@@ -98,31 +100,40 @@ def cluster(
     brokers: int = argument(least=1, most=99, default=3),
     listen: str = option(
         "HOST:PORT",
-        "Address of the first broker, for TLS SSL://HOST:PORT; the others take the next ports. Port 0 picks free ones.",
+        "Address of the first broker, or SSL://HOST:PORT for TLS. The others use the next ports; port 0 picks free ones.",
         usual="127.0.0.1:9092",
     ),
     data_dir: str = option(
-        "DIR", "Broker N has DIR/N, the znodes lie in DIR/zk.", usual="./pykbroker-cluster"
+        "DIR",
+        "Broker N stores its data in DIR/N, and the metadata is in DIR/zk.",
+        usual="./pykbroker-cluster",
     ),
-    sets: tuple[str, ...] = option("--set NAME=VALUE", "A setting of all brokers."),
+    sets: tuple[str, ...] = option(
+        "--set NAME=VALUE", "Set a Kafka setting on every broker; may be repeated."
+    ),
     emulate: str | None = EMULATE,
     metrics: str | None = option(
         "[HOST:]PORT",
-        "Serve /metrics, /ready and /live of the first broker there; the others take the next ports. [9308]",
+        "Serve /metrics, /ready and /live on consecutive ports, one for each broker; without a value, from 9308. [off]",
         alone="9308",
     ),
-    schema_registry: str | None = option("[HOST:]PORT", HELP["schema_registry"], alone="8081"),
+    schema_registry: str | None = option("[HOST:]PORT", SERVE_HELP["schema_registry"], alone="8081"),
     kill_one: bool = flag(
-        "Each Enter kills the controller, as kill -9 does; a number before it another broker."
+        "Test failover: Enter kills the controller with SIGKILL, and a broker ID followed by Enter kills that broker."
     ),
     ready_fd: int | None = option(
         "N",
-        "When all are ready, write their addresses, separated by commas, and a newline to this file descriptor.",
+        "When all brokers are ready, write their comma-separated addresses and a newline to this file descriptor.",
         least=0,
     ),
-    log_level: str = option("LEVEL", HELP["log_level"].partition(" [")[0], usual="warning", among=LEVELS),
+    log_level: str = option(
+        "LEVEL", SERVE_HELP["log_level"].partition(" [")[0], usual="warning", among=LEVELS
+    ),
 ) -> int:
-    """Run several brokers on this machine. Each is a process of its own; Ctrl-C ends them all."""
+    """Run a cluster of several brokers on this machine.
+
+    BROKERS is their number, 3 by default. Each broker is a separate process, and Ctrl-C stops them all.
+    """
     from pykbroker.cli.cluster.member import Plan
     from pykbroker.cli.cluster.running import run
 
@@ -168,14 +179,17 @@ def zookeeper(
 
 @commands.command()
 def recover(
-    data_dir: str | None = option("DIR", "The data of a broker that does not run. [./pykbroker-data]"),
-    config: str | None = option("FILE", HELP["config"]),
-    sets: tuple[str, ...] = option("--set NAME=VALUE", HELP["set"]),
+    data_dir: str | None = option("DIR", "The data directory of the stopped broker. [./pykbroker-data]"),
+    config: str | None = option("FILE", SERVE_HELP["config"]),
+    sets: tuple[str, ...] = option("--set NAME=VALUE", SERVE_HELP["set"]),
     zookeeper: str | None = option(
-        "HOST:PORT[,...]", "Where the znodes are, if the broker does not keep them itself."
+        "HOST:PORT[,...]", "The ZooKeeper servers, if the broker does not store the metadata itself."
     ),
 ) -> None:
-    """Bring back lost topics from their logs. Those are topics that the broker does not know any more."""
+    """Recover lost topics from a stopped broker's logs.
+
+    It restores the topics that the metadata no longer lists, and replaces a corrupt metadata store.
+    """
     import trio
 
     from pykbroker.cli.quorum_plan import plan_quorum
@@ -185,8 +199,8 @@ def recover(
 
     program_log.configure("warning")
     settings, paths, *_ = load(config, os.environ, sets, Options(None, data_dir, None, zookeeper))
-    said = trio.run(recover, paths, machine(), settings, plan_quorum(settings, paths))
-    print("\n".join(said) or "There are no topics to bring back.")
+    report = trio.run(recover, paths, machine(), settings, plan_quorum(settings, paths))
+    print("\n".join(report) or "There are no topics to recover.")
 
 
 @commands.command(
@@ -197,12 +211,12 @@ def copy_metadata(
     source: str = argument("FROM"),
     target: str = argument("TO"),
     config: str | None = option("FILE", "A server.properties with zookeeper.ssl.* for servers with TLS."),
-    sets: tuple[str, ...] = option("--set NAME=VALUE", HELP["set"]),
+    sets: tuple[str, ...] = option("--set NAME=VALUE", SERVE_HELP["set"]),
 ) -> None:
-    """Copy a stopped cluster's metadata elsewhere.
+    """Copy the metadata of a stopped cluster.
 
-    FROM and TO are each a directory (the --data-dir of a broker, or of a server of znodes), or HOST:PORT,HOST:PORT/CHROOT of
-    servers that run, pykbroker's or Apache ZooKeeper's.
+    FROM and TO are each a directory (the data directory of a broker or of a ZooKeeper server), or the
+    HOST:PORT,HOST:PORT/CHROOT of running ZooKeeper servers, pykbroker's or Apache's.
     """
 
     import trio
@@ -232,11 +246,14 @@ def version() -> None:
 def settings(
     name: str | None = argument(),
     from_environment: bool = flag(
-        "Print the server.properties that the KAFKA_* variables make, with the variable behind each line."
+        "Print the KAFKA_* environment variables as a server.properties, with the source of each line."
     ),
-    show_passwords: bool = flag("Do not hide passwords there."),
+    show_passwords: bool = flag("With --from-environment, do not hide passwords."),
 ) -> int:
-    """List all settings, or tell all about one. That is what it does here, its default, its type."""
+    """List all settings, or describe one.
+
+    The description gives the setting's effect in pykbroker, its default and its type.
+    """
     if from_environment:
         from pykbroker.cli.environment_file import print_file
 
@@ -254,22 +271,22 @@ def settings(
                 print(f"{setting.name}  {setting.type}  {default!s}  {setting.handling}")
         return 0
     name = same_name(name, [each for table in tables.values() for each in table]) or name
-    found = [(kind, table[name]) for kind, table in tables.items() if name in table]
-    behind = base_setting(name)
-    if not found and behind is not None:
-        found = [("broker, for one listener", behind)]
-    for kind, setting in found:
-        print(setting_in_words(kind, setting))
-    if not found:
-        near = next((table.nearest(name) for table in tables.values() if table.nearest(name)), None)
-        hint = f"; nearest: {near}" if near else ""
-        print(f"pykbroker: {name} is not a setting of Kafka's{hint}", file=sys.stderr)
+    matches = [(kind, table[name]) for kind, table in tables.items() if name in table]
+    base = base_setting(name)
+    if not matches and base is not None:
+        matches = [("broker, for one listener", base)]
+    for kind, setting in matches:
+        print(describe_setting(kind, setting))
+    if not matches:
+        closest = next((table.nearest(name) for table in tables.values() if table.nearest(name)), None)
+        hint = f"; did you mean {closest}?" if closest else ""
+        print(f"pykbroker: {name} is not a Kafka setting{hint}", file=sys.stderr)
         return 1
     return 0
 
 
-def setting_in_words(kind: str, setting: Setting) -> str:
-    """All about one setting, a fact a line."""
+def describe_setting(kind: str, setting: Setting) -> str:
+    """Describe a setting in several lines."""
     from pykbroker.config.setting import REASONS, REFUSALS
     from pykbroker.config.values import expected
 

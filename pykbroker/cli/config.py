@@ -1,4 +1,4 @@
-"""`pykbroker config`: settings of topics, brokers and groups, and quotas of users and clients."""
+"""`pykbroker config`: settings of topics, brokers and groups, and quotas. Kafka counterpart: ConfigCommand."""
 
 from __future__ import annotations
 
@@ -15,43 +15,45 @@ from pykbroker.client.failure import Failed
 if TYPE_CHECKING:
     from pykbroker.client.quota_requests import Entity
 
-SETTINGS = ("topic", "broker", "group", "client-metrics")
-QUOTAS = ("user", "client", "ip")
+SETTING_KINDS = ("topic", "broker", "group", "client-metrics")
+QUOTA_KINDS = ("user", "client", "ip")
 
 
 class ConfigKind(click.Choice[str]):
-    """Also in the plural."""
+    """A choice that also accepts the plural."""
 
     def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
         for name in (value, value.removesuffix("s")):
             if name in self.choices:
                 return name
-        helps = f"Did you mean 'topic {value}'?"
-        return self.fail(f"{value!r} is none of {', '.join(self.choices)}. {helps}", param, ctx)
+        hint = f"Did you mean 'topic {value}'?"
+        return self.fail(f"{value!r} is not one of {', '.join(self.choices)}. {hint}", param, ctx)
 
 
-class Configured(Options):
-    kind: str = argument("KIND", type=ConfigKind([*SETTINGS, *QUOTAS]))
-    is_default: bool = flag("In place of NAME: all that have none of their own.", "--default")
-    client: str | None = option("ID", "For a user: only with this client id.")
+class ConfigTarget(Options):
+    kind: str = argument("KIND", type=ConfigKind([*SETTING_KINDS, *QUOTA_KINDS]))
+    is_default: bool = flag(
+        "Instead of NAME: the default for all brokers, users, clients or IP addresses.", "--default"
+    )
+    client: str | None = option("ID", "With a user: the quota for this client ID only.")
 
     def entity(self, name: str | None) -> Entity:
         from pykbroker.client.quota_requests import TYPES
 
-        found: Entity = {TYPES[self.kind]: name}
-        return found if self.client is None else found | {TYPES["client"]: self.client}
+        entity: Entity = {TYPES[self.kind]: name}
+        return entity if self.client is None else entity | {TYPES["client"]: self.client}
 
-    def is_quotas(self) -> bool:
-        """Raises: Failed where --client does not fit."""
+    def has_quotas(self) -> bool:
+        """Return whether the kind has quotas rather than settings. Reject --client unless the kind is `user`."""
         if self.client is not None and self.kind != "user":
-            raise Failed("--client is for a user: pykbroker config set user NAME --client ID ...", 2)
-        return self.kind in QUOTAS
+            raise Failed("--client applies only to a user: pykbroker config set user NAME --client ID ...", 2)
+        return self.kind in QUOTA_KINDS
 
-    def name_and_rest(self, words: tuple[str, ...]) -> tuple[str | None, tuple[str, ...]]:
+    def split_name(self, words: tuple[str, ...]) -> tuple[str | None, tuple[str, ...]]:
         name, rest = (None, words) if self.is_default else (words[0], words[1:])
         if not rest:
-            where = f"pykbroker config set {self.kind} NAME SETTING=VALUE"
-            raise Failed(f"say which {self.kind}, and then the settings: {where}", 2)
+            example = f"pykbroker config set {self.kind} NAME SETTING=VALUE"
+            raise Failed(f"give the name of the {self.kind}, followed by the settings: {example}", 2)
         return name, rest
 
 
@@ -61,9 +63,10 @@ class Configured(Options):
     "pykbroker config set user alice producer_byte_rate=1000000",
 )
 def config() -> None:
-    """Show and change settings, and quotas of users and clients.
+    """Show and change settings and quotas.
 
-    `pykbroker settings` tells what a setting does.
+    KIND is topic, broker, group or client-metrics for settings, and user, client or ip for quotas. `pykbroker settings
+    NAME` explains a setting.
     """
 
 
@@ -73,34 +76,38 @@ def config() -> None:
     "pykbroker config describe user",
 )
 def describe(
-    about: Configured = options(Configured),
+    target: ConfigTarget = options(ConfigTarget),
     name: str | None = argument(),
-    with_defaults: bool = flag("Also what nobody has set.", "--all"),
+    with_defaults: bool = flag("Also show inherited and default values.", "--all"),
     output: str = OUTPUT,
     cluster: Cluster = CLUSTER,
 ) -> None:
-    """Show what was set. Without NAME: the quotas of all users or clients, or what holds for all brokers."""
-    kind = about.kind
-    if about.is_quotas():
+    """Show settings or quotas.
+
+    KIND is topic, broker, group, client-metrics, user, client or ip. Without NAME, it shows the cluster-wide broker
+    settings, or all quotas of that kind.
+    """
+    kind = target.kind
+    if target.has_quotas():
         from pykbroker.client.quota_requests import quota_rows
 
-        is_one = name is not None or about.is_default
-        entity = about.entity(None if about.is_default else name) if is_one else None
+        is_one = name is not None or target.is_default
+        entity = target.entity(None if target.is_default else name) if is_one else None
         show(quota_rows(cluster, kind, entity), output)
         return
     from pykbroker.client.config_requests import BROKER, NUMBERS, configs_of
 
-    number = NUMBERS[kind]
-    if name is None and number != BROKER:
-        raise Failed(f"say which {kind}: pykbroker config describe {kind} NAME", exit_code=2)
+    resource_type = NUMBERS[kind]
+    if name is None and resource_type != BROKER:
+        raise Failed(f"give the name of the {kind}: pykbroker config describe {kind} NAME", exit_code=2)
     rows: list[dict[str, Any]] = [
         {"setting": each.name, "value": each.value, "set_for": each.source}
-        for each in sorted(configs_of(cluster, number, name or ""))
+        for each in sorted(configs_of(cluster, resource_type, name or ""))
         if with_defaults or each.is_own
     ]
     show(rows, output)
     if not rows and output == "table":
-        say(f"Nothing was set for this {kind}. --all shows the defaults.")
+        say(f"No settings are overridden for this {kind}. --all shows the defaults.")
 
 
 @config.command(
@@ -111,14 +118,17 @@ def describe(
     name="set",
 )
 def set_config(
-    about: Configured = options(Configured),
+    target: ConfigTarget = options(ConfigTarget),
     words: tuple[str, ...] = argument("[NAME] SETTING=VALUE...", required=True),
     dry_run: bool = DRY_RUN,
     cluster: Cluster = CLUSTER,
 ) -> None:
-    """Set something for a topic, broker, group, user, client or address."""
-    name, rest = about.name_and_rest(words)
-    change_settings(cluster, about, name, dict(pairs("SETTING=VALUE", rest)), dry_run)
+    """Change settings or quotas.
+
+    KIND is topic, broker, group, client-metrics, user, client or ip.
+    """
+    name, rest = target.split_name(words)
+    change_settings(cluster, target, name, dict(pairs("SETTING=VALUE", rest)), dry_run)
 
 
 @config.command(
@@ -126,30 +136,33 @@ def set_config(
     "pykbroker config delete user alice producer_byte_rate",
 )
 def delete(
-    about: Configured = options(Configured),
+    target: ConfigTarget = options(ConfigTarget),
     words: tuple[str, ...] = argument("[NAME] SETTING...", required=True),
     dry_run: bool = DRY_RUN,
     cluster: Cluster = CLUSTER,
 ) -> None:
-    """Have the default again."""
-    name, rest = about.name_and_rest(words)
-    change_settings(cluster, about, name, dict.fromkeys(rest), dry_run)
+    """Reset settings to their defaults, or remove quotas.
+
+    KIND is topic, broker, group, client-metrics, user, client or ip.
+    """
+    name, rest = target.split_name(words)
+    change_settings(cluster, target, name, dict.fromkeys(rest), dry_run)
 
 
 def change_settings(
     cluster: Cluster,
-    about: Configured,
+    target: ConfigTarget,
     name: str | None,
     changes: dict[str, str] | dict[str, str | None],
     dry_run: bool,
 ) -> None:
-    if about.is_quotas():
+    if target.has_quotas():
         from pykbroker.client.quota_requests import set_quotas
 
-        set_quotas(cluster, about.entity(name), changes, dry_run)
+        set_quotas(cluster, target.entity(name), changes, dry_run)
     else:
         from pykbroker.client.config_requests import NUMBERS, change_configs
 
-        change_configs(cluster, NUMBERS[about.kind], name or "", changes, dry_run)
-    done = "can be changed so" if dry_run else "is changed"
-    say(f"{about.kind} {name or '(default)'} {done}.")
+        change_configs(cluster, NUMBERS[target.kind], name or "", changes, dry_run)
+    subject = f"{target.kind} {name or '(default)'}"
+    say(f"The change to {subject} is valid." if dry_run else f"Updated {subject}.")

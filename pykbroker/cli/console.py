@@ -1,4 +1,4 @@
-"""`pykbroker console`: shows a cluster in the browser."""
+"""`pykbroker console`: the web console for a cluster."""
 
 from __future__ import annotations
 
@@ -22,29 +22,29 @@ if TYPE_CHECKING:
     "pykbroker console --host 0.0.0.0 --port 8080",
 )
 def console(
-    port: int = option("N", "Where the browser finds it; 0 picks one.", usual=8092, least=0, most=65535),
+    port: int = option("N", "The port to listen on; 0 picks a free one.", usual=8092, least=0, most=65535),
     host: str = option(
         "ADDRESS",
-        "0.0.0.0 also lets in other machines, if they have the link that it prints.",
+        "The address to listen on. With 0.0.0.0, other machines can connect if they have the printed link.",
         usual="127.0.0.1",
     ),
-    write: bool = flag("Let the page change things, too; it asks before it does."),
+    write: bool = flag("Allow changes from the browser, after confirmation."),
     registry: str | None = schema_registry(
-        "Show and write keys and values by their schemas, which are there."
+        "Decode and encode keys and values with the schemas in this registry."
     ),
-    way: tuple[str, ClientSettings] = brokers(reach=lambda servers, client: (servers, client)),
+    connection: tuple[str, ClientSettings] = brokers(reach=lambda servers, client: (servers, client)),
 ) -> int:
-    """Show a cluster in the browser, until Ctrl-C."""
+    """Run the web console until Ctrl-C."""
     from pykbroker.cli.web_console.answers import Answers
     from pykbroker.cli.web_console.clusters import Clusters
     from pykbroker.cli.web_console.entrance import Entrance
 
     schemas = source_at(registry)
-    with Clusters(*way) as clusters:
-        clusters.look(lambda cluster: cluster.nodes())  # a wrong address or login ends it here
+    with Clusters(*connection) as clusters:
+        clusters.look(lambda cluster: cluster.nodes())  # Fail early on a wrong address or credentials.
         answers = Answers(clusters, None, write, schemas=schemas)
-        site = Entrance(lambda: answers, port, host, has_secrets=bool(way[1].values))
-        with awaited_end() as ends:
+        site = Entrance(lambda: answers, port, host, has_secrets=bool(connection[1].values))
+        with awaited_end() as exit_codes:
             click.echo(f"The console is at {site.url}")
             with site:
-                return ends.get()
+                return exit_codes.get()

@@ -79,9 +79,8 @@ def consume(
             if stop_at_end:
                 if source.is_missing and not records:
                     topics_named(cluster, [topic])  # raises if the topic has been deleted
-                positions = {
-                    each.partition: each.offset + 1 for each in records
-                }  # the last record of each partition wins
+                # The last record of each partition wins.
+                positions = {each.partition: each.offset + 1 for each in records}
                 records = [each for each in records if each.offset < end_offsets.get(each.partition, 0)]
                 end_offsets = {
                     number: end
@@ -90,7 +89,7 @@ def consume(
                 }
             elif source.is_reading and not records and not has_printed_hint:
                 has_printed_hint = True
-                note(f"Waiting for more records of {topic}. Ctrl-C ends.")
+                note(f"Waiting for more records from {topic}. Press Ctrl-C to stop.")
             records = records if remaining < 0 else records[:remaining]
             sys.stdout.buffer.writelines(
                 record_line(each, output, keys, headers, schemas) for each in records

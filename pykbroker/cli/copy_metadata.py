@@ -1,13 +1,14 @@
-"""`pykbroker copy-metadata`: the znodes of a cluster, from one place to another, while its brokers are stopped.
+"""`pykbroker copy-metadata`: copy the metadata of a cluster while its brokers are stopped.
 
-A place is a directory with znodes in ZooKeeper's format (of a broker that keeps its own, or of one server), or
-HOST:PORT,HOST:PORT/CHROOT of servers that run. What is read becomes the picture of a tree, whose root is the chroot:
+The source and the target are each a directory in ZooKeeper's format (of a broker or of a standalone server), or the
+HOST:PORT,HOST:PORT/CHROOT of running servers. The source is read into a snapshot whose root is the chroot, and is never
+modified. The target receives:
 
-    directory   a snapshot, as the server had it: with all versions, times and numbers of transactions
-    servers     created anew; `/cluster/id` comes last, so that no broker takes a part for the whole
+    directory   the snapshot, with all versions, timestamps and zxids
+    servers     newly created znodes; `/cluster/id` comes last, so that no broker accepts an incomplete copy
 
-A copy that is interrupted leaves nothing in a directory, and in servers a note of what it has begun, by which the next one
-begins anew. The place that is read stays as it is.
+An interrupted copy leaves nothing in a directory. In servers it leaves a marker that lists the subtrees which it has
+started, and the next copy deletes these first.
 """
 
 from __future__ import annotations
@@ -36,106 +37,117 @@ from zk.snapshot import Snapshot
 from zk.storage import DATA_NAME
 from zk.tree import Node, Tree
 
-PATIENCE_S = 30.0  # with servers that do not answer
-SESSION_MS = 30_000
-BATCH = 200  # znodes in one transaction
-BATCH_BYTES = 256 * 1024
-OWN = "zookeeper"  # below the root: what each server has of itself
-TOLD = (znodes.CONFIG_CHANGES, znodes.ISR_CHANGES, znodes.LOG_DIR_EVENTS, "/kafka-acl-changes")
-"""What is below these was told to brokers that ran. Servers that number new ones from 0 must not find any."""
+CONNECT_TIMEOUT_S = 30.0
+SESSION_TIMEOUT_MS = 30_000
+MAX_BATCH_ZNODES = 200
+MAX_BATCH_BYTES = 256 * 1024
+SERVER_ZNODE = "zookeeper"  # the top-level znode that holds a server's own state
+NOTIFICATION_PARENTS = (
+    znodes.CONFIG_CHANGES,
+    znodes.ISR_CHANGES,
+    znodes.LOG_DIR_EVENTS,
+    "/kafka-acl-changes",
+)
+"""The parents of change notifications, which are not copied: the target would number new ones from 0 and collide."""
 
 
 async def copy(source: str, target: str, world: World, config: BrokerConfig) -> str:
-    """What came of it, for people. config: how to reach servers (`zookeeper.ssl.*`)."""
+    """Copy the metadata and return a summary. `config` provides the `zookeeper.ssl.*` settings."""
 
-    def is_servers(place: str) -> bool:
-        """A directory has no port."""
-        return not world.files.exists(place) and place.partition("/")[0].rpartition(":")[2].isdecimal()
+    def is_connection_string(location: str) -> bool:
+        """Return whether a location is a connection string rather than a directory."""
+        return not world.files.exists(location) and location.partition("/")[0].rpartition(":")[2].isdecimal()
 
     try:
-        picture = await (_read_servers if is_servers(source) else _read_directory)(source, world, config)
-        if znodes.CLUSTER_ID not in picture.nodes:
+        snapshot = await (_read_servers if is_connection_string(source) else _read_directory)(
+            source, world, config
+        )
+        if znodes.CLUSTER_ID not in snapshot.nodes:
             raise StartError(
-                f"{source} has no metadata of a cluster: there is no {znodes.CLUSTER_ID}", ExitCode.NOINPUT
+                f"{source} contains no cluster metadata: {znodes.CLUSTER_ID} does not exist", ExitCode.NOINPUT
             )
-        await (_write_servers if is_servers(target) else _write_directory)(target, picture, world, config)
+        await (_write_servers if is_connection_string(target) else _write_directory)(
+            target, snapshot, world, config
+        )
     except ZkError as error:
         raise StartError(
-            f"ZooKeeper refuses it, or cannot be reached any more: {error}", ExitCode.TEMPFAIL
+            f"ZooKeeper rejected a request or became unavailable: {error}", ExitCode.TEMPFAIL
         ) from error
     topics = sum(
-        path.startswith(f"{znodes.BROKER_TOPICS}/") and path.count("/") == 3 for path in picture.nodes
+        path.startswith(f"{znodes.BROKER_TOPICS}/") and path.count("/") == 3 for path in snapshot.nodes
     )
-    found = f"{counted(len(picture.nodes), 'znode')} with {counted(topics, 'topic')}"
-    return f"{found} are at {target} now; {source} is as it was"
+    summary = f"{counted(len(snapshot.nodes), 'znode')} with {counted(topics, 'topic')}"
+    return f"Copied {summary} to {target}; {source} is unchanged"
 
 
-def _refuse(place: str, why: str) -> StartError:
-    return StartError(f"{place}: {why}. Nothing was changed", ExitCode.DATAERR)
+def _copy_error(location: str, reason: str) -> StartError:
+    return StartError(f"{location}: {reason}. Nothing was changed", ExitCode.DATAERR)
 
 
 # -- directories
 
 
-def _store_of(files: Files, directory: str) -> str:
-    """Where the znodes are, or are to be: below the --data-dir of a broker in zk."""
+def _store_directory(files: Files, directory: str) -> str:
+    """Return the directory of the metadata store, which is `zk` within a broker's --data-dir."""
     directory = directory.rstrip("/") or "/"
     is_brokers = any(files.exists(f"{directory}/{name}") for name in ("zk", "log", "meta.properties"))
     return f"{directory}/zk" if is_brokers and not files.exists(f"{directory}/{DATA_NAME}") else directory
 
 
 async def _read_directory(directory: str, world: World, config: BrokerConfig) -> Snapshot:
-    store, files = _store_of(world.files, directory), world.files
+    store, files = _store_directory(world.files, directory), world.files
     data = f"{store}/{DATA_NAME}"
     if not files.exists(data):
-        raise _refuse(directory, "there are no znodes")
+        raise _copy_error(directory, "it contains no metadata")
     if files.exists(f"{data}/{CURRENT_EPOCH_FILE}"):
-        raise _refuse(
+        raise _copy_error(
             directory,
-            "it belongs to one server of an ensemble, and another one may know more. Start them, and give HOST:PORT",
+            "it belongs to one server of an ensemble, and another may be ahead. Start them, and give their HOST:PORT",
         )
     with suppress(FileNotFoundError, ValueError):
         if is_running(int(files.read(f"{store}/zookeeper_server.pid"))):
-            raise _refuse(directory, "a ZooKeeper runs there. Stop it, or give its HOST:PORT")
+            raise _copy_error(
+                directory, "a ZooKeeper server is using it. Stop the server, or give its HOST:PORT"
+            )
     with opening(store):
-        # As a member's, it ends no session, and so nothing is written.
+        # Opened as an ensemble member, the database closes no stale sessions, and so writes nothing.
         database = open_database(store, world, "always", is_member=True)
-    picture = database.picture()
+    snapshot = database.picture()
     await database.close()
     brokers = [
         path.rpartition("/")[2]
-        for path, node in picture.nodes.items()
+        for path, node in snapshot.nodes.items()
         if path.startswith(f"{znodes.BROKER_IDS}/") and not is_embedded(node.ephemeral_owner)
     ]
     if brokers:
-        raise _refuse(
+        raise _copy_error(
             directory,
-            f"brokers were connected when it stopped ({', '.join(brokers)}), and may have written elsewhere since."
+            f"brokers were connected when the server stopped ({', '.join(brokers)}), and may have written elsewhere since."
             " Start the server, stop the brokers, and give its HOST:PORT",
         )
-    return Snapshot(picture.zxid, _lasting(picture.nodes), {})
+    return Snapshot(snapshot.zxid, _persistent(snapshot.nodes), {})
 
 
-def _lasting(nodes: dict[str, Node]) -> dict[str, Node]:
-    """Without what belongs to sessions."""
+def _persistent(nodes: dict[str, Node]) -> dict[str, Node]:
+    """Return the znodes that no session owns."""
     return {path: node for path, node in nodes.items() if not is_session(node.ephemeral_owner)}
 
 
-async def _write_directory(directory: str, picture: Snapshot, world: World, config: BrokerConfig) -> None:
-    """Whole or not at all."""
-    files, store = world.files, _store_of(world.files, directory)
-    final, made = f"{store}/{DATA_NAME}", f"{store}/.copying"
+async def _write_directory(directory: str, snapshot: Snapshot, world: World, config: BrokerConfig) -> None:
+    """Write the snapshot atomically."""
+    files, store = world.files, _store_directory(world.files, directory)
+    final, temporary = f"{store}/{DATA_NAME}", f"{store}/.copying"
     if files.exists(final) and files.listdir(final):
-        raise _refuse(
-            directory, f"there are znodes already, in {final}. Move them away if they are not needed"
+        raise _copy_error(
+            directory, f"{final} already contains metadata. Move it away if it is no longer needed"
         )
-    files.mkdir(made)
-    for name, _ in files.listdir(made):
-        files.unlink(f"{made}/{name}")
-    files.atomic_write(f"{made}/snapshot.{picture.zxid:x}", snapshots.encode(picture))
+    files.mkdir(temporary)
+    for name, _ in files.listdir(temporary):
+        files.unlink(f"{temporary}/{name}")
+    files.atomic_write(f"{temporary}/snapshot.{snapshot.zxid:x}", snapshots.encode(snapshot))
     if files.exists(final):
         files.rmdir(final)
-    move_directory(files, made, final)
+    move_directory(files, temporary, final)
 
 
 # -- servers
@@ -149,17 +161,17 @@ async def _connected(servers: str, world: World, config: BrokerConfig) -> AsyncI
     try:
         client = ClientStore(
             servers,
-            timeout_ms=SESSION_MS,
+            timeout_ms=SESSION_TIMEOUT_MS,
             random_bytes=world.clock.random_bytes,
             connect=connect if tls is None else with_tls(connect, tls),
         )
     except ValueError as error:
         raise ConfigError("HOST:PORT", servers, str(error)) from None
     async with client.running():
-        with trio.move_on_after(PATIENCE_S) as scope:
+        with trio.move_on_after(CONNECT_TIMEOUT_S) as scope:
             await client.sync()
         if scope.cancelled_caught:
-            raise StartError(f"{servers}: no server took us ({client.trouble})", ExitCode.TEMPFAIL)
+            raise StartError(f"{servers}: cannot connect to any server ({client.trouble})", ExitCode.TEMPFAIL)
         yield client
 
 
@@ -170,56 +182,62 @@ async def _read_servers(servers: str, world: World, config: BrokerConfig) -> Sna
         with suppress(NoNode):
             brokers, _ = await client.children(znodes.BROKER_IDS)
             if brokers:
-                raise _refuse(servers, f"the brokers {', '.join(sorted(brokers))} run. Stop them first")
+                raise _copy_error(
+                    servers, f"these brokers are running: {', '.join(sorted(brokers))}. Stop them first"
+                )
         nodes = Tree().nodes
         try:
-            await _read_below(client, "/", nodes)
+            await _read_subtree(client, "/", nodes)
         except NoAuth as error:
-            raise _refuse(servers, f"an access list forbids to read all ({error})") from None
+            raise _copy_error(servers, f"an ACL forbids reading all znodes ({error})") from None
         except NoNode:
             if not changed.is_set():
-                raise _refuse(servers, "there are no znodes") from None
+                raise _copy_error(servers, "it contains no metadata") from None
         await client.sync()
         if changed.is_set():
-            raise _refuse(servers, "somebody writes there. Stop who does")
-        return Snapshot(client.last_zxid, _lasting(nodes), {})
+            raise _copy_error(servers, "another client changed the znodes during the copy. Stop that client")
+        return Snapshot(client.last_zxid, _persistent(nodes), {})
 
 
-async def _read_below(client: ClientStore, path: str, nodes: dict[str, Node]) -> None:
+async def _read_subtree(client: ClientStore, path: str, nodes: dict[str, Node]) -> None:
     names, _ = await client.children(path)
     data, stat = await client.get(path)
     acl, _ = await client.get_acl(path)
-    # Children that were ever created, as servers keep it. (DataNode.copyStat)
-    ever = (stat.cversion + stat.num_children) // 2
-    nodes[path] = Node(data, acl, *stat[:5], ever, stat.aversion, stat.ephemeral_owner, stat.pzxid)
+    # Servers store the number of children ever created, and derive cversion from it (DataNode.copyStat).
+    children_created = (stat.cversion + stat.num_children) // 2
+    nodes[path] = Node(
+        data, acl, *stat[:5], children_created, stat.aversion, stat.ephemeral_owner, stat.pzxid
+    )
     for name in names:
-        if path != "/" or name not in (OWN, znodes.COPY_BEGUN[1:]):
-            await _read_below(client, f"{path.rstrip('/')}/{name}", nodes)
+        if path != "/" or name not in (SERVER_ZNODE, znodes.COPY_BEGUN[1:]):
+            await _read_subtree(client, f"{path.rstrip('/')}/{name}", nodes)
 
 
-async def _write_servers(servers: str, picture: Snapshot, world: World, config: BrokerConfig) -> None:
-    nodes = {path: node for path, node in picture.nodes.items() if path != "/" and path.split("/")[1] != OWN}
-    closed = [path for path, node in nodes.items() if node.acl != OPEN_ACL_UNSAFE]
-    if closed:
-        raise _refuse(
+async def _write_servers(servers: str, snapshot: Snapshot, world: World, config: BrokerConfig) -> None:
+    nodes = {
+        path: node
+        for path, node in snapshot.nodes.items()
+        if path != "/" and path.split("/")[1] != SERVER_ZNODE
+    }
+    restricted = [path for path, node in nodes.items() if node.acl != OPEN_ACL_UNSAFE]
+    if restricted:
+        raise _copy_error(
             servers,
-            f"{closed[0]} has an access list, which only a directory can take over."
-            " `zookeeper-security-migration.sh --zookeeper.acl=unsecure`, of Apache Kafka 3.9, opens it",
+            f"{restricted[0]} has an ACL, which can be copied only to a directory."
+            " Remove it with `zookeeper-security-migration.sh --zookeeper.acl=unsecure` from Apache Kafka 3.9",
         )
     async with _connected(servers, world, config) as client:
         await client.make_chroot()
-        tops = {path.split("/")[1] for path in nodes}
-        there = {*(await client.children("/"))[0]}
-        if znodes.COPY_BEGUN[1:] in there and await client.exists(znodes.CLUSTER_ID) is None:
-            # An earlier copy was interrupted, and no broker of Apache Kafka has begun a cluster in its part.
+        top_level = {path.split("/")[1] for path in nodes}
+        existing = {*(await client.children("/"))[0]}
+        if znodes.COPY_BEGUN[1:] in existing and await client.exists(znodes.CLUSTER_ID) is None:
+            # An earlier copy was interrupted, and no Apache Kafka broker has started a cluster on the partial data.
             for name in ((await client.get(znodes.COPY_BEGUN))[0] or b"").decode().split():
                 await _delete(client, f"/{name}")
-        elif found := sorted(tops & there):
-            raise _refuse(
-                servers, f"/{found[0]} is there already. Give another chroot, or delete what is there"
-            )
+        elif conflicts := sorted(top_level & existing):
+            raise _copy_error(servers, f"/{conflicts[0]} already exists. Give another chroot, or delete it")
         else:
-            await client.create(znodes.COPY_BEGUN, " ".join(sorted(tops)).encode())
+            await client.create(znodes.COPY_BEGUN, " ".join(sorted(top_level)).encode())
         for steps in _batches(nodes):
             await client.multi(steps)
         await client.multi(
@@ -235,12 +253,12 @@ async def _delete(client: ClientStore, path: str) -> None:
 
 
 def _batches(nodes: dict[str, Node]) -> Iterator[list[Step]]:
-    """All but the cluster's id."""
+    """Yield the operations that create every znode except the cluster ID, in batches."""
     steps: list[Step] = []
     size = 0
     for step in _steps(nodes):
         data = b"" if isinstance(step, Delete) else getattr(step, "data", None) or b""
-        if steps and (len(steps) == BATCH or size + len(data) > BATCH_BYTES):
+        if steps and (len(steps) == MAX_BATCH_ZNODES or size + len(data) > MAX_BATCH_BYTES):
             yield steps
             steps, size = [], 0
         steps.append(step)
@@ -250,9 +268,9 @@ def _batches(nodes: dict[str, Node]) -> Iterator[list[Step]]:
 
 def _steps(nodes: dict[str, Node]) -> Iterable[Step]:
     for path, node in nodes.items():
-        if path != znodes.CLUSTER_ID and path.rpartition("/")[0] not in TOLD:
+        if path != znodes.CLUSTER_ID and path.rpartition("/")[0] not in NOTIFICATION_PARENTS:
             yield Create(path, node.data)
-    if znodes.BROKER_SEQUENCE in nodes:  # Kafka numbers brokers by its version
+    if znodes.BROKER_SEQUENCE in nodes:  # Kafka generates broker IDs from this znode's version.
         sequence = nodes[znodes.BROKER_SEQUENCE]
         for _ in range(sequence.version):
             yield SetData(znodes.BROKER_SEQUENCE, sequence.data)

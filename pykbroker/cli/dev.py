@@ -79,7 +79,7 @@ def dev(
     return run(plan, partial(open_console, console))
 
 
-def open_console(address: str | None, broker: Broker, further: FurtherBrokers | None) -> str:
+def open_console(address: str | None, broker: Broker, pool: FurtherBrokers | None) -> str:
     """Open the console's port and return its URL. The console itself is imported at the first request."""
     from pykbroker.cli.web_console.entrance import PORT, Entrance
 
@@ -94,7 +94,7 @@ def open_console(address: str | None, broker: Broker, further: FurtherBrokers | 
 
             schemas = SchemaSource(broker.schema_registry_url, keeps_ids=False)
         clusters = Clusters(broker.bootstrap_servers)
-        return Answers(clusters, broker.requests, may_write=True, further=further, schemas=schemas)
+        return Answers(clusters, broker.requests, may_write=True, further=pool, schemas=schemas)
 
     # The console shows what authenticated clients have sent, so it then requires a token.
     entrance = partial(Entrance, has_secrets=any(each.protocol != "PLAINTEXT" for each in broker.listeners))

@@ -11,7 +11,7 @@ from pykbroker.config.written_lines import meant
 
 
 def print_file(show_passwords: bool) -> int:
-    """Print the file, then validate the settings as startup would. Raises: ConfigError, StartError."""
+    """Print the file, then validate the settings as startup would."""
     defaults, given, skipped = environ_layers(os.environ)
     values, origins = merge([defaults, given])
     for name in sorted(origins.keys() & values.keys()):

@@ -1,4 +1,4 @@
-"""`pykbroker export`: writes the records of topics to files, from which `pykbroker import` brings them back."""
+"""`pykbroker export`: write the records of topics to files that `pykbroker import` can read."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ if TYPE_CHECKING:
 
     ExportFile: TypeAlias = "JsonLinesFile | ParquetFile | SegmentFiles"
 
-ENDINGS = {".jsonl": "jsonl", ".ndjson": "jsonl", ".json": "jsonl", ".parquet": "parquet"}
+EXTENSIONS = {".jsonl": "jsonl", ".ndjson": "jsonl", ".json": "jsonl", ".parquet": "parquet"}
 FORMATS = ("jsonl", "parquet", "segments")
 
 
 class Range(NamedTuple):
-    """Of one partition."""
+    """The offsets to export from one partition. The end is exclusive."""
 
     begin: int
     end: int
@@ -40,7 +40,7 @@ Ranges = Mapping[int, Range]
 
 
 class JsonLinesFile:
-    """JSON lines. schemas: by which keys and values stand in them once more, decoded."""
+    """A JSON Lines export. With `schemas`, each line also has the decoded key and value."""
 
     def __init__(self, file: IO[bytes], topic: str, schemas: SchemaSource | None) -> None:
         self._file = file
@@ -50,17 +50,17 @@ class JsonLinesFile:
     def take_more(self, reader: RecordReader) -> int:
         from wire.records.json_lines import line_of
 
-        found = reader.more()
+        records = reader.more()
         if (schemas := self._schemas) is None:
-            lines = [line_of(self._topic, *each) for each in found]
+            lines = [line_of(self._topic, *each) for each in records]
         else:
             lines = [
-                line_of(self._topic, *each, decoded_fields(schemas, own.key, own.value, own.headers))
-                for each in found
-                for own in [each.record]
+                line_of(self._topic, *each, decoded_fields(schemas, record.key, record.value, record.headers))
+                for each in records
+                for record in [each.record]
             ]
         self._file.write("".join(lines).encode())
-        return len(found)
+        return len(records)
 
     def close(self) -> None:
         self._file.flush()
@@ -75,84 +75,97 @@ class JsonLinesFile:
 def export(
     topics: tuple[str, ...] = argument("TOPIC..."),
     target: str = option(
-        "--to FILE|DIR", "- prints JSON lines. Several topics, and segments, need a directory."
+        "--to FILE|DIR",
+        "The output file, or - to print JSON Lines. Several topics, or segments, need a directory.",
     ),
-    format: str | None = option("", "[as the name of FILE ends; or else jsonl]", among=FORMATS),
+    format: str | None = option("", "The file format. [from the file's extension, or jsonl]", among=FORMATS),
     start: str = option(
         "--from WHERE",
         "An offset, -N for the last N of each partition, or a time such as 2026-12-20T08:00.",
         usual="beginning",
     ),
-    until: str = option("WHERE", "The first offset or time that is not exported.", usual="end"),
-    partitions: tuple[int, ...] = option("--partition N", "May be repeated. [all]"),
-    uncommitted: bool = flag("Also what open and aborted transactions have written."),
-    registry: str | None = schema_registry(
-        "Put keys and values into JSON lines once more, by their schemas."
+    until: str = option(
+        "WHERE", "The first offset or time that is not exported, in the same forms as --from.", usual="end"
     ),
-    dry_run: bool = flag("Only show what would be exported."),
+    partitions: tuple[int, ...] = option(
+        "--partition N", "Export only this partition; may be repeated. [all]"
+    ),
+    uncommitted: bool = flag("Include the records of open and aborted transactions."),
+    registry: str | None = schema_registry(
+        "Add the decoded keys and values to JSON Lines, using the schemas in this registry."
+    ),
+    dry_run: bool = flag("Only show the offset ranges that would be exported."),
     yes: bool = YES,
     cluster: Cluster = CLUSTER,
 ) -> None:
-    """Write the records that topics have now to files.
+    """Export the records of topics to files.
 
-    A file gets its name when it is whole. JSON lines and Parquet have one file for each topic. Segments are the
-    files in which Kafka keeps a partition.
+    JSON Lines and Parquet use one file per topic. Segments are Kafka's log files, in one directory per partition. A
+    file appears only when it is complete.
     """
     from pykbroker.cli.record_files.whole_files import is_stream
 
-    kind, paths = places_of(target, format, topics)
-    schemas = source_at(registry) if kind == "jsonl" else None
-    ranges = ranges_of(cluster, topics, start, until, partitions, not uncommitted)
+    file_format, paths = plan_files(target, format, topics)
+    schemas = source_at(registry) if file_format == "jsonl" else None
+    ranges = resolve_ranges(cluster, topics, start, until, partitions, not uncommitted)
     if dry_run:
         rows = [
             {"topic": topic, "partition": number, "first_offset": begin, "end_offset": end}
-            for topic, own in ranges.items()
-            for number, (begin, end) in own.items()
+            for topic, topic_ranges in ranges.items()
+            for number, (begin, end) in topic_ranges.items()
         ]
         show(rows, "table")
         note("Nothing was written.")
         return
-    for topic, own in ranges.items():
+    for topic, topic_ranges in ranges.items():
         path = paths.get(topic)
-        if kind == "segments":
-            there = [each for each in directories(target, topic, own).values() if os.path.exists(each)]
-            if there:
-                raise Failed(f"{there[0]} is there already; name another directory, or remove it first")
+        if file_format == "segments":
+            existing = [
+                each
+                for each in partition_directories(target, topic, topic_ranges).values()
+                if os.path.exists(each)
+            ]
+            if existing:
+                raise Failed(f"{existing[0]} already exists; give another directory, or remove it first")
         elif path is not None and os.path.exists(path) and not is_stream(path):
-            confirm(f"{path} is there already, and would be replaced. Go on?", yes)
-    for topic, own in ranges.items():
+            confirm(f"{path} already exists and will be replaced. Continue?", yes)
+    for topic, topic_ranges in ranges.items():
         try:
-            with export_file(kind, target, paths.get(topic), topic, own, not uncommitted, schemas) as file:
-                count = copied(cluster, topic, own, file, not uncommitted)
+            with export_file(
+                file_format, target, paths.get(topic), topic, topic_ranges, not uncommitted, schemas
+            ) as file:
+                count = copy_records(cluster, topic, topic_ranges, file, not uncommitted)
         except (KeyboardInterrupt, SystemExit):
-            note(f"Interrupted: {topic} is not exported.")
+            note(f"Interrupted: {topic} was not exported.")
             raise
-        where = f" in {paths.get(topic, target)}" if target != "-" else ""
-        note(f"{counted(count, 'record')} of {topic}{where}")
+        destination = f" to {paths.get(topic, target)}" if target != "-" else ""
+        note(f"{counted(count, 'record')} exported from {topic}{destination}")
 
 
-def places_of(target: str, given: str | None, topics: Sequence[str]) -> tuple[str, dict[str, str]]:
-    """The format, and topic -> its file; there is none for segments and standard output. given: by --format."""
-    ending = os.path.splitext(target)[1]
+def plan_files(target: str, given: str | None, topics: Sequence[str]) -> tuple[str, dict[str, str]]:
+    """Return the format and each topic's file. Segments and standard output have no file. `given` is --format."""
+    extension = os.path.splitext(target)[1]
     is_directory = target.endswith("/") or os.path.isdir(target) or len(topics) > 1
     if target == "-" and (given not in (None, "jsonl") or len(topics) > 1):
-        raise Failed("--to -: only JSON lines of one topic are printed", exit_code=2)
-    if len(topics) > 1 and ending in ENDINGS and not os.path.isdir(target):
+        raise Failed("--to -: standard output takes only JSON Lines of one topic", exit_code=2)
+    if len(topics) > 1 and extension in EXTENSIONS and not os.path.isdir(target):
         raise Failed(f"--to {target}: several topics need a directory, such as backup/", exit_code=2)
-    if given is None and ending and target != "-" and not is_directory and ending not in ENDINGS:
-        raise Failed(f"--to {target}: say --format jsonl, parquet or segments", exit_code=2)
-    kind = given or ("jsonl" if is_directory else ENDINGS.get(ending, "jsonl"))
-    if kind == "segments" or target == "-":
-        return kind, {}
-    files = [os.path.join(target, f"{topic}.{kind}") for topic in topics] if is_directory else [target]
-    return kind, dict(zip(topics, files, strict=True))
+    if given is None and extension and target != "-" and not is_directory and extension not in EXTENSIONS:
+        raise Failed(
+            f"--to {target}: unknown extension; give --format jsonl, parquet or segments", exit_code=2
+        )
+    file_format = given or ("jsonl" if is_directory else EXTENSIONS.get(extension, "jsonl"))
+    if file_format == "segments" or target == "-":
+        return file_format, {}
+    files = [os.path.join(target, f"{topic}.{file_format}") for topic in topics] if is_directory else [target]
+    return file_format, dict(zip(topics, files, strict=True))
 
 
-def directories(target: str, topic: str, partitions: Ranges) -> dict[int, str]:
+def partition_directories(target: str, topic: str, partitions: Ranges) -> dict[int, str]:
     return {number: os.path.join(target, f"{topic}-{number}") for number in partitions}
 
 
-def ranges_of(
+def resolve_ranges(
     cluster: Cluster,
     topics: Sequence[str],
     start: str,
@@ -163,16 +176,18 @@ def ranges_of(
     from pykbroker.client.offset_target import spans, target_from
     from pykbroker.client.topic_lookup import topics_named
 
-    found = topics_named(cluster, topics)
-    begins = spans(cluster, found, target_from(start, "--from"), None, committed_only)
-    ends = spans(cluster, found, target_from(until, "--until"), None, committed_only)
+    metadata = topics_named(cluster, topics)
+    begins = spans(cluster, metadata, target_from(start, "--from"), None, committed_only)
+    ends = spans(cluster, metadata, target_from(until, "--until"), None, committed_only)
     ranges: dict[str, Ranges] = {}
-    for topic in found:
+    for topic in metadata:
         name = topic.name or ""
-        led = {number for place, number in begins if place == name}
+        available = {number for topic_name, number in begins if topic_name == name}
         numbers = partitions or [each.partition_index for each in topic.partitions]
-        if missing := sorted(set(numbers) - led):
-            raise Failed(f"topic {name} has no partition {missing[0]} with a leader; it has {sorted(led)}")
+        if missing := sorted(set(numbers) - available):
+            raise Failed(
+                f"topic {name} has no partition {missing[0]} with a leader; it has {sorted(available)}"
+            )
         ranges[name] = {
             number: Range(
                 begins[name, number].target, max(begins[name, number].target, ends[name, number].target)
@@ -184,7 +199,7 @@ def ranges_of(
 
 @contextmanager
 def export_file(
-    kind: str,
+    file_format: str,
     target: str,
     path: str | None,
     topic: str,
@@ -192,7 +207,7 @@ def export_file(
     committed_only: bool,
     schemas: SchemaSource | None,
 ) -> Iterator[ExportFile]:
-    """path: of the file; None: there is none."""
+    """Open the export of one topic. `path` is None for segments and for standard output."""
     from pykbroker.cli.record_files.whole_files import whole
 
     file: ExportFile
@@ -205,25 +220,25 @@ def export_file(
         os.makedirs(target if path is None else os.path.dirname(path) or ".", exist_ok=True)
     except OSError as error:
         raise Failed(f"{target}: {error.strerror}") from error
-    own = directories(target, topic, partitions)
-    with whole(*(own.values() if path is None else [path])) as beside, ExitStack() as opened:
+    partition_dirs = partition_directories(target, topic, partitions)
+    with whole(*(partition_dirs.values() if path is None else [path])) as temporary, ExitStack() as opened:
         if path is None:
             from pykbroker.cli.record_files.segment_files import SegmentFiles
 
             ends = {number: each.end for number, each in partitions.items()}
-            file = SegmentFiles(dict(zip(own, beside, strict=True)), ends, committed_only)
-        elif kind == "parquet":
+            file = SegmentFiles(dict(zip(partition_dirs, temporary, strict=True)), ends, committed_only)
+        elif file_format == "parquet":
             from pykbroker.cli.record_files.parquet_file import ParquetFile
 
-            file = ParquetFile(beside[0], topic)
+            file = ParquetFile(temporary[0], topic)
         else:
-            file = JsonLinesFile(opened.enter_context(open(beside[0], "wb")), topic, schemas)
+            file = JsonLinesFile(opened.enter_context(open(temporary[0], "wb")), topic, schemas)
         yield file
         file.close()
 
 
-def copied(cluster: Cluster, topic: str, ranges: Ranges, file: ExportFile, committed_only: bool) -> int:
-    """How many records. Raises: OSError."""
+def copy_records(cluster: Cluster, topic: str, ranges: Ranges, file: ExportFile, committed_only: bool) -> int:
+    """Copy the records in these ranges to the file, and return their number."""
     from pykbroker.client.record_reader import RecordReader
 
     begins = {number: each.begin for number, each in ranges.items()}

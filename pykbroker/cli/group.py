@@ -1,4 +1,4 @@
-"""`pykbroker group`: lists, describes and deletes consumer groups, and resets their offsets."""
+"""`pykbroker group`: list, describe and delete groups, and reset their offsets. Kafka counterpart: ConsumerGroupCommand."""
 
 from __future__ import annotations
 
@@ -36,48 +36,50 @@ def list_groups(output: str = OUTPUT, cluster: Cluster = CLUSTER) -> None:
         {"name": row.name, "state": row.state or None, "type": row.type or row.protocol_type or None}
         for row in all_groups(cluster)
     ]
-    show(rows, output, if_none="There are no groups. A consumer with a group.id makes one.")
+    show(rows, output, if_none="There are no groups. A consumer with a group.id creates one.")
 
 
 @group.command("pykbroker group describe readers", "pykbroker group describe readers --output json")
 def describe(
     names: tuple[str, ...] = argument("NAME..."), output: str = OUTPUT, cluster: Cluster = CLUSTER
 ) -> None:
-    """Show who is in a group, what it has consumed, and how far behind it is."""
+    """Show a group's members, committed offsets and lag."""
     from pykbroker.client.group_descriptions import group_named
     from pykbroker.client.group_offsets import progress
 
     documents = []
     for name in names:
-        found = group_named(cluster, name)
-        rows = [progress_row(each) for each in progress(cluster, found)]
+        description = group_named(cluster, name)
+        rows = [progress_row(each) for each in progress(cluster, description)]
         if output == "json":
-            documents.append(group_document(found, rows))
+            documents.append(group_document(description, rows))
             continue
-        assignor = f", assignor {found.assignor}" if found.assignor else ""
-        members = counted(len(found.members), "member")
-        say(f"{name}  ({found.state.lower()}, {members}{assignor}, coordinator {found.coordinator})")
+        assignor = f", assignor {description.assignor}" if description.assignor else ""
+        members = counted(len(description.members), "member")
+        say(
+            f"{name}  ({description.state.lower()}, {members}{assignor}, coordinator {description.coordinator})"
+        )
         show(rows, output, indent="  ")
         tell_of_losses(name, [row["lag"] for row in rows])
-        idle = [f"{each.client_id}@{each.host}" for each in found.members if not each.places]
+        idle = [f"{each.client_id}@{each.host}" for each in description.members if not each.places]
         if idle:
-            say(f"  without a partition: {', '.join(idle)}")
+            say(f"  members without partitions: {', '.join(idle)}")
     if output == "json":
         show_json(documents)
 
 
 @group.command("pykbroker group delete readers", "pykbroker group delete readers --yes")
 def delete(names: tuple[str, ...] = argument("NAME..."), yes: bool = YES, cluster: Cluster = CLUSTER) -> None:
-    """Delete groups with their offsets."""
+    """Delete groups and their committed offsets."""
     from pykbroker.client.group_descriptions import delete_group, group_named, require_inactive
 
     for name in names:
         require_inactive(group_named(cluster, name), "a group with members cannot be deleted")
-    confirm(f"This deletes the offsets of {', '.join(names)}, for good. Go on?", yes)
+    confirm(f"This permanently deletes the offsets of {', '.join(names)}. Continue?", yes)
     for name in names:
         if error := delete_group(cluster, name):
             raise refusal(error.code, error.message, f"group {name}")
-        say(f"Group {name} is deleted.")
+        say(f"Deleted group {name}.")
 
 
 @group.command(
@@ -94,28 +96,31 @@ def reset(
     ),
     topics: tuple[str, ...] = option(
         "--topic NAME[:N,...]",
-        "Only this topic, or these partitions of it; may be repeated. [all of which it has consumed something]",
+        "Reset only this topic, or these partitions of it; may be repeated. [all topics with committed offsets]",
     ),
-    execute: bool = flag("Do it. Without this, it only shows what would change."),
+    execute: bool = flag("Apply the reset. Without this, only show the new offsets."),
     output: str = OUTPUT,
     cluster: Cluster = CLUSTER,
 ) -> None:
-    """Have a group go on at another place. Its consumers must not run."""
+    """Reset a consumer group's offsets.
+
+    Stop the group's consumers first.
+    """
     from pykbroker.client.group_offsets import set_offsets
     from pykbroker.client.offset_reset import planned
     from pykbroker.client.offset_target import target_from
 
-    where = target_from(target, "--to")
-    steps = planned(cluster, name, where, topics)
+    position = target_from(target, "--to")
+    changes = planned(cluster, name, position, topics)
     rows = [
         {"topic": each.place[0], "partition": each.place[1], "committed": each.now, "new": each.new}
-        for each in steps
+        for each in changes
     ]
     show(rows, output)
     if not execute:
-        note("Nothing was changed. Add --execute to do it.")
+        note("Nothing was changed. Add --execute to apply the reset.")
         return
-    set_offsets(cluster, name, {each.place: each.new for each in steps})
+    set_offsets(cluster, name, {each.place: each.new for each in changes})
 
 
 def progress_row(each: GroupProgress) -> dict[str, Any]:
@@ -129,16 +134,16 @@ def progress_row(each: GroupProgress) -> dict[str, Any]:
     }
 
 
-def group_document(found: Group, rows: list[dict[str, Any]]) -> dict[str, Any]:
+def group_document(description: Group, rows: list[dict[str, Any]]) -> dict[str, Any]:
     members = [
         {"id": each.member_id, "instance": each.instance_id, "client": each.client_id, "host": each.host}
-        for each in found.members
+        for each in description.members
     ]
     return {
-        "name": found.name,
-        "state": found.state,
-        "assignor": found.assignor or None,
-        "coordinator": found.coordinator,
+        "name": description.name,
+        "state": description.state,
+        "assignor": description.assignor or None,
+        "coordinator": description.coordinator,
         "members": members,
         "partitions": rows,
     }

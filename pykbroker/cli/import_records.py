@@ -1,8 +1,9 @@
-"""`pykbroker import`: writes to a topic what `pykbroker export` has written to a file, or others have.
+"""`pykbroker import`: write the records of a file to a topic. The file may come from `pykbroker export` or from other
+tools.
 
-An import that was interrupted can go on, because offsets tell how far it came: in a topic that was empty, the file's records
-of a partition have the offsets 0, 1, 2 ... in their order. `--resume` compares the last records of each partition before it
-believes that: one alone may well look like another.
+An interrupted import can be resumed, because the end offsets show how far it got: in a topic that was empty, the file's
+records for a partition have the offsets 0, 1, 2 and so on. `--resume` first checks this against the last records of
+each partition. It compares many, because a single record could match by chance.
 """
 
 from __future__ import annotations
@@ -26,19 +27,19 @@ if TYPE_CHECKING:
     from pykbroker.client.record_writer import RecordWriter
     from wire.records.record import Record
 
-    Placed = tuple[int, Piece]
-    """The partition that a piece goes to, and the piece."""
+    AssignedChunk = tuple[int, Piece]
+    """A chunk and its target partition."""
 
-COMPARED = 100  # records of a partition
-FILLED = "an import would double what an earlier one has written"
-
-
-class NoPartition(Failed):
-    """The topic lacks one that the file has."""
+COMPARED_RECORDS = 100  # per partition
+DUPLICATE_WARNING = "importing again could duplicate them"
 
 
-class Held(NamedTuple):
-    """What a partition has already. end: behind its last record, or behind a transaction's end. last: its last records."""
+class MissingPartition(Failed):
+    """The file has a partition that the topic lacks."""
+
+
+class PartitionTail(NamedTuple):
+    """The end offset and the last records of a non-empty partition. A transaction marker may follow the records."""
 
     end: int
     last: Sequence[Record]
@@ -52,212 +53,233 @@ class Held(NamedTuple):
 )
 def import_records(
     source: str = argument("FILE|DIR"),
-    topic: str = option("NAME", "It has to be there."),
-    by_key: bool = flag("Choose partitions as clients do, instead of keeping the file's."),
-    append: bool = flag("Write behind the records that the topic has already."),
-    resume: bool = flag("Write what an import that was interrupted has not written."),
-    compression: str = option("", usual="none", among=CODECS),
-    dry_run: bool = flag("Only read the file, and count its records."),
+    topic: str = option("NAME", "The topic to write to, which must exist."),
+    by_key: bool = flag("Partition the records by key instead of keeping the partitions in the file."),
+    append: bool = flag("Append to a topic that already has records."),
+    resume: bool = flag("Write only the records that an interrupted import did not write."),
+    compression: str = option("", "The codec for new batches.", usual="none", among=CODECS),
+    dry_run: bool = flag("Only read the file and count its records."),
     cluster: Cluster = CLUSTER,
 ) -> None:
-    """Write the records of a file to a topic.
+    """Import records from a file into a topic.
 
-    FILE has JSON lines, CSV, Parquet or a segment of Kafka's; DIR has segments. `-` is standard input: JSON lines or CSV.
+    FILE is JSON Lines, CSV, Parquet or a Kafka log segment. DIR contains segments. `-` reads JSON Lines or CSV from
+    standard input.
     """
     from pykbroker.cli.record_files.import_source import read_source
     from pykbroker.client.record_writer import RecordWriter
 
     if append and resume:
-        raise Failed("--append writes all of the file, and --resume what is missing: give one", exit_code=2)
+        raise Failed(
+            "--append writes the whole file, and --resume only the missing records; use only one", exit_code=2
+        )
     if resume and source == "-":
-        raise Failed("--resume reads the file twice, so it cannot be standard input", exit_code=2)
+        raise Failed("--resume reads the file twice, so it cannot read standard input", exit_code=2)
     writer = RecordWriter(cluster, topic, CODECS.index(compression))
-    held = {} if append else held_by(cluster, topic)
-    if held and not resume and not dry_run:
+    tails = {} if append else read_tails(cluster, topic)
+    if tails and not resume and not dry_run:
         if source != "-":
-            next(read_source(source, topic), None)  # what is wrong with the file comes first
-        count = counted(sum(each.end for each in held.values()), "record")
-        helps = "--resume writes only what is missing of this file, --append writes all of it once more"
-        raise Failed(f"topic {topic} has {count} already, and {FILLED}; {helps}")
+            next(read_source(source, topic), None)  # Report an unreadable file first.
+        count = counted(sum(each.end for each in tails.values()), "record")
+        hint = "--resume writes only the missing records of this file, and --append writes all of them"
+        raise Failed(f"topic {topic} already has {count}, and {DUPLICATE_WARNING}; {hint}")
 
-    def placed() -> Iterator[Placed]:
-        return in_partitions(read_source(source, topic), writer.partitions, by_key, topic)
+    def read_chunks() -> Iterator[AssignedChunk]:
+        return assign_partitions(read_source(source, topic), writer.partitions, by_key, topic)
 
     if dry_run:
         counts = Counter[int]()
-        for number, piece in placed():
-            counts[number] += 0 if piece.is_aborted else piece.count
+        for number, chunk in read_chunks():
+            counts[number] += 0 if chunk.is_aborted else chunk.count
         show([{"partition": number, "records": counts[number]} for number in sorted(counts)], "table")
         note("Nothing was written.")
         return
     if source != "-" and not by_key:
-        require_partitions(placed())
+        require_partitions(read_chunks())
     if resume:
-        require_beginning(placed(), held, f"topic {topic}", source)
-    there = {number: each.end for number, each in held.items()}
-    oldest_ms = write(writer, missing(placed(), there), topic, None if append else there)
+        require_prefix(read_chunks(), tails, f"topic {topic}", source)
+    imported = {number: each.end for number, each in tails.items()}
+    oldest_ms = write_chunks(
+        writer, skip_imported(read_chunks(), imported), topic, None if append else imported
+    )
     if oldest_ms is not None:
-        tell_of_retention(cluster, topic, oldest_ms)
+        warn_about_retention(cluster, topic, oldest_ms)
 
 
-def held_by(cluster: Cluster, topic: str) -> dict[int, Held]:
-    """The partitions that have records."""
+def read_tails(cluster: Cluster, topic: str) -> dict[int, PartitionTail]:
+    """Read the tail of each partition that has records."""
     from pykbroker.client.offset_target import Target, spans
     from pykbroker.client.record_reader import RecordReader
     from pykbroker.client.topic_lookup import topics_named
 
-    found = spans(cluster, topics_named(cluster, [topic]), Target(shift=-COMPARED), None)
-    filled = {number: span for (_, number), span in found.items() if span.end > span.first}
-    ends = {number: span.end for number, span in filled.items()}
-    reader = RecordReader(cluster, topic, {number: span.target for number, span in filled.items()}, ends)
+    ranges = spans(cluster, topics_named(cluster, [topic]), Target(shift=-COMPARED_RECORDS), None)
+    non_empty = {number: span for (_, number), span in ranges.items() if span.end > span.first}
+    ends = {number: span.end for number, span in non_empty.items()}
+    reader = RecordReader(cluster, topic, {number: span.target for number, span in non_empty.items()}, ends)
     last: dict[int, list[Record]] = defaultdict(list)
     while reader.open_partitions():
         for each in reader.more():
             last[each.partition].append(each.record)
-    return {number: Held(end, last[number]) for number, end in ends.items()}
+    return {number: PartitionTail(end, last[number]) for number, end in ends.items()}
 
 
-def in_partitions(pieces: Iterable[Piece], partitions: int, by_key: bool, topic: str) -> Iterator[Placed]:
-    """Raises: Failed, where the topic lacks a partition."""
+def assign_partitions(
+    chunks: Iterable[Piece], partitions: int, by_key: bool, topic: str
+) -> Iterator[AssignedChunk]:
+    """Assign each chunk to a partition. Raise MissingPartition if the topic lacks one."""
     from pykbroker.client.partitioner import partition_of
     from pykbroker.client.pieces import together
 
-    turn = 0
-    for piece in pieces:
-        if piece.partition is not None and not by_key:
-            if piece.partition >= partitions:
-                helps = f"`pykbroker topic alter {topic} --partitions {piece.partition + 1}` adds some, --by-key needs none"
-                has = counted(partitions, "partition")
-                raise NoPartition(
-                    f"the file has partition {piece.partition}, and topic {topic} has {has}; {helps}"
+    keyless_count = 0
+    for chunk in chunks:
+        if chunk.partition is not None and not by_key:
+            if chunk.partition >= partitions:
+                hint = (
+                    f"run `pykbroker topic alter {topic} --partitions {chunk.partition + 1}`, or use --by-key"
                 )
-            yield (piece.partition, piece)
-        elif not piece.is_aborted:
-            found: dict[int | None, list[Record]] = {}
-            for record in piece.opened():
-                # Those without a key take turns, and in the same way each time.
-                turn += record.key is None
-                number = turn % partitions if record.key is None else partition_of(record.key, partitions)
-                found.setdefault(number, []).append(record)
-            of_brokers = found.keys() if piece.has_broker_times else ()
-            for each in together(found, of_brokers):
+                existing = counted(partitions, "partition")
+                raise MissingPartition(
+                    f"the file has partition {chunk.partition}, and topic {topic} has {existing}; {hint}"
+                )
+            yield (chunk.partition, chunk)
+        elif not chunk.is_aborted:
+            by_partition: dict[int | None, list[Record]] = {}
+            for record in chunk.opened():
+                # Records without a key are distributed round-robin, so that a resumed import places them alike.
+                keyless_count += record.key is None
+                number = (
+                    keyless_count % partitions if record.key is None else partition_of(record.key, partitions)
+                )
+                by_partition.setdefault(number, []).append(record)
+            append_time_partitions = by_partition.keys() if chunk.has_broker_times else ()
+            for each in together(by_partition, append_time_partitions):
                 yield (each.partition or 0, each._replace(offset=-1))
 
 
-def require_partitions(pieces: Iterable[Placed]) -> None:
-    """Before anything is written."""
+def require_partitions(chunks: Iterable[AssignedChunk]) -> None:
+    """Read the whole file to check that the topic has its partitions, before anything is written."""
     count = 0
     with Progress() as progress:
         try:
-            for _, piece in pieces:
-                count += piece.count
-                progress.tell(f"{count:,} records looked through")
-        except NoPartition:
+            for _, chunk in chunks:
+                count += chunk.count
+                progress.tell(f"{count:,} records checked")
+        except MissingPartition:
             raise
-        except Failed:  # what stands before that can be written
+        except Failed:  # The records before a malformed one can still be written.
             pass
 
 
-def require_beginning(pieces: Iterable[Placed], held: Mapping[int, Held], topic: str, source: str) -> None:
-    """Raises: Failed, unless each partition ends with records that the file has in these places."""
-    left = dict(held)
+def require_prefix(
+    chunks: Iterable[AssignedChunk], tails: Mapping[int, PartitionTail], topic: str, source: str
+) -> None:
+    """Raise CommandError unless the last records of each partition match the file's records at the same positions."""
+    remaining = dict(tails)
     passed = Counter[int]()
-    for number, piece in pieces:
-        if not left:
+    for number, chunk in chunks:
+        if not remaining:
             return
-        if piece.is_aborted or number not in left:
+        if chunk.is_aborted or number not in remaining:
             continue
         before = passed[number]
-        passed[number] += piece.count
-        end, last = left[number]
-        if passed[number] < end - COMPARED:
-            continue  # it need not be opened
-        records = piece.opened()
-        here = [each for each in last if before <= each.offset < passed[number]]
-        differs = any(records[each.offset - before][2:] != each[2:] for each in here)
+        passed[number] += chunk.count
+        end, last = remaining[number]
+        if passed[number] < end - COMPARED_RECORDS:
+            continue  # No need to decode it.
+        records = chunk.opened()
+        overlap = [each for each in last if before <= each.offset < passed[number]]
+        differs = any(records[each.offset - before][2:] != each[2:] for each in overlap)
         if passed[number] >= end:
-            del left[number]
-            differs |= not last or last[-1].offset != end - 1  # a transaction's end stands there
+            del remaining[number]
+            differs |= not last or last[-1].offset != end - 1  # The last offset is a transaction marker.
         if differs:
-            others = f"partition {number} has others among its last records"
+            mismatch = f"the last records of partition {number} differ"
             raise Failed(
-                f"{topic} does not have the beginning of {source}: {others}; --append writes all of it"
+                f"{topic} is not a partial import of {source}: {mismatch}; --append writes the whole file"
             )
-    if left:
-        number = min(left)
-        more = f"partition {number} has {left[number].end} records, and the file {passed[number]}"
-        raise Failed(f"{topic} does not have the beginning of {source}: {more}; --append writes all of it")
+    if remaining:
+        number = min(remaining)
+        excess = f"partition {number} has {remaining[number].end} records, and the file has {passed[number]}"
+        raise Failed(f"{topic} is not a partial import of {source}: {excess}; --append writes the whole file")
 
 
-def missing(pieces: Iterable[Placed], there: Mapping[int, int]) -> Iterator[Placed]:
-    """there: partition -> how many of its records are there already."""
-    left = Counter(there)
-    for number, piece in pieces:
-        skipped = 0 if piece.is_aborted else min(left[number], piece.count)
-        left[number] -= skipped
+def skip_imported(chunks: Iterable[AssignedChunk], imported: Mapping[int, int]) -> Iterator[AssignedChunk]:
+    """Skip the first records of each partition. `imported` says how many the topic already has."""
+    remaining = Counter(imported)
+    for number, chunk in chunks:
+        skipped = 0 if chunk.is_aborted else min(remaining[number], chunk.count)
+        remaining[number] -= skipped
         if not skipped:
-            yield (number, piece)
-        elif skipped < piece.count:
-            records: Sequence[Record] = piece.opened()[skipped:]
+            yield (number, chunk)
+        elif skipped < chunk.count:
+            records: Sequence[Record] = chunk.opened()[skipped:]
             yield (
                 number,
-                piece._replace(offset=records[0].offset, count=len(records), records=records, batch=None),
+                chunk._replace(offset=records[0].offset, count=len(records), records=records, batch=None),
             )
 
 
-def write(
-    writer: RecordWriter, pieces: Iterable[Placed], topic: str, there: Mapping[int, int] | None
+def write_chunks(
+    writer: RecordWriter, chunks: Iterable[AssignedChunk], topic: str, imported: Mapping[int, int] | None
 ) -> int | None:
-    """there: partition -> how many of the file's records it has; None: it has others, too.
+    """Write the chunks, and report what differs from the file. Return the oldest timestamp, unless the broker replaced
+    it.
 
-    The time of the oldest record, if the broker keeps it. Also says what is not as it was.
+    `imported` is the number of the file's records in each partition, or None when appending.
     """
-    aborted, has_moved, had_broker_times = 0, False, False
+    aborted, has_new_offsets, had_append_time = 0, False, False
     oldest_ms: int | None = None
-    can_resume, ends = there is not None, Counter(there)
+    can_resume, ends = imported is not None, Counter(imported)
     try:
         with Progress() as progress:
-            for number, piece in pieces:
-                if piece.is_aborted:
-                    aborted += piece.count
+            for number, chunk in chunks:
+                if chunk.is_aborted:
+                    aborted += chunk.count
                     continue
-                offset = writer.write_piece(number, piece)
-                # If others write, too, or have written, offsets do not tell how far this came.
+                offset = writer.write_piece(number, chunk)
+                # If another producer has written too, the offsets no longer show how far the import got.
                 can_resume &= offset == ends[number]
-                ends[number] = offset + piece.count
-                oldest_ms = piece.first_ms if oldest_ms is None else min(oldest_ms, piece.first_ms)
-                has_moved |= piece.offset not in (-1, offset)
-                had_broker_times |= piece.has_broker_times
+                ends[number] = offset + chunk.count
+                oldest_ms = chunk.first_ms if oldest_ms is None else min(oldest_ms, chunk.first_ms)
+                has_new_offsets |= chunk.offset not in (-1, offset)
+                had_append_time |= chunk.has_broker_times
                 progress.tell(f"{writer.written:,} records")
     except BaseException:
         if writer.written:
-            rest = "; the same command with --resume writes the rest"
+            rest = "; run the same command with --resume to write the rest"
             if not can_resume:
-                rest = "" if there is None else "; --resume cannot go on, since the topic has had others, too"
+                rest = (
+                    ""
+                    if imported is None
+                    else "; --resume will not work, because the topic has other records too"
+                )
             sent = counted(writer.written, "record")
-            note(f"Not all was written: {sent} went to {topic}{rest}.")
+            note(f"The import is incomplete: {sent} written to {topic}{rest}.")
         raise
     note(f"{counted(writer.written, 'record')} written to {topic}")
     if aborted:
-        note(f"{counted(aborted, 'record')} of transactions that were not committed left out")
-    if has_moved:
-        note("Their offsets are new ones, so offsets that groups have committed do not fit.")
+        note(f"{counted(aborted, 'record')} of aborted or open transactions skipped")
+    if has_new_offsets:
+        note("The records have new offsets, so committed offsets from the original topic do not apply.")
     if writer.has_new_times:
-        note(f"Their timestamps are new: {topic} has message.timestamp.type=LogAppendTime.")
-    elif had_broker_times:
-        note("Their timestamps are as they were, but count as CreateTime now, not LogAppendTime.")
+        note(f"The broker replaced the timestamps, because {topic} has message.timestamp.type=LogAppendTime.")
+    elif had_append_time:
+        note("The timestamps are unchanged, but their type is now CreateTime instead of LogAppendTime.")
     return None if writer.has_new_times else oldest_ms
 
 
-def tell_of_retention(cluster: Cluster, topic: str, oldest_ms: int) -> None:
-    """Brokers delete what is older than a topic keeps it, also if it has only just come."""
+def warn_about_retention(cluster: Cluster, topic: str, oldest_ms: int) -> None:
+    """Warn if retention will delete imported records because of their old timestamps."""
     from pykbroker.client.config_requests import TOPIC, configs_of
 
     try:
         settings = {each.name: each.value or "" for each in configs_of(cluster, TOPIC, topic)}
-    except Failed:  # whoever writes to a topic may not be allowed to see its settings
+    except Failed:  # A producer may lack the DescribeConfigs permission.
         return
-    kept_ms = int(settings.get("retention.ms", -1))
-    if "delete" in settings.get("cleanup.policy", "") and 0 <= kept_ms < SystemClock().now_ms() - oldest_ms:
+    retention_ms = int(settings.get("retention.ms", -1))
+    if (
+        "delete" in settings.get("cleanup.policy", "")
+        and 0 <= retention_ms < SystemClock().now_ms() - oldest_ms
+    ):
         keeps = f"`pykbroker topic alter {topic} --set retention.ms=-1` keeps them"
-        note(f"Some are older than retention.ms of {topic}, and will be deleted soon; {keeps}.")
+        note(f"Some records are older than the retention.ms of {topic} and will soon be deleted; {keeps}.")

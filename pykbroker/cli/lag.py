@@ -1,4 +1,4 @@
-"""`pykbroker lag`: how far groups are behind."""
+"""`pykbroker lag`: the consumer lag of groups, summed per topic."""
 
 from __future__ import annotations
 
@@ -18,48 +18,48 @@ if TYPE_CHECKING:
     from pykbroker.client.group_offsets import GroupProgress
     from pykbroker.client.group_requests import Group
 
-PAUSE_S = 1.0
-READ_BY_NOBODY = (
-    "has committed nothing in {count} of {topic}. All that is there counts as not consumed: the group skips it only if its"
-    " consumers have auto.offset.reset=latest. Kafka's tools leave {them} out."
+REFRESH_INTERVAL_S = 1.0
+UNCOMMITTED_WARNING = (
+    "has no committed offset in {count} of {topic}, so all records there count as lag. The group skips them only if its"
+    " consumers have auto.offset.reset=latest. Kafka's tools omit {them}."
 )
 
 
 @command("pykbroker lag", "pykbroker lag readers --output json", "pykbroker lag -f")
 def lag(
     groups: tuple[str, ...] = argument("[GROUP]..."),
-    follow: bool = flag("Print it again whenever it has changed, until Ctrl-C.", "--follow -f"),
+    follow: bool = flag("Print the lag again whenever it changes, until Ctrl-C.", "--follow -f"),
     output: str = OUTPUT,
     cluster: Cluster = CLUSTER,
 ) -> None:
-    """Show how many records groups have not consumed yet.
+    """Show the consumer lag of groups.
 
-    It tells a sum for each topic; `pykbroker group describe` has the partitions.
+    It prints the sum for each topic. `pykbroker group describe` shows each partition.
     """
-    before = None
-    trouble = ""
+    previous = None
+    last_error = ""
     while True:
         try:
-            found = readers_of(cluster, groups)
-            rows = [row for group, partitions in found for row in lag_rows(group, partitions)]
-            if rows != before:
-                if before is not None and output == "table":
+            lags = fetch_lags(cluster, groups)
+            rows = [row for group, partitions in lags for row in lag_rows(group, partitions)]
+            if rows != previous:
+                if previous is not None and output == "table":
                     say(f"\n{time.strftime('%H:%M:%S')}")
-                tell_lags(found, rows, output)
-            before, trouble = rows, ""
-        except NotReached as error:  # a broker restarts
-            if not follow or before is None:
+                print_lags(lags, rows, output)
+            previous, last_error = rows, ""
+        except NotReached as error:  # A broker may be restarting.
+            if not follow or previous is None:
                 raise
-            if str(error) != trouble:
-                trouble = str(error)
-                note(f"{trouble}. It is asked again.")
+            if str(error) != last_error:
+                last_error = str(error)
+                note(f"{last_error}. Retrying.")
         if not follow:
             return
-        time.sleep(PAUSE_S)
+        time.sleep(REFRESH_INTERVAL_S)
 
 
-def readers_of(cluster: Cluster, names: Sequence[str]) -> list[tuple[Group, list[GroupProgress]]]:
-    """names: none stands for all that read topics."""
+def fetch_lags(cluster: Cluster, names: Sequence[str]) -> list[tuple[Group, list[GroupProgress]]]:
+    """Return the named groups, or all consuming groups, each with the lag of its partitions."""
     from pykbroker.client.group_descriptions import all_groups, group_named, groups_if_any
     from pykbroker.client.group_offsets import progress_of
     from pykbroker.client.group_requests import READERS
@@ -67,15 +67,17 @@ def readers_of(cluster: Cluster, names: Sequence[str]) -> list[tuple[Group, list
     if names:
         groups = [group_named(cluster, name) for name in dict.fromkeys(names)]
     else:
-        there = {row.name: row.coordinator for row in all_groups(cluster) if row.protocol_type in READERS}
-        found = groups_if_any(cluster, there)
-        groups = [found[name] for name in there if name in found]
+        coordinators = {
+            row.name: row.coordinator for row in all_groups(cluster) if row.protocol_type in READERS
+        }
+        described = groups_if_any(cluster, coordinators)
+        groups = [described[name] for name in coordinators if name in described]
     partitions = progress_of(cluster, groups)
     return [(group, partitions[group.name]) for group in groups]
 
 
 def lag_rows(group: Group, partitions: Iterable[GroupProgress]) -> list[dict[str, Any]]:
-    """One for each topic."""
+    """Return one table row for each topic."""
     from pykbroker.client.group_offsets import total_lag
 
     return [
@@ -83,52 +85,51 @@ def lag_rows(group: Group, partitions: Iterable[GroupProgress]) -> list[dict[str
             "group": group.name,
             "state": group.state,
             "topic": topic,
-            "partitions": len(own),
-            "lag": total_lag(each.lag for each in own),
-            "kafka_lag": total_lag(each.kafkas_lag for each in own),
+            "partitions": len(of_topic),
+            "lag": total_lag(each.lag for each in of_topic),
+            "kafka_lag": total_lag(each.kafkas_lag for each in of_topic),
         }
-        for topic, own in by_topic(partitions).items()
+        for topic, of_topic in by_topic(partitions).items()
     ]
 
 
 def by_topic(partitions: Iterable[GroupProgress]) -> Mapping[str, list[GroupProgress]]:
-    found = defaultdict(list)
+    grouped = defaultdict(list)
     for each in partitions:
-        found[each.place[0]].append(each)
-    return found
+        grouped[each.place[0]].append(each)
+    return grouped
 
 
-def tell_lags(
-    found: Sequence[tuple[Group, list[GroupProgress]]], rows: Sequence[dict[str, Any]], output: str
+def print_lags(
+    lags: Sequence[tuple[Group, list[GroupProgress]]], rows: Sequence[dict[str, Any]], output: str
 ) -> None:
-    """Kafka's own figure stands beside ours where they differ."""
+    """Print the lags, with a column for Kafka's figure if it differs from ours."""
     if all(row["lag"] == row["kafka_lag"] for row in rows):
         rows = [{name: value for name, value in row.items() if name != "kafka_lag"} for row in rows]
     show(rows, output)
-    for group, partitions in found:
+    for group, partitions in lags:
         tell_of_losses(group.name, [each.lag for each in partitions])
-        for topic, own in by_topic(partitions).items():
-            if unread := [each for each in own if each.lag and each.committed is None]:
-                count, them = counted(len(unread), "partition"), "it" if len(unread) == 1 else "them"
-                said = READ_BY_NOBODY.format(count=count, topic=topic, them=them)
-                note(f"Group {group.name} {said}")
-    unknown = sum(each.lag is None for _, partitions in found for each in partitions)
+        for topic, of_topic in by_topic(partitions).items():
+            if uncommitted := [each for each in of_topic if each.lag and each.committed is None]:
+                count, them = (
+                    counted(len(uncommitted), "partition"),
+                    "that partition" if len(uncommitted) == 1 else "those partitions",
+                )
+                warning = UNCOMMITTED_WARNING.format(count=count, topic=topic, them=them)
+                note(f"Group {group.name} {warning}")
+    unknown = sum(each.lag is None for _, partitions in lags for each in partitions)
     if unknown:
-        note(
-            f"The lag of {counted(unknown, 'partition')} is unknown, and not in these sums: there is no leader."
-        )
+        note(f"The sums omit {counted(unknown, 'partition')} without a leader, whose lag is unknown.")
     if not rows and output == "table":
-        note("No group has consumed anything yet.")
+        note("No group has committed offsets or assigned partitions.")
 
 
 def tell_of_losses(group: str, lags: Iterable[int | None]) -> None:
-    """What becomes of consumers that stand behind the end of partitions."""
+    """Warn if a group's committed offsets are after the end offsets of partitions."""
     count = sum(each is not None and each < 0 for each in lags)
     if count:
-        where = (
-            f"{counted(count, 'partition')} end{'s' * (count == 1)} before what group {group} has committed"
-        )
+        problem = f"{counted(count, 'partition')} end{'s' * (count == 1)} before the committed offset of group {group}"
         note(
-            f"{where}: records were lost. Its consumers go on where their auto.offset.reset says; `pykbroker group reset"
-            f" {group} --to latest --execute` has them get what comes from now on, `--to earliest` all that is there."
+            f"{problem}: records were lost. Its consumers will apply auto.offset.reset. `pykbroker group reset"
+            f" {group} --to latest --execute` skips to new records, and `--to earliest` reads all remaining ones."
         )

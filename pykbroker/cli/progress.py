@@ -1,6 +1,6 @@
-"""How far something is that lasts longer than a second: one line on a terminal, and nothing in a script's output.
+"""A progress line for operations that take more than a second. It appears only on a terminal.
 
-What lasts for minutes adds a line there now and then, so that whoever reads the log of a CI job knows that it goes on.
+Operations that take minutes can also print occasional lines elsewhere, so that a CI log shows that they are running.
 """
 
 from __future__ import annotations
@@ -11,11 +11,11 @@ from pykbroker.cli.terminal_text import room_on, width_of
 from pykbroker.machine.clock import SystemClock
 
 EACH_MS = 1000
-LINE_EACH_MS = 15_000
+LOG_INTERVAL_MS = 15_000
 
 
 class Progress:
-    """A context manager, which takes its line away at the end. in_logs: tells also where no terminal is."""
+    """A context manager that erases its line on exit. With `in_logs`, it also reports if there is no terminal."""
 
     def __init__(self, *, in_logs: bool = False) -> None:
         self._in_logs = in_logs
@@ -24,14 +24,14 @@ class Progress:
         self._width = 0
 
     def begin(self, text: str) -> None:
-        """Shown at once: for what takes long before there is anything to count."""
+        """Show a message at once, for a long phase with nothing to count."""
         if sys.stderr.isatty():
             self._show(text)
         elif self._in_logs:
             print(text, file=sys.stderr, flush=True)
 
     def tell(self, text: str) -> None:
-        """Shown at most once a second; in a log much less often."""
+        """Update the line, at most once a second on a terminal and less often in a log."""
         now_ms = self._clock.monotonic_ms()
         if now_ms < self._next_ms:
             return
@@ -39,16 +39,16 @@ class Progress:
             self._next_ms = now_ms + EACH_MS
             self._show(text)
         elif self._in_logs:
-            self._next_ms = now_ms + LINE_EACH_MS
+            self._next_ms = now_ms + LOG_INTERVAL_MS
             print(text, file=sys.stderr, flush=True)
 
     def _show(self, text: str) -> None:
-        """What does not fit is left out: in a second line, nobody could take it away."""
-        room = (room_on(sys.stderr) or len(text) + 1) - 1
-        text = text[:room]
-        while width_of(text) > room:
+        """Show the text, truncated to the terminal's width, because a wrapped line could not be erased."""
+        columns = (room_on(sys.stderr) or len(text) + 1) - 1
+        text = text[:columns]
+        while width_of(text) > columns:
             text = text[:-1]
-        self._width = min(max(self._width, len(text)), room)
+        self._width = min(max(self._width, len(text)), columns)
         sys.stderr.write(f"\r{text.ljust(self._width)}")
         sys.stderr.flush()
 

@@ -1,4 +1,4 @@
-"""The part that `pykbroker serve` takes in a metadata quorum, from its settings, its log directories and its host."""
+"""The role of a `pykbroker serve` node in a metadata quorum, derived from its settings, its log directories and its host."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def plan_metadata_ports(
     listeners = () if plan is None else plan.listeners
     if plan is not None and zookeeper_listen is not None:
         if zookeeper_listen in (f"{bracketed(each.host or '0.0.0.0')}:{each.port}" for each in listeners):
-            zookeeper_listen = None  # The controller listener serves the same, with its own security.
+            zookeeper_listen = None  # The controller listener serves that address, with its own security.
         elif plan.is_ensemble_member or not plan.is_broker:
             logger.warning(
                 "Ignoring --zookeeper-listen: voters serve the metadata on their controller listeners"
@@ -39,7 +39,7 @@ def plan_metadata_ports(
 
 
 def plan_quorum(config: BrokerConfig, paths: DataPaths) -> QuorumPlan | None:
-    """Return and log the node's plan, or None if it has no part in a quorum. Raise ConfigError."""
+    """Log and return the node's plan, or None if it has no role in a quorum. Raise ConfigError."""
     if not config.listing(VOTERS) and (initial := _initial_controllers(paths)):
         config = BrokerConfig({**config.given, VOTERS: initial})
 
@@ -47,7 +47,8 @@ def plan_quorum(config: BrokerConfig, paths: DataPaths) -> QuorumPlan | None:
         from pykbroker.machine.network import reaches_listener
 
         reaches = reaches_listener(bound_host, host)
-        # A name that does not resolve may be a node that has not started yet. It is this node only if that has run alone.
+        # An unresolvable name may be a node that has not started yet. Assume that it is this node only if this node has
+        # run standalone.
         return _has_standalone_metadata(paths) if reaches is None else reaches
 
     plan = place_of(config, is_a_container(os.environ), is_local)

@@ -1,4 +1,4 @@
-"""`pykbroker reassign`: moves partitions to other brokers, and shows what moves."""
+"""`pykbroker reassign`: start, list and cancel partition reassignments. Kafka counterpart: ReassignPartitionsCommand."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ from pykbroker.text.words import list_of
 
 @command_group("pykbroker reassign move orders --brokers 1,2,3", "pykbroker reassign list", usual="list")
 def reassign() -> None:
-    """Move partitions to other brokers."""
+    """Reassign partitions to other brokers."""
 
 
 @reassign.command("pykbroker reassign list", name="list")
 def list_moves(output: str = OUTPUT, cluster: Cluster = CLUSTER) -> None:
-    """List partitions that are moving now."""
+    """List ongoing reassignments."""
     from pykbroker.client.partition_moves import moving
 
     rows = [
         {"topic": topic, "partition": number, "replicas": replicas, "adding": adding, "removing": removing}
         for (topic, number), (replicas, adding, removing) in moving(cluster).items()
     ]
-    show(rows, output, if_none="Nothing is moving.")
+    show(rows, output, if_none="There are no ongoing reassignments.")
 
 
 @reassign.command(
@@ -39,74 +39,79 @@ def list_moves(output: str = OUTPUT, cluster: Cluster = CLUSTER) -> None:
 )
 def move(
     topics: tuple[str, ...] = argument("TOPIC..."),
-    brokers: str | None = option("N,...", "Which are to have the partitions. [all]"),
-    replicas: int | None = option("N", "Of each partition. [as many as now]", least=1),
-    execute: bool = flag("Do it. Without this, it only shows what would move."),
-    wait: bool = flag("With --execute: until all is where it should be."),
+    brokers: str | None = option("N,...", "The IDs of the target brokers. [all]"),
+    replicas: int | None = option("N", "The new replication factor. [unchanged]", least=1),
+    execute: bool = flag("Start the reassignment. Without this, only show the plan."),
+    wait: bool = flag("With --execute, wait until the reassignment completes."),
     output: str = OUTPUT,
     cluster: Cluster = CLUSTER,
 ) -> None:
-    """Spread topics evenly over brokers, moving as little as possible."""
+    """Spread the replicas of topics evenly over brokers.
+
+    It moves as few replicas as possible, and respects racks if all target brokers have one.
+    """
     from pykbroker.client import partition_moves
     from pykbroker.client.topic_lookup import partitions_in, topics_named
 
-    found = topics_named(cluster, topics)
-    there = list(cluster.nodes())
-    chosen = there if brokers is None else numbers_of("--brokers", brokers)
-    if missing := sorted(set(chosen) - set(there)):
-        raise Failed(f"broker {missing[0]} is not there; there are: {', '.join(map(str, there))}")
+    metadata = topics_named(cluster, topics)
+    live = list(cluster.nodes())
+    chosen = live if brokers is None else numbers_of("--brokers", brokers)
+    if missing := sorted(set(chosen) - set(live)):
+        raise Failed(
+            f"broker {missing[0]} is not available; the live brokers are {', '.join(map(str, live))}"
+        )
     racks = partition_moves.racks_of(cluster, chosen)
-    leaving = {place: each.removing for place, each in partition_moves.moving(cluster).items()}
-    now = {
-        place: [node for node in each.replica_nodes if node not in leaving.get(place, ())]
-        for place, each in partitions_in(found).items()
+    removing = {tp: each.removing for tp, each in partition_moves.moving(cluster).items()}
+    current = {
+        tp: [node for node in each.replica_nodes if node not in removing.get(tp, ())]
+        for tp, each in partitions_in(metadata).items()
     }
-    new = spread_topics(now, chosen, racks if len(racks) == len(chosen) else {}, replicas)
-    moves = {place: wanted for place, wanted in new.items() if wanted != now[place]}
+    new = spread_topics(current, chosen, racks if len(racks) == len(chosen) else {}, replicas)
+    moves = {tp: target for tp, target in new.items() if target != current[tp]}
     rows = [
-        {"topic": place[0], "partition": place[1], "now": now[place], "new": wanted}
-        for place, wanted in moves.items()
+        {"topic": tp[0], "partition": tp[1], "now": current[tp], "new": target}
+        for tp, target in moves.items()
     ]
     show(rows, output)
     if not moves:
-        note("All partitions are where they should be.")
+        note("No partition needs to be reassigned.")
     elif execute:
         partition_moves.move_partitions(cluster, moves)
         if wait:
-            wait_for(cluster, moves)
-            note("All partitions are where they should be.")
+            wait_for_reassignments(cluster, moves)
+            note("The reassignment is complete.")
         else:
-            note("They are moving; `pykbroker reassign list` shows what is left.")
+            note("The reassignment has started; `pykbroker reassign list` shows its progress.")
     else:
-        note("Nothing was changed. Add --execute to do it.")
+        note("Nothing was changed. Add --execute to start the reassignment.")
 
 
 @reassign.command("pykbroker reassign cancel orders")
 def cancel(topics: tuple[str, ...] = argument("TOPIC..."), cluster: Cluster = CLUSTER) -> None:
-    """Have partitions that are moving stay where they were."""
+    """Cancel the ongoing reassignments of topics."""
     from pykbroker.client import partition_moves
 
-    found = [place for place in partition_moves.moving(cluster) if place[0] in topics]
-    if not found:
-        raise Failed(f"nothing of {', '.join(topics)} is moving")
-    partition_moves.move_partitions(cluster, dict.fromkeys(found))
-    say(f"Partitions that stay where they were: {', '.join(f'{topic}-{number}' for topic, number in found)}")
+    ongoing = [tp for tp in partition_moves.moving(cluster) if tp[0] in topics]
+    if not ongoing:
+        raise Failed(f"no partition of {', '.join(topics)} is being reassigned")
+    partition_moves.move_partitions(cluster, dict.fromkeys(ongoing))
+    say(f"Cancelled the reassignment of {', '.join(f'{topic}-{number}' for topic, number in ongoing)}")
 
 
-def wait_for(cluster: Cluster, moves: Mapping[Place, object]) -> None:
-    """Until none of these partitions moves any more."""
+def wait_for_reassignments(cluster: Cluster, moves: Mapping[Place, object]) -> None:
+    """Wait until the reassignments of these partitions have completed."""
     from pykbroker.client.cluster import PAUSE_S
     from pykbroker.client.partition_moves import moving
 
     with Progress() as progress:
-        while left := moves.keys() & moving(cluster).keys():
-            progress.tell(f"{len(left)} of {len(moves)} partitions are still moving")
+        while remaining := moves.keys() & moving(cluster).keys():
+            progress.tell(f"{len(remaining)} of {len(moves)} partitions are still being reassigned")
             time.sleep(PAUSE_S)
 
 
 def numbers_of(option: str, text: str) -> list[int]:
-    """Of brokers, as 1,2,3."""
+    """Parse a list of broker IDs, such as 1,2,3."""
     parts = list_of(text)
     if not parts or not all(part.isascii() and part.isdigit() for part in parts):
-        raise Failed(f"{option} {text}: give numbers of brokers, such as 1,2,3", exit_code=2)
+        raise Failed(f"{option} {text}: give broker IDs, such as 1,2,3", exit_code=2)
     return sorted(set(map(int, parts)))

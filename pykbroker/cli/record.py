@@ -1,4 +1,4 @@
-"""`pykbroker record`: writes down what clients ask and brokers answer, for `pykbroker replay`."""
+"""`pykbroker record`: record requests and responses for `pykbroker replay`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pykbroker.machine.this_process import awaited_end
 from pykbroker.text.words import counted
 
 MEGABYTE = 1_000_000
-WAITING_MEGABYTES = 256
+MAX_BUFFERED_MEGABYTES = 256
 
 
 @command(
@@ -24,14 +24,16 @@ WAITING_MEGABYTES = 256
 )
 def record(
     file: str = argument(),
-    between: Between = options(Between),
-    capture: str | None = option("--read CAPTURE", "Record what stands in a capture (pcap, pcapng) instead."),
-    max_size: int = option("MB", "How large the file may become.", usual=1000, least=1),
+    proxy_options: Between = options(Between),
+    capture: str | None = option(
+        "--read CAPTURE", "Convert a packet capture (pcap, pcapng) instead of recording live traffic."
+    ),
+    max_size: int = option("MB", "The maximum size of the file.", usual=1000, least=1),
 ) -> None:
-    """Record what clients send, with the timing, until Ctrl-C.
+    """Record client traffic for `pykbroker replay`.
 
-    Point clients at the address that is printed instead of the broker's. Passwords and tokens are not recorded; the
-    records that producers write are.
+    Point the clients at the printed address instead of the broker, and stop with Ctrl-C. The file contains the requests
+    with their timing, including produced records, but no passwords or tokens.
     """
     from pykbroker.cli.traffic.frames import Room
     from pykbroker.cli.traffic.reading import read_file
@@ -39,35 +41,31 @@ def record(
     from pykbroker.cli.traffic.recording import LARGEST_MESSAGE
     from pykbroker.cli.traffic.viewer import say_of_tap
 
-    room = Room(WAITING_MEGABYTES * MEGABYTE, LARGEST_MESSAGE)
-    recorder = Recorder(opened(file), max_size * MEGABYTE, say_of_tap)
+    budget = Room(MAX_BUFFERED_MEGABYTES * MEGABYTE, LARGEST_MESSAGE)
+    recorder = Recorder(create_private_file(file), max_size * MEGABYTE, say_of_tap)
     try:
         if capture is not None:
-            read_file(capture, recorder, say_of_tap, room)
+            read_file(capture, recorder, say_of_tap, budget)
         else:
-            with awaited_end() as ends, running_tap(between, recorder, room):
-                ends.get()
+            with awaited_end() as exit_codes, running_tap(proxy_options, recorder, budget):
+                exit_codes.get()
     except StartError:
         if not recorder.connections:
-            recorder.close()  # Windows removes no open file
-            os.unlink(file)  # the next attempt may have its name
+            recorder.close()  # Windows cannot remove an open file.
+            os.unlink(file)  # Let the next attempt use the same name.
         raise
     finally:
         recorder.close()
         if os.path.exists(file):
-            found = (
-                f"{counted(recorder.requests, 'request')} of {counted(recorder.connections, 'connection')}"
-            )
-            say_of_tap(f"{file} has {found}")
+            requests = counted(recorder.requests, "request")
+            say_of_tap(f"Recorded {requests} from {counted(recorder.connections, 'connection')} in {file}")
 
 
-def opened(path: str) -> BinaryIO:
-    """A new file that others cannot read."""
+def create_private_file(path: str) -> BinaryIO:
+    """Create a file that only its owner can read."""
     try:
         return open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb")
     except FileExistsError:
-        raise Failed(
-            f"{path} is there already; remove it, or give another name", ExitCode.CANTCREAT
-        ) from None
+        raise Failed(f"{path} already exists; remove it, or give another name", ExitCode.CANTCREAT) from None
     except OSError as error:
         raise Failed(f"{path}: {error.strerror}", ExitCode.CANTCREAT) from None

@@ -1,13 +1,13 @@
-"""`pykbroker recover`: what the znodes have lost, from the logs that are still there.
+"""`pykbroker recover`: rebuild lost metadata from the logs of a stopped broker.
 
-A start does most of it by itself (server/znode_recovery/outdated_znodes.py). This is for what it leaves alone: znodes that
-are damaged, and logs that were set aside (log/log_names.py: `-stray`) since nobody knew their topic. It works on the files
-of a broker that does not run, and on its own znodes or those that its cluster shares:
+Startup does most metadata recovery by itself (server/znode_recovery/outdated_znodes.py). This command handles the rest:
+a corrupt metadata store, and logs that were renamed to `-stray` (log/log_names.py) because their topic was unknown. It
+works on the broker's embedded store or on the store that its cluster shares:
 
-    a store of its own that cannot be opened is renamed, and a new one begun
-    logs of topics that the znodes do not know get their names back, then the topics their znodes
+1. If the embedded store is corrupt, rename it and create a new one.
+2. Give the logs of unknown topics their original names, and then create the metadata of these topics.
 
-A crash in between does no harm, and neither does another run.
+It is safe to interrupt and to run again.
 """
 
 from __future__ import annotations
@@ -42,65 +42,71 @@ from zk.errors import CorruptStore
 async def recover(
     paths: DataPaths, world: World, config: BrokerConfig | None = None, quorum: QuorumPlan | None = None
 ) -> list[str]:
-    """Brings back what can be; says for people what came of it, a line each. config: None for the defaults."""
+    """Recover what can be recovered, and return the lines of a report."""
 
     config = config or BrokerConfig({})
     controller = None
     if quorum is not None:  # The command connects to the voters as a broker does, and is no voter itself.
         config = BrokerConfig({**config.given, **quorum.settings})
         controller = controller_network_of(config, quorum._replace(server_id=None, listeners=()), world)
-    patience = {"zookeeper.connection.timeout.ms": str(config.integer("zookeeper.session.timeout.ms"))}
-    config = BrokerConfig({**patience, **config.given})  # only a broker waits for as long as it takes
-    broker_id, cluster_id = _owner(world.files, paths)
+    timeout = {"zookeeper.connection.timeout.ms": str(config.integer("zookeeper.session.timeout.ms"))}
+    config = BrokerConfig({**timeout, **config.given})  # Unlike a broker, a command must not wait forever.
+    broker_id, cluster_id = _read_owner(world.files, paths)
     log_dirs = LogDirs.open(world.files, paths.log_dirs)
     try:
-        noted = noted_count(world.files, log_dirs.signed_paths)
-        first = partial(begin_if_older, noted, cluster_id, broker_id)
-        said = [] if config.text("zookeeper.connect") else await _mend(paths.store_dir, world, first)
-        store = open_store(broker_id, config, paths.store_dir, world, first=first, controller=controller)
+        recorded_count = noted_count(world.files, log_dirs.signed_paths)
+        on_open = partial(begin_if_older, recorded_count, cluster_id, broker_id)
+        report = (
+            []
+            if config.text("zookeeper.connect")
+            else await _replace_corrupt_store(paths.store_dir, world, on_open)
+        )
+        store = open_store(broker_id, config, paths.store_dir, world, first=on_open, controller=controller)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(store.run, _return)
+            nursery.start_soon(store.run, _on_session_lost)
             try:
                 await store.wait_ready()
-                said += await _bring_back(store, broker_id, cluster_id, log_dirs, world, config)
+                report += await _restore_topics(store, broker_id, cluster_id, log_dirs, world, config)
             finally:
                 with trio.CancelScope(shield=True):
                     await store.close()
             nursery.cancel_scope.cancel()
     finally:
         log_dirs.abandon()
-    return said
+    return report
 
 
-async def _return() -> None:
-    """The session was lost. Each step is tried again by who does it."""
+async def _on_session_lost() -> None:
+    """Ignore a lost session, because each step retries by itself."""
 
 
-def _owner(files: Files, paths: DataPaths) -> tuple[int, str]:
-    """Broker and cluster that the logs belong to."""
-    found = read_meta_properties(files, paths.log_dirs[0]) or {}
+def _read_owner(files: Files, paths: DataPaths) -> tuple[int, str]:
+    """Return the broker ID and the cluster ID from meta.properties."""
+    properties = read_meta_properties(files, paths.log_dirs[0]) or {}
     try:
-        return int(found["broker.id"]), found["cluster.id"]
+        return int(properties["broker.id"]), properties["cluster.id"]
     except (KeyError, ValueError):
         raise StartError(
-            f"{paths.log_dirs[0]} does not say whose logs these are; give the --data-dir of a broker",
+            f"{paths.log_dirs[0]} has no meta.properties with a broker ID and a cluster ID; give a broker's --data-dir",
             ExitCode.DATAERR,
         ) from None
 
 
-async def _mend(directory: str, world: World, first: Callable[[Database], None]) -> list[str]:
-    """A store that cannot be opened makes room for a new one."""
+async def _replace_corrupt_store(
+    directory: str, world: World, on_open: Callable[[Database], None]
+) -> list[str]:
+    """Move a corrupt store aside, so that a new one can be created. Return the lines for the report."""
     with opening(directory):
         try:
-            await open_database(directory, world, "always", first).close()
+            await open_database(directory, world, "always", on_open).close()
         except CorruptStore as error:
             kept = f"{directory}.damaged-{world.clock.now_ms()}"
             move_directory(world.files, directory, kept)
-            return [f"{error}. It is kept as {kept}, and a new one has begun"]
+            return [f"{error}. Moved it to {kept} and created a new metadata store"]
     return []
 
 
-async def _bring_back(
+async def _restore_topics(
     store: BrokerStore,
     broker_id: int,
     cluster_id: str,
@@ -108,38 +114,40 @@ async def _bring_back(
     world: World,
     config: BrokerConfig,
 ) -> list[str]:
-    """What came of it."""
+    """Restore topics from their logs, and return a line for each."""
     session_timeout_ms = config.integer("zookeeper.session.timeout.ms")
-    memory = OutdatedZnodesCheck(
+    recovery = OutdatedZnodesCheck(
         broker_id, store, log_dirs, MetadataCache(), world.threads, session_timeout_ms
     )
-    doubt = await memory.doubt()
+    suspicion = await recovery.doubt()
     await broker_registration.prepare(store.store, cluster_id, world.clock)
 
-    def take_home(logs: Iterable[FoundLog]) -> None:
+    def restore_names(logs: Iterable[FoundLog]) -> None:
         for log in logs:
             if log.path != log.home:
-                if world.files.exists(log.home):  # it goes less far, or is another topic's
+                if world.files.exists(log.home):  # That log is shorter, or belongs to another topic.
                     move_directory(
                         world.files, log.home, marked_path(log.home, world.clock.random_bytes(16), STRAY)
                     )
                 move_directory(world.files, log.path, log.home)
 
-    outcomes = await memory.speak(doubt is not None and doubt.is_own, take_home)
-    return [f"{each.topic}: {_told(each)}" for each in outcomes if each.logs or each.is_back]
+    outcomes = await recovery.speak(suspicion is not None and suspicion.is_own, restore_names)
+    return [f"{each.topic}: {_describe_outcome(each)}" for each in outcomes if each.logs or each.is_back]
 
 
-def _told(outcome: Outcome) -> str:
+def _describe_outcome(outcome: Outcome) -> str:
     if outcome.has_other:
-        return f"another topic of that name is known, so {outcome.logs} logs stay aside; delete that one and run this again"
+        return f"another topic has this name, so {outcome.logs} logs were not restored; delete that topic and run this again"
     if not outcome.is_back:
-        return "is known"
-    said = f"is back, with {outcome.logs} of {outcome.partitions} partitions"
+        return "already exists"
+    text = f"recovered {outcome.logs} of {outcome.partitions} partitions"
     if outcome.settings:
-        said += "; its settings are as they were"
+        text += "; its settings were restored"
     elif outcome.settings is False:
-        said += "; its settings are lost: until retention.ms and retention.bytes are set, nothing is deleted"
+        text += (
+            "; its settings are lost, so nothing is deleted until you set retention.ms and retention.bytes"
+        )
     if outcome.waits_for:
         brokers = ", ".join(map(str, sorted(outcome.waits_for)))
-        said += f"; it waits for the logs of the brokers {brokers}, until they are started"
-    return said
+        text += f"; start these brokers to recover their logs too: {brokers}"
+    return text

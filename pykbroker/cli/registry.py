@@ -89,8 +89,6 @@ def wait_for_broker(settings: RegistrySettings, exit_codes: SimpleQueue[int]) ->
 
     A running broker that rejects the credentials or the TLS handshake ends the wait at once. A broker that has just
     started may not have created its users yet, so after the first retry every error is retried.
-
-    Raises: StartError.
     """
     from ssl import SSLEOFError, SSLError
 

@@ -36,8 +36,8 @@ STOP_TIMEOUT_S = 5.0
 RESTART_DELAY_S = 0.5
 
 
-def parse_address(address: str) -> tuple[str | None, int]:
-    """Parse the option's [HOST:]PORT. Raises: ConfigError."""
+def parse_registry_address(address: str) -> tuple[str | None, int]:
+    """Parse the option's [HOST:]PORT."""
     try:
         host, port = address_of(address, host="")
     except ValueError as error:
@@ -47,7 +47,7 @@ def parse_address(address: str) -> tuple[str | None, int]:
 
 def arguments_for(address: str, servers: str, log_level: str) -> list[str]:
     """Return the arguments of `pykbroker` that run a registry at [HOST:]PORT. Raises: ConfigError."""
-    host, port = parse_address(address)
+    host, port = parse_registry_address(address)
     options = {
         "--log-level": log_level,
         "--host": host or "127.0.0.1",
@@ -63,11 +63,8 @@ def ready_line(urls: list[str]) -> str:
 
 @contextmanager
 def registry_process(config: BrokerConfig, address: str, log_level: str) -> Iterator[Callable[[], None]]:
-    """Start the registry and wait until it listens. Yield a function to call when the broker is ready.
-
-    Raises: StartError.
-    """
-    host, port = parse_address(address)
+    """Start the registry and wait until it listens. Yield a function to call when the broker is ready."""
+    host, port = parse_registry_address(address)
     request = {"broker": config.given, "host": host, "port": port, "log_level": log_level}
     child = RegistryProcess([sys.executable, "-m", __name__], request)
     try:
@@ -90,7 +87,7 @@ class RegistryProcess:
         self._lock = Lock()
 
     def start(self) -> None:
-        """Start the child and wait until it listens. Raises: StartError."""
+        """Start the child and wait until it listens."""
         self._wait_until_listening(self._spawn())
         OwnThread(target=self._supervise, name="schema registry supervisor").start()
 
@@ -117,7 +114,7 @@ class RegistryProcess:
         return self._process
 
     def _wait_until_listening(self, process: subprocess.Popen[bytes]) -> None:
-        """Read the child's reply. Raises: StartError."""
+        """Read the child's reply."""
         assert process.stdout is not None
         with process.stdout:
             line = process.stdout.readline()
@@ -129,9 +126,8 @@ class RegistryProcess:
         if "error" in reply:
             raise StartError(reply["error"], reply["exit_code"])
         self._urls = reply["urls"]
-        self._request["port"] = int(
-            self._urls[0].rpartition(":")[2]
-        )  # a restart keeps the port that 0 picked
+        # A restart keeps the port that 0 picked.
+        self._request["port"] = int(self._urls[0].rpartition(":")[2])
 
     def _send(self, text: str) -> None:
         assert self._process is not None
@@ -204,9 +200,8 @@ def configure_process(log_level: str) -> None:
 
     program_log.configure(log_level)
     raise_open_files_limit()
-    sys.setswitchinterval(
-        SWITCH_INTERVAL_S
-    )  # a lookup must not wait for another thread's compatibility check
+    # A lookup must not wait for another thread's compatibility check.
+    sys.setswitchinterval(SWITCH_INTERVAL_S)
 
 
 if __name__ == "__main__":

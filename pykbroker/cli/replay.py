@@ -1,4 +1,4 @@
-"""`pykbroker replay`: sends a recording to a broker, and tells what it answers otherwise."""
+"""`pykbroker replay`: send a recording to a broker, and report the responses that differ."""
 
 from __future__ import annotations
 
@@ -21,18 +21,17 @@ def replay(
     file: str = argument(),
     speed: str = option(
         "Nx|max",
-        "2x: twice as fast. max: each request as soon as the answers are there that its client had.",
+        "2x is twice as fast. max sends each request as soon as the responses that preceded it have arrived.",
         usual="1x",
     ),
     yes: bool = YES,
     output: str = OUTPUT,
     cluster: Cluster = CLUSTER,
 ) -> int:
-    """Send again what `pykbroker record` has written.
+    """Replay a file from `pykbroker record`.
 
-    The connections, their order and the gaps are the same.
-
-    It writes to the broker what the recorded clients have written. The exit code is 1 if answers differ in their errors.
+    It reproduces the connections, the order of the requests and their timing, and writes to the broker what the
+    recorded clients wrote. The exit code is 1 if any response has other error codes than the recorded one.
     """
     from pykbroker.cli.traffic.needed_topics import lost_topics, prepare, uses_of
     from pykbroker.cli.traffic.outcome import ReplayOutcome
@@ -45,13 +44,13 @@ def replay(
         with open(file, "rb") as source, Progress() as progress:
             uses = uses_of(events(source))
             if lost := lost_topics(cluster, uses.deleted):
-                what = f"The recorded clients have deleted topics or records, and so would this: {', '.join(lost)}."
-                confirm(f"{what} Go on?", yes)
+                warning = f"The recorded clients deleted topics or records, so the replay will too: {', '.join(lost)}."
+                confirm(f"{warning} Continue?", yes)
             for line in prepare(cluster, uses.needed):
                 say_of_tap(line)
             source.seek(0)
-            made = Replay(cluster, factor, outcome, progress.tell)
-            made.run(events(source))
+            replayer = Replay(cluster, factor, outcome, progress.tell)
+            replayer.run(events(source))
     except (NoRecording, WireError) as error:
         raise Failed(f"{file}: {error}", ExitCode.DATAERR) from None
     except OSError as error:
@@ -64,13 +63,13 @@ def replay(
 
 
 def speed_of(text: str) -> float | None:
-    """None: as fast as possible."""
+    """Parse --speed. None means as fast as possible."""
     if text == "max":
         return None
     try:
-        found = float(text.removesuffix("x"))
+        factor = float(text.removesuffix("x"))
     except ValueError:
-        found = 0
-    if not 0 < found < float("inf"):
+        factor = 0
+    if not 0 < factor < float("inf"):
         raise Failed(f"--speed {text}: give for example 1x, 0.5x, 10x or max", exit_code=2)
-    return found
+    return factor

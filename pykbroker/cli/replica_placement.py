@@ -1,4 +1,4 @@
-"""Where replicas are to be: equally many on all brokers, those of a partition in different racks, and few of them moved."""
+"""Replica placement for reassignments: balanced over brokers, spread over racks, and with few moves."""
 
 from __future__ import annotations
 
@@ -8,82 +8,84 @@ from typing import TypeVar
 
 from pykbroker.client.failure import Failed
 
-Place = TypeVar("Place", bound=Hashable)
+Key = TypeVar("Key", bound=Hashable)
 Racks = Mapping[int, str]
-"""Broker -> its rack. Without racks all brokers are in one."""
+"""Maps brokers to racks. If it is empty, all brokers are in one rack."""
 
 
 def spread_topics(
-    now: Mapping[tuple[str, int], Sequence[int]],
+    current: Mapping[tuple[str, int], Sequence[int]],
     brokers: Sequence[int],
     racks: Racks,
     count: int | None = None,
 ) -> dict[tuple[str, int], list[int]]:
-    """Each topic for itself, as `spread` does. count: None: as many replicas as the topic has."""
-    of_topic: dict[str, dict[tuple[str, int], Sequence[int]]] = defaultdict(dict)
-    for (topic, number), replicas in now.items():
-        of_topic[topic][topic, number] = replicas
+    """Place each topic separately with `place_replicas`. By default, a topic keeps its replication factor."""
+    by_topic: dict[str, dict[tuple[str, int], Sequence[int]]] = defaultdict(dict)
+    for (topic, number), replicas in current.items():
+        by_topic[topic][topic, number] = replicas
     total: Counter[int] = Counter()
-    found: dict[tuple[str, int], list[int]] = {}
-    for own in of_topic.values():
-        wanted = count or max(map(len, own.values()))
-        if wanted > len(brokers):
+    assignment: dict[tuple[str, int], list[int]] = {}
+    for partitions in by_topic.values():
+        replication_factor = count or max(map(len, partitions.values()))
+        if replication_factor > len(brokers):
             raise Failed(
-                f"{wanted} replicas need {wanted} brokers, and there are {len(brokers)}: {list(brokers)}"
+                f"replication factor {replication_factor} exceeds the number of brokers, {len(brokers)}: {list(brokers)}"
             )
-        found |= spread(own, brokers, wanted, racks, total)
-    return found
+        assignment |= spread(partitions, brokers, replication_factor, racks, total)
+    return assignment
 
 
 def spread(
-    now: Mapping[Place, Sequence[int]],
+    current: Mapping[Key, Sequence[int]],
     brokers: Sequence[int],
     count: int,
     racks: Racks | None = None,
     total: Counter[int] | None = None,
-) -> dict[Place, list[int]]:
-    """now: partition -> brokers that have it, the preferred leader first. count: replicas of each, at most len(brokers).
+) -> dict[Key, list[int]]:
+    """Return new replica lists that balance replicas and preferred leaders over the brokers as far as possible.
 
-    No broker gets more replicas, or more preferred leaders, than it has to, if that can be. total: replicas of other topics;
-    they decide between brokers that have equally many of this one, whose own are added.
+    Args:
+        current: The replicas of each partition, with the preferred leader first.
+        count: The replication factor, at most the number of brokers.
+        total: The replica counts of other topics, which break ties. This topic's replicas are added to it.
     """
     total = Counter() if total is None else total
-    fair = -(-len(now) * count // len(brokers))
+    fair_share = -(-len(current) * count // len(brokers))
     load: Counter[int] = Counter()
     rack_of = {each: (racks or {}).get(each) for each in brokers}
     rack_count = len({*rack_of.values()})
 
     def may_join(broker: int, chosen: Sequence[int]) -> bool:
-        """Each rack has a replica, before another has a second. chosen: who has one already."""
-        places_left = count - len(chosen) - 1
+        """Return whether a broker may hold another replica. Every rack must get one before any rack gets two."""
+        slots_left = count - len(chosen) - 1
         covered = {rack_of[each] for each in chosen}
-        return places_left >= 0 and (
-            rack_of[broker] not in covered or rack_count - len(covered) <= places_left
-        )
+        return slots_left >= 0 and (rack_of[broker] not in covered or rack_count - len(covered) <= slots_left)
 
-    kept: dict[Place, list[int]] = {}
-    for place, replicas in now.items():
-        chosen = kept[place] = []
+    kept: dict[Key, list[int]] = {}
+    for tp, replicas in current.items():
+        chosen = kept[tp] = []
         for each in replicas:
-            if each in brokers and load[each] < fair and may_join(each, chosen):
+            if each in brokers and load[each] < fair_share and may_join(each, chosen):
                 chosen.append(each)
         load.update(chosen)
     for chosen in kept.values():
         while len(chosen) < count:
-            fitting = [each for each in brokers if each not in chosen and may_join(each, chosen)]
-            least = min(fitting, key=lambda each: (load[each], total[each], each))
-            chosen.append(least)
-            load[least] += 1
+            candidates = [each for each in brokers if each not in chosen and may_join(each, chosen)]
+            least_loaded = min(candidates, key=lambda each: (load[each], total[each], each))
+            chosen.append(least_loaded)
+            load[least_loaded] += 1
     total.update(load)
-    return with_leaders(kept, -(-len(now) // len(brokers)))
+    return balance_leaders(kept, -(-len(current) // len(brokers)))
 
 
-def with_leaders(placed: Mapping[Place, Sequence[int]], fair: int) -> dict[Place, list[int]]:
-    """The first of each partition's brokers leads it: the present first one, unless it leads enough already."""
+def balance_leaders(placed: Mapping[Key, Sequence[int]], fair_share: int) -> dict[Key, list[int]]:
+    """Put each partition's preferred leader first. It stays the same unless it already leads its fair share."""
     leads: Counter[int] = Counter()
-    found = {}
-    for place, replicas in placed.items():
-        first = replicas[0] if leads[replicas[0]] < fair else min(replicas, key=lambda each: leads[each])
+    assignment = {}
+    for tp, replicas in placed.items():
+        first = (
+            replicas[0] if leads[replicas[0]] < fair_share else min(replicas, key=lambda each: leads[each])
+        )
         leads[first] += 1
-        found[place] = [first, *(each for each in replicas if each != first)]
-    return found
+        assignment[tp] = [first, *(each for each in replicas if each != first)]
+    return assignment

@@ -1,8 +1,8 @@
-"""`pykbroker serve`: its options, read without Click, and what it does.
+"""`pykbroker serve`: its options, a parser for them that needs no Click, and the startup of the node.
 
-Click is the command line, but importing it costs 10 to 20 ms, a tenth of the time in which a broker is to give its first
-answer. So well-formed arguments are read here by thirty lines, from the same declarations that Click's command is made of;
-anything else (help, a mistake) is left to Click. See docs/decisions/0004-settings.md.
+Importing Click costs 10 to 20 ms, a tenth of the time in which a broker should send its first response. So well-formed
+arguments are parsed here, from the same declarations as Click's command. Click handles --help and errors. See
+docs/decisions/0004-settings.md.
 """
 
 from __future__ import annotations
@@ -27,32 +27,34 @@ EMULATE = option("VERSION", "Behave like this Apache Kafka release, such as 3.9 
 
 
 class ServeOptions(Options):
-    """What `serve` was given; None where an option was left out."""
+    """The options of `serve`. Those that were not given are None."""
 
     listen: str | None = option(
-        "HOST:PORT", "Address to listen on, for TLS SSL://HOST:PORT; port 0 picks one. [127.0.0.1:9092]"
+        "HOST:PORT",
+        "Address to listen on, or SSL://HOST:PORT for TLS; port 0 picks a free one. [127.0.0.1:9092]",
     )
     data_dir: str | None = option(
-        "DIR", "Where all data lies: logs in DIR/log, the store in DIR/zk. [./pykbroker-data]"
+        "DIR", "The data directory: logs are in DIR/log, and metadata in DIR/zk. [./pykbroker-data]"
     )
-    broker_id: str | None = option("N", "Number of this broker. [0]")
-    config: str | None = option("FILE", "A server.properties, as Kafka takes it.")
-    set: tuple[str, ...] = option("NAME=VALUE", "One setting; may be given several times.")
+    broker_id: str | None = option("N", "The broker ID. [0]")
+    config: str | None = option("FILE", "Read settings from a server.properties.")
+    set: tuple[str, ...] = option("NAME=VALUE", "Set a Kafka setting; may be repeated.")
     emulate: str | None = EMULATE
     zookeeper: str | None = option(
-        "HOST:PORT[,...]", "Join the cluster whose znodes are there (zookeeper.connect)."
+        "HOST:PORT[,...]",
+        "Join the cluster whose metadata is in these ZooKeeper servers (zookeeper.connect).",
     )
     zookeeper_listen: str | None = option(
-        "HOST:PORT", "Serve the broker's znodes to clients of ZooKeeper, too."
+        "HOST:PORT", "Also serve the broker's metadata to ZooKeeper clients at this address."
     )
     metrics: str | None = option(
         "[HOST:]PORT",
-        "Serve /metrics, /ready and /live there; without a host, to this machine alone. [9308]",
+        "Serve /metrics, /ready and /live; without a host, on loopback, and without a value, at 9308. [off]",
         alone="9308",
     )
     schema_registry: str | None = option(
         "[HOST:]PORT",
-        "Run a schema registry there, too (docs/registry.md); without a host, for this machine alone. [8081]",
+        "Start a schema registry (docs/registry.md); without a host, on loopback, and without a value, at 8081. [off]",
         alone="8081",
     )
     ready_fd: int | None = READY_FD
@@ -70,7 +72,7 @@ def with_emulation(sets: Sequence[str], version: str | None) -> tuple[str, ...]:
 
 
 def read_serve(arguments: Sequence[str]) -> ServeOptions | None:
-    """Well-formed arguments of `serve`; None for all that Click is to answer."""
+    """Parse well-formed arguments of `serve`. Return None for anything that Click has to handle."""
     known = {
         f"--{name.replace('_', '-')}": (name, kind, declared.more)
         for name, kind, declared in declarations(ServeOptions)
@@ -100,17 +102,19 @@ def read_serve(arguments: Sequence[str]) -> ServeOptions | None:
 
 
 def serve(options: ServeOptions) -> int:
-    """Runs the broker until it is told to stop. Returns the exit code."""
-    gc.disable()  # until the broker is ready: a start makes many objects and no garbage
+    """Run the node until it is stopped, and return the exit code."""
+    gc.disable()  # until the broker is ready: startup creates many objects and no garbage
     from pykbroker import program_log
 
     program_log.configure(options.log_level)
     from pykbroker.config import loading
 
-    named = loading.Options(
+    overrides = loading.Options(
         options.listen, options.data_dir, options.broker_id, options.zookeeper, options.metrics
     )
-    settings = loading.load(options.config, os.environ, with_emulation(options.set, options.emulate), named)
+    settings = loading.load(
+        options.config, os.environ, with_emulation(options.set, options.emulate), overrides
+    )
     settings.notes.log(program_log.get_logger("pykbroker.settings"))
     tell_of_loopback(settings.config.is_set("listeners"))
     with loading.told_from(settings.origins):
@@ -130,7 +134,7 @@ def run_node(config: BrokerConfig, paths: DataPaths, options: ServeOptions) -> i
 
             return run_controller(config, quorum, paths, options.ready_fd)
 
-    from pykbroker import process  # after the settings, so that a wrong one is told before Trio is imported
+    from pykbroker import process  # Import Trio only after the settings have been validated.
 
     if options.schema_registry is None:
         return process.run(config, paths, options.ready_fd, zookeeper_listen, quorum)
@@ -141,20 +145,20 @@ def run_node(config: BrokerConfig, paths: DataPaths, options: ServeOptions) -> i
 
 
 def tell_of_loopback(is_told_where: bool) -> None:
-    """Without a word about listeners nobody outside of a container reaches the broker in it."""
+    """Log a hint if the broker runs in a container with the default listener, which the host cannot reach."""
     from pykbroker.config.image_variables import is_a_container
     from pykbroker.program_log import get_logger
 
     if not is_told_where and is_a_container(os.environ):
-        text = "only programs in this container reach the broker; --listen 0.0.0.0:9092 opens it to others"
+        text = "Only programs in this container can reach the broker; use --listen 0.0.0.0:9092 to accept other clients"
         get_logger("pykbroker.settings").info(text)
 
 
 def exit_code_of(command: Callable[[], int]) -> int:
-    """Runs a command, and tells in one line on stderr why it could not start."""
+    """Run a command and return its exit code. Print a StartError as one line on standard error."""
     try:
         return command()
-    except* KeyboardInterrupt:  # both may come in the group of a nursery
+    except* KeyboardInterrupt:  # A nursery may wrap either in an exception group.
         exit_code = INTERRUPTED
     except* StartError as group:
         from pykbroker.cli.terminal_text import on_one_line

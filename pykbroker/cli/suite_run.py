@@ -1,6 +1,4 @@
-"""One run of the conformance suite for `pykbroker conformance`: the broker is tried, the cases are chosen, pytest asks them,
-and people see how far it is and what came of it.
-"""
+"""One run of `pykbroker conformance`: probe the broker, select the cases, run them with pytest, and report the results."""
 
 from __future__ import annotations
 
@@ -33,8 +31,8 @@ from wire.messages.metadata import MetadataRequest
 if TYPE_CHECKING:
     from pykbroker_conformance.frame.report.results import Results
 
-PLACES = "pykbroker_conformance", "compat-tests"
-"""Beside this package: in an installed wheel, and in a checkout."""
+SUITE_DIRECTORIES = "pykbroker_conformance", "compat-tests"
+"""The suite's directory next to this package, in an installed wheel and in a checkout."""
 
 CASES, BEHAVIOUR, CLIENTS = "cases", "cases/behaviour", "clients"
 LIBRARIES = {
@@ -42,20 +40,20 @@ LIBRARIES = {
     "kafka-python": {"kafka-python": "kafka", "python-snappy": "snappy", "zstandard": "zstandard"},
     "aiokafka": {"aiokafka": "aiokafka"},
 }
-"""Client library -> what pip has to install for its scenarios, and the package by which that is found."""
+"""For each client library, the distributions that its scenarios need, with their import names."""
 
-WRONG_USAGE = 2  # exit code
-FEW = 8  # cases that are asked without workers, which take a second to start
-SHOWN = 10  # findings in the terminal; the report has all
+USAGE_ERROR = 2  # exit code
+MAX_CASES_WITHOUT_WORKERS = 8  # Workers take a second to start.
+MAX_PRINTED_FINDINGS = 10  # in the terminal; the report has all
 
 
 def run(plan: SuitePlan) -> int:
-    """The exit code: 0 if the broker answers as Kafka does."""
+    """Run the suite and return the exit code, which is 0 if the broker behaves like Kafka."""
     suite = suite_folder()
     chosen = list(chosen_cases(plan, suite))
     require_libraries(plan.clients)
     if plan.start is not None:
-        name, broker = program_of(plan.start), f"--start {quoted(plan.start)}"
+        name, broker = program_name(plan.start), f"--start {quoted(plan.start)}"
     else:
         name = broker_address(plan)
         plan.address, broker = name, quoted(name)
@@ -63,64 +61,64 @@ def run(plan: SuitePlan) -> int:
         files = {kind: path or os.path.join(folder, kind) for kind, path in plan.reports.items()}
         printed = [files[kind] for kind, path in plan.reports.items() if not path]
         plan.reports = files
-        results, code = ask(arguments(plan, suite, chosen))
+        results, code = run_pytest(arguments(plan, suite, chosen))
         if results is not None and printed:
             click.echo(Path(printed[0]).read_text())
         elif results is not None:
             from pykbroker_conformance.frame.report.verdict import in_terminal
 
-            say_lines(in_terminal(results, name, SHOWN, broker))
+            say_lines(in_terminal(results, name, MAX_PRINTED_FINDINGS, broker))
     return code
 
 
-def program_of(command: str) -> str:
+def program_name(command: str) -> str:
     try:
         words = words_of(command)
     except ValueError as error:
-        raise Failed(f"--start {command}: {error}", WRONG_USAGE) from None
+        raise Failed(f"--start {command}: {error}", USAGE_ERROR) from None
     if not words:
-        raise Failed("--start: give the command that starts the broker", WRONG_USAGE)
+        raise Failed("--start: give the command that starts the broker", USAGE_ERROR)
     return os.path.basename(words[0])
 
 
 def broker_address(plan: SuitePlan) -> str:
-    """The broker's whole address, where one answers."""
+    """Return the broker's HOST:PORT after checking that it responds."""
     try:
-        return reach(plan.address or "", plan.command_config)
+        return probe_broker(plan.address or "", plan.command_config)
     except Failed as error:
-        here = "say where a broker is: pykbroker conformance HOST:PORT"
-        raise Failed(str(error).replace(OTHER_ADDRESS, here), error.exit_code) from None
+        hint = "give a broker's address: pykbroker conformance HOST:PORT"
+        raise Failed(str(error).replace(OTHER_ADDRESS, hint), error.exit_code) from None
 
 
 def suite_folder() -> Path:
-    beside = Path(__file__).parents[2]
-    for name in PLACES:
-        if (beside / name / "conftest.py").exists():
-            return beside / name
+    root = Path(__file__).parents[2]
+    for name in SUITE_DIRECTORIES:
+        if (root / name / "conftest.py").exists():
+            return root / name
     raise Failed(
-        "this installation has no conformance suite; take pykbroker's wheel, or a checkout",
+        "this installation has no conformance suite; use pykbroker's wheel or a checkout",
         ExitCode.UNAVAILABLE,
     )
 
 
-def reach(address: str, command_config: str | None) -> str:
-    """The whole address; a port alone is one of this machine. Raises: StartError if no broker answers as one there."""
+def probe_broker(address: str, command_config: str | None) -> str:
+    """Check that a broker responds, and return its HOST:PORT. A port alone refers to this machine."""
     try:
         host, port = address_of(address, host="127.0.0.1")
     except ValueError as error:
-        raise Failed(f"{address}: {error}", WRONG_USAGE) from None
-    where = host_and_port((host or "localhost", port))
-    with Cluster.reach(where, command_config) as cluster:
-        # In an old version, where there is less to get wrong: the suite will see to the others.
+        raise Failed(f"{address}: {error}", USAGE_ERROR) from None
+    full_address = host_and_port((host or "localhost", port))
+    with Cluster.reach(full_address, command_config) as cluster:
+        # Prefer an old version, where a broker has less to get wrong. The suite tests the others.
         for highest in 1, 13:
             if cluster.serves(MetadataRequest, (0, highest)):
                 cluster.ask(MetadataRequest(topics=[]), versions=(0, highest))
                 break
-    return where
+    return full_address
 
 
 def chosen_cases(plan: SuitePlan, suite: Path) -> Iterator[str]:
-    """As pytest takes them, below the suite's folder."""
+    """Yield the selected cases as pytest node IDs, relative to the suite's directory."""
     named = list(plan.cases)
     if plan.list_file:
         lines = read_text(plan.list_file, "--cases").splitlines()
@@ -130,7 +128,7 @@ def chosen_cases(plan: SuitePlan, suite: Path) -> Iterator[str]:
     parts = areas(suite)
     for area in list_of(plan.only or "", ", "):
         if area not in parts:
-            raise Failed(f"--only {area}: the suite has {', '.join(parts)}", WRONG_USAGE)
+            raise Failed(f"--only {area}: the areas are {', '.join(parts)}", USAGE_ERROR)
         yield parts[area]
     if not named and not plan.only:
         yield CASES
@@ -139,32 +137,32 @@ def chosen_cases(plan: SuitePlan, suite: Path) -> Iterator[str]:
 
 
 def case_path(case: str, suite: Path) -> str:
-    """A case as reports name it, also without the folders that many share."""
+    """Resolve a case name from a report, which may omit the common parent directories."""
     name = case.removeprefix("compat-tests/")
     file, colons, test = name.partition("::")
     for folder in ("", f"{CASES}/", f"{BEHAVIOUR}/"):
         if file and (suite / f"{folder}{file}").exists():
             return f"{folder}{file}{colons}{test}"
-    raise Failed(f"the suite has no {case!r}; a case is named FILE::TEST, as in reports", WRONG_USAGE)
+    raise Failed(f"the suite has no {case!r}; a case is named FILE::TEST, as in reports", USAGE_ERROR)
 
 
 def areas(suite: Path) -> dict[str, str]:
-    """Name of a part of the suite -> its folder."""
+    """Map each area of the suite to its directory."""
     folders = [*(suite / BEHAVIOUR).iterdir(), *(suite / CASES).iterdir(), suite / CLIENTS]
-    found = {
+    directories = {
         folder.name: str(folder.relative_to(suite)) for folder in folders if any(folder.glob("test_*.py"))
     }
-    return dict(sorted(found.items()))
+    return dict(sorted(directories.items()))
 
 
 def require_libraries(clients: str | None) -> None:
-    """Raises: Failed for a library that is not installed."""
+    """Raise CommandError if a requested client library is missing or too old."""
     names = [*LIBRARIES] if clients == "python" else list_of(clients or "", ", ")
     needed = {pip: package for name in names for pip, package in LIBRARIES.get(name, {}).items()}
     if missing := [pip for pip, package in needed.items() if find_spec(package) is None]:
         from pykbroker.machine.installing import to_add
 
-        raise Failed(f"--clients {clients} needs more: {to_add(missing)}", ExitCode.UNAVAILABLE)
+        raise Failed(f"--clients {clients} needs more packages: {to_add(missing)}", ExitCode.UNAVAILABLE)
     if "confluent-kafka" in needed:
         from pykbroker.client.librdkafka import CONSUMER_PROTOCOL_SINCE, is_at_least, upgrade_hint
 
@@ -173,9 +171,9 @@ def require_libraries(clients: str | None) -> None:
 
 
 def arguments(plan: SuitePlan, suite: Path, chosen: Sequence[str]) -> list[str]:
-    """The command line of pytest."""
-    found = [f"--rootdir={suite}", f"--confcutdir={suite}", "-c", os.devnull, "--import-mode=importlib"]
-    found += ["--tb=no", "-p", "no:cacheprovider", "-p", "xdist", "-p", "timeout", "--timeout=300"]
+    """Return the command line for pytest."""
+    args = [f"--rootdir={suite}", f"--confcutdir={suite}", "-c", os.devnull, "--import-mode=importlib"]
+    args += ["--tb=no", "-p", "no:cacheprovider", "-p", "xdist", "-p", "timeout", "--timeout=300"]
     options = {
         "--start": plan.start,
         "--bootstrap": None if plan.start else plan.address,
@@ -189,19 +187,23 @@ def arguments(plan: SuitePlan, suite: Path, chosen: Sequence[str]) -> list[str]:
         "--report-json": plan.reports.get("json"),
         "--junitxml": plan.reports.get("junit"),
     }
-    found += [f"{option}={value}" for option, value in options.items() if value]
-    found += ["-k", plan.words] if plan.words else []
-    found += [f"--listener={each}" for each in plan.listeners]
-    is_short = plan.workers is None and len(chosen) <= FEW and all("::" in case for case in chosen)
-    processors = os.cpu_count() or 1
-    at_once = processors if plan.start else 2 * processors  # with `start` each has a broker of its own
-    workers = plan.workers or min(8, at_once)
-    found += [] if is_short or workers == 1 else ["-n", str(workers), "--dist=worksteal"]
-    return [*found, *(str(suite / case) for case in chosen)]
+    args += [f"{option}={value}" for option, value in options.items() if value]
+    args += ["-k", plan.words] if plan.words else []
+    args += [f"--listener={each}" for each in plan.listeners]
+    is_short = (
+        plan.workers is None
+        and len(chosen) <= MAX_CASES_WITHOUT_WORKERS
+        and all("::" in case for case in chosen)
+    )
+    cpus = os.cpu_count() or 1
+    default_workers = cpus if plan.start else 2 * cpus  # With --start, each worker runs its own broker.
+    workers = plan.workers or min(8, default_workers)
+    args += [] if is_short or workers == 1 else ["-n", str(workers), "--dist=worksteal"]
+    return [*args, *(str(suite / case) for case in chosen)]
 
 
 class SuiteWatcher:
-    """The plugin of pytest that tells people how far the run is, and keeps its results."""
+    """A pytest plugin that shows the progress and keeps the results."""
 
     def __init__(self, progress: Progress) -> None:
         self._progress = progress
@@ -215,24 +217,24 @@ class SuiteWatcher:
             reporter: Any = self._config.pluginmanager.get_plugin("conformance-reporter")
             self.results = reporter.results
         assert self.results is not None
-        asked, failed = len(self.results.checks), len(self.results.failures())
-        self._progress.tell(f"{asked} of {self.results.collected} checks, {failed} failed")
+        finished, failed = len(self.results.checks), len(self.results.failures())
+        self._progress.tell(f"{finished} of {self.results.collected} checks, {failed} failed")
 
 
-def ask(command_line: list[str]) -> tuple[Results | None, int]:
-    """Runs pytest in this process; what came of it, and the exit code."""
-    # What else is installed beside us, and what its users set for their own tests, has no say here.
+def run_pytest(command_line: list[str]) -> tuple[Results | None, int]:
+    """Run pytest in this process, and return the results and the exit code."""
+    # Ignore other installed plugins, and the user's pytest settings.
     os.environ["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
     os.environ.pop("PYTEST_ADDOPTS", None)
     os.environ.pop("PYTEST_PLUGINS", None)
-    said = io.StringIO()  # what pytest prints for people who write tests
-    with Progress(in_logs=True) as progress, redirect_stdout(said):
-        progress.begin("reading the cases ...")
+    pytest_output = io.StringIO()  # pytest's own output, shown only if it fails
+    with Progress(in_logs=True) as progress, redirect_stdout(pytest_output):
+        progress.begin("Collecting cases ...")
         watcher = SuiteWatcher(progress)
         code = pytest.main(command_line, plugins=[watcher])
     if code == pytest.ExitCode.NO_TESTS_COLLECTED:
-        raise Failed("no case has these words in its name", WRONG_USAGE)
+        raise Failed("no case matches the selection", USAGE_ERROR)
     if watcher.results is None or code == pytest.ExitCode.INTERNAL_ERROR:
-        sys.stderr.write(said.getvalue())
-        return None, WRONG_USAGE if code == pytest.ExitCode.USAGE_ERROR else int(code)
+        sys.stderr.write(pytest_output.getvalue())
+        return None, USAGE_ERROR if code == pytest.ExitCode.USAGE_ERROR else int(code)
     return watcher.results, INTERRUPTED if code == pytest.ExitCode.INTERRUPTED else int(code)

@@ -1,4 +1,4 @@
-"""Answers as people and scripts read them: rows as a table with aligned columns, or as JSON."""
+"""Printing rows as an aligned table or as JSON."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ GAP = "  "
 
 
 def show(rows: Sequence[Mapping[str, Any]], output: str, *, indent: str = "", if_none: str = "") -> None:
-    """All rows have the same keys: the names in JSON, and in capitals the heads of the columns. if_none: told for none."""
+    """Print rows that all have the same keys. The keys are the JSON names and, in upper case, the column headings.
+
+    `if_none` is printed instead of an empty table.
+    """
     if output == "json":
         show_json(rows)
         return
@@ -21,12 +24,12 @@ def show(rows: Sequence[Mapping[str, Any]], output: str, *, indent: str = "", if
         if if_none:
             note(if_none)
         return
-    heads = [key.upper().replace("_", " ") for key in rows[0]]
-    lines = [heads, *([cell(value) for value in row.values()] for row in rows)]
+    headings = [key.upper().replace("_", " ") for key in rows[0]]
+    lines = [headings, *([cell(value) for value in row.values()] for row in rows)]
     sizes = [[width_of(text) for text in column] for column in zip(*lines, strict=True)]
     widths = [max(column) for column in sizes]
-    if room := room_on(sys.stdout):
-        widths = fitting(sizes, room - len(indent) - len(GAP) * (len(heads) - 1)) or widths
+    if available := room_on(sys.stdout):
+        widths = fit_widths(sizes, available - len(indent) - len(GAP) * (len(headings) - 1)) or widths
     is_number = [all(isinstance(row[key], int | None) for row in rows) for key in rows[0]]
     for line in lines:
         aligned = (
@@ -36,13 +39,14 @@ def show(rows: Sequence[Mapping[str, Any]], output: str, *, indent: str = "", if
         print(indent + GAP.join(aligned).rstrip())
 
 
-def fitting(sizes: Sequence[Sequence[int]], room: int) -> list[int] | None:
-    """Widths with which most rows fit: one long name goes over the edge alone, and does not push all others there.
+def fit_widths(sizes: Sequence[Sequence[int]], available: int) -> list[int] | None:
+    """Return column widths with which most rows fit, or None if there are none.
 
-    sizes: of the texts of each column, the head first. None: there are none.
+    A single long name then overflows its own row without widening all others. `sizes` holds the width of each cell by
+    column, starting with the heading.
     """
-    steps = [sorted({max(size, head) for size in own}) for head, *own in sizes]
-    while sum(column[-1] for column in steps) > room:
+    steps = [sorted({max(size, heading) for size in cells}) for heading, *cells in sizes]
+    while sum(column[-1] for column in steps) > available:
         widest = max((column for column in steps if len(column) > 1), default=None, key=lambda each: each[-1])
         if widest is None:
             return None
@@ -67,10 +71,10 @@ def cell(value: object) -> str:
 
 
 def say(line: str) -> None:
-    """A line that may quote others."""
+    """Print a line that may contain untrusted text."""
     print(on_one_line(line))
 
 
 def say_lines(text: str) -> None:
-    """The same with tabs and new lines in it."""
+    """Print untrusted text, keeping its tabs and newlines."""
     print(in_lines(text))

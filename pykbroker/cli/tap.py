@@ -1,4 +1,4 @@
-"""`pykbroker tap`: stands between clients and brokers, and shows what they say."""
+"""`pykbroker tap`: a proxy that prints the requests and responses between clients and brokers."""
 
 from __future__ import annotations
 
@@ -18,29 +18,29 @@ if TYPE_CHECKING:
 
 
 class View(Options):
-    """Which exchanges are shown, and how."""
+    """The filters and the output format of `pykbroker tap`."""
 
-    apis: tuple[str, ...] = option("--api NAME", "Only this API, such as Produce. May be repeated.")
-    topics: tuple[str, ...] = option("--topic NAME", "Only this topic; * stands for anything.")
-    clients: tuple[str, ...] = option("--client ID", "Only this client id; * stands for anything.")
-    errors: bool = flag("Only what has failed.")
-    slower_than: float = option("MS", "Only answers that took longer.", default=0)
-    full: bool = flag("Whole messages, as `python -m wire` prints them.")
+    apis: tuple[str, ...] = option("--api NAME", "Show only this API, such as Produce; may be repeated.")
+    topics: tuple[str, ...] = option("--topic NAME", "Show only this topic; * is a wildcard.")
+    clients: tuple[str, ...] = option("--client ID", "Show only this client ID; * is a wildcard.")
+    errors: bool = flag("Show only failed requests.")
+    slower_than: float = option("MS", "Show only requests that took longer than this.", default=0)
+    full: bool = flag("Print complete messages, as `python -m wire` does.")
     output: str = option(
-        "", "A line for people, or one of JSON for scripts.", usual="text", among=["text", "json"]
+        "", "Print each request as a line of text or of JSON.", usual="text", among=["text", "json"]
     )
 
     def takes(self, about: About) -> bool:
         return (
             (not self.apis or about.api.lower() in self.apis)
-            and (not self.topics or any(fits(place.topic, self.topics) for place in about.places))
-            and (not self.clients or fits(about.client_id or "", self.clients))
+            and (not self.topics or any(matches_any(place.topic, self.topics) for place in about.places))
+            and (not self.clients or matches_any(about.client_id or "", self.clients))
             and (not self.errors or bool(about.errors or about.faults))
             and (not self.slower_than or (about.exchange.latency_ms or 0) > self.slower_than)
         )
 
 
-def fits(name: str, patterns: Sequence[str]) -> bool:
+def matches_any(name: str, patterns: Sequence[str]) -> bool:
     return any(fnmatchcase(name, pattern) for pattern in patterns)
 
 
@@ -53,53 +53,53 @@ def fits(name: str, patterns: Sequence[str]) -> bool:
     "pykbroker tap --read capture.pcap --full",
 )
 def tap(
-    between: Between = options(Between),
+    proxy_options: Between = options(Between),
     capture: str | None = option(
         "--read FILE",
-        "Show what stands in a capture (pcap, pcapng) or a recording instead; - for standard input.",
+        "Read a packet capture (pcap, pcapng) or a recording instead of live traffic; - is standard input.",
     ),
     view: View = options(View),
 ) -> None:
-    """Show what clients and brokers say to each other.
+    """Show the traffic between clients and brokers.
 
-    Point clients at the address of the tap instead of the broker's. Passwords and tokens are not shown.
+    Point the clients at the tap's address instead of the broker. Passwords and tokens are not shown.
 
-    What a client sends by TLS cannot be read: let it speak to the tap in the clear, and give --upstream-config for
-    the broker.
+    The tap cannot decrypt TLS. Connect the clients to it in plaintext, and give the broker's TLS settings with
+    --upstream-config.
     """
     from pykbroker.cli.traffic.reading import read_file
     from pykbroker.cli.traffic.viewer import Printer, Viewer, say_of_tap
 
-    view.apis = tuple(map(known_api, view.apis))
+    view.apis = tuple(map(parse_api_name, view.apis))
     if capture is not None:
         if capture == "-" and isinstance(sys.stdout, io.TextIOWrapper):
-            sys.stdout.reconfigure(line_buffering=True)  # somebody may be watching
+            sys.stdout.reconfigure(line_buffering=True)  # The input may be a live capture.
         read_file(capture, Printer(view), say_of_tap)
         return
     viewer = Viewer(view)
-    with running_tap(between, viewer) as passing:
+    with running_tap(proxy_options, viewer) as proxy:
         try:
             viewer.run()
-        except OSError as error:  # a pager was closed, or a disk is full
+        except OSError as error:  # The pager was closed, or the disk is full.
             viewer.close()
-            if passing.is_used:
+            if proxy.is_used:
                 say_of_tap(
-                    f"nothing is shown any more ({error.strerror}); the tap ends when its clients have gone, or by Ctrl-C"
+                    f"Cannot print any more ({error.strerror}); forwarding continues until the clients disconnect, or Ctrl-C"
                 )
-                passing.wait_unused()
+                proxy.wait_unused()
             raise
 
 
-def known_api(name: str) -> str:
+def parse_api_name(name: str) -> str:
     from difflib import get_close_matches
 
     from pykbroker.cli.traffic.about import name_of
     from wire.catalog import apis
 
     known = {name_of(key).lower(): name_of(key) for key in apis()}
-    wanted = name.lower().removesuffix("request")
-    if wanted not in known:
-        near = get_close_matches(wanted, known, 1)
-        hint = f"; did you mean {known[near[0]]}?" if near else ""
-        raise Failed(f"there is no API {name}{hint}", exit_code=2)
-    return wanted
+    normalized = name.lower().removesuffix("request")
+    if normalized not in known:
+        closest = get_close_matches(normalized, known, 1)
+        hint = f"; did you mean {known[closest[0]]}?" if closest else ""
+        raise Failed(f"unknown API {name}{hint}", exit_code=2)
+    return normalized

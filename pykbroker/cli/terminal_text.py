@@ -1,6 +1,6 @@
-"""Text of others on a terminal: names, headers, records and messages of a broker stay text, whatever they say.
+"""Escaping of untrusted text for a terminal: names, headers, records and brokers' error messages.
 
-A terminal obeys escape sequences, and signs that turn the direction of writing make a name look like another one.
+A terminal executes escape sequences, and bidirectional control characters can make one name look like another.
 """
 
 from __future__ import annotations
@@ -10,39 +10,39 @@ import re
 from typing import TextIO
 
 OBEYED = re.compile("[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
-OBEYED_IN_LINES = re.compile(
+CONTROL_CHARACTERS_IN_LINES = re.compile(
     "[\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]"
 )
 
 
 def on_one_line(text: str) -> str:
-    """What a terminal would obey is escaped, a new line as \\n."""
-    return text if text.isprintable() else OBEYED.sub(escaped, text)
+    """Escape all control characters, including newlines."""
+    return text if text.isprintable() else OBEYED.sub(escape_match, text)
 
 
 def in_lines(text: str) -> str:
-    """The same, but tabs and new lines stay."""
-    return text if text.isprintable() else OBEYED_IN_LINES.sub(escaped, text)
+    """Escape control characters other than tabs and newlines."""
+    return text if text.isprintable() else CONTROL_CHARACTERS_IN_LINES.sub(escape_match, text)
 
 
-def escaped(found: re.Match[str]) -> str:
-    return repr(found[0])[1:-1]
+def escape_match(match: re.Match[str]) -> str:
+    return repr(match[0])[1:-1]
 
 
 def room_on(stream: TextIO) -> int:
-    """Cells in a line of a terminal; 0: it is none, or does not tell."""
+    """Return the width of the stream's terminal, or 0 if it is not a terminal or reports none."""
     return os.get_terminal_size(stream.fileno()).columns if stream.isatty() else 0
 
 
 def width_of(text: str) -> int:
-    """Cells that it takes on a terminal."""
+    """Return the number of terminal cells that the text occupies."""
     if text.isascii():
         return len(text)
     from unicodedata import combining, east_asian_width
 
-    return sum(0 if combining(sign) else 1 + (east_asian_width(sign) in "FW") for sign in text)
+    return sum(0 if combining(character) else 1 + (east_asian_width(character) in "FW") for character in text)
 
 
 def text_of_bytes(data: bytes) -> str:
-    """Bytes that are no UTF-8 as \\xff."""
+    r"""Decode UTF-8, and write invalid bytes as \xff."""
     return data.decode("utf-8", "backslashreplace")

@@ -1,4 +1,4 @@
-"""`pykbroker tls`: certificates for development, and the settings that go with them, ready to copy."""
+"""`pykbroker tls`: create development certificates, and print the broker and client settings for them."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pykbroker.cli.options import argument
 from pykbroker.errors import ExitCode, StartError
 
 SETTINGS = """\
-The broker (server.properties, or --set NAME=VALUE each):
+The broker (in server.properties, or each with --set NAME=VALUE):
   listeners=SSL://localhost:9093
   ssl.keystore.type=PEM
   ssl.keystore.location={broker}
@@ -21,7 +21,7 @@ kafka-python:
   security_protocol="SSL", ssl_cafile="{ca}",
   ssl_certfile="{client}", ssl_keyfile="{client}"
 
-confluent-kafka, and others with librdkafka:
+confluent-kafka and other clients based on librdkafka:
   security.protocol=SSL
   ssl.ca.location={ca}
   ssl.certificate.location={client}
@@ -37,37 +37,38 @@ Java:
   ssl.keystore.password={password}
   ssl.key.password={password}
 
-Who shows the client's certificate is User:CN=client. Without the settings for it, a client is User:ANONYMOUS."""
+A client with this certificate has the principal User:CN=client. Without it, the principal is User:ANONYMOUS."""
 
 
 @command_group("pykbroker tls dev certificates")
 def tls() -> None:
-    """Make certificates."""
+    """Create TLS certificates for development."""
 
 
 @tls.command("pykbroker tls dev certificates", "pykbroker tls dev certificates kafka 192.168.1.5")
 def dev(folder: str = argument("DIR"), names: tuple[str, ...] = argument("[NAME]...")) -> None:
-    """Make a small authority, and certificates for a broker and a client, in DIR. For development only.
+    """Create a CA and certificates for development.
 
-    The broker's is for localhost and each NAME: other host names or addresses by which clients reach it. A second run keeps
-    the authority, so that whoever trusts it trusts the new certificates, too.
+    It writes the CA, a broker certificate and a client certificate to DIR. The broker's is valid for localhost and for
+    each NAME, which is a host name or an IP address. A second run keeps the CA, so clients that trust it also trust the
+    new certificates. Do not use them in production.
     """
     from pykbroker.machine.dev_certificates import make
 
     try:
-        made = make(os.path.abspath(folder), names)
+        paths = make(os.path.abspath(folder), names)
     except ImportError:
         from pykbroker.machine.installing import to_add_extra
 
         raise StartError(
-            f"certificates are made by another package: {to_add_extra('auth')}", ExitCode.UNAVAILABLE
+            f"creating certificates needs another package: {to_add_extra('auth')}", ExitCode.UNAVAILABLE
         ) from None
     except ValueError as error:
         raise StartError(
-            f"{' '.join(names)}: not all of these are host names or addresses: {error}", ExitCode.USAGE
+            f"{' '.join(names)}: each must be a host name or an IP address: {error}", ExitCode.USAGE
         ) from None
     except OSError as error:
         raise StartError(
-            f"{folder}: no certificates can be made there: {error.strerror}", ExitCode.CANTCREAT
+            f"{folder}: cannot write the certificates: {error.strerror}", ExitCode.CANTCREAT
         ) from None
-    print(SETTINGS.format_map(vars(made)))
+    print(SETTINGS.format_map(vars(paths)))

@@ -1,4 +1,4 @@
-"""`pykbroker topic`: lists, describes, makes, changes and deletes topics."""
+"""`pykbroker topic`: list, describe, create, alter and delete topics. Kafka counterpart: TopicCommand."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pykbroker.cli.tables import cell, say, show, show_json
 from pykbroker.client.failure import Failed, require_success
 from pykbroker.text.words import counted
 
-SETTINGS = option("--set NAME=VALUE", "A setting of the topic; may be repeated.")
+SETTINGS = option("--set NAME=VALUE", "Set a topic setting; may be repeated.")
 
 
 @command_group(
@@ -21,26 +21,26 @@ SETTINGS = option("--set NAME=VALUE", "A setting of the topic; may be repeated."
     usual="list",
 )
 def topic() -> None:
-    """List, describe, create, change and delete topics."""
+    """List, describe, create, alter and delete topics."""
 
 
 @topic.command("pykbroker topic list", "pykbroker topic list --output json", name="list")
 def list_topics(
-    internal: bool = flag("Kafka's own topics, too."), output: str = OUTPUT, cluster: Cluster = CLUSTER
+    internal: bool = flag("Include internal topics."), output: str = OUTPUT, cluster: Cluster = CLUSTER
 ) -> None:
     """List topics."""
     from pykbroker.client.topic_lookup import all_topics
 
-    found = [row for row in all_topics(cluster) if internal or not row.is_internal]
+    metadata = [row for row in all_topics(cluster) if internal or not row.is_internal]
     rows = [
         {
             "name": row.name,
             "partitions": len(row.partitions),
             "replicas": max((len(each.replica_nodes) for each in row.partitions), default=0),
         }
-        for row in found
+        for row in metadata
     ]
-    show(rows, output, if_none="There are no topics yet. `pykbroker topic create NAME` makes one.")
+    show(rows, output, if_none="There are no topics yet. `pykbroker topic create NAME` creates one.")
 
 
 @topic.command("pykbroker topic describe orders", "pykbroker topic describe orders --output json")
@@ -51,21 +51,21 @@ def describe(
     from pykbroker.client.config_requests import TOPIC, configs_of
     from pykbroker.client.topic_lookup import bounds, id_of, partitions_in, replicas_of, topics_named
 
-    found = topics_named(cluster, names)
-    first, end = bounds(cluster, found)
-    told: list[dict[str, Any]] = []
-    for row in found:
+    metadata = topics_named(cluster, names)
+    first, end = bounds(cluster, metadata)
+    documents: list[dict[str, Any]] = []
+    for row in metadata:
         name = row.name or ""
         partitions = [
-            replicas_of(each) | {"first_offset": first.get(place), "end_offset": end.get(place)}
-            for place, each in partitions_in([row]).items()
+            replicas_of(each) | {"first_offset": first.get(tp), "end_offset": end.get(tp)}
+            for tp, each in partitions_in([row]).items()
         ]
-        own = {each.name: each.value for each in configs_of(cluster, TOPIC, name) if each.is_own}
-        told.append({"name": name, "id": id_of(row), "partitions": partitions, "settings": own})
+        overrides = {each.name: each.value for each in configs_of(cluster, TOPIC, name) if each.is_own}
+        documents.append({"name": name, "id": id_of(row), "partitions": partitions, "settings": overrides})
     if output == "json":
-        show_json(told)
+        show_json(documents)
         return
-    for each in told:
+    for each in documents:
         say(f"{each['name']}  ({counted(len(each['partitions']), 'partition')})")
         show(each["partitions"], output, indent="  ")
         for setting, value in each["settings"].items():
@@ -79,24 +79,24 @@ def describe(
 )
 def create(
     names: tuple[str, ...] = argument("NAME..."),
-    partitions: int | None = option("N", "[as the broker's num.partitions says]", least=1),
+    partitions: int | None = option("N", "The number of partitions. [the broker's num.partitions]", least=1),
     replicas: int | None = option(
         "--replicas --replication-factor N",
-        "On how many brokers each partition is. [as default.replication.factor says]",
+        "The replication factor. [the broker's default.replication.factor]",
         least=1,
     ),
     sets: tuple[str, ...] = SETTINGS,
     dry_run: bool = DRY_RUN,
     cluster: Cluster = CLUSTER,
 ) -> None:
-    """Make topics."""
+    """Create topics."""
     from pykbroker.client.topic_requests import create_topic
 
     settings = pairs("--set", sets)
     for name in names:
         row = create_topic(cluster, name, partitions, replicas, settings, dry_run=dry_run)
         require_success(row, f"topic {name}")
-        say(f"Topic {name} can be made." if dry_run else f"Topic {name} is made.")
+        say(f"Topic {name} can be created." if dry_run else f"Created topic {name}.")
 
 
 @topic.command(
@@ -105,37 +105,41 @@ def create(
 )
 def alter(
     name: str = argument(),
-    partitions: int | None = option("N", "More than there are.", least=1),
+    partitions: int | None = option("N", "Increase the number of partitions to N.", least=1),
     sets: tuple[str, ...] = SETTINGS,
-    unsets: tuple[str, ...] = option("--unset NAME", "A setting that gets its default again."),
+    unsets: tuple[str, ...] = option(
+        "--unset NAME", "Reset a topic setting to its default; may be repeated."
+    ),
     dry_run: bool = DRY_RUN,
     yes: bool = YES,
     cluster: Cluster = CLUSTER,
 ) -> None:
-    """Change settings of a topic, or give it more partitions."""
+    """Change a topic's settings, or add partitions."""
     from pykbroker.client.config_requests import TOPIC, change_configs
     from pykbroker.client.topic_lookup import topics_named
     from pykbroker.client.topic_requests import add_partitions
 
     if partitions is None and not sets and not unsets:
-        raise Failed("nothing is to be changed; give --partitions, --set or --unset", exit_code=2)
-    (found,) = topics_named(cluster, [name])
+        raise Failed("nothing to change; give --partitions, --set or --unset", exit_code=2)
+    (metadata,) = topics_named(cluster, [name])
     changes = dict(pairs("--set", sets)) | dict.fromkeys(unsets)
     if partitions is not None:
-        if partitions <= len(found.partitions):
-            has = counted(len(found.partitions), "partition")
-            raise Failed(f"{name} has {has}, and a topic can only get more; make another one for fewer")
+        if partitions <= len(metadata.partitions):
+            current = counted(len(metadata.partitions), "partition")
+            raise Failed(
+                f"{name} has {current}, and that number can only increase; create a new topic for fewer"
+            )
         if not dry_run:
-            loses_order = "a topic cannot lose partitions again, and keys move to other ones."
+            warning = "Partitions cannot be removed again, and keys will map to different partitions."
             confirm(
-                f"{name} gets {partitions} partitions, and has {len(found.partitions)}: {loses_order} Go on?",
+                f"This grows {name} from {len(metadata.partitions)} to {partitions} partitions. {warning} Continue?",
                 yes,
             )
         row = add_partitions(cluster, name, partitions, dry_run=dry_run)
         require_success(row, f"topic {name}")
     if changes:
         change_configs(cluster, TOPIC, name, changes, dry_run)
-    say(f"Topic {name} can be changed so." if dry_run else f"Topic {name} is changed.")
+    say(f"The change to topic {name} is valid." if dry_run else f"Updated topic {name}.")
 
 
 @topic.command("pykbroker topic delete orders", "pykbroker topic delete orders --yes")
@@ -144,14 +148,14 @@ def delete(names: tuple[str, ...] = argument("NAME..."), yes: bool = YES, cluste
     from pykbroker.client.topic_lookup import bounds, topics_named
     from pykbroker.client.topic_requests import delete_topics
 
-    found = topics_named(cluster, names)
+    metadata = topics_named(cluster, names)
     if not yes:
-        first, end = bounds(cluster, found)
+        first, end = bounds(cluster, metadata)
         records = counted(sum(end.values()) - sum(first.values()), "record")
-        confirm(f"This deletes {', '.join(names)} with {records}, for good. Go on?", yes)
-    rows = delete_topics(cluster, [row.name or "" for row in found])
+        confirm(f"This permanently deletes {', '.join(names)} with {records}. Continue?", yes)
+    rows = delete_topics(cluster, [row.name or "" for row in metadata])
     for row in rows:
         if not row.error_code:
-            say(f"Topic {row.name} is deleted.")
+            say(f"Deleted topic {row.name}.")
     for row in rows:
         require_success(row, f"topic {row.name}")

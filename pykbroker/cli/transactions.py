@@ -1,4 +1,4 @@
-"""`pykbroker transactions`: which there are, what they have written to, and how one is ended from outside."""
+"""`pykbroker transactions`: list, describe and abort transactions. Kafka counterpart: TransactionsCommand."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ OPEN = "Ongoing"
 
 @command_group("pykbroker transactions list --open", "pykbroker transactions describe shop", usual="list")
 def transactions() -> None:
-    """List and describe transactions, and abort one."""
+    """List, describe and abort transactions."""
 
 
 @transactions.command("pykbroker transactions list", "pykbroker transactions list --open", name="list")
 def list_transactions(
-    only_open: bool = flag("Only those that have neither committed nor aborted.", "--open"),
+    only_open: bool = flag("List only ongoing transactions.", "--open"),
     output: str = OUTPUT,
     cluster: Cluster = CLUSTER,
 ) -> None:
-    """List transactional ids with their state."""
+    """List transactional IDs and their states."""
     from pykbroker.client.transaction_requests import all_transactions
 
     rows = [
@@ -38,22 +38,26 @@ def list_transactions(
 def describe(
     names: tuple[str, ...] = argument("ID..."), output: str = OUTPUT, cluster: Cluster = CLUSTER
 ) -> None:
-    """Show since when a transaction is open, and what it has written to."""
+    """Show a transaction's state, start time and partitions."""
     from pykbroker.client.transaction_requests import transaction_named
 
     documents = []
     for name in names:
-        found = transaction_named(cluster, name)
-        places = [f"{topic.topic}-{number}" for topic in found.topics for number in topic.partitions]
-        begun = found.transaction_start_time_ms
+        transaction = transaction_named(cluster, name)
+        partitions = [
+            f"{topic.topic}-{number}" for topic in transaction.topics for number in topic.partitions
+        ]
+        start_ms = transaction.transaction_start_time_ms
         row = {
             "id": name,
-            "state": found.transaction_state,
-            "producer_id": found.producer_id,
-            "producer_epoch": found.producer_epoch,
-            "timeout_ms": found.transaction_timeout_ms,
-            "begun": datetime.fromtimestamp(begun / 1000).astimezone().isoformat() if begun > 0 else None,
-            "partitions": places,
+            "state": transaction.transaction_state,
+            "producer_id": transaction.producer_id,
+            "producer_epoch": transaction.producer_epoch,
+            "timeout_ms": transaction.transaction_timeout_ms,
+            "begun": datetime.fromtimestamp(start_ms / 1000).astimezone().isoformat()
+            if start_ms > 0
+            else None,
+            "partitions": partitions,
         }
         documents.append(row)
     show(documents, output)
@@ -61,12 +65,15 @@ def describe(
 
 @transactions.command("pykbroker transactions abort shop", "pykbroker transactions abort shop --yes")
 def abort(name: str = argument("ID"), yes: bool = YES, cluster: Cluster = CLUSTER) -> None:
-    """Abort a transaction that holds up consumers. Its producer cannot go on, and has to begin anew."""
+    """Abort an open transaction that blocks consumers.
+
+    This fences its producer, which has to be restarted.
+    """
     from pykbroker.client.transaction_requests import force_end, transaction_named
 
-    found = transaction_named(cluster, name)
-    if found.transaction_state != OPEN:
-        raise Failed(f"transaction {name} is not open: its state is {found.transaction_state}")
-    confirm(f"This aborts {name}, and its producer can write no more. Go on?", yes)
-    force_end(cluster, name, found.transaction_timeout_ms)
-    say(f"Transaction {name} is aborted.")
+    transaction = transaction_named(cluster, name)
+    if transaction.transaction_state != OPEN:
+        raise Failed(f"transaction {name} is not open: its state is {transaction.transaction_state}")
+    confirm(f"This aborts the transaction of {name} and fences its producer. Continue?", yes)
+    force_end(cluster, name, transaction.transaction_timeout_ms)
+    say(f"Aborted transaction {name}.")

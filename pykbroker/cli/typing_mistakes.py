@@ -1,11 +1,11 @@
-"""What people type because other tools call it so, and what it is called here."""
+"""Suggestions for mistyped command lines, mostly for options that other tools have."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Collection
 
-SAME_OPTIONS = {
+EQUIVALENT_OPTIONS = {
     "-b": "--bootstrap-server",
     "-f": "--from",
     "-n": "--max-messages",
@@ -32,57 +32,55 @@ SAME_OPTIONS = {
     "--to-latest": "--to latest",
     "--to-offset": "--to",
 }
-"""Option elsewhere -> the one that does it here, where a command has that."""
+"""Maps options of other tools to our equivalent, which is suggested if the command has it."""
 
-SAID = {
-    "--follow": "It waits for more records anyway.",
+OPTION_HINTS = {
+    "--follow": "This command waits for new records by default.",
     "--group": "`pykbroker kafka-console-consumer --group NAME` consumes as a member of a group.",
-    "--bootstrap-controller": "Brokers are asked, and not controllers: --bootstrap-server HOST:PORT",
-    "--metadata": "Features have levels here: --feature NAME=LEVEL",
-    "--release-version": "Features have levels here: --feature NAME=LEVEL",
+    "--bootstrap-controller": "Connect to a broker instead of a controller: --bootstrap-server HOST:PORT",
+    "--metadata": "Give feature levels instead: --feature NAME=LEVEL",
+    "--release-version": "Give feature levels instead: --feature NAME=LEVEL",
     **dict.fromkeys(
         ["--controller-id", "--controller-directory-id", "--unregister", "-i", "-d"],
-        "Kafka's own script adds and removes controllers.",
+        "Use Kafka's own script to add and remove controllers.",
     ),
-    "-C": "Brokers are asked, and not controllers: --bootstrap-server HOST:PORT",
-    "--zk-tls-config-file": "Brokers are asked, and not ZooKeeper: --bootstrap-server HOST:PORT",
-    "--zookeeper": "Brokers are asked, and not ZooKeeper: --bootstrap-server HOST:PORT",
+    "-C": "Connect to a broker instead of a controller: --bootstrap-server HOST:PORT",
+    "--zk-tls-config-file": "Connect to a broker instead of ZooKeeper: --bootstrap-server HOST:PORT",
+    "--zookeeper": "Connect to a broker instead of ZooKeeper: --bootstrap-server HOST:PORT",
 }
-"""Option elsewhere -> what there is in place of it."""
+"""Hints for options of other tools that have no equivalent."""
 
 DASHES = "-\N{HYPHEN}\N{NON-BREAKING HYPHEN}\N{EN DASH}\N{EM DASH}\N{MINUS SIGN}"
 
-EXTRA = re.compile(r"Got unexpected extra arguments? \((\S+).*\)", re.DOTALL)
+EXTRA_ARGUMENT = re.compile(r"Got unexpected extra arguments? \((\S+).*\)", re.DOTALL)
 
 
-def with_hyphens(word: str, own: Collection[str] | None = None) -> str:
-    """An option as it was before a word processor or a web page made a dash of its hyphens.
+def with_hyphens(word: str, known: Collection[str] | None = None) -> str:
+    """Restore an option's hyphens where a word processor or a web page has replaced them with a dash.
 
-    own: options that there are; None: the word can be nothing else.
+    The result must be one of `known`, unless that is None.
     """
     option = f"--{word.lstrip(DASHES)}"
-    is_one = word[:1] in set(DASHES[1:]) and (own is None or option.partition("=")[0] in own)
-    return option if is_one else word
+    is_option = word[:1] in set(DASHES[1:]) and (known is None or option.partition("=")[0] in known)
+    return option if is_option else word
 
 
-def of_option(name: str, own: Collection[str], takes_pairs: bool = False) -> str:
-    """What helps whoever has typed an option that a command lacks; "" if nothing is known. own: options that it has.
-    takes_pairs: it is given words as NAME=VALUE, too.
-    """
-    same = SAME_OPTIONS.get(name, "")
-    if same.partition(" ")[0] in own:
-        return f"Did you mean '{same}'?"
-    if takes_pairs and name not in SAID:
+def of_option(name: str, known: Collection[str], takes_pairs: bool = False) -> str:
+    """Return a hint for an unknown option, or "". `takes_pairs` means that the command accepts NAME=VALUE arguments."""
+    equivalent = EQUIVALENT_OPTIONS.get(name, "")
+    if equivalent.partition(" ")[0] in known:
+        return f"Did you mean '{equivalent}'?"
+    if takes_pairs and name not in OPTION_HINTS:
         return f"Did you mean '{name.lstrip('-')}=VALUE'?"
-    return SAID.get(name, "")
+    return OPTION_HINTS.get(name, "")
 
 
-def of_argument(message: str, command: str, own: Collection[str]) -> str:
-    """The same for a word too many, of which Click has said `message`."""
-    found = EXTRA.match(message)
-    if found is None:
+def of_argument(message: str, command: str, known: Collection[str]) -> str:
+    """Return a hint for Click's error message about an unexpected argument, or ""."""
+    match = EXTRA_ARGUMENT.match(message)
+    if match is None:
         return ""
-    if f"--{found[1]}" in own:
-        return f"Did you mean '--{found[1]}'?"
-    wanted = "--group" if "group" in command else "--topic"
-    return f"Did you mean '{wanted} {found[1]}'?" if wanted in own else ""
+    if f"--{match[1]}" in known:
+        return f"Did you mean '--{match[1]}'?"
+    option = "--group" if "group" in command else "--topic"
+    return f"Did you mean '{option} {match[1]}'?" if option in known else ""

@@ -1,4 +1,4 @@
-"""Access control lists as a cluster has them: DescribeAcls, CreateAcls and DeleteAcls."""
+"""ACL requests: DescribeAcls, CreateAcls and DeleteAcls."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ from wire.messages.delete_acls import DeleteAclsFilter, DeleteAclsRequest
 from wire.messages.describe_acls import DescribeAclsRequest
 
 CLUSTER_NAME = "kafka-cluster"
-"""The one resource of the kind CLUSTER."""
+"""The name of the only resource of type CLUSTER."""
 
 OPERATIONS = {"all": ALL, **{each.name.lower().replace("_", "-"): each.value for each in AclOperation}}
 KINDS = {each.name.lower().replace("_", "-"): each.value for each in Kind}
 FORMS = {"literal": LITERAL, "prefix": PREFIXED}
 PERMISSIONS = {"deny": DENY, "allow": ALLOW}
-"""What people say -> Kafka's number."""
+"""These map the words of the command line to Kafka's codes."""
 
-CREATED = (
+CREATION_FIELDS = (
     "resource_type",
     "resource_name",
     "resource_pattern_type",
@@ -31,7 +31,7 @@ CREATED = (
     "operation",
     "permission_type",
 )
-MEANT = (
+FILTER_FIELDS = (
     "resource_type_filter",
     "resource_name_filter",
     "pattern_type_filter",
@@ -40,26 +40,26 @@ MEANT = (
     "operation",
     "permission_type",
 )
-"""Fields of requests, in the order of Pattern and Entry, and of a Filter."""
+"""The request fields, in the order of the fields of Pattern and Entry, and of Filter."""
 
 
 class Acl(NamedTuple):
-    """One ACL: about which resources, and what it says of them."""
+    """A resource pattern and an access control entry. Kafka counterpart: AclBinding."""
 
     pattern: Pattern
     entry: Entry
 
 
-def acls_found(cluster: Cluster, wanted: Filter) -> list[Acl]:
-    """In the order of their resources."""
-    answer = cluster.ask(DescribeAclsRequest(**fields(MEANT, wanted)))
-    require_success(answer, "access control lists")
+def acls_found(cluster: Cluster, acl_filter: Filter) -> list[Acl]:
+    """Return the ACLs that match a filter, sorted by resource."""
+    response = cluster.ask(DescribeAclsRequest(**fields(FILTER_FIELDS, acl_filter)))
+    require_success(response, "cannot list ACLs")
     return sorted(
         Acl(
             Pattern(row.resource_type, row.resource_name, row.pattern_type),
             Entry(each.principal, each.host, each.operation, each.permission_type),
         )
-        for row in answer.resources
+        for row in response.resources
         for each in row.acls
     )
 
@@ -69,20 +69,20 @@ def fields(names: Sequence[str], values: Sequence[object]) -> dict[str, Any]:
 
 
 def create_acls(cluster: Cluster, acls: Sequence[Acl]) -> None:
-    rows = [AclCreation(**fields(CREATED, (*pattern, *entry))) for pattern, entry in acls]
+    rows = [AclCreation(**fields(CREATION_FIELDS, (*pattern, *entry))) for pattern, entry in acls]
     for row in cluster.ask_controller(CreateAclsRequest(creations=rows)).results:
-        require_success(row, "access control list")
+        require_success(row, "cannot create the ACL")
 
 
 def delete_acls(cluster: Cluster, acls: Iterable[Acl]) -> None:
-    """Exactly these."""
-    rows = [DeleteAclsFilter(**fields(MEANT, (*pattern, *entry))) for pattern, entry in acls]
-    for answer in cluster.ask_controller(DeleteAclsRequest(filters=rows)).filter_results:
-        require_success(answer, "access control list")
-        for row in answer.matching_acls:
-            require_success(row, "access control list")
+    """Delete exactly these ACLs."""
+    rows = [DeleteAclsFilter(**fields(FILTER_FIELDS, (*pattern, *entry))) for pattern, entry in acls]
+    for response in cluster.ask_controller(DeleteAclsRequest(filters=rows)).filter_results:
+        require_success(response, "cannot delete the ACL")
+        for row in response.matching_acls:
+            require_success(row, "cannot delete the ACL")
 
 
-def word_for(numbers: dict[str, int], number: int) -> str:
-    """What people say for a number of Kafka's."""
-    return next((word for word, each in numbers.items() if each == number), str(number))
+def word_for(codes: dict[str, int], code: int) -> str:
+    """Return the command-line word for one of Kafka's codes."""
+    return next((word for word, each in codes.items() if each == code), str(code))

@@ -1,10 +1,10 @@
-"""How pykbroker's commands ask a cluster: any of its brokers, a partition's leader, or the coordinator of a group.
+"""Routing of requests to any broker, a partition leader, the controller or a coordinator.
 
-    with Cluster.reach("127.0.0.1:9092", None) as cluster:
-        found = cluster.ask(MetadataRequest(topics=None))
+    with Cluster.bootstrap("127.0.0.1:9092", None) as cluster:
+        response = cluster.send(MetadataRequest(topics=None))
 
-A request goes out in the highest version that both sides know, so that brokers of any age understand it. It has the fields
-of all versions, and the answer, too (wire/schema.py).
+Each request uses the highest version that both sides support. Requests and responses have the fields of all versions
+(wire/schema.py). Kafka counterpart: NetworkClient.
 """
 
 from __future__ import annotations
@@ -49,18 +49,18 @@ if TYPE_CHECKING:
 
 Result = TypeVar("Result")
 
-FIRST_ANSWER_S = 10.0
-PATIENCE_MS = 15_000  # with what is only not ready yet
-RESTART_MS = 60_000  # what a broker may take to start
+API_VERSIONS_TIMEOUT_S = 10.0
+PATIENCE_MS = 15_000  # for retriable errors
+RESTART_TIMEOUT_MS = 60_000  # how long a broker may take to restart
 PAUSE_S = 0.1
 GROUP, TRANSACTION = 0, 1
-"""What has a coordinator (FindCoordinator's key_type)."""
+"""The key types of FindCoordinator."""
 
 
 Versions = tuple[int, int]
-"""The lowest and the highest."""
+"""An inclusive range of API versions."""
 
-USED: Mapping[str, Versions] = {
+USABLE_VERSIONS: Mapping[str, Versions] = {
     "CreateAclsRequest": (1, 3),
     "CreateTopicsRequest": (4, 7),
     "DeleteAclsRequest": (1, 3),
@@ -80,30 +80,30 @@ USED: Mapping[str, Versions] = {
     "ShareGroupDescribeRequest": (1, 1),
     "WriteTxnMarkersRequest": (0, 1),
 }
-"""Requests of which not all versions will do: older ones cannot say it, and newer ones know topics by their ids."""
+"""Requests that can use only some versions: older ones lack needed fields, and newer ones identify topics by ID."""
 
 
-class Broker(NamedTuple):
-    """One broker. versions: API key -> (lowest, highest) that it serves."""
+class ConnectedBroker(NamedTuple):
+    """A connected broker and the version range that it supports for each API key."""
 
     connection: BrokerConnection
     versions: dict[int, tuple[int, int]]
 
 
 class Cluster:
-    """Made by `reach`. A context manager. servers: as they were given. client: the settings by which it logs in."""
+    """Connections to the brokers of a cluster. Create it with `bootstrap`, and use it as a context manager."""
 
     def __init__(
-        self, servers: str, client: ClientSettings, habits: Habits = USUAL, connect: Connect | None = None
+        self, servers: str, client: ClientSettings, options: Habits = USUAL, connect: Connect | None = None
     ) -> None:
         self.servers = servers
         self.client = client
-        self._connect = connect or way_in(client, habits)
-        self._brokers: dict[tuple[str, int], Broker] = {}
+        self._connect = connect or way_in(client, options)
+        self._brokers: dict[tuple[str, int], ConnectedBroker] = {}
         self._addresses: dict[int, tuple[str, int]] = {}
-        self._first = ("", 0)
-        # Those that have answered more than which versions they know.
-        self._helpful: set[tuple[str, int]] = set()
+        self._bootstrap = ("", 0)
+        # Brokers that have responded to more than ApiVersions, which proves that the security settings are right.
+        self._responsive: set[tuple[str, int]] = set()
         self.controller = -1
 
     @classmethod
@@ -111,7 +111,7 @@ class Cluster:
         cls,
         bootstrap_server: str,
         command_config: str | ClientSettings | None,
-        habits: Habits = USUAL,
+        options: Habits = USUAL,
         connect: Connect | None = None,
     ) -> Cluster:
         """Connect to the first bootstrap server that responds.
@@ -121,7 +121,7 @@ class Cluster:
         """
         if not isinstance(command_config, ClientSettings):
             command_config = read_client_settings(command_config)
-        cluster = cls(bootstrap_server, command_config, habits, connect)
+        cluster = cls(bootstrap_server, command_config, options, connect)
         try:
             addresses = addresses_of(bootstrap_server, command_config.protocol)
         except ValueError as error:
@@ -134,7 +134,7 @@ class Cluster:
             except Failed as error:
                 failure = failure or error
             else:
-                cluster._first = address
+                cluster._bootstrap = address
                 return cluster
         assert failure is not None, "there is at least one address"
         raise failure
@@ -142,140 +142,140 @@ class Cluster:
     def ask(
         self, request: TypedRequest[Response], node: int | None = None, versions: Versions | None = None
     ) -> Response:
-        """node: which broker; None: any. versions: which will do, if not those in USED."""
-        address = self._first if node is None else self.address(node)
+        """Send a request to a node, or to the bootstrap broker. `versions` overrides the range in `USABLE_VERSIONS`."""
+        address = self._bootstrap if node is None else self.address(node)
         broker = self._broker(address)
-        version = shared_version(request._group, broker, versions)
+        version = negotiate_version(request._group, broker, versions)
         if version is None:
             raise Failed(
-                f"{host_and_port(address)}: this broker does not serve {request._group.name.removesuffix('Request')}"
+                f"{host_and_port(address)}: this broker does not support {request._group.name.removesuffix('Request')}"
             )
         try:
-            answer = broker.connection.ask(version, request)
-            self._helpful.add(address)
-            return answer
+            response = broker.connection.ask(version, request)
+            self._responsive.add(address)
+            return response
         except (OSError, FrameError) as error:
             self._brokers.pop(address).connection.close()
-            if address in self._helpful:
+            if address in self._responsive:
                 raise stopped_answering(error, host_and_port(address)) from error
             raise no_answer(error, host_and_port(address), self.client.protocol, is_first=False) from error
-        except WireError as error:  # a number that is too large, a name that is no text
-            raise Failed(f"this cannot be asked: {error}", exit_code=2) from None
-        except BaseException:  # by Ctrl-C or another signal; the answer is still to come
+        except WireError as error:  # such as an integer that is out of range, or invalid Unicode
+            raise Failed(f"cannot encode the request: {error}", exit_code=2) from None
+        except BaseException:  # A signal arrived, and the response is still pending on this connection.
             self._brokers.pop(address).connection.close()
             raise
 
-    def _ask_somebody(self, request: TypedRequest[Response]) -> Response:
-        """What all brokers know. If the first one has gone, another one takes its place."""
+    def _send_to_any(self, request: TypedRequest[Response]) -> Response:
+        """Send a request to the bootstrap broker. If that is down, make another broker the bootstrap broker."""
         try:
             return self.ask(request)
         except NotReached:
             for address in self._addresses.values():
                 with suppress(NotReached):
                     self._broker(address)
-                    self._first = address
+                    self._bootstrap = address
                     return self.ask(request)
             raise
 
     def metadata(self, request: MetadataRequest) -> MetadataResponse:
-        found = self._ask_somebody(request)
-        self._addresses = {broker.node_id: (broker.host, broker.port) for broker in found.brokers}
-        self.controller = found.controller_id
-        return found
+        response = self._send_to_any(request)
+        self._addresses = {broker.node_id: (broker.host, broker.port) for broker in response.brokers}
+        self.controller = response.controller_id
+        return response
 
     def nodes(self) -> Sequence[int]:
-        """All brokers that are there."""
+        """Return the IDs of the live brokers."""
         if not self._addresses:
             self.metadata(MetadataRequest(topics=[]))
         return sorted(self._addresses)
 
     def serves(self, request: type[TypedMessage], versions: Versions | None = None) -> bool:
-        """Whether the broker that was reached first does."""
+        """Return whether the bootstrap broker supports the request."""
         return self.version_of(request, versions) is not None
 
     def version_of(self, request: type[TypedMessage], versions: Versions | None = None) -> int | None:
-        """In which it is asked."""
-        return shared_version(request, self._broker(self._first), versions)
+        """Return the version in which the request would be sent, or None if it is unsupported."""
+        return negotiate_version(request, self._broker(self._bootstrap), versions)
 
     def ask_controller(self, request: TypedRequest[Response], versions: Versions | None = None) -> Response:
-        """Where another broker has become the controller, that one. Nothing is asked twice that may have been done."""
+        """Send a request to the controller, following failovers. A request that may have been applied is never retried."""
         self.nodes()
         for _ in attempts():
             node = self.controller if self.controller in self._addresses else None
-            gone, answer = None, None
+            failure, response = None, None
             try:
-                self._broker(self._first if node is None else self._addresses[node])
+                self._broker(self._bootstrap if node is None else self._addresses[node])
             except NotReached as error:
-                gone = error
+                failure = error
             else:
-                answer = self.ask(request, node, versions)
-                if not has_error(answer, ErrorCode.NOT_CONTROLLER):
-                    return answer
+                response = self.ask(request, node, versions)
+                if not has_error(response, ErrorCode.NOT_CONTROLLER):
+                    return response
             self.metadata(MetadataRequest(topics=[]))
-        if answer is None:
-            assert gone is not None, "one of both is the reason"
-            raise gone
-        return answer
+        if response is None:
+            assert failure is not None, "either the connection failed or there is a response"
+            raise failure
+        return response
 
-    def coordinator(self, name: str, kind: int = GROUP) -> int:
-        """The broker that looks after a group or a transactional id."""
-        request = FindCoordinatorRequest(key=name, key_type=kind, coordinator_keys=[name])
-        for _ in attempts():  # the first group of a cluster has its topic made
-            answer = self._ask_somebody(request)
-            found = answer.coordinators[0] if answer.coordinators else answer
-            if not found.error_code:
-                self._addresses[found.node_id] = found.host, found.port
-                return found.node_id
-            if found.error_code != ErrorCode.COORDINATOR_NOT_AVAILABLE:
-                raise refusal(found.error_code, found.error_message, name)
-        raise refusal(ErrorCode.COORDINATOR_NOT_AVAILABLE, None, name)
+    def coordinator(self, key: str, key_type: int = GROUP) -> int:
+        """Return the ID of the coordinator of a group or a transactional ID."""
+        request = FindCoordinatorRequest(key=key, key_type=key_type, coordinator_keys=[key])
+        for _ in attempts():  # The first lookup in a cluster has to create the internal topic.
+            response = self._send_to_any(request)
+            result = response.coordinators[0] if response.coordinators else response
+            if not result.error_code:
+                self._addresses[result.node_id] = result.host, result.port
+                return result.node_id
+            if result.error_code != ErrorCode.COORDINATOR_NOT_AVAILABLE:
+                raise refusal(result.error_code, result.error_message, key)
+        raise refusal(ErrorCode.COORDINATOR_NOT_AVAILABLE, None, key)
 
     def address(self, node: int) -> tuple[str, int]:
-        """Host and port of a broker, as clients reach it."""
+        """Return a broker's advertised address."""
         self.nodes()
         if node not in self._addresses:
-            there = ", ".join(map(str, sorted(self._addresses)))
-            raise Failed(f"broker {node} is not there; there are: {there}")
+            live = ", ".join(map(str, sorted(self._addresses)))
+            raise Failed(f"broker {node} is not available; the live brokers are {live}")
         return self._addresses[node]
 
     @property
     def versions(self) -> dict[int, tuple[int, int]]:
-        """API key -> (lowest, highest) that the broker serves which was reached first."""
-        return self._broker(self._first).versions
+        """The version range that the bootstrap broker supports for each API key."""
+        return self._broker(self._bootstrap).versions
 
     def connect(self, address: tuple[str, int] | None = None) -> BrokerConnection:
-        """A connection of the caller's own. address: None: to the first broker. Raises: OSError, StartError."""
-        return self._connect(*(address or self._first))
+        """Open a separate connection, by default to the bootstrap broker. Raise OSError if that fails."""
+        return self._connect(*(address or self._bootstrap))
 
-    def _broker(self, address: tuple[str, int]) -> Broker:
-        found = self._brokers.get(address)
-        if found is not None and found.connection.is_stale:
-            found.connection.close()
-            found = None
-        if found is None:
+    def _broker(self, address: tuple[str, int]) -> ConnectedBroker:
+        broker = self._brokers.get(address)
+        if broker is not None and broker.connection.is_stale:
+            broker.connection.close()
+            broker = None
+        if broker is None:
             connection = None
             try:
                 connection = self._connect(*address)
-                known = connection.ask(0, ApiVersionsRequest(), FIRST_ANSWER_S)
+                response = connection.ask(0, ApiVersionsRequest(), API_VERSIONS_TIMEOUT_S)
             except (OSError, FrameError) as error:
                 if connection is not None:
                     connection.close()
                 node = next((node for node, each in self._addresses.items() if each == address), None)
-                if node is not None and address != self._first:
+                if node is not None and address != self._bootstrap:
                     raise not_where_it_says(
-                        node, host_and_port(address), host_and_port(self._first), error
+                        node, host_and_port(address), host_and_port(self._bootstrap), error
                     ) from error
                 raise no_answer(error, host_and_port(address), self.client.protocol, is_first=True) from error
-            versions = {row.api_key: (row.min_version, row.max_version) for row in known.api_keys}
-            found = self._brokers[address] = Broker(connection, versions)
-        return found
+            versions = {row.api_key: (row.min_version, row.max_version) for row in response.api_keys}
+            broker = self._brokers[address] = ConnectedBroker(connection, versions)
+        return broker
 
     def close(self) -> None:
         for broker in self._brokers.values():
             broker.connection.close()
 
     def abort(self) -> None:
-        """From another thread: what is asked now is not answered."""
+        """Make pending requests fail. Another thread may call this."""
         for broker in [*self._brokers.values()]:
             broker.connection.abort()
 
@@ -287,49 +287,49 @@ class Cluster:
 
 
 class PatientCluster(Cluster):
-    """Waits for a broker that is not there, or not any more. What is asked of it must not mind to be asked twice."""
+    """A cluster that waits for unavailable brokers. Its requests may be sent twice, so they must be idempotent."""
 
     @classmethod
-    def reach(cls, *given: Any) -> Cluster:
-        # Whoever closes the connection at once may speak another protocol.
-        return patiently(partial(super().reach, *given), ConnectionError)
+    def reach(cls, *args: Any) -> Cluster:
+        # Retry only a ConnectionError: a peer that closes the connection at once may speak another protocol.
+        return retry_while_unavailable(partial(super().reach, *args), ConnectionError)
 
-    def ask(self, *given: Any, **more: Any) -> Any:
-        return patiently(partial(super().ask, *given, **more), OSError)
+    def ask(self, *args: Any, **kwargs: Any) -> Any:
+        return retry_while_unavailable(partial(super().ask, *args, **kwargs), OSError)
 
 
-def patiently(work: Callable[[], Result], away: type[OSError]) -> Result:
-    """Again and again while the broker is only away. away: how that shows."""
+def retry_while_unavailable(operation: Callable[[], Result], transient: type[OSError]) -> Result:
+    """Call `operation` again for as long as it fails with a cause of type `transient`, up to a timeout."""
     clock = SystemClock()
-    until_ms = clock.monotonic_ms() + RESTART_MS
-    has_told = False
+    deadline_ms = clock.monotonic_ms() + RESTART_TIMEOUT_MS
+    has_reported = False
     while True:
         try:
-            return work()
+            return operation()
         except NotReached as error:
             cause = error.__cause__
-            is_mistake = not isinstance(cause, away) or isinstance(cause, LoginFailed)
-            if is_mistake or isinstance(error, NotThere) or clock.monotonic_ms() > until_ms:
+            is_permanent = not isinstance(cause, transient) or isinstance(cause, LoginFailed)
+            if is_permanent or isinstance(error, NotThere) or clock.monotonic_ms() > deadline_ms:
                 raise
-            if not has_told:
-                has_told = True
-                note(f"{error}. It waits for a minute.")
+            if not has_reported:
+                has_reported = True
+                note(f"{error}. Retrying for up to {RESTART_TIMEOUT_MS // 1000} s.")
             time.sleep(PAUSE_S)
 
 
-def attempts(patience_ms: int = PATIENCE_MS) -> Iterator[None]:
-    """Again and again, with pauses, as long as it makes sense to wait for what is only not ready yet."""
+def attempts(timeout_ms: int = PATIENCE_MS) -> Iterator[None]:
+    """Yield once for each attempt of a retry loop, with a backoff in between, until the timeout."""
     clock = SystemClock()
-    deadline_ms = clock.monotonic_ms() + patience_ms
+    deadline_ms = clock.monotonic_ms() + timeout_ms
     yield
     while clock.monotonic_ms() < deadline_ms:
         time.sleep(PAUSE_S)
         yield
 
 
-def shared_version(request: Any, broker: Broker, versions: Versions | None) -> int | None:
-    """The highest version that both sides know, if there is one. request: its declaration."""
-    used = versions or USED.get(request.name) or (request.versions.first, request.versions.last)
+def negotiate_version(request: Any, broker: ConnectedBroker, versions: Versions | None) -> int | None:
+    """Return the highest version of a request class that both sides support, or None."""
+    usable = versions or USABLE_VERSIONS.get(request.name) or (request.versions.first, request.versions.last)
     lowest, highest = broker.versions.get(request.key, (0, -1))
-    version = min(highest, used[1])
-    return version if version >= max(lowest, used[0]) else None
+    version = min(highest, usable[1])
+    return version if version >= max(lowest, usable[0]) else None

@@ -1,4 +1,4 @@
-"""Settings of topics, brokers and groups as a cluster has them: DescribeConfigs and IncrementalAlterConfigs."""
+"""Config requests for topics, brokers and groups: DescribeConfigs and IncrementalAlterConfigs."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from wire.messages.incremental_alter_configs import AlterConfigsResourceResponse
 
 TOPIC, BROKER, LOGGER, CLIENT_METRICS, GROUP = 2, 4, 8, 16, 32
-"""Kinds of resources."""
+"""Kafka's config resource types."""
 
 KINDS = {
     TOPIC: "topic",
@@ -50,17 +50,19 @@ SOURCES = {
     7: "client metrics",
     8: "group",
 }
-"""Where a value comes from."""
+"""The names of Kafka's config sources. They appear in JSON output."""
 
-OWN = {TOPIC: (1,), BROKER: (2, 3), LOGGER: (6,), GROUP: (8,), CLIENT_METRICS: (7,)}
-"""Which of these were set for the resource itself."""
+OVERRIDE_SOURCES = {TOPIC: (1,), BROKER: (2, 3), LOGGER: (6,), GROUP: (8,), CLIENT_METRICS: (7,)}
+"""For each resource type, the sources that are overrides of the resource itself."""
 
 
 class Config(NamedTuple):
-    """One setting as it is in force. is_own: whether somebody set it for this resource.
+    """The effective value of a setting. Kafka counterpart: ConfigEntry.
 
-    synonyms: where else it has a value, the one in force first: name, value, number of the source. doc: what it does,
-    if that was asked and the broker tells it.
+    Attributes:
+        is_override: The value was set for this resource.
+        synonyms: The name, value and source of each definition, in order of precedence.
+        doc: The broker's documentation of the setting, if it was requested.
     """
 
     name: str
@@ -73,43 +75,43 @@ class Config(NamedTuple):
 
 
 def node_of(kind: int, name: str) -> int | None:
-    """Only a broker itself tells its settings."""
+    """Return the broker that must receive a request for this resource, or None if any broker can."""
     if kind not in (BROKER, LOGGER) or not name:
         return None
     if not (name.isascii() and name.isdigit()):
-        raise Failed(f"broker {name}: brokers have numbers, such as 0", exit_code=2)
+        raise Failed(f"broker {name}: a broker ID is a number, such as 0", exit_code=2)
     return int(name)
 
 
 def with_settings(cluster: Cluster, kind: int) -> list[str]:
-    """Names of groups or of subscriptions to client metrics for which something is set, whether or not they are there.
+    """List the groups or client metrics subscriptions that have settings, including groups that do not exist yet.
 
-    Empty if the broker does not tell.
+    The list is empty if the broker does not support the request.
     """
     version = cluster.version_of(ListConfigResourcesRequest)
     if version is None or (version == 0 and kind != CLIENT_METRICS):
         return []
-    answer = cluster.ask(ListConfigResourcesRequest(resource_types=[kind]))
-    require_success(answer, f"settings of {KINDS[kind]}")
-    return sorted(row.resource_name for row in answer.config_resources if row.resource_type == kind)
+    response = cluster.ask(ListConfigResourcesRequest(resource_types=[kind]))
+    require_success(response, f"cannot list the {KINDS[kind]} settings")
+    return sorted(row.resource_name for row in response.config_resources if row.resource_type == kind)
 
 
 def configs_of(cluster: Cluster, kind: int, name: str, with_doc: bool = False) -> list[Config]:
-    """As the broker orders them."""
+    """Return the settings of a resource, in the broker's order."""
     resource = DescribeConfigsResource(resource_type=kind, resource_name=name, configuration_keys=None)
     node = node_of(kind, name)
     request = DescribeConfigsRequest(
         resources=[resource], include_synonyms=True, include_documentation=with_doc
     )
-    answer = cluster.ask(request, node)
-    (row,) = answer.results
-    require_known(cluster, row, kind, name)
+    response = cluster.ask(request, node)
+    (row,) = response.results
+    check_result(cluster, row, kind, name)
     return [
         Config(
             each.name,
             "(hidden)" if each.is_sensitive else each.value,
             SOURCES.get(each.config_source, "unknown"),
-            each.config_source in OWN[kind],
+            each.config_source in OVERRIDE_SOURCES[kind],
             each.is_sensitive,
             [(row.name, row.value, row.source) for row in each.synonyms],
             each.documentation,
@@ -121,7 +123,7 @@ def configs_of(cluster: Cluster, kind: int, name: str, with_doc: bool = False) -
 def change_configs(
     cluster: Cluster, kind: int, name: str, changes: Mapping[str, str | None], dry_run: bool = False
 ) -> None:
-    """changes: setting -> value; None: its default again."""
+    """Set each setting to its value, or reset it to the default if the value is None."""
     rows = [
         AlterableConfig(name=setting, config_operation=DELETE if value is None else SET, value=value)
         for setting, value in changes.items()
@@ -129,15 +131,15 @@ def change_configs(
     resource = AlterConfigsResource(resource_type=kind, resource_name=name, configs=rows)
     request = IncrementalAlterConfigsRequest(resources=[resource], validate_only=dry_run)
     node = node_of(kind, name)
-    answer = cluster.ask(request, node)
-    for row in answer.responses:
-        require_known(cluster, row, kind, name)
+    response = cluster.ask(request, node)
+    for row in response.responses:
+        check_result(cluster, row, kind, name)
 
 
-def require_known(
+def check_result(
     cluster: Cluster, row: DescribeConfigsResult | AlterConfigsResourceResponse, kind: int, name: str
 ) -> None:
-    """Raises: Failed, which for a topic that is not there tells the nearest name."""
+    """Raise CommandError if the result has an error. For an unknown topic, suggest the closest name."""
     if kind == TOPIC and row.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
         from pykbroker.client.topic_lookup import no_topic
 

@@ -1,6 +1,6 @@
-"""One connection of a command to a broker, with one request at a time.
+"""A blocking connection to a broker, with one request in flight.
 
-It waits in plain sockets: to import Trio, by which brokers talk to each other, takes longer than a whole command may take.
+It uses plain sockets, because importing Trio takes longer than a whole command.
 """
 
 from __future__ import annotations
@@ -23,91 +23,91 @@ if TYPE_CHECKING:
     from pykbroker.server.peers.own_login import OwnLogin
     from wire.typed import TypedRequest
 
-CONNECT_S = 10.0
-REST_MS = 60_000  # brokers close a connection after 10 minutes, unless they are told otherwise
-PIECE_BYTES = 256 * 1024  # of one read; smaller and larger ones measured slower for a fetch
+CONNECT_TIMEOUT_S = 10.0
+REST_MS = 60_000  # Brokers close idle connections after 10 minutes by default.
+READ_BYTES = 256 * 1024  # Smaller and larger reads measured slower for a fetch.
 
 
 class Habits(NamedTuple):
-    """client_id: as whom it asks. largest_answer: bytes; a longer one ends the connection, and is not read."""
+    """The client ID and the response size limit. A larger response is not read, and makes the connection unusable."""
 
     client_id: str = "pykbroker-command"
-    largest_answer: int = 128 * 1024 * 1024  # a fetch answers 8 MiB and one batch
+    largest_answer: int = 128 * 1024 * 1024  # A fetch returns up to 8 MiB plus one batch.
 
 
 USUAL = Habits()
 
 
-class NoAnswer(OSError):
-    """The broker closed the connection, or its answer makes no sense."""
+class NoResponse(OSError):
+    """The broker closed the connection, or its response is invalid."""
 
 
-class LoginFailed(NoAnswer):
-    """The broker wants another user, password or mechanism."""
+class LoginFailed(NoResponse):
+    """The broker rejected the credentials or the SASL mechanism."""
 
 
 class BrokerConnection:
-    """stream: from now on it is this connection's."""
+    """A connection that owns its socket."""
 
-    def __init__(self, stream: socket.socket, habits: Habits) -> None:
+    def __init__(self, stream: socket.socket, options: Habits) -> None:
         self._stream = stream
-        self._side = ClientSide(habits.client_id, habits.largest_answer)
+        self._side = ClientSide(options.client_id, options.largest_answer)
         self._clock = SystemClock()
         self._used_ms = self._clock.monotonic_ms()
 
     @property
     def is_stale(self) -> bool:
-        """It has rested for so long that the broker may close it any moment."""
+        """Whether the connection has been idle for so long that the broker may be about to close it."""
         return self._clock.monotonic_ms() - self._used_ms > REST_MS
 
     def ask(self, version: int, request: TypedRequest[Response], timeout_s: float = 30.0) -> Response:
-        """Raises: OSError, also where a broker is silent for so long; the connection is of no use then."""
-        kind: Any = request._group
+        """Send a request and return the response. After an OSError, which includes a timeout, the connection is unusable."""
+        api: Any = request._group
         self._used_ms = self._clock.monotonic_ms()
         self._stream.settimeout(timeout_s)
-        self._stream.sendall(self._side.ask(kind, version, request))
+        self._stream.sendall(self._side.ask(api, version, request))
         try:
-            while data := self._stream.recv(PIECE_BYTES):
-                if (answer := self._side.hear(data, kind.response, version)) is not None:
-                    return cast(Response, answer)
+            while data := self._stream.recv(READ_BYTES):
+                if (response := self._side.hear(data, api.response, version)) is not None:
+                    return cast(Response, response)
         except FrameError:
             raise
         except WireError as error:
-            raise NoAnswer(f"it does not speak as a broker: {error}") from error
-        raise NoAnswer("it closed the connection")
+            raise NoResponse(f"the response is not in Kafka's protocol: {error}") from error
+        raise NoResponse("the server closed the connection")
 
     def close(self) -> None:
         self._stream.close()
 
     def abort(self) -> None:
-        """From another thread: who waits for an answer gets none."""
+        """Make a pending request fail. Another thread may call this."""
         with suppress(OSError):
             self._stream.shutdown(socket.SHUT_RDWR)
 
     def detach(self) -> socket.socket:
-        """The stream, logged in, for who speaks through it himself; this object is of no use then."""
+        """Hand the authenticated socket over to the caller. This object must not be used afterwards."""
         return self._stream
 
 
 Connect = Callable[[str, int], BrokerConnection]
-"""connect(host, port). Raises: OSError, FrameError."""
+"""A function that connects to a host and port. It raises OSError or FrameError."""
 
 
-def way_in(settings: ClientSettings, habits: Habits = USUAL) -> Connect:
-    """Connects in the clear or by TLS, and logs in."""
+def way_in(settings: ClientSettings, options: Habits = USUAL) -> Connect:
+    """Return a function that connects and authenticates as the settings require."""
     context = tls_context(settings) if settings.protocol.endswith("SSL") else None
-    login = settings.login(SystemClock())
+    credentials = settings.login(SystemClock())
 
     def connect(host: str, port: int) -> BrokerConnection:
-        stream = socket.create_connection((host, port), CONNECT_S)
+        stream = socket.create_connection((host, port), CONNECT_TIMEOUT_S)
         stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         try:
             if context is not None:
                 stream = context.wrap_socket(stream, server_hostname=host)
                 check_cipher_suite(stream, settings)
-            connection = BrokerConnection(stream, habits)
-            if login is not None:
-                log_in(connection, login)
+            connection = BrokerConnection(stream, options)
+            if credentials is not None:
+                authenticate(connection, credentials)
         except BaseException:
             stream.close()
             raise
@@ -129,47 +129,48 @@ def tls_context(settings: ClientSettings) -> SSLContext:
 
 
 def check_cipher_suite(stream: SSLSocket, settings: ClientSettings) -> None:
-    """Enforce `ssl.cipher.suites` for TLS 1.3, whose suites Python before 3.15 cannot restrict. Raises: OSError."""
+    """Enforce `ssl.cipher.suites` for TLS 1.3, whose suites Python before 3.15 cannot restrict."""
     allowed = list_of(settings.values.get("ssl.cipher.suites", ""))
     suite, version, _ = stream.cipher() or ("", "", 0)
     if allowed and version == "TLSv1.3" and suite not in allowed:
-        raise NoAnswer(f"the broker chose the cipher suite {suite}, which is not in ssl.cipher.suites")
+        raise NoResponse(f"the broker chose the cipher suite {suite}, which is not in ssl.cipher.suites")
 
 
-def log_in(connection: BrokerConnection, login: OwnLogin) -> None:
-    """Raises: OSError, LoginFailed among others."""
+def authenticate(connection: BrokerConnection, credentials: OwnLogin) -> None:
+    """Perform the SASL handshake and exchange. Raise AuthenticationFailed or another OSError."""
     from pykbroker.core.security.client_logins import Unproven
     from wire.messages.sasl_authenticate import SaslAuthenticateRequest
     from wire.messages.sasl_handshake import SaslHandshakeRequest
 
-    wanted = SaslHandshakeRequest(mechanism=login.mechanism)
-    offered = connection.ask(1, wanted)
+    handshake = SaslHandshakeRequest(mechanism=credentials.mechanism)
+    offered = connection.ask(1, handshake)
     if offered.error_code:
-        refuse_login(f"it does not offer {login.mechanism}, but {', '.join(offered.mechanisms) or 'nothing'}")
-    begun = login.begin()
-    steps = waited_for(begun) if isinstance(begun, Awaitable) else begun
-    message: bytes | None = steps.first()
+        fail_authentication(
+            f"the broker does not offer {credentials.mechanism}; it offers {', '.join(offered.mechanisms) or 'no mechanism'}"
+        )
+    created = credentials.begin()
+    client = wait_for_token(created) if isinstance(created, Awaitable) else created
+    message: bytes | None = client.first()
     while message is not None:
         request = SaslAuthenticateRequest(auth_bytes=message)
-        reply = connection.ask(1, request)
-        if reply.error_code:
-            refuse_login(reply.error_message or f"error {reply.error_code}")
+        response = connection.ask(1, request)
+        if response.error_code:
+            fail_authentication(response.error_message or f"error {response.error_code}")
         try:
-            message = steps.answer(bytes(reply.auth_bytes))
+            message = client.answer(bytes(response.auth_bytes))
         except Unproven as error:
-            refuse_login(str(error))
+            fail_authentication(str(error))
 
 
-def waited_for(begun: Awaitable[ClientLogin]) -> ClientLogin:
-    """A login that has to ask somebody first, for a token. Raises: OSError."""
-    import trio  # it is not needed for anything else
+def wait_for_token(pending: Awaitable[ClientLogin]) -> ClientLogin:
+    """Wait for a SASL client that has to fetch a token first."""
+    import trio  # Only OAUTHBEARER needs it.
 
     async def main() -> ClientLogin:
-        return await begun
+        return await pending
 
     return trio.run(main)
 
 
-def refuse_login(reason: str) -> NoReturn:
-    """Raises: LoginFailed."""
-    raise LoginFailed(f"the login failed: {reason}")
+def fail_authentication(reason: str) -> NoReturn:
+    raise LoginFailed(f"authentication failed: {reason}")

@@ -1,6 +1,6 @@
-"""What `pykbroker user` asks of a cluster: to set, remove and list the credentials of SCRAM.
+"""SCRAM credential requests: AlterUserScramCredentials and DescribeUserScramCredentials.
 
-The broker gets a password's salted form, of which it keeps what it needs to check a login (core/security/scram.py).
+The broker receives only the salted password, from which it derives the keys that it stores (core/security/scram.py).
 """
 
 from __future__ import annotations
@@ -23,48 +23,55 @@ from wire.messages.describe_user_scram_credentials import (
     UserName,
 )
 
-IDS = {name: number for number, name in MECHANISM_IDS.items()}
+MECHANISM_CODES = {name: number for number, name in MECHANISM_IDS.items()}
 SALT_BYTES = 17
 
 
 def add_password(
     cluster: Cluster, name: str, password: str, mechanisms: Sequence[str], iterations: int
 ) -> None:
-    """mechanisms: none stands for all."""
+    """Create or replace a user's credentials for these mechanisms, or for all if none is given."""
     rows = []
-    for mechanism in mechanisms or IDS:
+    for mechanism in mechanisms or MECHANISM_CODES:
         salt = salt_of(SystemClock().random_bytes(SALT_BYTES))
         salted = salted_password(mechanism, password, salt, iterations)
         rows.append(
             ScramCredentialUpsertion(
-                name=name, mechanism=IDS[mechanism], iterations=iterations, salt=salt, salted_password=salted
+                name=name,
+                mechanism=MECHANISM_CODES[mechanism],
+                iterations=iterations,
+                salt=salt,
+                salted_password=salted,
             )
         )
-    alter_passwords(cluster, AlterUserScramCredentialsRequest(upsertions=rows))
+    alter_credentials(cluster, AlterUserScramCredentialsRequest(upsertions=rows))
 
 
 def remove_password(cluster: Cluster, name: str, mechanisms: Sequence[str]) -> Sequence[str]:
-    """mechanisms: none stands for those that the user has. Those that are removed."""
-    found = mechanisms or list((iterations_of(cluster, name)).get(name, ()))
-    rows = [ScramCredentialDeletion(name=name, mechanism=IDS[each]) for each in found or IDS]
-    alter_passwords(cluster, AlterUserScramCredentialsRequest(deletions=rows))
-    return found
+    """Delete a user's credentials for these mechanisms, or for all if none is given. Return the deleted mechanisms."""
+    mechanisms_to_delete = mechanisms or list((iterations_of(cluster, name)).get(name, ()))
+    rows = [
+        ScramCredentialDeletion(name=name, mechanism=MECHANISM_CODES[each])
+        for each in mechanisms_to_delete or MECHANISM_CODES
+    ]
+    alter_credentials(cluster, AlterUserScramCredentialsRequest(deletions=rows))
+    return mechanisms_to_delete
 
 
 def iterations_of(cluster: Cluster, *names: str) -> dict[str, dict[str, int]]:
-    """User -> mechanism -> iterations; without names: of all."""
+    """Return the iteration count of each mechanism, for these users or for all."""
     request = DescribeUserScramCredentialsRequest(users=[UserName(name=name) for name in names])
-    answer = cluster.ask(request)
-    if answer.error_code:
-        raise Failed(answer.error_message or f"error {answer.error_code}", ExitCode.NOPERM)
+    response = cluster.ask(request)
+    if response.error_code:
+        raise Failed(response.error_message or f"error {response.error_code}", ExitCode.NOPERM)
     return {
         row.user: {MECHANISM_IDS[each.mechanism]: each.iterations for each in row.credential_infos}
-        for row in sorted(answer.results, key=lambda row: row.user)
+        for row in sorted(response.results, key=lambda row: row.user)
     }
 
 
-def alter_passwords(cluster: Cluster, request: AlterUserScramCredentialsRequest) -> None:
-    answer = cluster.ask_controller(request)
-    for row in answer.results:
+def alter_credentials(cluster: Cluster, request: AlterUserScramCredentialsRequest) -> None:
+    response = cluster.ask_controller(request)
+    for row in response.results:
         if row.error_code:
             raise Failed(row.error_message or f"error {row.error_code}")

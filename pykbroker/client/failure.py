@@ -1,4 +1,4 @@
-"""Why a command could not do what it was asked: the cause, and what helps."""
+"""Errors of commands. Each message states the cause and, where it is known, the fix."""
 
 from __future__ import annotations
 
@@ -7,26 +7,26 @@ from typing import Any
 from pykbroker.errors import ExitCode, StartError
 from wire.errors import ErrorCode, FrameError
 
-HELP = {
-    ErrorCode.CLUSTER_AUTHORIZATION_FAILED: "log in as somebody who may: --command-config FILE",
-    ErrorCode.GROUP_AUTHORIZATION_FAILED: "log in as somebody who may: --command-config FILE",
-    ErrorCode.TOPIC_AUTHORIZATION_FAILED: "log in as somebody who may: --command-config FILE",
-    ErrorCode.INVALID_RECORD: "a topic with cleanup.policy=compact takes no record without a key",
-    ErrorCode.MESSAGE_TOO_LARGE: "the topic's setting max.message.bytes says how large a batch may be",
+HINTS = {
+    ErrorCode.CLUSTER_AUTHORIZATION_FAILED: "authenticate as a user with this permission: --command-config FILE",
+    ErrorCode.GROUP_AUTHORIZATION_FAILED: "authenticate as a user with this permission: --command-config FILE",
+    ErrorCode.TOPIC_AUTHORIZATION_FAILED: "authenticate as a user with this permission: --command-config FILE",
+    ErrorCode.INVALID_RECORD: "a topic with cleanup.policy=compact rejects records without a key",
+    ErrorCode.MESSAGE_TOO_LARGE: "the topic setting max.message.bytes limits the size of a batch",
     ErrorCode.NON_EMPTY_GROUP: "stop its consumers first",
-    ErrorCode.SECURITY_DISABLED: "the broker's setting authorizer.class.name turns access control on",
-    ErrorCode.TRANSACTIONAL_ID_NOT_FOUND: "`pykbroker transactions list` shows those that there are",
+    ErrorCode.SECURITY_DISABLED: "set authorizer.class.name on the brokers to enable ACLs",
+    ErrorCode.TRANSACTIONAL_ID_NOT_FOUND: "`pykbroker transactions list` lists the transactional IDs",
     ErrorCode.TOPIC_ALREADY_EXISTS: "`pykbroker topic alter` changes it",
 }
-OTHER_ADDRESS = "say where a broker is: --bootstrap-server HOST:PORT"
-ZOOKEEPERS_PORT = 2181
-ASKED_ZOOKEEPER = f"{ZOOKEEPERS_PORT} is ZooKeeper's port, and brokers usually have 9092"
+OTHER_ADDRESS = "give a broker's address: --bootstrap-server HOST:PORT"
+ZOOKEEPER_PORT = 2181
+ZOOKEEPER_PORT_HINT = f"{ZOOKEEPER_PORT} is ZooKeeper's port, and brokers usually listen on 9092"
 TLS_ALERT = b"\x15\x03"
-"""How a server of TLS begins its answer to who does not speak it."""
+"""The first bytes of a TLS server's response to a plaintext client."""
 
 
 class Failed(StartError):
-    """Exit code 1, unless it says another. is_final: asking again gives the same, until somebody changes something."""
+    """An error that ends a command, by default with exit code 1. `is_final` means that a retry would fail too."""
 
     is_final = False
 
@@ -35,38 +35,39 @@ class Failed(StartError):
 
 
 class Missing(Failed):
-    """There is no topic or group of this name."""
+    """The topic or group does not exist."""
 
 
 class NotReached(Failed):
-    """A broker gives no answer."""
+    """A broker does not respond."""
 
     def __init__(self, message: str) -> None:
         super().__init__(message, ExitCode.UNAVAILABLE)
 
 
 class NotThere(NotReached):
-    """The same before anything was asked: it is not where its cluster says."""
+    """A broker cannot be reached at its advertised address, so the request was not sent."""
 
 
 def note(text: str) -> None:
-    """Tells people on standard error what they should know while it goes on."""
+    """Print a notice on standard error."""
     import click
 
     click.echo(text, err=True)
 
 
-def require_success(answer: Any, what: str) -> None:
-    """answer: of a broker, or a part of it. what: what was asked."""
-    if answer.error_code:
-        raise refusal(answer.error_code, getattr(answer, "error_message", None), what)
+def require_success(response: Any, subject: str) -> None:
+    """Raise CommandError if a response, or an entry in it, has an error code. `subject` begins the message."""
+    if response.error_code:
+        raise refusal(response.error_code, getattr(response, "error_message", None), subject)
 
 
-def refusal(code: int, message: str | None, what: str) -> Failed:
+def refusal(code: int, message: str | None, subject: str) -> Failed:
+    """Return the error for a broker's error code, with Kafka's name for it and a hint."""
     known = error_of(code)
-    said = (message or known.meaning).strip().rstrip(".")
-    helps = HELP.get(known)
-    failed = Failed(f"{what}: {said}{f'; {helps}' if helps else ''}")
+    reason = (message or known.meaning).strip().rstrip(".")
+    hint = HINTS.get(known)
+    failed = Failed(f"{subject}: {reason} ({known.name}){f'; {hint}' if hint else ''}")
     failed.is_final = not known.retriable
     return failed
 
@@ -75,32 +76,30 @@ def error_of(code: int) -> ErrorCode:
     return ErrorCode(code)
 
 
-def no_answer(error: Exception, where: str, protocol: str, is_first: bool) -> NotReached:
-    """where: HOST:PORT that was asked. protocol: by what security protocol. is_first: it has answered nothing yet."""
-    said = known_cause(error)
-    if said is None:
-        said = "it gave no answer in time" if isinstance(error, TimeoutError) else str(error)
-        is_zookeepers = where.endswith(f":{ZOOKEEPERS_PORT}")
-        said += f"; {ASKED_ZOOKEEPER if is_zookeepers else likely_mistake(protocol, is_first)}"
-    return NotReached(f"{where}: {said}")
+def no_answer(error: Exception, address: str, protocol: str, is_first: bool) -> NotReached:
+    """Explain why a request to `address` got no response. `is_first` means that it was the connection's first request."""
+    reason = known_cause(error)
+    if reason is None:
+        reason = "the request timed out" if isinstance(error, TimeoutError) else str(error)
+        is_zookeepers = address.endswith(f":{ZOOKEEPER_PORT}")
+        reason += f"; {ZOOKEEPER_PORT_HINT if is_zookeepers else protocol_hint(protocol, is_first)}"
+    return NotReached(f"{address}: {reason}")
 
 
-def stopped_answering(error: Exception, where: str) -> NotReached:
-    """Of a broker that has answered before, so that port, login and TLS are right."""
-    said = "it gave no answer in time" if isinstance(error, TimeoutError) else str(error)
-    return NotReached(f"{where}: {said}; the broker may have stopped meanwhile, which its log tells")
+def stopped_answering(error: Exception, address: str) -> NotReached:
+    """Explain the failure of a broker that has responded before, so that the port and the security settings are right."""
+    reason = "the request timed out" if isinstance(error, TimeoutError) else str(error)
+    return NotReached(f"{address}: {reason}; the broker may have stopped, so check its log")
 
 
-def not_where_it_says(node: int, where: str, first: str, error: Exception) -> NotThere:
-    """Of a broker that the one at `first` has told of."""
-    cause = (
-        f"{first} answers, but says that clients reach broker {node} at {where}, where this fails: {error}"
-    )
-    return NotThere(f"{cause}; the broker's setting advertised.listeners says where clients reach it")
+def not_where_it_says(node: int, address: str, bootstrap: str, error: Exception) -> NotThere:
+    """Explain that a broker is unreachable at the address that the bootstrap broker returned for it."""
+    cause = f"{bootstrap} responds, but broker {node} is advertised at {address}, which cannot be reached: {error}"
+    return NotThere(f"{cause}; check that broker's advertised.listeners")
 
 
 def known_cause(error: Exception) -> str | None:
-    """What can only mean one thing."""
+    """Return the cause and the fix if the error has only one possible cause."""
     import socket
     import ssl
 
@@ -109,29 +108,31 @@ def known_cause(error: Exception) -> str | None:
     if isinstance(error, LoginFailed):
         return str(error)
     if isinstance(error, ConnectionRefusedError):
-        return f"nobody answers there; start a broker with `pykbroker serve`, or {OTHER_ADDRESS}"
+        return f"connection refused; start a broker with `pykbroker serve`, or {OTHER_ADDRESS}"
     if isinstance(error, socket.gaierror):
-        return f"no host of this name is known; {OTHER_ADDRESS}"
+        return f"the host name does not resolve; {OTHER_ADDRESS}"
     if isinstance(error, ssl.SSLCertVerificationError):
         from pykbroker.machine.refused_certificates import refusal
 
-        return f"{refusal(error)} (a command has its settings in --command-config FILE)"
+        return f"{refusal(error)} (give client settings with --command-config FILE)"
     if isinstance(error, FrameError) and error.first.startswith(TLS_ALERT):
-        return f"this port speaks TLS; {by_settings('SSL')}, or SASL_SSL if it wants a login"
+        return f"this port uses TLS; {command_config_hint('SSL')}, or SASL_SSL if it requires authentication"
     if isinstance(error, FrameError) and error.first == b"HTTP":
-        return f"a web server answers there, and no broker; {OTHER_ADDRESS}"
+        return f"this is an HTTP server, not a broker; {OTHER_ADDRESS}"
     return None
 
 
-def likely_mistake(protocol: str, is_first: bool) -> str:
-    """Brokers close a connection without a word where a client speaks another protocol."""
+def protocol_hint(protocol: str, is_first: bool) -> str:
+    """Suggest another security protocol, because brokers silently disconnect a client that uses the wrong one."""
     if protocol.endswith("SSL"):
         plain = {"SSL": "PLAINTEXT", "SASL_SSL": "SASL_PLAINTEXT"}[protocol]
-        return f"if this port speaks no TLS, the client settings need security.protocol={plain}"
+        return f"if this port does not use TLS, the client settings need security.protocol={plain}"
     if is_first:
-        return f"if this port speaks TLS, {by_settings('SSL' if protocol == 'PLAINTEXT' else 'SASL_SSL')}"
-    return f"if this port wants a login, {by_settings('SASL_PLAINTEXT')}"
+        return (
+            f"if this port uses TLS, {command_config_hint('SSL' if protocol == 'PLAINTEXT' else 'SASL_SSL')}"
+        )
+    return f"if this port requires SASL authentication, {command_config_hint('SASL_PLAINTEXT')}"
 
 
-def by_settings(protocol: str) -> str:
+def command_config_hint(protocol: str) -> str:
     return f"give --command-config FILE with security.protocol={protocol}"

@@ -1,7 +1,7 @@
-"""Which groups there are, and who is in them, whatever protocol they speak.
+"""Listing, describing and deleting groups of every type.
 
-The classic one, that of KIP-848, that of Kafka Streams (KIP-1071), and that of share groups (KIP-932). A coordinator is
-asked by the request of each, one after the other, about all that the one before did not know.
+The types are classic, consumer (KIP-848), streams (KIP-1071) and share (KIP-932). Each has its own describe request.
+They are tried in that order, each for the groups that the earlier ones did not find.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from wire.stored.consumer_protocol import ConsumerProtocolAssignment
 
 
 class ListedGroup(NamedTuple):
-    """state, type: "" where an old broker does not tell them. protocol_type: "consumer", "connect" and others."""
+    """An entry of ListGroups. Old brokers leave `state` and `type` empty."""
 
     name: str
     state: str
@@ -46,33 +46,42 @@ class ListedGroup(NamedTuple):
 
 
 def all_groups(cluster: Cluster) -> list[ListedGroup]:
-    """Of all brokers, in the order of names."""
-    found = []
+    """List the groups of all brokers, sorted by name."""
+    groups = []
     for node in cluster.nodes():
-        answer = cluster.ask(ListGroupsRequest(), node)
-        require_success(answer, f"groups of broker {node}")
-        found += [
+        response = cluster.ask(ListGroupsRequest(), node)
+        require_success(response, f"cannot list the groups of broker {node}")
+        groups += [
             ListedGroup(row.group_id, row.group_state, row.group_type.lower(), row.protocol_type, node)
-            for row in answer.groups
+            for row in response.groups
         ]
-    return sorted(found)
+    return sorted(groups)
 
 
-class Protocol(NamedTuple):
-    """request: by which groups are described. field: of it, with their names. members_of: of a row of the answer."""
+class GroupType(NamedTuple):
+    """How to describe the groups of one type.
+
+    Attributes:
+        request: The request class.
+        field: The request field that holds the group IDs.
+        members_of: Extracts the members from a group in the response.
+    """
 
     name: str
     request: Any
     field: str
     members_of: Callable[[Any], list[Any]]
 
-    def ask(self, names: Sequence[str]) -> Any:
+    def build_request(self, names: Sequence[str]) -> Any:
         return self.request(**{self.field: names})
 
 
 def classic_members(row: Any) -> list[Any]:
-    reads = row.protocol_type == CONSUMERS
-    return [member_of(each, assigned(bytes(each.member_assignment)) if reads else ()) for each in row.members]
+    is_consumer = row.protocol_type == CONSUMERS
+    return [
+        member_of(each, parse_assignment(bytes(each.member_assignment)) if is_consumer else ())
+        for each in row.members
+    ]
 
 
 def members_with_partitions(row: Any) -> list[Any]:
@@ -80,7 +89,7 @@ def members_with_partitions(row: Any) -> list[Any]:
 
 
 def members_with_tasks(row: Any) -> list[Any]:
-    """They consume what their tasks read."""
+    """Return the members of a streams group, each with the input partitions of its active tasks."""
     parts = () if row.topology is None else row.topology.subtopologies or ()
     topics = {
         each.subtopology_id: [*each.source_topics, *(topic.name for topic in each.repartition_source_topics)]
@@ -100,42 +109,41 @@ def members_with_tasks(row: Any) -> list[Any]:
     ]
 
 
-PROTOCOLS = (
-    Protocol("", DescribeGroupsRequest, "groups", classic_members),
-    Protocol(CONSUMERS, ConsumerGroupDescribeRequest, "group_ids", members_with_partitions),
-    Protocol(APPLICATIONS, StreamsGroupDescribeRequest, "group_ids", members_with_tasks),
-    Protocol(SHARERS, ShareGroupDescribeRequest, "group_ids", members_with_partitions),
+GROUP_TYPES = (
+    GroupType("", DescribeGroupsRequest, "groups", classic_members),
+    GroupType(CONSUMERS, ConsumerGroupDescribeRequest, "group_ids", members_with_partitions),
+    GroupType(APPLICATIONS, StreamsGroupDescribeRequest, "group_ids", members_with_tasks),
+    GroupType(SHARERS, ShareGroupDescribeRequest, "group_ids", members_with_partitions),
 )
 
 
 def group_named(cluster: Cluster, name: str) -> Group:
-    """Raises: Failed, which for a group that is not there tells the nearest name."""
-    found = group_if_any(cluster, name)
-    if found is None:
-        raise no_group(cluster, name)
-    return found
+    """Describe a group. If it does not exist, raise NotFound with the closest name."""
+    group = group_if_any(cluster, name)
+    if group is None:
+        raise unknown_group_error(cluster, name)
+    return group
 
 
 def group_if_any(cluster: Cluster, name: str) -> Group | None:
-    """None: there is no group of this name."""
+    """Describe a group, or return None if it does not exist."""
     return groups_if_any(cluster, {name: cluster.coordinator(name)}).get(name)
 
 
 def groups_if_any(cluster: Cluster, names: Mapping[str, int]) -> dict[str, Group]:
-    """Those that there are. names: with their coordinators."""
-    found: dict[str, Group] = {}
-    for protocol in PROTOCOLS:
-        left = {name: node for name, node in names.items() if name not in found}
-        # A broker that has a protocol turned off announces the request, and does not serve it.
-        if left and cluster.serves(protocol.request):
-            for name, (node, row) in ask_coordinators(cluster, left, protocol.ask).items():
+    """Describe those of the groups that exist. `names` maps each group to its coordinator."""
+    groups: dict[str, Group] = {}
+    for protocol in GROUP_TYPES:
+        remaining = {name: node for name, node in names.items() if name not in groups}
+        # A broker that has disabled a group type still advertises its request, and responds with an error.
+        if remaining and cluster.serves(protocol.request):
+            for name, (node, row) in ask_coordinators(cluster, remaining, protocol.build_request).items():
                 if was_told(row, name):
-                    found[name] = group_of(row, node, protocol)
-    return found
+                    groups[name] = parse_group(row, node, protocol)
+    return groups
 
 
-def group_of(row: Any, node: int, protocol: Protocol) -> Group:
-    """row: how the protocol describes it."""
+def parse_group(row: Any, node: int, protocol: GroupType) -> Group:
     members = protocol.members_of(row)
     if not protocol.name:
         kind = row.protocol_type or CONSUMERS
@@ -143,26 +151,26 @@ def group_of(row: Any, node: int, protocol: Protocol) -> Group:
     return Group(row.group_id, row.group_state, row.assignor_name or "", node, members, protocol.name, row)
 
 
-def no_group(cluster: Cluster, name: str) -> Missing:
-    near = nearest(name, [group.name for group in all_groups(cluster)])
-    helps = f"did you mean {near}?" if near else "`pykbroker group list` shows those that there are"
-    return Missing(f"there is no group {name}; {helps}")
+def unknown_group_error(cluster: Cluster, name: str) -> Missing:
+    closest = nearest(name, [group.name for group in all_groups(cluster)])
+    hint = f"did you mean {closest}?" if closest else "`pykbroker group list` lists the groups"
+    return Missing(f"group {name} does not exist; {hint}")
 
 
-def assigned(data: bytes) -> list[Place]:
-    """What the leader of a classic group gave to a member. What cannot be read counts as nothing."""
+def parse_assignment(data: bytes) -> list[Place]:
+    """Parse the assignment of a member of a classic group. An unreadable one counts as empty."""
     if len(data) < 2:
         return []
     version = min(int.from_bytes(data[:2], "big", signed=True), ConsumerProtocolAssignment.versions.last)
     try:
-        found, _ = ConsumerProtocolAssignment.parse(version, data, 2)
+        assignment, _ = ConsumerProtocolAssignment.parse(version, data, 2)
     except WireError:
         return []
-    return [(row.topic, number) for row in found.assigned_partitions for number in row.partitions]
+    return [(row.topic, number) for row in assignment.assigned_partitions for number in row.partitions]
 
 
 def delete_group(cluster: Cluster, name: str) -> ApiError | None:
-    """Why it could not be deleted; None: it is."""
+    """Delete a group. Return the broker's error, or None on success."""
     request = DeleteGroupsRequest(groups_names=[name])
     (row,) = ask_coordinator(cluster, name, request).results
     return ApiError(error_of(row.error_code), row.error_message) if row.error_code else None
@@ -172,8 +180,8 @@ def who_is_in(group: Group) -> str:
     return ", ".join(sorted({f"{each.client_id}@{each.host}" for each in group.members}))
 
 
-def require_inactive(found: Group, why: str) -> None:
-    """Raises: Failed, which says who is in the group."""
-    if found.members:
-        who = who_is_in(found)
-        raise Failed(f"group {found.name} is active: {why}; stop its consumers first: {who}")
+def require_inactive(group: Group, reason: str) -> None:
+    """Raise CommandError, naming the members, if the group has any."""
+    if group.members:
+        members = who_is_in(group)
+        raise Failed(f"group {group.name} is active: {reason}; stop its consumers first: {members}")

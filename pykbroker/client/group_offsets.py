@@ -1,4 +1,4 @@
-"""Where groups go on, and how far behind that is."""
+"""Committed offsets and consumer lag."""
 
 from __future__ import annotations
 
@@ -27,17 +27,21 @@ from wire.messages.offset_delete import (
 from wire.messages.offset_fetch import OffsetFetchRequest, OffsetFetchRequestGroup
 
 COMMITTED_AT_ONCE = 1000
-"""Partitions: all that a request commits goes into one batch of the log."""
+"""The coordinator writes all offsets of a request as one batch, so their number is limited."""
 
 
 NOWHERE: Place = "", -1
-"""In place of a partition, for a member that has none."""
+"""A placeholder for a member without partitions."""
 
 
 class GroupProgress(NamedTuple):
-    """What a group has consumed of a partition. committed: None if nothing; end: None if the partition has no leader.
-    lag: records that it has not consumed yet, where nothing is committed all; None: unknown. Below 0: the partition ends
-    before what was committed, so records were lost.
+    """A group's position in one partition.
+
+    Attributes:
+        committed: None if the group has committed nothing.
+        end: None if the partition has no leader.
+        lag: The number of unconsumed records, or None if it is unknown. Without a commit, all records count. It is
+            negative if the log ends before the committed offset, which means that records were lost.
     """
 
     place: Place
@@ -49,28 +53,28 @@ class GroupProgress(NamedTuple):
 
     @property
     def kafkas_lag(self) -> int | None:
-        """In Kafka's tools a partition without a commit has none."""
+        """The lag as Kafka's tools report it: None without a committed offset."""
         return None if self.committed is None else self.lag
 
 
 def committed(cluster: Cluster, name: str) -> dict[Place, int]:
-    found = commits_of(cluster, {name: cluster.coordinator(name)})[name]
-    return {place: commit.offset for place, commit in found.items()}
+    commits = fetch_offsets(cluster, {name: cluster.coordinator(name)})[name]
+    return {tp: commit.offset for tp, commit in commits.items()}
 
 
 class Commit(NamedTuple):
-    """leader_epoch: None if the client has told none. left: records behind it, where the coordinator counts them."""
+    """A committed offset. `lag` is set only where the coordinator counts it. Kafka counterpart: OffsetAndMetadata."""
 
     offset: int
     leader_epoch: int | None = None
     left: int | None = None
 
 
-def commits_of(cluster: Cluster, groups: Mapping[str, int]) -> dict[str, dict[Place, Commit]]:
-    """groups: name -> coordinator."""
+def fetch_offsets(cluster: Cluster, groups: Mapping[str, int]) -> dict[str, dict[Place, Commit]]:
+    """Fetch the committed offsets of several groups. `groups` maps each group to its coordinator."""
     if cluster.serves(OffsetFetchRequest):
-        rows = ask_coordinators(cluster, groups, fetches)
-    else:  # Kafka 2 is asked about one at a time
+        rows = ask_coordinators(cluster, groups, offset_fetch_request)
+    else:  # Before Kafka 3.0, OffsetFetch takes one group.
         rows = {
             name: (
                 node,
@@ -78,10 +82,10 @@ def commits_of(cluster: Cluster, groups: Mapping[str, int]) -> dict[str, dict[Pl
             )
             for name, node in groups.items()
         }
-    found = {}
+    commits = {}
     for name, (_, row) in rows.items():
-        require_success(row, f"offsets of group {name}")
-        found[name] = {
+        require_success(row, f"cannot fetch the offsets of group {name}")
+        commits[name] = {
             (topic.name, each.partition_index): Commit(
                 each.committed_offset, epoch if (epoch := each.committed_leader_epoch) >= 0 else None
             )
@@ -89,24 +93,24 @@ def commits_of(cluster: Cluster, groups: Mapping[str, int]) -> dict[str, dict[Pl
             for each in topic.partitions
             if each.committed_offset >= 0
         }
-    return found
+    return commits
 
 
-def fetches(names: Sequence[str]) -> OffsetFetchRequest:
+def offset_fetch_request(names: Sequence[str]) -> OffsetFetchRequest:
     return OffsetFetchRequest(groups=[OffsetFetchRequestGroup(group_id=name, topics=None) for name in names])
 
 
 def stands(cluster: Cluster, group: Group) -> dict[Place, int]:
-    """Where a group goes on."""
+    """Return a group's committed offsets, or the start offsets of a share group."""
     if group.protocol_type != SHARERS:
         return committed(cluster, group.name)
     from pykbroker.client.share_group_requests import start_offsets
 
-    return {place: start.offset for place, start in start_offsets(cluster, group.name).items()}
+    return {tp: start.offset for tp, start in start_offsets(cluster, group.name).items()}
 
 
 def set_offsets(cluster: Cluster, name: str, offsets: Mapping[Place, int], kind: str | None = None) -> None:
-    """Of a group without members, whatever it is. kind: the protocol type of one that there is not yet."""
+    """Set the offsets of an empty group of any type. `kind` is the protocol type to use if the group does not exist."""
     group = group_if_any(cluster, name)
     if (kind if group is None else group.protocol_type) == SHARERS:
         from pykbroker.client.share_group_requests import set_start_offsets
@@ -117,14 +121,14 @@ def set_offsets(cluster: Cluster, name: str, offsets: Mapping[Place, int], kind:
 
 
 def progress(cluster: Cluster, group: Group) -> list[GroupProgress]:
-    """See `progress_of`."""
+    """Return `describe_lags` for one group."""
     return progress_of(cluster, [group])[group.name]
 
 
 def progress_of(cluster: Cluster, groups: Sequence[Group]) -> dict[str, list[GroupProgress]]:
-    """Of each partition of the topics of which a group has committed something, or consumes something now.
+    """Return each group's position in all partitions of the topics that it has committed offsets for or is assigned.
 
-    Of a share group: of those with which it has begun.
+    For a share group, only its assigned and initialized partitions are included.
     """
     commits: dict[str, dict[Place, Commit]] = {}
     for group in groups:
@@ -134,60 +138,66 @@ def progress_of(cluster: Cluster, groups: Sequence[Group]) -> dict[str, list[Gro
             commits[group.name] = start_offsets(cluster, group.name)
     consumers = {group.name: group.coordinator for group in groups if group.name not in commits}
     if consumers:
-        commits |= commits_of(cluster, consumers)
-    readers: dict[str, dict[Place, list[GroupReader]]] = {}
+        commits |= fetch_offsets(cluster, consumers)
+    owners: dict[str, dict[Place, list[GroupReader]]] = {}
     for group in groups:
-        readers[group.name] = defaultdict(list)
+        owners[group.name] = defaultdict(list)
         for member in group.members:
-            for place in member.places:
-                readers[group.name][place].append(member)
-    places = {name: {*commits[name], *readers[name]} for name in commits}
-    topics = topics_there(cluster, {topic for own in places.values() for topic, _ in own})
+            for tp in member.places:
+                owners[group.name][tp].append(member)
+    group_partitions = {name: {*commits[name], *owners[name]} for name in commits}
+    topics = topics_there(
+        cluster, {topic for partitions in group_partitions.values() for topic, _ in partitions}
+    )
     for name in consumers:
-        for topic in {topic for topic, _ in places[name]} & topics.keys():
-            places[name] |= {(topic, each.partition_index) for each in topics[topic].partitions}
+        for topic in {topic for topic, _ in group_partitions[name]} & topics.keys():
+            group_partitions[name] |= {(topic, each.partition_index) for each in topics[topic].partitions}
     ends = offsets_at(cluster, [*topics.values()], LATEST)
-    begun = {topic for name in consumers for topic, _ in places[name] - commits[name].keys()}
-    firsts = offsets_at(cluster, [each for name, each in topics.items() if name in begun], EARLIEST)
+    uncommitted_topics = {
+        topic for name in consumers for topic, _ in group_partitions[name] - commits[name].keys()
+    }
+    starts = offsets_at(
+        cluster, [each for name, each in topics.items() if name in uncommitted_topics], EARLIEST
+    )
     return {
         name: [
-            progress_at(
-                place,
-                commits[name].get(place),
-                ends.get(place),
-                firsts.get(place),
-                readers[name].get(place, ()),
+            partition_lag(
+                tp,
+                commits[name].get(tp),
+                ends.get(tp),
+                starts.get(tp),
+                owners[name].get(tp, ()),
             )
-            for place in sorted(own)
+            for tp in sorted(partitions)
         ]
-        for name, own in places.items()
+        for name, partitions in group_partitions.items()
     }
 
 
-def progress_at(
-    place: Place, commit: Commit | None, end: int | None, first: int | None, members: Sequence[GroupReader]
+def partition_lag(
+    tp: Place, commit: Commit | None, end: int | None, log_start: int | None, members: Sequence[GroupReader]
 ) -> GroupProgress:
-    since = first if commit is None else commit.offset
+    position = log_start if commit is None else commit.offset
     lag = None if commit is None else commit.left
-    if lag is None and since is not None and end is not None:
-        lag = end - since
+    if lag is None and position is not None and end is not None:
+        lag = end - position
     if commit is None:
-        return GroupProgress(place, None, end, lag, members)
-    return GroupProgress(place, commit.offset, end, lag, members, commit.leader_epoch)
+        return GroupProgress(tp, None, end, lag, members)
+    return GroupProgress(tp, commit.offset, end, lag, members, commit.leader_epoch)
 
 
 def total_lag(lags: Iterable[int | None]) -> int | None:
-    """In several partitions; None if nothing is known of any."""
+    """Sum the known lags, counting negative ones as 0. Return None if none is known."""
     known = [max(each, 0) for each in lags if each is not None]
     return sum(known) if known else None
 
 
 def topics_there(cluster: Cluster, names: Iterable[str]) -> dict[str, MetadataResponseTopic]:
-    """Without those that are deleted."""
-    asked = sorted(names)
+    """Return the metadata of those of the topics that exist."""
+    sorted_names = sorted(names)
     return (
-        {name: topic for name, topic in topics_told(cluster, asked).items() if not topic.error_code}
-        if asked
+        {name: topic for name, topic in topics_told(cluster, sorted_names).items() if not topic.error_code}
+        if sorted_names
         else {}
     )
 
@@ -195,15 +205,15 @@ def topics_there(cluster: Cluster, names: Iterable[str]) -> dict[str, MetadataRe
 def commit(
     cluster: Cluster, name: str, offsets: Mapping[Place, int], generation: int = -1, member: str = ""
 ) -> None:
-    """By a member of the group; or by nobody, if it has none."""
+    """Commit offsets as the given member, or without a member if the group is empty."""
     node = cluster.coordinator(name)
-    left = iter(offsets.items())
-    while some := [*islice(left, COMMITTED_AT_ONCE)]:
-        of_topic = defaultdict(list)
-        for (topic, number), offset in some:
+    remaining = iter(offsets.items())
+    while chunk := [*islice(remaining, COMMITTED_AT_ONCE)]:
+        by_topic = defaultdict(list)
+        for (topic, number), offset in chunk:
             row = OffsetCommitRequestPartition(partition_index=number, committed_offset=offset)
-            of_topic[topic].append(row)
-        rows = [OffsetCommitRequestTopic(name=topic, partitions=each) for topic, each in of_topic.items()]
+            by_topic[topic].append(row)
+        rows = [OffsetCommitRequestTopic(name=topic, partitions=each) for topic, each in by_topic.items()]
         request = OffsetCommitRequest(
             group_id=name, generation_id_or_member_epoch=generation, member_id=member, topics=rows
         )
@@ -212,19 +222,19 @@ def commit(
                 require_success(each, f"{topic_row.name}-{each.partition_index}")
 
 
-def delete_offsets(cluster: Cluster, name: str, places: Iterable[Place]) -> tuple[int, dict[Place, int]]:
-    """The error of the group, and those of the partitions."""
+def delete_offsets(cluster: Cluster, name: str, partitions: Iterable[Place]) -> tuple[int, dict[Place, int]]:
+    """Delete committed offsets. Return the error code of the group and those of the partitions."""
     rows = [
         OffsetDeleteRequestTopic(
             name=topic,
             partitions=[OffsetDeleteRequestPartition(partition_index=number) for number in numbers],
         )
-        for topic, numbers in of_topics(places).items()
+        for topic, numbers in of_topics(partitions).items()
     ]
     request = OffsetDeleteRequest(group_id=name, topics=rows)
-    answer = ask_coordinator(cluster, name, request)
-    return answer.error_code, {
+    response = ask_coordinator(cluster, name, request)
+    return response.error_code, {
         (topic.name, each.partition_index): each.error_code
-        for topic in answer.topics
+        for topic in response.topics
         for each in topic.partitions
     }

@@ -1,4 +1,4 @@
-"""What all requests about a group have in common: what a group is, who is in it, and its coordinator, who is asked."""
+"""Types for groups and their members, and sending requests to group coordinators."""
 
 from __future__ import annotations
 
@@ -16,33 +16,33 @@ from wire.schema import has_error
 if TYPE_CHECKING:
     from wire.typed import TypedRequest
 
-TAKING_OVER = (
+FAILOVER_ERRORS = (
     ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
     ErrorCode.COORDINATOR_NOT_AVAILABLE,
     ErrorCode.NOT_COORDINATOR,
 )
 
 GROUPS_AT_ONCE = 100
-"""In one request: their members and offsets have to fit into an answer."""
+"""The members and offsets of that many groups have to fit into one response."""
 
-GONE = "Dead"
-"""How a coordinator describes a group that it does not know."""
+DEAD = "Dead"
+"""The state that a coordinator reports for an unknown group."""
 
 CONSUMERS = "consumer"
-"""The protocol type of groups whose members have partitions."""
+"""The protocol type of consumer groups."""
 
 APPLICATIONS = "streams"
-"""That of applications of Kafka Streams."""
+"""The protocol type of Kafka Streams groups."""
 
 SHARERS = "share"
-"""That of groups whose members have them together (KIP-932)."""
+"""The protocol type of share groups (KIP-932)."""
 
 READERS = (CONSUMERS, APPLICATIONS, SHARERS, "")
-"""Those that can be behind; "" where a broker does not tell."""
+"""The protocol types of groups that can have lag. The empty string stands for an unreported type."""
 
 
 class GroupReader(NamedTuple):
-    """One member of a group, and what it consumes. row: all that its coordinator tells, by the protocol that it speaks."""
+    """A group member and its assignment. `row` is its entry in the response, whose class depends on the group type."""
 
     member_id: str
     instance_id: str | None
@@ -53,12 +53,12 @@ class GroupReader(NamedTuple):
 
     @property
     def told_host(self) -> str:
-        """As Kafka's scripts have it."""
+        """The host as Kafka's scripts print it."""
         return f"/{self.host}"
 
 
 class Group(NamedTuple):
-    """coordinator: the broker that looks after it. protocol_type: CONSUMERS, SHARERS or another. row: as of a member."""
+    """A described group. `row` is its entry in the response, whose class depends on the group type."""
 
     name: str
     state: str
@@ -70,56 +70,58 @@ class Group(NamedTuple):
 
 
 def ask_coordinators(
-    cluster: Cluster, groups: Mapping[str, int], ask: Callable[[Sequence[str]], Any]
+    cluster: Cluster, groups: Mapping[str, int], build_request: Callable[[Sequence[str]], Any]
 ) -> dict[str, tuple[int, Any]]:
-    """What is told of each group, and by which coordinator. groups: name -> where it is asked first. ask: makes a request.
+    """Send batched requests about groups, and return each group's coordinator and response entry.
 
-    Where a coordinator has only just taken over, it is asked again.
+    `groups` maps each group to the coordinator that is tried first. Requests are retried during a coordinator failover.
     """
-    found: dict[str, tuple[int, Any]] = {}
-    left = groups
+    results: dict[str, tuple[int, Any]] = {}
+    remaining = groups
     for _ in attempts():
-        of_node = defaultdict(list)
-        for name, node in left.items():
-            of_node[node].append(name)
-        for node, names in of_node.items():
+        by_node = defaultdict(list)
+        for name, node in remaining.items():
+            by_node[node].append(name)
+        for node, names in by_node.items():
             for start in range(0, len(names), GROUPS_AT_ONCE):
-                answer = cluster.ask(ask(names[start : start + GROUPS_AT_ONCE]), node)
-                found |= {row.group_id: (node, row) for row in answer.groups}
-        late = [name for name in left if found[name][1].error_code in TAKING_OVER]
-        if not late:
-            return found
-        left = {name: cluster.coordinator(name) for name in late}
-    raise refusal(found[late[0]][1].error_code, None, f"group {late[0]}")
+                response = cluster.ask(build_request(names[start : start + GROUPS_AT_ONCE]), node)
+                results |= {row.group_id: (node, row) for row in response.groups}
+        retriable = [name for name in remaining if results[name][1].error_code in FAILOVER_ERRORS]
+        if not retriable:
+            return results
+        remaining = {name: cluster.coordinator(name) for name in retriable}
+    raise refusal(results[retriable[0]][1].error_code, None, f"group {retriable[0]}")
 
 
 def ask_coordinator(
     cluster: Cluster, name: str, request: TypedRequest[Response], versions: Versions | None = None
 ) -> Response:
-    """Of a group; again, while it has only just taken over."""
+    """Send a request to a group's coordinator, retrying during a coordinator failover."""
     for _ in attempts():
-        answer = cluster.ask(request, cluster.coordinator(name), versions)
-        code = next((code for code in TAKING_OVER if has_error(answer, code)), None)
+        response = cluster.ask(request, cluster.coordinator(name), versions)
+        code = next((code for code in FAILOVER_ERRORS if has_error(response, code)), None)
         if code is None:
-            return answer
+            return response
     raise refusal(code or 0, None, f"group {name}")
 
 
 def was_told(row: Any, name: str) -> bool:
-    """Whether a coordinator told of a group, which is one of the protocol that was asked about."""
+    """Return whether the group exists with the type that the request was for. Raise CommandError for other errors."""
     if (
         row.error_code in (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.UNSUPPORTED_VERSION)
-        or row.group_state == GONE
+        or row.group_state == DEAD
     ):
         return False
     require_success(row, f"group {name}")
     return True
 
 
-def member_of(row: Any, places: Sequence[Place]) -> GroupReader:
-    """row: how any of the protocols describes one. Members of share groups have no instance id."""
+def member_of(row: Any, partitions: Sequence[Place]) -> GroupReader:
+    """Convert a member entry of any group type. Members of share groups have no instance ID."""
     instance_id = getattr(row, "instance_id", None) or getattr(row, "group_instance_id", None)
-    return GroupReader(row.member_id, instance_id, row.client_id, row.client_host.lstrip("/"), places, row)
+    return GroupReader(
+        row.member_id, instance_id, row.client_id, row.client_host.lstrip("/"), partitions, row
+    )
 
 
 def places_of(topics: Iterable[Any]) -> list[Place]:

@@ -1,7 +1,7 @@
-"""What commands share that send and read records by librdkafka: its settings, and what it says when a broker is away.
+"""Settings and error reporting for the commands that produce and consume with librdkafka.
 
-A command has asked the cluster by itself before (cluster.py), so that a wrong address, login or topic is told at once
-and in words that help. From then on librdkafka waits for brokers that restart, and finds the leaders that take over.
+A command first connects with our own client (cluster.py), which reports a wrong address, credential or topic at once
+and with a hint. After that, librdkafka handles broker restarts and leader changes.
 """
 
 from __future__ import annotations
@@ -20,15 +20,15 @@ from pykbroker.config.jaas import PLAIN_MODULE, SCRAM_MODULE, options_of
 if TYPE_CHECKING:
     from pykbroker.client.settings import ClientSettings
 
-IN_PLAIN_WORDS = {
-    KafkaError._MSG_TIMED_OUT: "no broker has taken it in time (delivery.timeout.ms)",
-    KafkaError._UNKNOWN_TOPIC: "the topic is not there any more",
-    KafkaError._UNKNOWN_PARTITION: "the partition is not there any more",
+ERROR_MESSAGES = {
+    KafkaError._MSG_TIMED_OUT: "no broker acknowledged it within delivery.timeout.ms",
+    KafkaError._UNKNOWN_TOPIC: "the topic no longer exists",
+    KafkaError._UNKNOWN_PARTITION: "the partition no longer exists",
 }
-"""What librdkafka itself says is for programmers."""
+"""Replacements for librdkafka's messages, which are written for programmers."""
 
 QUIET = "0"
-"""librdkafka's own log tells of each connection."""
+"""The log level. At the default level, librdkafka logs every failed connection."""
 
 CONSUMER_PROTOCOL_SINCE = (2, 12)
 """The first release in which the consumer group protocol of KIP-848 is generally available."""
@@ -49,118 +49,122 @@ def upgrade_hint(feature: str, release: tuple[int, int]) -> str:
 
 
 class Outage:
-    """Says once that no broker answers, and once that one does again. is_on: it has said the first."""
+    """Prints one notice when all brokers are down, and one when the outage ends."""
 
-    def __init__(self, waits: str) -> None:
-        """waits: what happens meanwhile."""
-        self._waits = waits
+    def __init__(self, consequence: str) -> None:
+        """`consequence` is a sentence that says what the command does during an outage."""
+        self._consequence = consequence
         self.is_on = False
 
     def on_error(self, error: KafkaError) -> None:
-        """As librdkafka calls `error_cb`."""
+        """Handle an error as librdkafka's `error_cb`."""
         if error.code() == KafkaError._ALL_BROKERS_DOWN and not self.is_on:
             self.is_on = True
-            note(f"No broker answers now. {self._waits}")
+            note(f"All brokers are down. {self._consequence}")
         elif error.code() in (KafkaError._AUTHENTICATION, KafkaError._SSL):
-            note(f"A broker refuses this client: {error.str()}")
+            note(f"A broker rejected the connection: {error.str()}")
 
     def end(self) -> None:
         if self.is_on:
             self.is_on = False
-            note("A broker answers again.")
+            note("Reconnected to a broker.")
 
 
-def made(make: Callable[[dict[str, Any]], Any], settings: dict[str, Any]) -> Any:
-    """A client of librdkafka's. Raises: Failed, where it does not take a value."""
+def made(client_class: Callable[[dict[str, Any]], Any], settings: dict[str, Any]) -> Any:
+    """Create a librdkafka client. Raise CommandError if it rejects a setting."""
     if not is_at_least(CONSUMER_PROTOCOL_SINCE):
         settings = dict(settings)
         if settings.pop("group.protocol", "classic").lower() != "classic":
             raise Failed(upgrade_hint("group.protocol=consumer", CONSUMER_PROTOCOL_SINCE), exit_code=2)
     try:
-        return make(settings)
+        return client_class(settings)
     except KafkaException as error:
         raise Failed(error.args[0].str(), exit_code=2) from None
 
 
 def settings_for_library(
-    cluster: Cluster, defaults: Mapping[str, Any], own: Mapping[str, str]
+    cluster: Cluster, defaults: Mapping[str, Any], overrides: Mapping[str, str]
 ) -> dict[str, Any]:
-    """defaults: where nobody says otherwise. own: what was typed, by Kafka's names; it comes before the file's."""
+    """Build librdkafka's settings. `overrides`, under Kafka's names, win over --command-config, which wins over
+    `defaults`.
+    """
     return {
         "log_level": QUIET,
         "client.id": "pykbroker-command",
         **defaults,
-        **for_library({**cluster.client.values, **own}),
+        **for_library({**cluster.client.values, **overrides}),
         "bootstrap.servers": ",".join(cluster.servers.replace(";", ",").split()),
-        **entrance(cluster.client),
+        **security_settings(cluster.client),
     }
 
 
-def entrance(client: ClientSettings) -> dict[str, Any]:
-    """TLS and login."""
-    found: dict[str, Any] = {"security.protocol": client.protocol.lower()}
+def security_settings(client: ClientSettings) -> dict[str, Any]:
+    """Return librdkafka's TLS and SASL settings."""
+    settings: dict[str, Any] = {"security.protocol": client.protocol.lower()}
     if client.protocol.endswith("SSL"):
-        found |= tls_settings(client)
+        settings |= tls_settings(client)
     if client.protocol.startswith("SASL"):
-        found["sasl.mechanism"] = client.mechanism
+        settings["sasl.mechanism"] = client.mechanism
         if client.mechanism == "OAUTHBEARER":
-            return found | {"oauth_cb": lambda _: token_of(client)}
+            return settings | {"oauth_cb": lambda _: fetch_token(client)}
         options: Mapping[str, str] = {}
         if JAAS in client.values:
             module = PLAIN_MODULE if client.mechanism == "PLAIN" else SCRAM_MODULE
             options = options_of(client.values[JAAS], JAAS, module)
         if options.get("tokenauth") == "true":
-            raise Failed("a delegation token opens the way for other commands, and not for records")
-        found["sasl.username"] = options.get("username") or client.values.get("sasl.username")
-        found["sasl.password"] = options.get("password") or client.values.get("sasl.password")
-    return found
+            raise Failed(
+                "delegation tokens work for administrative commands, but not for producing or consuming"
+            )
+        settings["sasl.username"] = options.get("username") or client.values.get("sasl.username")
+        settings["sasl.password"] = options.get("password") or client.values.get("sasl.password")
+    return settings
 
 
 def tls_settings(client: ClientSettings) -> dict[str, Any]:
-    """Key stores of all kinds as PEM. They have been read before, so that nothing is wrong with them."""
+    """Convert key stores of any type to PEM. Our own client has already validated them."""
     from pykbroker.machine.cipher_suites import openssl_name
     from pykbroker.machine.files import DiskFiles
     from pykbroker.machine.keystores import pem_of
     from pykbroker.server.net.tls_settings import identity_in, trusted_in
 
     settings, files = client.as_of_a_listener(), DiskFiles()
-    found: dict[str, Any] = {
+    converted: dict[str, Any] = {
         CHECKS_CERTIFICATE: client.checks_certificate,
         CHECKS_HOST: "https" if settings.text(CHECKS_HOST) else "none",
     }
     if suites := settings.listing("ssl.cipher.suites"):
-        found["ssl.cipher.suites"] = ":".join(map(openssl_name, suites))
+        converted["ssl.cipher.suites"] = ":".join(map(openssl_name, suites))
     if (trusted := trusted_in(settings, files)) is not None:
-        found["ssl.ca.pem"] = "".join(map(pem_of, trusted))
-    if (own := identity_in(settings, files)) is not None:
-        found |= {"ssl.key.pem": own.key, "ssl.certificate.pem": own.certificates}
+        converted["ssl.ca.pem"] = "".join(map(pem_of, trusted))
+    if (identity := identity_in(settings, files)) is not None:
+        converted |= {"ssl.key.pem": identity.key, "ssl.certificate.pem": identity.certificates}
         if key_password := settings.text("ssl.key.password"):
-            found["ssl.key.password"] = key_password
-    return found
+            converted["ssl.key.password"] = key_password
+    return converted
 
 
-def token_of(client: ClientSettings) -> tuple[str, float]:
-    """A token, and when it ends. Raises: ConfigError, OSError."""
+def fetch_token(client: ClientSettings) -> tuple[str, float]:
+    """Fetch an OAuth token and return it with its expiry time in seconds. Raise ConfigError or OSError."""
     import trio
 
     from pykbroker.machine.world import machine
     from pykbroker.server.peers.own_tokens import own_tokens
 
-    token, ends_ms = trio.run(own_tokens(client.as_of_a_listener(), machine()).current)
-    return token, ends_ms / 1000
+    token, expiry_ms = trio.run(own_tokens(client.as_of_a_listener(), machine()).current)
+    return token, expiry_ms / 1000
 
 
-def failure_of(error: KafkaError, what: str) -> Failed:
-    """what: what was asked of the broker."""
+def failure_of(error: KafkaError, subject: str) -> Failed:
+    """Convert librdkafka's error. `subject` begins the message."""
     if error.code() > 0:
-        return refusal(error.code(), None, what)
-    return Failed(f"{what}: {IN_PLAIN_WORDS.get(error.code()) or error.str()}")
+        return refusal(error.code(), None, subject)
+    return Failed(f"{subject}: {ERROR_MESSAGES.get(error.code()) or error.str()}")
 
 
-def require_passing(error: KafkaError, what: str) -> None:
-    """Of an error that a consumer gets in place of a record. Raises: Failed, unless that may pass by itself."""
+def require_passing(error: KafkaError, subject: str) -> None:
+    """Raise CommandError for an error that a consumer has polled, unless the error is transient."""
     code = error.code()
     if code == KafkaError.UNKNOWN_TOPIC_OR_PART:
-        return  # somebody may make it
+        return  # The topic may still be created.
     if error.fatal() or code == KafkaError._AUTO_OFFSET_RESET or (code > 0 and not error.retriable()):
-        raise failure_of(error, what)
+        raise failure_of(error, subject)

@@ -1,4 +1,4 @@
-"""Which offsets a group gets by `pykbroker group reset`."""
+"""Planning an offset reset, for `pykbroker group reset` and Kafka's group scripts."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class Step(NamedTuple):
-    """now: what is committed; new: what is to be. is_behind_all: see `Span`."""
+    """The current and the new offset of one partition. `is_after_last_record` is as in `OffsetRange`."""
 
     place: Place
     now: int | None
@@ -27,67 +27,71 @@ class Step(NamedTuple):
 
 
 def places_named(texts: Iterable[str]) -> dict[str, AbstractSet[int]]:
-    """NAME or NAME:0,1 each; no numbers: all partitions."""
-    found: dict[str, AbstractSet[int]] = {}
+    """Parse arguments of the form NAME or NAME:0,1. An empty set means all partitions."""
+    partitions: dict[str, AbstractSet[int]] = {}
     for text in texts:
         name, colon, numbers = text.partition(":")
         parts = numbers.split(",") if colon else []
         if not all(part.isascii() and part.isdigit() for part in parts):
-            raise Failed(f"--topic {text}: give NAME, or NAME:0,1 for some of its partitions", exit_code=2)
-        found[name] = found.get(name, set()) | set(map(int, parts))
-    return found
+            raise Failed(f"--topic {text}: give NAME, or NAME:0,1 for specific partitions", exit_code=2)
+        partitions[name] = partitions.get(name, set()) | set(map(int, parts))
+    return partitions
 
 
 def planned_each(cluster: Cluster, name: str, offsets: Mapping[Place, int]) -> list[Step]:
-    """For each partition its own offset, which is moved into what there is. Raises: Failed, also if the group is active."""
+    """Plan a reset to explicit offsets, each clamped to its partition's range. The group must be empty."""
     group = group_if_any(cluster, name)
     if group is not None:
-        require_inactive(group, "its consumers would go on where they are")
-    now = stands(cluster, group) if group else committed(cluster, name)
-    found = spans(
+        require_inactive(group, "its consumers would overwrite the new offsets")
+    current = stands(cluster, group) if group else committed(cluster, name)
+    ranges = spans(
         cluster, topics_named(cluster, sorted({topic for topic, _ in offsets})), Target(shift=0), None
     )
-    if missing := sorted(offsets.keys() - found.keys()):
+    if missing := sorted(offsets.keys() - ranges.keys()):
         raise Failed(f"topic {missing[0][0]} has no partition {missing[0][1]} with a leader")
     return [
-        Step(place, now.get(place), min(max(offset, found[place].first), found[place].end))
-        for place, offset in sorted(offsets.items())
+        Step(tp, current.get(tp), min(max(offset, ranges[tp].first), ranges[tp].end))
+        for tp, offset in sorted(offsets.items())
     ]
 
 
 def planned(
     cluster: Cluster, name: str, target: Target, topics: Sequence[str], whole_topics: bool = True
 ) -> list[Step]:
-    """topics: NAME or NAME:0,1 each; none: those of which the group has consumed something. whole_topics: with the
-    partitions of which it has consumed nothing, unless the target is relative to what it has; False: as in Kafka's scripts.
+    """Plan a reset to a target. The group must be empty.
 
-    Raises: Failed, also if the group is active.
+    Args:
+        topics: Each NAME or NAME:0,1. The default is the topics that have committed offsets.
+        whole_topics: With that default, include the partitions without a committed offset, unless the target is a
+            shift. Kafka's scripts do not.
     """
-    wanted = places_named(topics)
-    group = (group_if_any if wanted or not whole_topics else group_named)(cluster, name)
+    selected = places_named(topics)
+    group = (group_if_any if selected or not whole_topics else group_named)(cluster, name)
     if group is not None:
-        require_inactive(group, "its consumers would go on where they are")
-    now = stands(cluster, group) if group else committed(cluster, name)
-    if not wanted:
-        for topic, number in now:
-            wanted[topic] = wanted.get(topic, set()) | {number}
+        require_inactive(group, "its consumers would overwrite the new offsets")
+    current = stands(cluster, group) if group else committed(cluster, name)
+    if not selected:
+        for topic, number in current:
+            selected[topic] = selected.get(topic, set()) | {number}
         if whole_topics and target.shift is None:
-            wanted = {topic: set() for topic in topics_there(cluster, wanted)}
-    if not wanted:
+            selected = {topic: set() for topic in topics_there(cluster, selected)}
+    if not selected:
         if not whole_topics:
             return []
-        raise Failed(f"group {name} has consumed nothing yet; say what it is to consume: --topic NAME")
-    found = spans(cluster, topics_named(cluster, list(wanted)), target, now)
+        raise Failed(f"group {name} has no committed offsets; name a topic with --topic NAME")
+    ranges = spans(cluster, topics_named(cluster, list(selected)), target, current)
     steps = []
-    for topic, numbers in wanted.items():
-        there = {number for place, number in found if place == topic}
-        if missing := sorted(numbers - there):
-            raise Failed(f"topic {topic} has no partition {missing[0]} with a leader; it has {sorted(there)}")
-        for number in sorted(numbers or there):
-            if target.shift and (topic, number) not in now:
+    for topic, numbers in selected.items():
+        available = {number for name_of_topic, number in ranges if name_of_topic == topic}
+        if missing := sorted(numbers - available):
+            raise Failed(
+                f"topic {topic} has no partition {missing[0]} with a leader; it has {sorted(available)}"
+            )
+        for number in sorted(numbers or available):
+            if target.shift and (topic, number) not in current:
                 raise Failed(
                     f"Cannot shift offset for partition {topic}-{number} since there is no current committed offset"
                 )
-            span = found[topic, number]
-            steps.append(Step((topic, number), now.get((topic, number)), span.target, span.is_behind_all))
+            span = ranges[topic, number]
+            steps.append(Step((topic, number), current.get((topic, number)), span.target, span.is_behind_all))
     return steps

@@ -1,4 +1,4 @@
-"""Places in partitions as people say them: the beginning, the end, an offset, some records further, a time."""
+"""Parsing and resolving positions in partitions: the beginning, the end, an offset, a shift or a time."""
 
 from __future__ import annotations
 
@@ -17,24 +17,26 @@ from pykbroker.text.times import EXAMPLE, AmbiguousTime, time_of
 if TYPE_CHECKING:
     from wire.messages.metadata import MetadataResponseTopic
 
-WORDS = {"earliest": EARLIEST, "beginning": EARLIEST, "latest": LATEST, "end": LATEST}
+KEYWORDS = {"earliest": EARLIEST, "beginning": EARLIEST, "latest": LATEST, "end": LATEST}
 
 
 class Target(NamedTuple):
-    """One of these: a time in ms, or EARLIEST or LATEST; an offset; a number of records from somewhere.
+    """A position: a time in milliseconds (or EARLIEST or LATEST), an offset, or a shift.
 
-    said: of an offset that was typed and would do as a time, too: so it was said, and then `time` is that one.
+    A number that is valid both as an offset and as a time sets both fields. `argument` then quotes it for messages.
     """
 
     time: int | None = None
     offset: int | None = None
     shift: int | None = None
-    said: str = ""
+    argument: str = ""
 
 
-class Span(NamedTuple):
-    """A partition's first offset and its end, and the target's offset between them. is_behind_all: no record is as new as
-    the time that was asked for."""
+class OffsetRange(NamedTuple):
+    """A partition's start and end offsets, and the resolved target between them.
+
+    `is_after_last_record` means that the target time is later than every record.
+    """
 
     first: int
     end: int
@@ -43,9 +45,9 @@ class Span(NamedTuple):
 
 
 def target_from(text: str, option: str) -> Target:
-    """option: where it was said."""
-    if text in WORDS:
-        return Target(time=WORDS[text])
+    """Parse the value of an option such as `--from`."""
+    if text in KEYWORDS:
+        return Target(time=KEYWORDS[text])
     if re.fullmatch("[+-][0-9]{1,18}", text):
         return Target(shift=int(text))
     if re.fullmatch("offset:[0-9]{1,18}", text):
@@ -57,7 +59,9 @@ def target_from(text: str, option: str) -> Target:
     except ValueError:
         time = None
     if re.fullmatch("[0-9]{1,18}", text):
-        return Target(offset=int(text)) if time is None else Target(time, int(text), said=f"{option} {text}")
+        return (
+            Target(offset=int(text)) if time is None else Target(time, int(text), argument=f"{option} {text}")
+        )
     if time is None:
         fix = f"give beginning, end, an offset, -N, or a time such as {EXAMPLE}"
         raise Failed(f"{option} {text}: {fix}", exit_code=2)
@@ -65,18 +69,18 @@ def target_from(text: str, option: str) -> Target:
 
 
 def meant(target: Target, ends: Mapping[Place, int]) -> Target:
-    """A number that no partition has as an offset is the time that it would be. Raises: Failed if it may be both."""
-    if not target.said or target.time is None or target.offset is None:
+    """Treat an ambiguous number as a time if it exceeds every end offset. Otherwise raise CommandError."""
+    if not target.argument or target.time is None or target.offset is None:
         return target
     time = datetime.fromtimestamp(target.time / 1000).astimezone().isoformat(timespec="seconds")
     for (topic, number), end in ends.items():
         if target.offset <= end:
             raise Failed(
-                f"{target.said}: this may be an offset of {topic}-{number}, or the time {time}; write"
+                f"{target.argument}: this could be an offset of {topic}-{number} or the time {time}; write"
                 f" offset:{target.offset} or {time}",
                 exit_code=2,
             )
-    note(f"{target.said} is taken for the time {time}: no partition has so many records.")
+    note(f"Treating {target.argument} as the time {time}, because no partition has such an offset.")
     return Target(time=target.time)
 
 
@@ -84,34 +88,37 @@ def spans(
     cluster: Cluster,
     topics: Sequence[MetadataResponseTopic],
     target: Target,
-    now: Mapping[Place, int] | None,
+    current: Mapping[Place, int] | None,
     committed_only: bool = False,
-) -> dict[Place, Span]:
-    """Of each partition that has a leader. now: from where a shift counts; where it has nothing, and if it is None, the end.
+) -> dict[Place, OffsetRange]:
+    """Resolve a target in each partition that has a leader.
 
-    committed_only: the end is where the first open transaction begins.
+    Args:
+        current: The offsets from which a shift counts. For other partitions it counts from the end.
+        committed_only: Use the last stable offset as the end.
     """
     first, end = offsets_at(cluster, topics, EARLIEST), offsets_at(cluster, topics, LATEST, committed_only)
     target = meant(target, end)
-    wanted: Mapping[Place, int] = {}
+    offsets: Mapping[Place, int] = {}
     if target.offset is not None:
-        wanted = dict.fromkeys(end, target.offset)
+        offsets = dict.fromkeys(end, target.offset)
     elif target.shift is not None:
-        if now is None and target.shift > 0:
+        if current is None and target.shift > 0:
             raise Failed(
-                f"+{target.shift} would be behind the end; -{target.shift} counts back from there", 2
+                f"+{target.shift} would be after the end offset; use -{target.shift} to count back from the end",
+                2,
             )
-        since = {**end, **(now or {})}
-        wanted = {place: since[place] + target.shift for place in end}
+        origins = {**end, **(current or {})}
+        offsets = {tp: origins[tp] + target.shift for tp in end}
     elif target.time == EARLIEST:
-        wanted = first
+        offsets = first
     elif target.time is not None and target.time != LATEST:
         later = offsets_at(cluster, topics, target.time)
-        wanted = {place: offset for place, offset in later.items() if offset >= 0}
-    found = {}
-    for place, last in end.items():
-        is_behind_all = place not in wanted and target.time != LATEST
-        found[place] = Span(
-            first[place], last, min(max(wanted.get(place, last), first[place]), last), is_behind_all
+        offsets = {tp: offset for tp, offset in later.items() if offset >= 0}
+    ranges = {}
+    for tp, last in end.items():
+        is_after_last_record = tp not in offsets and target.time != LATEST
+        ranges[tp] = OffsetRange(
+            first[tp], last, min(max(offsets.get(tp, last), first[tp]), last), is_after_last_record
         )
-    return found
+    return ranges

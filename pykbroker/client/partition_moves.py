@@ -1,4 +1,4 @@
-"""Moves of partitions to other brokers: ListPartitionReassignments and AlterPartitionReassignments."""
+"""Reassignment requests: ListPartitionReassignments and AlterPartitionReassignments."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from wire.messages.metadata import MetadataRequest
 
 
 class Moving(NamedTuple):
-    """Where a partition is, and which of these replicas are added or removed."""
+    """An ongoing reassignment: all replicas of the partition, and those that are being added or removed."""
 
     replicas: Sequence[int] = ()
     adding: Sequence[int] = ()
@@ -29,13 +29,13 @@ class Moving(NamedTuple):
 
 
 def moving(cluster: Cluster) -> dict[Place, Moving]:
-    answer = cluster.ask_controller(ListPartitionReassignmentsRequest(topics=None))
-    require_success(answer, "reassignments")
+    response = cluster.ask_controller(ListPartitionReassignmentsRequest(topics=None))
+    require_success(response, "reassignments")
     return {
         (topic.name, each.partition_index): Moving(
             list(each.replicas), list(each.adding_replicas), list(each.removing_replicas)
         )
-        for topic in answer.topics
+        for topic in response.topics
         for each in topic.partitions
     }
 
@@ -43,20 +43,20 @@ def moving(cluster: Cluster) -> dict[Place, Moving]:
 def move_partitions(
     cluster: Cluster, moves: Mapping[Place, Sequence[int] | None], keep_count: bool = False
 ) -> None:
-    """None: the partition stays where it was. keep_count: refuse another number of replicas."""
-    of_topic = defaultdict(list)
+    """Start reassignments. None cancels one. With `keep_count`, the broker rejects a change of the replication factor."""
+    by_topic = defaultdict(list)
     for (topic, number), replicas in moves.items():
-        of_topic[topic].append(ReassignablePartition(partition_index=number, replicas=replicas))
-    rows = [ReassignableTopic(name=topic, partitions=each) for topic, each in of_topic.items()]
+        by_topic[topic].append(ReassignablePartition(partition_index=number, replicas=replicas))
+    rows = [ReassignableTopic(name=topic, partitions=each) for topic, each in by_topic.items()]
     request = AlterPartitionReassignmentsRequest(topics=rows, allow_replication_factor_change=not keep_count)
-    answer = cluster.ask_controller(request, versions=(int(keep_count), 1))
-    require_success(answer, "reassignments")
-    for row in answer.responses:
+    response = cluster.ask_controller(request, versions=(int(keep_count), 1))
+    require_success(response, "reassignments")
+    for row in response.responses:
         for each in row.partitions:
             require_success(each, f"{row.name}-{each.partition_index}")
 
 
 def racks_of(cluster: Cluster, nodes: Sequence[int]) -> dict[int, str]:
-    """Of those brokers that have one."""
-    found = cluster.metadata(MetadataRequest(topics=[])).brokers
-    return {each.node_id: each.rack for each in found if each.node_id in nodes and each.rack}
+    """Return the racks of those of the brokers that have one."""
+    brokers = cluster.metadata(MetadataRequest(topics=[])).brokers
+    return {each.node_id: each.rack for each in brokers if each.node_id in nodes and each.rack}

@@ -1,4 +1,4 @@
-"""Records on their way into a cluster, as `pykbroker import` reads and sends them: pieces of partitions."""
+"""The unit in which `pykbroker import` reads and writes records."""
 
 from __future__ import annotations
 
@@ -10,15 +10,20 @@ from wire.records.record import Record, read_records
 
 
 class Piece(NamedTuple):
-    """Records that follow each other in a partition. partition: None: where their keys belong.
+    """Consecutive records of one partition.
 
-    offset: where the first one stood; -1: unknown. batch: the same as brokers take it. records: None if only that has them.
-    has_broker_times: LogAppendTime. is_aborted: nothing is to be written of these.
+    Attributes:
+        partition: None if the keys choose the partitions.
+        offset: The original offset of the first record, or -1 if it is unknown.
+        records: None if the records are only in `batch`.
+        batch: The same records as an encoded batch that a broker accepts.
+        is_append_time: The timestamps are of type LogAppendTime.
+        is_aborted: The records belong to an uncommitted transaction and must not be written.
     """
 
     partition: int | None
     offset: int
-    count: int  # type: ignore[assignment]  # shadows tuple.count, which nobody needs here
+    count: int  # type: ignore[assignment]  # shadows tuple.count, which is not needed
     records: Sequence[Record] | None = None
     batch: bytes | None = None
     has_broker_times: bool = False
@@ -29,17 +34,21 @@ class Piece(NamedTuple):
         return self.records[0].timestamp if self.records else read_header(self.batch or b"").base_timestamp
 
     def opened(self) -> Sequence[Record]:
-        """Raises: InvalidRecord, CorruptBatch."""
+        """Return the records, decoding the batch if necessary. Raise InvalidRecord or CorruptBatch."""
         if self.records is not None:
             return self.records
         return read_records(self.batch or b"")
 
 
 def together(
-    found: Mapping[int | None, Sequence[Record]], of_brokers: Collection[int | None]
+    by_partition: Mapping[int | None, Sequence[Record]], append_time_partitions: Collection[int | None]
 ) -> Iterator[Piece]:
-    """of_brokers: partitions whose timestamps brokers have set."""
-    for partition, records in found.items():
+    """Yield one chunk for each partition. `append_time_partitions` are those with LogAppendTime timestamps."""
+    for partition, records in by_partition.items():
         yield Piece(
-            partition, records[0].offset, len(records), records, has_broker_times=partition in of_brokers
+            partition,
+            records[0].offset,
+            len(records),
+            records,
+            has_broker_times=partition in append_time_partitions,
         )

@@ -1,4 +1,4 @@
-"""Quotas of users, client ids and addresses as a cluster has them: DescribeClientQuotas and AlterClientQuotas."""
+"""Quota requests for users, client IDs and IP addresses: DescribeClientQuotas and AlterClientQuotas."""
 
 from __future__ import annotations
 
@@ -19,37 +19,37 @@ from wire.messages.describe_client_quotas import (
 )
 
 TYPES = {"user": "user", "client": "client-id", "ip": "ip"}
-"""What people say -> Kafka's type of entity."""
+"""Maps the words of the command line to Kafka's entity types."""
 
 EXACT, DEFAULT, ANY = 0, 1, 2
-"""How a component is compared."""
+"""The match types of a filter component."""
 
 
-NOBODY = ""
+ABSENT = ""
 
 Entity = dict[str, str | None]
-"""Type -> name; None: the default."""
+"""Maps entity types to names. None is the default entity."""
 
 
 def quota_rows(cluster: Cluster, kind: str, entity: Entity | None) -> list[dict[str, Any]]:
-    """A row for each quota. entity: None: all of this kind."""
+    """Return a table row for each quota of an entity, or of all entities of this kind if `entity` is None."""
     rows: list[dict[str, Any]] = []
     for names, values in quotas_of(
         cluster, {TYPES[kind]: ""} if entity is None else entity, entity is not None
     ):
-        shown = {
-            word: names.get(type, NOBODY) for word, type in TYPES.items() if word != "ip" or type in names
+        entity_names = {
+            word: names.get(type, ABSENT) for word, type in TYPES.items() if word != "ip" or type in names
         }
-        told: dict[str, Any] = {
-            word: "(default)" if name is None else name or None for word, name in shown.items()
+        entity_columns: dict[str, Any] = {
+            word: "(default)" if name is None else name or None for word, name in entity_names.items()
         }
-        rows += [told | {"quota": key, "value": as_number(value)} for key, value in values.items()]
+        rows += [entity_columns | {"quota": key, "value": as_number(value)} for key, value in values.items()]
     return sorted(rows, key=lambda row: [str(each) for each in row.values()])
 
 
 def quotas_of(cluster: Cluster, entity: Entity, strict: bool = True) -> list[tuple[Entity, dict[str, float]]]:
-    """entity: "" as a name stands for all. strict: without those of entities that have other types, too."""
-    wanted = [
+    """Describe quotas. An empty name matches all names. `strict` excludes entities that have further components."""
+    components = [
         ComponentData(
             entity_type=type,
             match_type=DEFAULT if name is None else EXACT if name else ANY,
@@ -57,39 +57,39 @@ def quotas_of(cluster: Cluster, entity: Entity, strict: bool = True) -> list[tup
         )
         for type, name in entity.items()
     ]
-    answer = cluster.ask(DescribeClientQuotasRequest(components=wanted, strict=strict))
-    require_success(answer, "quotas")
+    response = cluster.ask(DescribeClientQuotasRequest(components=components, strict=strict))
+    require_success(response, "quotas")
     return [
         (
             {part.entity_type: part.entity_name for part in entry.entity},
             {each.key: each.value for each in entry.values},
         )
-        for entry in answer.entries or ()
+        for entry in response.entries or ()
     ]
 
 
 def as_number(value: float) -> int | float:
-    return int(value) if value.is_integer() else value  # Kafka takes infinite ones
+    return int(value) if value.is_integer() else value  # Kafka accepts infinite quotas.
 
 
 def set_quotas(
     cluster: Cluster, entity: Entity, changes: Mapping[str, str | None], dry_run: bool = False
 ) -> None:
-    """changes: quota -> number; None: it is removed."""
-    steps = [
-        OpData(key=name, value=0.0 if value is None else quota_from(name, value), remove=value is None)
+    """Set each quota to its value, or remove it if the value is None."""
+    operations = [
+        OpData(key=name, value=0.0 if value is None else parse_quota(name, value), remove=value is None)
         for name, value in changes.items()
     ]
     names = [EntityData(entity_type=type, entity_name=name) for type, name in entity.items()]
     request = AlterClientQuotasRequest(
-        entries=[RequestEntryData(entity=names, ops=steps)], validate_only=dry_run
+        entries=[RequestEntryData(entity=names, ops=operations)], validate_only=dry_run
     )
-    answer = cluster.ask_controller(request)
-    for row in answer.entries:
+    response = cluster.ask_controller(request)
+    for row in response.entries:
         require_success(row, "quota")
 
 
-def quota_from(name: str, text: str) -> float:
+def parse_quota(name: str, text: str) -> float:
     try:
         return float(text)
     except ValueError:

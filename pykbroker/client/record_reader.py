@@ -1,6 +1,6 @@
-"""Reads the batches of a topic as its leaders store them, for an export: byte for byte, with transactions and gaps.
+"""A consumer that returns batches exactly as the leaders store them, including transactions and offset gaps.
 
-A client library gives records alone, and cuts off a header's name at a zero byte.
+An export cannot use librdkafka, which returns only records and truncates a header name at a zero byte.
 """
 
 from __future__ import annotations
@@ -20,41 +20,44 @@ from wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic, Partit
 from wire.records.record import Record
 from wire.records.visible import next_fetch_offset, visible_batches
 
-MOST_BYTES = 8 * 1024 * 1024
-MOST_BYTES_OF_ONE = 1024 * 1024
-WAIT_MS = 500
-NO_ID = bytes(16)
-BY_ID = (4, 18)
-"""Versions of FetchRequest. The newer ones ask for a topic by its id, and so never for another one of its name."""
-PATIENCE_MS = (
-    300_000  # with a broker that has answered before: it restarts, or its cluster finds out that it is dead
+FETCH_MAX_BYTES = 8 * 1024 * 1024
+PARTITION_MAX_BYTES = 1024 * 1024
+MAX_WAIT_MS = 500
+NO_TOPIC_ID = bytes(16)
+TOPIC_ID_VERSIONS = (4, 18)
+"""The usable Fetch versions if the topic ID is known. The newer ones use the ID, and so never read a recreated topic."""
+UNAVAILABLE_TIMEOUT_MS = (
+    300_000  # for a broker that has responded before to restart or be replaced as the leader
 )
 
 
 class Found(NamedTuple):
-    """One record, and the partition that it stands in. is_append_time: a broker has set its timestamp."""
+    """A record and its partition. `is_append_time` means that the broker set the timestamp."""
 
     partition: int
     record: Record
     is_append_time: bool = False
 
 
-class Fetched(NamedTuple):
-    """Batches of a partition as they are stored; the first may begin before `since`, and the last may be cut off.
+class FetchedBatches(NamedTuple):
+    """The stored batches of one partition. The first may begin before `fetch_offset`, and the last may be incomplete.
 
-    aborted: (producer id, first offset) of transactions.
+    `aborted` holds the producer ID and the first offset of each aborted transaction.
     """
 
     partition: int
-    since: int
+    fetch_offset: int
     data: bytes
     aborted: Sequence[tuple[int, int]]
 
 
 class RecordReader:
-    """positions: partition -> the offset to go on at; it moves on with what was read.
+    """Reads partitions of one topic.
 
-    ends: where to stop; None: never. committed_only: without the records of transactions that are open or were aborted.
+    Args:
+        positions: The next offset to read in each partition. The attribute advances with each fetch.
+        ends: The offset at which to stop in each partition, or None to read forever.
+        committed_only: Skip the records of open and aborted transactions.
     """
 
     def __init__(
@@ -71,39 +74,39 @@ class RecordReader:
         self._ends = None if ends is None else dict(ends)
         self._committed_only = committed_only
         self._leaders: dict[int, int] = {}
-        self._topic_id = NO_ID
+        self._topic_id = NO_TOPIC_ID
         self._clock = SystemClock()
-        self._patient_until_ms = 0  # a broker that has never answered is a mistake
+        self._retry_deadline_ms = 0  # Do not wait for a broker that has never responded.
 
     def open_partitions(self) -> list[int]:
-        """Those of which more is wanted."""
+        """Return the partitions that have not been read to their end."""
         if self._ends is None:
             return list(self.positions)
         return [number for number, offset in self.positions.items() if offset < self._ends[number]]
 
     def go_on(self, partition: int) -> None:
-        """At least a batch more of it is wanted."""
+        """Move a partition's end so that at least one more batch is read."""
         if self._ends is not None:
             self._ends[partition] = max(self._ends[partition], self.positions[partition] + 1)
 
     def more(self) -> list[Found]:
-        """What came next; nothing if nothing came for half a second."""
-        return [found for fetched in self.fetch() for found in self._visible(fetched)]
+        """Return the next records, or none after waiting for half a second."""
+        return [record for fetched in self.fetch() for record in self._visible_records(fetched)]
 
-    def fetch(self) -> list[Fetched]:
-        """The same as it is stored."""
+    def fetch(self) -> list[FetchedBatches]:
+        """Return the next batches as they are stored."""
         if not self._leaders:
             self._find_leaders()
         by_leader = defaultdict(list)
         for number in self.open_partitions():
             by_leader[self._leaders.get(number, -1)].append(number)
-        lost = by_leader.pop(-1, [])
-        found = []
+        leaderless = by_leader.pop(-1, [])
+        fetched = []
         for leader, numbers in by_leader.items():
             positions = {number: self.positions[number] for number in numbers}
-            wait_ms = WAIT_MS // len(by_leader)
+            wait_ms = MAX_WAIT_MS // len(by_leader)
             try:
-                answer = fetch(
+                response = fetch(
                     self._cluster,
                     self._topic,
                     leader,
@@ -113,64 +116,67 @@ class RecordReader:
                     self._topic_id,
                 )
             except NotReached:
-                if self._clock.monotonic_ms() > self._patient_until_ms:
+                if self._clock.monotonic_ms() > self._retry_deadline_ms:
                     raise
-                lost += numbers  # others take over what it has led
+                leaderless += numbers  # Other brokers will take over these partitions.
                 continue
-            self._patient_until_ms = self._clock.monotonic_ms() + PATIENCE_MS
-            for row in answer:
+            self._retry_deadline_ms = self._clock.monotonic_ms() + UNAVAILABLE_TIMEOUT_MS
+            for row in response:
                 if row.error_code and error_of(row.error_code).retriable:
-                    lost.append(row.partition_index)
+                    leaderless.append(row.partition_index)
                 else:
-                    found.append(self._taken(row))
-        if lost:
-            time.sleep(PAUSE_S)  # an election takes a moment
+                    fetched.append(self._process_partition(row))
+        if leaderless:
+            time.sleep(PAUSE_S)  # Give the leader election some time.
             with suppress(NotReached):
                 self._find_leaders()
-        return found
+        return fetched
 
     def _find_leaders(self) -> None:
         (topic,) = topics_named(self._cluster, [self._topic])
         topic_id = bytes(topic.topic_id)
-        if self._topic_id not in (NO_ID, topic_id):
-            raise Missing(f"the topic {self._topic} was deleted and made anew while it was read")
+        if self._topic_id not in (NO_TOPIC_ID, topic_id):
+            raise Missing(f"topic {self._topic} was deleted and recreated while it was being read")
         self._topic_id = topic_id
         self._leaders = {each.partition_index: each.leader_id for each in topic.partitions}
 
-    def _taken(self, row: PartitionData) -> Fetched:
+    def _process_partition(self, row: PartitionData) -> FetchedBatches:
         number = row.partition_index
-        since = self.positions[number]
-        if row.error_code == ErrorCode.OFFSET_OUT_OF_RANGE and (first := self._first_offset(number)) > since:
-            self.positions[number] = first  # the records before it were deleted in the meantime
-            return Fetched(number, first, b"", ())
+        fetch_offset = self.positions[number]
+        if (
+            row.error_code == ErrorCode.OFFSET_OUT_OF_RANGE
+            and (first := self._first_offset(number)) > fetch_offset
+        ):
+            self.positions[number] = first  # The earlier records have been deleted meanwhile.
+            return FetchedBatches(number, first, b"", ())
         if row.error_code:
-            raise refusal(row.error_code, None, f"{self._topic}-{number} at offset {since}")
+            raise refusal(row.error_code, None, f"{self._topic}-{number} at offset {fetch_offset}")
         data = bytes(row.records or b"")
         try:
-            self.positions[number] = max(since, next_fetch_offset(data))
+            self.positions[number] = max(fetch_offset, next_fetch_offset(data))
         except WireError as error:
-            raise self._unreadable(number, error) from error
+            raise self._decode_error(number, error) from error
         aborted = [(each.producer_id, each.first_offset) for each in row.aborted_transactions or ()]
-        return Fetched(number, since, data, aborted)
+        return FetchedBatches(number, fetch_offset, data, aborted)
 
     def _first_offset(self, number: int) -> int:
-        found = offsets_at(self._cluster, topics_named(self._cluster, [self._topic]), EARLIEST)
-        return found.get((self._topic, number), -1)
+        offsets = offsets_at(self._cluster, topics_named(self._cluster, [self._topic]), EARLIEST)
+        return offsets.get((self._topic, number), -1)
 
-    def _visible(self, fetched: Fetched) -> Iterator[Found]:
-        """A batch is sent whole, also if it begins before the offset that was asked for."""
-        number, since, data, aborted = fetched
+    def _visible_records(self, fetched: FetchedBatches) -> Iterator[Found]:
+        """Yield the records in the requested range. The broker returns whole batches, which may extend beyond it."""
+        number, fetch_offset, data, aborted = fetched
         end = None if self._ends is None else self._ends[number]
         try:
             for is_append_time, records in visible_batches(data, aborted):
                 for record in records:
-                    if record.offset >= since and (end is None or record.offset < end):
+                    if record.offset >= fetch_offset and (end is None or record.offset < end):
                         yield Found(number, record, is_append_time)
         except WireError as error:
-            raise self._unreadable(number, error) from error
+            raise self._decode_error(number, error) from error
 
-    def _unreadable(self, number: int, error: WireError) -> Failed:
-        return Failed(f"{self._topic}-{number}: records that cannot be read: {error}")
+    def _decode_error(self, number: int, error: WireError) -> Failed:
+        return Failed(f"{self._topic}-{number}: cannot decode the records: {error}")
 
 
 def fetch(
@@ -180,21 +186,21 @@ def fetch(
     positions: Mapping[int, int],
     wait_ms: int,
     committed_only: bool = False,
-    topic_id: bytes = NO_ID,
+    topic_id: bytes = NO_TOPIC_ID,
 ) -> list[PartitionData]:
-    """What a leader has from these offsets on: partition -> offset. A row may be an error."""
+    """Fetch partitions from their leader at the given offsets. An entry of the result may have an error code."""
     rows = [
-        FetchPartition(partition=number, fetch_offset=offset, partition_max_bytes=MOST_BYTES_OF_ONE)
+        FetchPartition(partition=number, fetch_offset=offset, partition_max_bytes=PARTITION_MAX_BYTES)
         for number, offset in positions.items()
     ]
     request = FetchRequest(
         max_wait_ms=wait_ms,
         min_bytes=1,
-        max_bytes=MOST_BYTES,
+        max_bytes=FETCH_MAX_BYTES,
         isolation_level=int(committed_only),
         topics=[FetchTopic(topic=topic, topic_id=topic_id, partitions=rows)],
     )
-    answer = cluster.ask(request, leader, None if topic_id == NO_ID else BY_ID)
-    if answer.error_code:  # of all that was asked for
-        return [PartitionData(partition_index=number, error_code=answer.error_code) for number in positions]
-    return [row for topic_row in answer.responses for row in topic_row.partitions]
+    response = cluster.ask(request, leader, None if topic_id == NO_TOPIC_ID else TOPIC_ID_VERSIONS)
+    if response.error_code:  # The error applies to the whole request.
+        return [PartitionData(partition_index=number, error_code=response.error_code) for number in positions]
+    return [row for topic_row in response.responses for row in topic_row.partitions]

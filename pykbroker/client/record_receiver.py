@@ -1,7 +1,7 @@
-"""Receives records by librdkafka, which finds new leaders and waits for brokers that are away.
+"""Consumers based on librdkafka, which follows leader changes and waits for unavailable brokers.
 
-`Alone` reads partitions without a group, `GroupReceiver` those that a group gives it, and `Sharing` what share groups give.
-All look now and then for topics and partitions that are new.
+`StandaloneReceiver` assigns partitions itself, and `GroupReceiver` joins a consumer group. Both check periodically for
+new topics and partitions. share_receiver.py has the counterpart for share groups.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ from confluent_kafka import (
     KafkaError,
     KafkaException,
     Message,
-    TopicPartition,
 )
+from confluent_kafka import TopicPartition as LibraryPartition
 
 from pykbroker.client import Place
 from pykbroker.client.cluster import Cluster, attempts
@@ -41,32 +41,32 @@ from pykbroker.text.java_patterns import compiled
 from wire.messages.api_versions import ApiVersionsRequest
 from wire.messages.describe_groups import DescribeGroupsRequest
 
-MOST = 10_000  # records at a time
+MAX_POLL_RECORDS = 10_000
 LOOK_S = 0.5
 STANDARD_OUTPUT = 1
-GATHER_S = 0.02  # for more behind a record: what comes at once is handled at once
-FIRST_GATHER_S = 0.2  # partitions do not begin together
-LOOK_AROUND_MS = 30_000
-LOOK_FOR_MISSING_MS = 1000
-METADATA_S = 5.0
+LINGER_S = 0.02  # How long to wait for further records after the first, to process them together.
+FIRST_LINGER_S = 0.2  # The first poll waits longer, because partitions start at different times.
+METADATA_REFRESH_MS = 30_000
+MISSING_TOPIC_REFRESH_MS = 1000
+METADATA_TIMEOUT_S = 5.0
 STRATEGY = "partition.assignment.strategy"
 COOPERATIVE = "cooperative-sticky", "CooperativeStickyAssignor"
-CLASSIC = {"session.timeout.ms", "heartbeat.interval.ms", "group.protocol"}
-"""Settings with which librdkafka speaks the older protocol of groups, or the one that they name."""
+PROTOCOL_SETTINGS = {"session.timeout.ms", "heartbeat.interval.ms", "group.protocol"}
+"""Settings that imply the classic group protocol, or that choose a protocol explicitly."""
 
 Headers = Sequence[tuple[str, bytes | None]]
-PLACE = itemgetter(0, 1)
-BEGINNINGS = {"earliest": -2, "beginning": -2, "smallest": -2, "latest": -1, "end": -1, "largest": -1}
-"""auto.offset.reset -> what stands for it in place of a time."""
+BY_PARTITION = itemgetter(0, 1)
+RESET_TIMESTAMPS = {"earliest": -2, "beginning": -2, "smallest": -2, "latest": -1, "end": -1, "largest": -1}
+"""Maps auto.offset.reset to the special timestamps of ListOffsets."""
 
 MAX_AGE = "metadata.max.age.ms"
-INTERNAL = ("__consumer_offsets", "__transaction_state", "__share_group_state")
-NOT_OURS = (KafkaError.GROUP_AUTHORIZATION_FAILED,)
-"""Who reads alone needs no right for a group, though librdkafka asks for a coordinator."""
+INTERNAL_TOPICS = ("__consumer_offsets", "__transaction_state", "__share_group_state")
+IGNORED_WITHOUT_GROUP = (KafkaError.GROUP_AUTHORIZATION_FAILED,)
+"""A standalone consumer needs no group ACL, although librdkafka looks up a coordinator."""
 
 
 class Received(NamedTuple):
-    """One record. message: librdkafka's, which has the rest."""
+    """A consumed record. `message` is librdkafka's object, which provides the other fields."""
 
     topic: str
     partition: int
@@ -77,23 +77,23 @@ class Received(NamedTuple):
 
     @property
     def timestamp(self) -> int:
-        """In ms; -1: it has none."""
+        """The timestamp in milliseconds, or -1 if there is none."""
         return int(self.message.timestamp()[1])
 
     @property
     def is_append_time(self) -> bool:
-        """A broker has set its timestamp."""
+        """Whether the broker set the timestamp."""
         return self.message.timestamp()[0] == TIMESTAMP_LOG_APPEND_TIME
 
     @property
     def leader_epoch(self) -> int | None:
-        """None: the broker did not tell."""
+        """The leader epoch, or None if the broker did not report it."""
         return self.message.leader_epoch()
 
     @property
     def deliveries(self) -> int | None:
-        """How often a share group has given it to somebody; None: there is none."""
-        counted = getattr(self.message, "delivery_count", None)  # confluent-kafka has it since 2.16
+        """The delivery count in a share group, or None for other consumers."""
+        counted = getattr(self.message, "delivery_count", None)  # Added in confluent-kafka 2.16.
         return None if counted is None else counted()
 
     @property
@@ -101,25 +101,27 @@ class Received(NamedTuple):
         try:
             return cast(Headers, self.message.headers() or ())
         except SystemError:
-            place = f"{self.topic}-{self.partition} at offset {self.offset}"
-            helps = f"`pykbroker export {self.topic}` can"
-            raise Failed(f"{place}: the client library cannot read the name of a header; {helps}") from None
+            position = f"{self.topic}-{self.partition} at offset {self.offset}"
+            hint = f"use `pykbroker export {self.topic}` instead"
+            raise Failed(f"{position}: the client library cannot decode a header name; {hint}") from None
 
 
 def received(message: Message) -> Received:
-    whole: Any = message
-    return Received(whole.topic(), whole.partition(), whole.offset(), whole.key(), whole.value(), message)
+    untyped: Any = message
+    return Received(
+        untyped.topic(), untyped.partition(), untyped.offset(), untyped.key(), untyped.value(), message
+    )
 
 
 class Wanted:
-    """The topics that somebody wants to read: one by its name, or all whose whole name a regular expression fits."""
+    """The topics to read: one by name, or all whose whole name matches a regular expression."""
 
     def __init__(self, topic: str | None, pattern: str = "", with_internal: bool = False) -> None:
-        """topic: None: as the pattern says."""
+        """`pattern` applies only if `topic` is None."""
         self.topic = topic
         self._with_internal = with_internal
         try:
-            # Kafka's older scripts took a list.
+            # Kafka's older scripts accepted a comma-separated list.
             self._pattern = compiled(re.sub(r",(?![^{]*\})", "|", pattern))
         except ValueError as error:
             raise Failed(f"--include {pattern}: {error}", exit_code=2) from None
@@ -130,188 +132,215 @@ class Wanted:
         return sorted(
             name
             for name in names
-            if self._pattern.fullmatch(name) and (self._with_internal or name not in INTERNAL)
+            if self._pattern.fullmatch(name) and (self._with_internal or name not in INTERNAL_TOPICS)
         )
 
 
 class Source(Protocol):
-    """Where records come from. is_reading: it has come so far that a silence means that there is nothing."""
+    """A consumer. `is_reading` becomes true once it has started to fetch, so that an empty poll means no records."""
 
     is_reading: bool
 
     def more(self) -> list[Received]:
-        """What has come; nothing if nothing came for half a second."""
+        """Return the next records, or none after waiting for half a second."""
 
     def done(self, records: Sequence[Received]) -> None:
-        """These were printed, or whatever was to be done with them."""
+        """Mark records as processed."""
 
     def give_back(self, records: Sequence[Received]) -> None:
-        """These came, and nobody has looked at them."""
+        """Return records that were polled but not processed."""
 
     def close(self) -> None:
-        """A group commits what was done, and gives the partitions to others."""
+        """Commit the processed records and leave the group, if there is one."""
 
 
 class Receiver:
-    """What `Alone` and `GroupReceiver` have in common.
+    """The base class of `StandaloneReceiver` and `GroupReceiver`.
 
-    ended: partitions that have been read to their end. is_missing: brokers know none of the wanted topics.
+    Attributes:
+        ended: The partitions that have been read to their end.
+        is_missing: None of the subscribed topics exists.
     """
 
     def __init__(
-        self, cluster: Cluster, wanted: Wanted, defaults: Mapping[str, Any], own: Mapping[str, str]
+        self,
+        cluster: Cluster,
+        subscription: Wanted,
+        defaults: Mapping[str, Any],
+        overrides: Mapping[str, str],
     ) -> None:
-        self._wanted = wanted
-        self._outage = Outage("It goes on when one does.")
+        self._subscription = subscription
+        self._outage = Outage("Consuming resumes when one is back.")
         self._clock = SystemClock()
-        self._look_ms = 0
-        self._gather_s = FIRST_GATHER_S
-        self._has_told_of_topic = False
-        self._waits = True
+        self._next_refresh_ms = 0
+        self._linger_s = FIRST_LINGER_S
+        self._has_reported_missing = False
+        self._waits_for_topic = True
         self.is_reading = self.is_missing = False
         self.ended: set[Place] = set()
-        settings = settings_for_library(cluster, defaults, {**own, "enable.partition.eof": "true"})
-        self._each_ms = int(({**cluster.client.values, **own}).get(MAX_AGE, LOOK_AROUND_MS))
+        settings = settings_for_library(cluster, defaults, {**overrides, "enable.partition.eof": "true"})
+        self._refresh_interval_ms = int(
+            ({**cluster.client.values, **overrides}).get(MAX_AGE, METADATA_REFRESH_MS)
+        )
         self._consumer: Consumer = made(Consumer, settings | {"error_cb": self._outage.on_error})
 
     def more(self) -> list[Received]:
-        """See Source."""
-        if self._clock.monotonic_ms() >= self._look_ms:
-            self._look_around()
+        if self._clock.monotonic_ms() >= self._next_refresh_ms:
+            self._refresh_metadata()
         first = self._consumer.poll(LOOK_S)
         if first is None:
             require_reader()
             return []
-        messages = [first, *self._consumer.consume(MOST, self._gather_s)]
-        found = [received(each) for each in messages if each.error() is None or self._pass_over(each)]
-        if found:
+        messages = [first, *self._consumer.consume(MAX_POLL_RECORDS, self._linger_s)]
+        records = [received(each) for each in messages if each.error() is None or self._handle_error(each)]
+        if records:
             self.is_reading = True
-            self._gather_s = GATHER_S
+            self._linger_s = LINGER_S
             if self._outage.is_on:
                 self._outage.end()
-        return sorted(found, key=PLACE)  # those of a partition together, as Kafka's scripts have them
+        return sorted(records, key=BY_PARTITION)  # Group them by partition, as Kafka's scripts do.
 
-    def _pass_over(self, message: Message) -> bool:
-        """What is an error and no record. False, or it raises: Failed, if that does not pass."""
+    def _handle_error(self, message: Message) -> bool:
+        """Handle a message that carries an error, and return False. Raise CommandError unless the error is transient."""
         error: Any = message.error()
         code = error.code()
         if code == KafkaError._PARTITION_EOF:
-            place: Any = message.topic(), message.partition()
-            self.ended.add(place)
+            tp: Any = message.topic(), message.partition()
+            self.ended.add(tp)
             self.is_reading = True
         elif code == KafkaError.UNKNOWN_TOPIC_OR_PART:
-            self._look_ms = 0
+            self._next_refresh_ms = 0
         else:
             require_passing(error, f"topic {message.topic()}" if message.topic() else "reading")
         return False
 
-    def _look_around(self) -> None:
-        """For topics and partitions that are new."""
-        found: dict[str, list[int]] = {}
+    def _refresh_metadata(self) -> None:
+        """Check for new topics and partitions."""
+        subscribed: dict[str, list[int]] = {}
         self.is_missing = False
-        with suppress(KafkaException):  # no broker is there now
-            topics = self._consumer.list_topics(self._wanted.topic, METADATA_S).topics
-            there = {name: sorted(topic.partitions) for name, topic in topics.items() if topic.error is None}
-            found = {name: there[name] for name in self._wanted.chosen(there)}
-            self.is_missing = not found
-        self._look_ms = self._clock.monotonic_ms() + (self._each_ms if found else LOOK_FOR_MISSING_MS)
-        if found:
-            self._found(found)
-        elif self.is_missing and self._waits and not self._has_told_of_topic:
-            self._has_told_of_topic = True
-            note("There is no such topic yet. It waits for one.")
+        with suppress(KafkaException):  # No broker is available.
+            topics = self._consumer.list_topics(self._subscription.topic, METADATA_TIMEOUT_S).topics
+            existing = {
+                name: sorted(topic.partitions) for name, topic in topics.items() if topic.error is None
+            }
+            subscribed = {name: existing[name] for name in self._subscription.chosen(existing)}
+            self.is_missing = not subscribed
+        self._next_refresh_ms = self._clock.monotonic_ms() + (
+            self._refresh_interval_ms if subscribed else MISSING_TOPIC_REFRESH_MS
+        )
+        if subscribed:
+            self._on_metadata(subscribed)
+        elif self.is_missing and self._waits_for_topic and not self._has_reported_missing:
+            self._has_reported_missing = True
+            note("The topic does not exist yet. Waiting for it.")
 
-    def _found(self, topics: Mapping[str, Sequence[int]]) -> None:
-        """topics: all that are wanted and there, with their partitions."""
+    def _on_metadata(self, topics: Mapping[str, Sequence[int]]) -> None:
+        """React to new metadata. `topics` holds the partitions of every subscribed topic that exists."""
 
     def give_back(self, records: Sequence[Received]) -> None:
-        """Where nothing is committed, they come again."""
+        """Do nothing: records whose offsets are not committed are delivered again."""
 
     def close(self) -> None:
         self._consumer.close()
 
 
 class Alone(Receiver):
-    """Reads without a group."""
+    """A consumer without a group."""
 
     def __init__(
         self,
         cluster: Cluster,
-        wanted: Wanted,
+        subscription: Wanted,
         offsets: Mapping[Place, int],
-        own: Mapping[str, str] = {},
+        overrides: Mapping[str, str] = {},
         is_all: bool = True,
         waits: bool = True,
     ) -> None:
-        """offsets: where partitions are read from. is_all: those that come later are read, too.
+        """Start reading at `offsets`.
 
-        waits: for a topic that is not there.
+        Args:
+            adds_partitions: Also read partitions that are created later.
+            waits_for_topic: Announce that the consumer is waiting if the topic does not exist.
         """
         defaults = {"group.id": "pykbroker-alone", "isolation.level": "read_uncommitted"}
-        super().__init__(cluster, wanted, defaults, {**own, "enable.auto.commit": "false"})
-        self._waits, self._is_all = waits, is_all
-        self._look_ms = self._clock.monotonic_ms() + self._each_ms
+        super().__init__(cluster, subscription, defaults, {**overrides, "enable.auto.commit": "false"})
+        self._waits_for_topic, self._adds_partitions = waits, is_all
+        self._next_refresh_ms = self._clock.monotonic_ms() + self._refresh_interval_ms
         if not offsets and is_all:
-            self._look_ms = 0
+            self._next_refresh_ms = 0
         self._assign(offsets)
 
     def more(self) -> list[Received]:
-        """See Source."""
-        found = super().more()
-        for each in found:
+        records = super().more()
+        for each in records:
             self._positions[each.topic, each.partition] = each.offset + 1
-        return found
+        return records
 
-    def _pass_over(self, message: Message) -> bool:
+    def _handle_error(self, message: Message) -> bool:
         error = message.error()
-        return error is not None and error.code() not in NOT_OURS and super()._pass_over(message)
+        return (
+            error is not None and error.code() not in IGNORED_WITHOUT_GROUP and super()._handle_error(message)
+        )
 
-    def _found(self, topics: Mapping[str, Sequence[int]]) -> None:
-        places = {(topic, number) for topic, numbers in topics.items() for number in numbers}
-        if self._is_all and (new := places - self._positions.keys()):
-            # All that is in them has come since somebody began to read.
+    def _on_metadata(self, topics: Mapping[str, Sequence[int]]) -> None:
+        partitions = {(topic, number) for topic, numbers in topics.items() for number in numbers}
+        if self._adds_partitions and (new := partitions - self._positions.keys()):
+            # All records of a new partition were written after the consumer started.
             self._assign(self._positions | dict.fromkeys(new, OFFSET_BEGINNING))
 
     def _assign(self, offsets: Mapping[Place, int]) -> None:
         self._positions = dict(offsets)
-        self._consumer.assign([TopicPartition(*place, offset) for place, offset in offsets.items()])
+        self._consumer.assign([LibraryPartition(*tp, offset) for tp, offset in offsets.items()])
 
     def done(self, records: Sequence[Received]) -> None:
-        """Nobody is to know."""
+        """Do nothing, because there is no group to commit to."""
 
 
 class GroupReceiver(Receiver):
-    """Reads what a group gives it, and commits what was done with, unless enable.auto.commit is false."""
+    """A member of a consumer group. It commits processed records unless enable.auto.commit is false."""
 
     def __init__(
-        self, cluster: Cluster, wanted: Wanted, group: str, own: Mapping[str, str], is_brief: bool = False
+        self,
+        cluster: Cluster,
+        subscription: Wanted,
+        group: str,
+        overrides: Mapping[str, str],
+        is_brief: bool = False,
     ) -> None:
-        """is_brief: it will soon be over."""
+        """`is_short_lived` means that the consumer will leave the group soon."""
         defaults = {"isolation.level": "read_uncommitted", "enable.auto.offset.store": False}
-        given = {**cluster.client.values, **own}
-        way = way_of_sharing(cluster, group, given, is_brief)
-        self._is_incremental = way.get("group.protocol") == "consumer" or way.get(STRATEGY) == COOPERATIVE[0]
-        self._beginning = BEGINNINGS.get(given.get("auto.offset.reset", "latest"))
-        super().__init__(cluster, wanted, defaults, {**own, **way, "group.id": group})
+        given = {**cluster.client.values, **overrides}
+        membership = membership_settings(cluster, group, given, is_brief)
+        self._is_incremental = (
+            membership.get("group.protocol") == "consumer" or membership.get(STRATEGY) == COOPERATIVE[0]
+        )
+        self._reset_timestamp = RESET_TIMESTAMPS.get(given.get("auto.offset.reset", "latest"))
+        super().__init__(cluster, subscription, defaults, {**overrides, **membership, "group.id": group})
         self._topics: list[str] = []
 
-    def _found(self, topics: Mapping[str, Sequence[int]]) -> None:
+    def _on_metadata(self, topics: Mapping[str, Sequence[int]]) -> None:
         if sorted(topics) != self._topics:
             self._topics = sorted(topics)
-            self._consumer.subscribe(self._topics, on_assign=self._begin)
+            self._consumer.subscribe(self._topics, on_assign=self._on_assign)
 
-    def _begin(self, consumer: Consumer, places: list[TopicPartition]) -> None:
-        """Also commits where it begins: else the next one would begin elsewhere, and pass over what has come meanwhile."""
-        self.is_reading |= not places  # there are more members than partitions
+    def _on_assign(self, consumer: Consumer, partitions: list[LibraryPartition]) -> None:
+        """Assign partitions and store their start offsets, so that the next consumer does not skip records written
+        meanwhile.
+        """
+        self.is_reading |= not partitions  # There are more members than partitions.
         new = []
-        if self._beginning is not None:
-            with suppress(KafkaException):  # no broker answers now, and librdkafka finds it out by itself
-                places = consumer.committed(places, METADATA_S)
-                without = [each for each in places if each.offset < 0]
-                asked = [TopicPartition(each.topic, each.partition, self._beginning) for each in without]
-                new = consumer.offsets_for_times(asked, METADATA_S) if asked else []
-                places = [each for each in places if each.offset >= 0] + new
-        (consumer.incremental_assign if self._is_incremental else consumer.assign)(places)
+        if self._reset_timestamp is not None:
+            # No broker is available, so librdkafka resolves the offsets later.
+            with suppress(KafkaException):
+                partitions = consumer.committed(partitions, METADATA_TIMEOUT_S)
+                uncommitted = [each for each in partitions if each.offset < 0]
+                queries = [
+                    LibraryPartition(each.topic, each.partition, self._reset_timestamp)
+                    for each in uncommitted
+                ]
+                new = consumer.offsets_for_times(queries, METADATA_TIMEOUT_S) if queries else []
+                partitions = [each for each in partitions if each.offset >= 0] + new
+        (consumer.incremental_assign if self._is_incremental else consumer.assign)(partitions)
         if new:
             with suppress(KafkaException):
                 consumer.store_offsets(offsets=new)
@@ -319,63 +348,73 @@ class GroupReceiver(Receiver):
     def done(self, records: Sequence[Received]) -> None:
         last = {(each.topic, each.partition): each.message for each in records}
         for message in last.values():
-            with suppress(KafkaException):  # it is another member's by now
+            with suppress(KafkaException):  # The partition has been revoked.
                 self._consumer.store_offsets(message)
 
 
 def alone(
-    cluster: Cluster, wanted: Wanted, where: str, partition: int | None, own: Mapping[str, str]
+    cluster: Cluster, subscription: Wanted, position: str, partition: int | None, overrides: Mapping[str, str]
 ) -> Alone:
-    """where: as --offset takes it. partition: None: all, also new ones."""
+    """Create a consumer at `position`, a value of --offset. Without a partition, it reads all, including new ones."""
     from pykbroker.client.offset_target import spans, target_from
     from pykbroker.client.topic_lookup import all_topics, topics_named
     from pykbroker.client.topic_requests import may_be_made
 
-    if wanted.topic is not None:
-        found = topics_named(cluster, [wanted.topic]) if may_be_made(cluster, wanted.topic) else []
+    if subscription.topic is not None:
+        topics = (
+            topics_named(cluster, [subscription.topic]) if may_be_made(cluster, subscription.topic) else []
+        )
     else:
-        there = {topic.name or "": topic for topic in all_topics(cluster)}
-        found = [there[name] for name in wanted.chosen(there)]
+        existing = {topic.name or "": topic for topic in all_topics(cluster)}
+        topics = [existing[name] for name in subscription.chosen(existing)]
     offsets = {
-        place: span.target
-        for place, span in spans(cluster, found, target_from(where, "--offset"), None).items()
+        tp: span.target
+        for tp, span in spans(cluster, topics, target_from(position, "--offset"), None).items()
     }
     if partition is not None:
         numbers = sorted(number for _, number in offsets)
         if partition not in numbers:
-            raise Failed(f"topic {wanted.topic} has no partition {partition} with a leader; it has {numbers}")
-        offsets = {place: offset for place, offset in offsets.items() if place[1] == partition}
-    return Alone(cluster, wanted, offsets, own, is_all=partition is None)
+            raise Failed(
+                f"topic {subscription.topic} has no partition {partition} with a leader; it has {numbers}"
+            )
+        offsets = {tp: offset for tp, offset in offsets.items() if tp[1] == partition}
+    return Alone(cluster, subscription, offsets, overrides, is_all=partition is None)
 
 
-def way_of_sharing(cluster: Cluster, group: str, own: Mapping[str, str], is_brief: bool) -> dict[str, str]:
-    """How this member and all others can be in the group together, unless the settings say how.
+def membership_settings(
+    cluster: Cluster, group: str, overrides: Mapping[str, str], is_short_lived: bool
+) -> dict[str, str]:
+    """Return settings with which this consumer can join the group, unless the user has chosen an assignor.
 
-    Where members are there already, it takes their assignor. The protocol of KIP-848 goes with every one, also of members
-    that come later, but the group shows as another type then: for somebody who is soon gone that is not worth it.
-    librdkafka does not take a list of both kinds of assignors, as Java's clients have it.
+    If the group has members, use their assignor, because librdkafka cannot list both eager and cooperative assignors as
+    Java's client does. Otherwise prefer the KIP-848 protocol, which lets later members use any assignor. That changes
+    the group's type, so a short-lived consumer does not use it.
     """
-    given = [each for each in own.get(STRATEGY, "").split(",") if each]
-    if given and len({each.strip().endswith(COOPERATIVE) for each in given}) == 1:
+    assignors = [each for each in overrides.get(STRATEGY, "").split(",") if each]
+    if assignors and len({each.strip().endswith(COOPERATIVE) for each in assignors}) == 1:
         return {}
     try:
         request = DescribeGroupsRequest(groups=[group])
         for _ in attempts():
-            answer = ask_coordinator(cluster, group, request)
-            row = answer.groups[0]
-            if row.protocol_data or not row.members:  # else they have still to agree
+            response = ask_coordinator(cluster, group, request)
+            row = response.groups[0]
+            if row.protocol_data or not row.members:  # Otherwise a rebalance has yet to choose the assignor.
                 break
         if row.members:
             is_cooperative = row.protocol_data == COOPERATIVE[0]
             return {STRATEGY: COOPERATIVE[0] if is_cooperative else "range,roundrobin"}
-        if not is_brief and not CLASSIC & own.keys() and knows_new_protocol(cluster):
+        if (
+            not is_short_lived
+            and not PROTOCOL_SETTINGS & overrides.keys()
+            and supports_consumer_protocol(cluster)
+        ):
             return {"group.protocol": "consumer"}
-    except Failed:  # joining tells better what is wrong
+    except Failed:  # Joining the group reports the problem more clearly.
         pass
     return {STRATEGY: "range,roundrobin"}
 
 
-def knows_new_protocol(cluster: Cluster) -> bool:
+def supports_consumer_protocol(cluster: Cluster) -> bool:
     if not is_at_least(CONSUMER_PROTOCOL_SINCE) or not cluster.serves(ApiVersionsRequest, (3, 3)):
         return False
     request = ApiVersionsRequest(client_software_name="pykbroker", client_software_version="1")
@@ -386,6 +425,6 @@ def knows_new_protocol(cluster: Cluster) -> bool:
 
 
 def require_reader() -> None:
-    """While nothing comes, nothing is written, and so nothing else tells it. Raises: BrokenPipeError."""
+    """Raise BrokenPipeError if standard output has lost its reader. An idle consumer writes nothing that would reveal it."""
     if not has_reader(STANDARD_OUTPUT):
         raise BrokenPipeError(errno.EPIPE, "the reader is gone")

@@ -1,10 +1,10 @@
-"""Sends records by librdkafka, and keeps account of each: what no broker took is told, and makes the exit code.
+"""A producer based on librdkafka that tracks every record, so that undelivered ones are reported and set the exit code.
 
     with RecordSender(cluster, "orders") as sender:
-        sender.send(1, Outgoing(b"42", b"a book"))
+        sender.send(1, OutgoingRecord(b"42", b"a book"))
 
-What waits to be sent is bounded, so that a pipe waits as well while the broker is away. A record that is refused for what it
-is does not hold up those behind it. After any other failure nothing more would get through, and it ends there.
+The send buffer is bounded, so an input pipe blocks while the brokers are down. An invalid or oversized record does not
+block later ones. Any other error would affect all records, and ends the command.
 """
 
 from __future__ import annotations
@@ -21,32 +21,33 @@ from pykbroker.client.librdkafka import Outage, failure_of, made, settings_for_l
 from pykbroker.machine.clock import SystemClock
 from pykbroker.text.words import counted
 
-USUAL = {
-    "partitioner": "murmur2_random",  # a key goes where Kafka's own clients look for it
+DEFAULT_SETTINGS = {
+    "partitioner": "murmur2_random",  # Partition keys as Java's producer does.
     "queue.buffering.max.kbytes": 64 * 1024,
-    "message.max.bytes": 60 * 1024 * 1024,  # brokers judge what is too large, but it has to fit in here
+    # Brokers enforce the real limit. A record only has to fit in the buffer.
+    "message.max.bytes": 60 * 1024 * 1024,
 }
 BATCH_BYTES = 500_000
-LOOK_S = 0.5
-LAST_CHANCE_MS = 5000  # for what waits when somebody presses Ctrl-C
-SILENT_MS = 5000  # before somebody is told that a broker answers, and takes nothing
-MOST_TOLD = 10
+POLL_TIMEOUT_S = 0.5
+ABORT_FLUSH_TIMEOUT_MS = 5000  # for buffered records after Ctrl-C
+SILENT_MS = 5000  # after which a notice says that the broker accepts no records
+MAX_REPORTED_FAILURES = 10
 ANY_PARTITION = -1
 SAME_BATCH_AS_INVALID = getattr(KafkaError, "_INVALID_DIFFERENT_RECORD", None)
 """The error of a valid record that was rejected with its batch. Before 2.4, librdkafka reports INVALID_RECORD instead."""
 
-FOR_WHAT_IT_IS = (
+RECORD_ERRORS = (
     KafkaError.MSG_SIZE_TOO_LARGE,
     KafkaError.INVALID_MSG,
     KafkaError.INVALID_MSG_SIZE,
     KafkaError.INVALID_RECORD,
     KafkaError.INVALID_TIMESTAMP,
 )
-"""Another record may well get through."""
+"""Errors that concern one record, after which others can still succeed."""
 
 
 class Outgoing(NamedTuple):
-    """Names of headers have to be Unicode, and end at a zero byte: librdkafka does not take others."""
+    """A record to send. librdkafka requires header names to be valid Unicode, and truncates them at a zero byte."""
 
     key: bytes | None
     value: bytes | None
@@ -54,44 +55,54 @@ class Outgoing(NamedTuple):
 
 
 class RecordSender:
-    """written: how many records brokers have taken. refused: how many they have not.
+    """A context manager that sends records, and waits on exit until each is acknowledged or has failed.
 
-    A context manager, which waits at its end until all are written or refused.
+    Attributes:
+        written: The number of acknowledged records.
+        rejected: The number of failed records.
     """
 
-    def __init__(self, cluster: Cluster, topic: str, own: Mapping[str, str] = {}, unit: str = "line") -> None:
-        """own: settings of a producer, by Kafka's names. unit: what `number` counts."""
+    def __init__(
+        self, cluster: Cluster, topic: str, overrides: Mapping[str, str] = {}, unit: str = "line"
+    ) -> None:
+        """`overrides` are producer settings under Kafka's names. `unit` is what messages call one input."""
         self.written = self.refused = 0
         self._topic, self._unit = topic, unit
-        self._outage = Outage("What was not written waits until one does.")
+        self._outage = Outage("Unsent records are kept until one is back.")
         self._clock = SystemClock()
-        self._moved_ms = self._clock.monotonic_ms()  # when a record was taken, or nothing waited
-        self._is_stuck = False
+        self._last_progress_ms = self._clock.monotonic_ms()  # when a record was last acknowledged
+        self._has_reported_stall = False
         self._failure: Failed | None = None
-        self._again: deque[tuple[int, Outgoing, int]] = deque()
-        given = {**cluster.client.values, **own}
-        # An idempotent producer doubles nothing after a broken connection; it wants to hear from all in-sync replicas.
-        is_idempotent = given.get("acks", "all") in ("all", "-1") and given.get("retries") != "0"
-        defaults = {**USUAL, "enable.idempotence": is_idempotent, "batch.size": batch_bytes(cluster, topic)}
-        settings = settings_for_library(cluster, defaults, own)
+        self._to_resend: deque[tuple[int, Outgoing, int]] = deque()
+        configured = {**cluster.client.values, **overrides}
+        # Idempotence prevents duplicates after a disconnect, but requires acks=all and retries.
+        is_idempotent = configured.get("acks", "all") in ("all", "-1") and configured.get("retries") != "0"
+        defaults = {
+            **DEFAULT_SETTINGS,
+            "enable.idempotence": is_idempotent,
+            "batch.size": batch_bytes(cluster, topic),
+        }
+        settings = settings_for_library(cluster, defaults, overrides)
         self._producer = made(Producer, settings | {"error_cb": self._outage.on_error})
 
     def send(self, number: int, record: Outgoing, partition: int = ANY_PARTITION) -> None:
-        """Waits where brokers take no more now. Raises: Failed, where an earlier one has ended it all."""
+        """Queue a record, blocking while the buffer is full. Raise CommandError if an earlier one failed fatally."""
 
         def delivered(error: KafkaError | None, _: object) -> None:
             if error is None:
                 self.written += 1
-                self._moved_ms = self._clock.monotonic_ms()
+                self._last_progress_ms = self._clock.monotonic_ms()
                 if self._outage.is_on:
                     self._outage.end()
             elif error.code() == SAME_BATCH_AS_INVALID:
-                self._again.append((number, record, partition))  # another one in its batch was refused
+                self._to_resend.append(
+                    (number, record, partition)
+                )  # Another record in its batch was invalid.
             else:
-                self._refuse(number, error)
+                self._on_failure(number, error)
 
         while True:
-            self._require_sense()
+            self._raise_if_failed()
             try:
                 key, value, headers = record
                 self._producer.produce(
@@ -99,42 +110,42 @@ class RecordSender:
                 )
                 return
             except BufferError:
-                self._producer.poll(LOOK_S)
-                self._look_whether_it_moves()
+                self._producer.poll(POLL_TIMEOUT_S)
+                self._check_progress()
             except KafkaException as error:
-                return self._refuse(number, error.args[0])
+                return self._on_failure(number, error.args[0])
 
     def serve(self) -> None:
-        """Hears what became of records that were sent."""
+        """Handle delivery reports, and resend the valid records of rejected batches."""
         self._producer.poll(0)
-        self._require_sense()
-        while self._again:
-            self.send(*self._again.popleft())
+        self._raise_if_failed()
+        while self._to_resend:
+            self.send(*self._to_resend.popleft())
 
     def finish(self) -> None:
-        """Until all are written or refused."""
-        self._moved_ms = self._clock.monotonic_ms()
-        while self._producer.flush(LOOK_S) or self._again:
+        """Wait until every record is acknowledged or has failed."""
+        self._last_progress_ms = self._clock.monotonic_ms()
+        while self._producer.flush(POLL_TIMEOUT_S) or self._to_resend:
             self.serve()
-            self._look_whether_it_moves()
-        self._require_sense()
+            self._check_progress()
+        self._raise_if_failed()
 
-    def _look_whether_it_moves(self) -> None:
-        """librdkafka asks again and again where a disk is full or too few replicas are in sync, and does not say so."""
-        is_silent = self._clock.monotonic_ms() - self._moved_ms > SILENT_MS
-        if is_silent and not self._is_stuck and not self._outage.is_on:
-            self._is_stuck = True
+    def _check_progress(self) -> None:
+        """Report a stall once. librdkafka retries silently if a disk is full or too few replicas are in sync."""
+        is_stalled = self._clock.monotonic_ms() - self._last_progress_ms > SILENT_MS
+        if is_stalled and not self._has_reported_stall and not self._outage.is_on:
+            self._has_reported_stall = True
             note(
-                f"The broker answers, and has taken no record for {SILENT_MS // 1000} s: it is asked again. Its log says"
-                " why: a full disk, or too few replicas in sync."
+                f"The broker is reachable but has accepted no record for {SILENT_MS // 1000} s; retrying. Its log shows"
+                " the cause, such as a full disk or too few in-sync replicas."
             )
 
-    def _refuse(self, number: int, error: KafkaError) -> None:
+    def _on_failure(self, number: int, error: KafkaError) -> None:
         self.refused += 1
         failure = failure_of(error, f"{self._unit} {number} was not written")
-        if error.code() not in FOR_WHAT_IT_IS:
+        if error.code() not in RECORD_ERRORS:
             self._failure = self._failure or failure
-        elif self.refused <= MOST_TOLD:
+        elif self.refused <= MAX_REPORTED_FAILURES:
             note(str(failure))
             if (
                 self.refused == 1
@@ -143,7 +154,7 @@ class RecordSender:
             ):
                 note(upgrade_hint("Resending the valid records of a rejected batch", (2, 4)))
 
-    def _require_sense(self) -> None:
+    def _raise_if_failed(self) -> None:
         if self._failure is not None:
             raise self._failure
 
@@ -151,40 +162,42 @@ class RecordSender:
         return self
 
     def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
-        """Raises: Failed, if something was not written."""
+        """Raise CommandError if a record was not written."""
         if error is None:
             try:
                 self.finish()
             except BaseException:
-                self._give_up()
+                self._abort()
                 raise
             if self.refused:
                 raise Failed(f"{counted(self.refused, 'record')} not written, and {self.written} written")
         else:
-            self._give_up()
+            self._abort()
 
-    def _give_up(self) -> None:
-        """Whoever is interrupted has to know how far it came, so as not to write the same again."""
-        until_ms = self._clock.monotonic_ms() + LAST_CHANCE_MS
+    def _abort(self) -> None:
+        """Flush briefly and report how many records were written, so that the user can avoid writing them twice."""
+        deadline_ms = self._clock.monotonic_ms() + ABORT_FLUSH_TIMEOUT_MS
         while (
-            self._failure is None and self._producer.flush(LOOK_S) and self._clock.monotonic_ms() < until_ms
+            self._failure is None
+            and self._producer.flush(POLL_TIMEOUT_S)
+            and self._clock.monotonic_ms() < deadline_ms
         ):
             pass
-        lost = len(self._producer) + len(self._again) + self.refused
+        lost = len(self._producer) + len(self._to_resend) + self.refused
         self._producer.purge()
         if self.written or lost:
-            rest = f", and {lost} not" if lost else ""
-            note(f"{counted(self.written, 'record')} written to {self._topic} before that{rest}")
+            rest = f", and {lost} not written" if lost else ""
+            note(f"Stopped: {counted(self.written, 'record')} written to {self._topic}{rest}")
 
 
 def batch_bytes(cluster: Cluster, topic: str) -> int:
-    """No more than the topic takes at once: a broker refuses a batch as a whole."""
+    """Return a batch size within the topic's max.message.bytes, because a broker rejects a batch as a whole."""
     from pykbroker.client.config_requests import TOPIC, configs_of
 
     try:
-        most = next(
+        max_bytes = next(
             each.value for each in configs_of(cluster, TOPIC, topic) if each.name == "max.message.bytes"
         )
-    except (Failed, StopIteration):  # whoever may write need not be allowed to see the settings
+    except (Failed, StopIteration):  # A producer may lack the DescribeConfigs permission.
         return BATCH_BYTES
-    return max(min(int(most or 0), BATCH_BYTES), 1)
+    return max(min(int(max_bytes or 0), BATCH_BYTES), 1)

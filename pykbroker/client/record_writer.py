@@ -1,8 +1,8 @@
-"""Writes batches to a topic by Kafka's protocol itself: what is imported, or sent again, has to arrive byte for byte.
+"""A producer that writes batches byte for byte, for `import` and `replay`.
 
-A client library gives a record of 1970 the present time, and takes no name of a header that is not UTF-8. A broker that
-stops, or hands over to another one, may have written a batch before it says so. So the batches are those of an idempotent
-producer, which can be sent again.
+librdkafka replaces a timestamp of 0 with the current time, and rejects header names that are not UTF-8. A broker that
+stops or loses leadership may have appended a batch without acknowledging it, so batches are idempotent and safe to
+retry.
 """
 
 from __future__ import annotations
@@ -20,31 +20,35 @@ from wire.messages.produce import PartitionProduceData, ProduceRequest, TopicPro
 from wire.records.batch import HEADER_SIZE, Codec, advance_sequence, pack_header, read_header
 from wire.records.record import Record, build_batch
 
-PATIENCE_MS = 300_000  # with a broker that is away, as long as librdkafka's
-TIMEOUT_MS = 20_000  # less than a connection waits for an answer
-ALL_IN_SYNC = -1
+DELIVERY_TIMEOUT_MS = 300_000  # for unavailable brokers; the same as librdkafka's default
+REQUEST_TIMEOUT_MS = 20_000  # shorter than the connection's response timeout
+ACKS_ALL = -1
 NO_LEADER = ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.LEADER_NOT_AVAILABLE
 BATCH_BYTES = 512 * 1024
-RECORD_BYTES = 20  # around key and value
+RECORD_OVERHEAD_BYTES = 20  # an estimate of the bytes around the key and the value
 
 
-class TooLarge(Failed):
-    """A batch is larger than the topic takes."""
+class BatchTooLarge(Failed):
+    """A batch exceeds the topic's max.message.bytes."""
 
 
 class RecordWriter:
-    """written: how many records the brokers have. has_new_times: whether they have replaced timestamps by their own."""
+    """Writes batches to one topic.
+
+    Attributes:
+        written: The number of acknowledged records.
+        has_replaced_timestamps: The broker has replaced timestamps with its LogAppendTime.
+    """
 
     def __init__(
-        self, cluster: Cluster, topic: str, codec: int = Codec.NONE, patience_ms: int = PATIENCE_MS
+        self, cluster: Cluster, topic: str, codec: int = Codec.NONE, patience_ms: int = DELIVERY_TIMEOUT_MS
     ) -> None:
-        """patience_ms: with a broker that is away."""
         self._cluster = cluster
         self._topic = topic
         self._codec = Codec(codec)
-        self._patience_ms = patience_ms
+        self._delivery_timeout_ms = patience_ms
         self._producer: InitProducerIdResponse | None = None
-        self._sequences: dict[int, int] = {}  # of the next record, by partition
+        self._sequences: dict[int, int] = {}  # the next sequence number of each partition
         self.written = 0
         self.has_new_times = False
         self._find_leaders()
@@ -53,72 +57,76 @@ class RecordWriter:
     def partitions(self) -> int:
         return len(self._leaders)
 
-    def write_piece(self, number: int, piece: Piece) -> int:
-        """As it is stored, if the topic takes so much at once. The offset of the first record."""
-        if piece.batch is not None:
+    def write_piece(self, partition: int, chunk: Piece) -> int:
+        """Write a chunk, as its stored batch unless that is too large. Return the offset of its first record."""
+        if chunk.batch is not None:
             try:
-                return self.send(number, piece.batch, piece.count)
-            except TooLarge:
-                if piece.count == 1:
+                return self.send(partition, chunk.batch, chunk.count)
+            except BatchTooLarge:
+                if chunk.count == 1:
                     raise
-        return self.write_to(number, piece.opened())
+        return self.write_to(partition, chunk.opened())
 
-    def write_to(self, number: int, records: Sequence[Record]) -> int:
-        """To one partition; the offset of the first."""
-        offset, *_ = [self._write(number, batch) for batch in batches(records)]
+    def write_to(self, partition: int, records: Sequence[Record]) -> int:
+        """Write records to a partition, and return the offset of the first."""
+        offset, *_ = [self._write(partition, batch) for batch in split_batches(records)]
         return offset
 
-    def _write(self, number: int, records: Sequence[Record]) -> int:
-        """In halves, where the topic takes less at once."""
+    def _write(self, partition: int, records: Sequence[Record]) -> int:
+        """Write records as one batch, and split it in half for as long as it is too large."""
         try:
-            return self.send(number, build_batch(records, codec=self._codec), len(records))
-        except TooLarge:
+            return self.send(partition, build_batch(records, codec=self._codec), len(records))
+        except BatchTooLarge:
             if len(records) == 1:
                 raise
             half = len(records) // 2
-            offset = self._write(number, records[:half])
-            self._write(number, records[half:])
+            offset = self._write(partition, records[:half])
+            self._write(partition, records[half:])
             return offset
 
-    def send(self, number: int, batch: bytes, count: int) -> int:
-        """A batch of so many records; again, while the partition has no leader. Its offset."""
+    def send(self, partition: int, batch: bytes, count: int) -> int:
+        """Send a batch of `count` records, retrying while the partition has no leader. Return its base offset."""
         is_idempotent = self._is_idempotent()
         if is_idempotent:
-            batch = self._numbered(number, batch)
+            batch = self._with_sequence(partition, batch)
         data = [
             TopicProduceData(
-                name=self._topic, partition_data=[PartitionProduceData(index=number, records=batch)]
+                name=self._topic, partition_data=[PartitionProduceData(index=partition, records=batch)]
             )
         ]
-        request = ProduceRequest(acks=ALL_IN_SYNC, timeout_ms=TIMEOUT_MS, topic_data=data)
-        name = f"{self._topic}-{number}"
-        failure, is_again = refusal(ErrorCode.LEADER_NOT_AVAILABLE, None, name), False
-        for _ in attempts(self._patience_ms):
-            if number not in self._leaders:
-                raise Failed(f"topic {self._topic} has no partition {number}; it has {sorted(self._leaders)}")
-            leader = self._leaders[number]
+        request = ProduceRequest(acks=ACKS_ALL, timeout_ms=REQUEST_TIMEOUT_MS, topic_data=data)
+        name = f"{self._topic}-{partition}"
+        failure, is_retry = refusal(ErrorCode.LEADER_NOT_AVAILABLE, None, name), False
+        for _ in attempts(self._delivery_timeout_ms):
+            if partition not in self._leaders:
+                raise Failed(
+                    f"topic {self._topic} has no partition {partition}; it has {sorted(self._leaders)}"
+                )
+            leader = self._leaders[partition]
             if leader >= 0:
                 try:
-                    answer = self._cluster.ask(request, leader)
-                except NotReached as gone:
-                    if not is_idempotent and not isinstance(gone, NotThere):
+                    response = self._cluster.ask(request, leader)
+                except NotReached as error:
+                    if not is_idempotent and not isinstance(error, NotThere):
                         raise
-                    failure = gone  # until it is there again, or the others find out that it is dead
+                    failure = error  # Retry until the broker is back or has been replaced as the leader.
                 else:
-                    row = answer.responses[0].partition_responses[0]
+                    row = response.responses[0].partition_responses[0]
                     if not row.error_code:
                         self.written += count
-                        self._sequences[number] = advance_sequence(self._sequences.get(number, 0), count)
-                        # Of a batch that it had already, a broker tells the time in any case.
-                        self.has_new_times |= row.log_append_time_ms >= 0 and not is_again
+                        self._sequences[partition] = advance_sequence(
+                            self._sequences.get(partition, 0), count
+                        )
+                        # For a duplicate batch, a broker returns a timestamp whatever the timestamp type.
+                        self.has_new_times |= row.log_append_time_ms >= 0 and not is_retry
                         return row.base_offset
                     failure = refusal(row.error_code, row.error_message, name)
                     if row.error_code == ErrorCode.MESSAGE_TOO_LARGE:
-                        raise TooLarge(str(failure))
-                    takes_over = is_idempotent and row.error_code == ErrorCode.KAFKA_STORAGE_ERROR
-                    if row.error_code not in NO_LEADER and not takes_over:  # another broker, soon
+                        raise BatchTooLarge(str(failure))
+                    expects_failover = is_idempotent and row.error_code == ErrorCode.KAFKA_STORAGE_ERROR
+                    if row.error_code not in NO_LEADER and not expects_failover:
                         break
-            is_again = True
+            is_retry = True
             with suppress(NotReached):
                 self._find_leaders()
         raise failure
@@ -129,34 +137,37 @@ class RecordWriter:
                 self._producer = self._cluster.ask(InitProducerIdRequest(transactional_id=None))
                 if not self._producer.error_code or not error_of(self._producer.error_code).retriable:
                     break
-        return self._producer is not None and not self._producer.error_code  # else it is not allowed to
+        # An error means that it is not authorized.
+        return self._producer is not None and not self._producer.error_code
 
-    def _numbered(self, number: int, batch: bytes) -> bytes:
-        """As the next one of this producer in a partition."""
+    def _with_sequence(self, partition: int, batch: bytes) -> bytes:
+        """Stamp a batch with this producer's ID, epoch and next sequence number."""
         assert self._producer is not None
         header = read_header(batch)._replace(
             producer_id=self._producer.producer_id,
             producer_epoch=self._producer.producer_epoch,
-            base_sequence=self._sequences.get(number, 0),
+            base_sequence=self._sequences.get(partition, 0),
         )
         records = memoryview(batch)[HEADER_SIZE:]
         return pack_header(header, [records]) + records
 
     def _find_leaders(self) -> None:
-        (found,) = topics_named(self._cluster, [self._topic])
-        self._leaders = {each.partition_index: each.leader_id for each in found.partitions}
+        (topic,) = topics_named(self._cluster, [self._topic])
+        self._leaders = {each.partition_index: each.leader_id for each in topic.partitions}
 
 
-def batches(records: Sequence[Record]) -> list[list[Record]]:
-    """Cut where a broker might find one too large."""
-    found: list[list[Record]] = [[]]
+def split_batches(records: Sequence[Record]) -> list[list[Record]]:
+    """Split records into batches that brokers accept by default."""
+    result: list[list[Record]] = [[]]
     size = 0
     for record in records:
-        own = RECORD_BYTES + len(record.key or b"") + len(record.value or b"")
-        own += sum(RECORD_BYTES + len(name) + len(value or b"") for name, value in record.headers)
-        if size + own > BATCH_BYTES and found[-1]:
-            found.append([])
+        record_size = RECORD_OVERHEAD_BYTES + len(record.key or b"") + len(record.value or b"")
+        record_size += sum(
+            RECORD_OVERHEAD_BYTES + len(name) + len(value or b"") for name, value in record.headers
+        )
+        if size + record_size > BATCH_BYTES and result[-1]:
+            result.append([])
             size = 0
-        found[-1].append(record)
-        size += own
-    return found
+        result[-1].append(record)
+        size += record_size
+    return result

@@ -1,15 +1,15 @@
-"""What client settings are called: by Kafka's own clients, librdkafka, kafka-python, and in files of variables.
+"""The names of client settings in Kafka's Java clients, librdkafka, kafka-python and environment files.
 
-    sasl.mechanism    sasl.mechanisms    sasl_mechanism    KAFKA_SASL_MECHANISM        one and the same
+    sasl.mechanism    sasl.mechanisms    sasl_mechanism    KAFKA_SASL_MECHANISM        all the same setting
 
-`kafkas_name` gives Kafka's name, by which commands know a setting, and `for_library` what librdkafka takes.
+Commands use Kafka's names, which `canonical_name` returns. `to_librdkafka` converts settings for librdkafka.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 
-OF_KAFKA = """
+JAVA_NAMES = """
 auto.include.jmx.reporter bootstrap.controllers bootstrap.resolve.timeout.ms buffer.memory
 buffer.memory.allocation.strategy compression.gzip.level compression.lz4.level compression.zstd.level
 config.providers default.api.timeout.ms exclude.internal.topics fetch.max.wait.ms interceptor.classes
@@ -34,7 +34,7 @@ ssl.secure.random.implementation ssl.trustmanager.algorithm ssl.truststore.certi
 ssl.truststore.password ssl.truststore.type transaction.two.phase.commit.enable value.deserializer
 value.serializer
 """
-OF_BOTH = """
+COMMON_NAMES = """
 acks allow.auto.create.topics auto.commit.interval.ms auto.offset.reset batch.size bootstrap.servers check.crcs
 client.dns.lookup client.id client.rack compression.type connections.max.idle.ms delivery.timeout.ms
 enable.auto.commit enable.idempotence enable.metrics.push fetch.max.bytes fetch.min.bytes group.id
@@ -54,7 +54,7 @@ session.timeout.ms share.acknowledgement.mode socket.connection.setup.timeout.ms
 ssl.endpoint.identification.algorithm ssl.key.password ssl.keystore.location ssl.keystore.password
 transaction.timeout.ms transactional.id
 """
-OF_LIBRARY = """
+LIBRDKAFKA_NAMES = """
 api.version.fallback.ms api.version.request api.version.request.timeout.ms auto.commit.enable batch.num.messages
 broker.address.family broker.address.ttl broker.version.fallback compression.codec compression.level
 consume.callback.max.messages coordinator.query.interval.ms debug delivery.report.only.error
@@ -78,11 +78,11 @@ ssl.key.location ssl.key.pem ssl.providers ssl.sigalgs.list statistics.interval.
 topic.blacklist topic.metadata.propagation.max.ms topic.metadata.refresh.fast.cnt
 topic.metadata.refresh.fast.interval.ms topic.metadata.refresh.interval.ms topic.metadata.refresh.sparse
 """
-KAFKAS_ALONE = frozenset(OF_KAFKA.split())
-PLUGINS = "plugin."  # beginning of the names by which librdkafka loads plugins; it checks them itself
-KNOWN = KAFKAS_ALONE | frozenset(OF_BOTH.split()) | frozenset(OF_LIBRARY.split())
+JAVA_ONLY = frozenset(JAVA_NAMES.split())
+PLUGIN_PREFIX = "plugin."  # librdkafka validates the settings of its plugins itself.
+KNOWN = JAVA_ONLY | frozenset(COMMON_NAMES.split()) | frozenset(LIBRDKAFKA_NAMES.split())
 
-SAME = {
+ALIASES = {
     "metadata.broker.list": "bootstrap.servers",
     "ssl.ca.location": "ssl.truststore.location",
     "ssl.ca.pem": "ssl.truststore.certificates",
@@ -91,7 +91,7 @@ SAME = {
     "sasl.mechanisms": "sasl.mechanism",
     "sasl.oauthbearer.client.id": "sasl.oauthbearer.client.credentials.client.id",
     "sasl.oauthbearer.client.secret": "sasl.oauthbearer.client.credentials.client.secret",
-    # kafka-python's, with dots
+    # kafka-python's names, with dots for underscores
     "ssl.cafile": "ssl.truststore.location",
     "ssl.certfile": "ssl.certificate.location",
     "ssl.keyfile": "ssl.key.location",
@@ -100,22 +100,22 @@ SAME = {
     "sasl.plain.username": "sasl.username",
     "sasl.plain.password": "sasl.password",
 }
-"""Another name -> Kafka's, or librdkafka's where Kafka has none."""
+"""Maps an alias to Kafka's name, or to librdkafka's if Kafka has no such setting."""
 
-IN_LIBRARY = {
+LIBRDKAFKA_EQUIVALENTS = {
     "fetch.max.wait.ms": "fetch.wait.max.ms",
     "max.request.size": "message.max.bytes",
     "metadata.max.age.ms": "topic.metadata.refresh.interval.ms",
     "receive.buffer.bytes": "socket.receive.buffer.bytes",
     "send.buffer.bytes": "socket.send.buffer.bytes",
 }
-"""Kafka's name -> librdkafka's for the same, where it has another one."""
+"""Maps Kafka's names to librdkafka's where they differ."""
 
-WITHOUT_EFFECT = frozenset(["max.poll.records"])
-"""librdkafka has it for share groups alone."""
+IGNORED = frozenset(["max.poll.records"])
+"""librdkafka supports this only for share groups."""
 
 ENTRANCE = "ssl.", "sasl.", "security.", "enable.ssl.", "bootstrap.servers"
-"""How settings begin that say where brokers are and how to get in."""
+"""The prefixes of the address and security settings."""
 
 ASSIGNORS = {
     "RangeAssignor": "range",
@@ -126,27 +126,27 @@ KIBIBYTE = 1024
 
 
 def kafkas_name(name: str) -> str | None:
-    """None: no client has such a setting."""
+    """Return the canonical name of a setting, or None if no client has it."""
     for form in (name, name.lower().replace("_", ".").removeprefix("kafka.")):
-        found = SAME.get(form, form)
-        if found in KNOWN or found.startswith(PLUGINS):
-            return found
+        canonical = ALIASES.get(form, form)
+        if canonical in KNOWN or canonical.startswith(PLUGIN_PREFIX):
+            return canonical
     return None
 
 
 def for_library(values: Mapping[str, str]) -> dict[str, str]:
-    """values: by Kafka's names. What librdkafka has no setting for is left out, and so is what ENTRANCE has."""
-    found = {}
+    """Convert settings from Kafka's names. Omit those that librdkafka lacks, and the address and security settings."""
+    converted = {}
     for name, value in values.items():
-        if name in WITHOUT_EFFECT or name.startswith(ENTRANCE):
+        if name in IGNORED or name.startswith(ENTRANCE):
             continue
         if name == "buffer.memory":
-            found["queue.buffering.max.kbytes"] = str(max(int(value) // KIBIBYTE, 1))
+            converted["queue.buffering.max.kbytes"] = str(max(int(value) // KIBIBYTE, 1))
         elif name == "partition.assignment.strategy":
             classes = (each.strip().rpartition(".")[2] for each in value.split(","))
-            found[name] = ",".join(ASSIGNORS.get(each, each) for each in classes)
+            converted[name] = ",".join(ASSIGNORS.get(each, each) for each in classes)
         elif name == "auto.offset.reset" and value == "none":
-            found[name] = "error"
-        elif name not in KAFKAS_ALONE or name in IN_LIBRARY:
-            found[IN_LIBRARY.get(name, name)] = value
-    return found
+            converted[name] = "error"
+        elif name not in JAVA_ONLY or name in LIBRDKAFKA_EQUIVALENTS:
+            converted[LIBRDKAFKA_EQUIVALENTS.get(name, name)] = value
+    return converted

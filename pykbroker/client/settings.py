@@ -1,4 +1,4 @@
-"""Settings of a client, as commands take them from a file by --command-config, under whatever names clients have for them.
+"""Client settings from --command-config, under the names of any common client library.
 
 security.protocol=SASL_SSL
 ssl.truststore.location=ca.pem                          or ssl.ca.location, ssl_cafile
@@ -7,7 +7,7 @@ sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule require
                                                         or sasl.username and sasl.password
 sasl.oauthbearer.token.endpoint.url=https://...         for sasl.mechanism=OAUTHBEARER
 
-Commands that ask brokers by themselves log in by them, and librdkafka.py makes librdkafka's of them.
+connection.py uses them directly, and librdkafka.py converts them for that library.
 """
 
 from __future__ import annotations
@@ -30,46 +30,46 @@ if TYPE_CHECKING:
     from pykbroker.machine.clock import Clock
     from pykbroker.server.peers.own_login import OwnLogin
 
-IN_FILES = {
+FILE_SETTINGS = {
     "ssl.certificate.location": "ssl.keystore.certificate.chain",
     "ssl.key.location": "ssl.keystore.key",
 }
-"""librdkafka's name of a file -> Kafka's for the text in it."""
+"""Maps librdkafka's settings for a file path to Kafka's settings for the file's content."""
 
 JAAS = "sasl.jaas.config"
 CHECKS_HOST = "ssl.endpoint.identification.algorithm"
 CHECKS_CERTIFICATE = "enable.ssl.certificate.verification"
 ADDRESS = "bootstrap.servers"
 ADDRESS_VARIABLE = "PYKBROKER_BOOTSTRAP_SERVER"
-USUAL_ADDRESS = "127.0.0.1:9092"
+DEFAULT_ADDRESS = "127.0.0.1:9092"
 EXPORT = re.compile(r"^[ \t]*export[ \t]+", re.MULTILINE)
 VARIABLE = re.compile(r"[A-Z][A-Z0-9]*(_[A-Z0-9]+)+")
-WITH_ANY_SIGN = re.compile("password|secret|jaas|key$")
-"""Names of settings to whose values quotes may belong."""
+SECRET_NAME = re.compile("password|secret|jaas|key$")
+"""Matches the settings whose values may really contain quotes."""
 
 
 class ClientSettings:
-    """values: by Kafka's names. unknown: names that no client has; they are left out."""
+    """Normalized client settings. `values` uses Kafka's names, and `unknown` lists the ignored names that no client has."""
 
     def __init__(self, values: Mapping[str, str]) -> None:
         self.values: dict[str, str] = {}
         self.unknown: list[str] = []
         for name, value in values.items():
             known = kafkas_name(name)
-            if VARIABLE.fullmatch(name) or not WITH_ANY_SIGN.search(known or name):
+            if VARIABLE.fullmatch(name) or not SECRET_NAME.search(known or name):
                 value = unquoted(value)
             if known is not None and known.endswith(".location"):
-                value = path_in(name, value)
+                value = parse_path_setting(name, value)
             if known is not None:
                 self.values[known] = value.strip()
-            elif name.lower().endswith("ssl_check_hostname"):  # kafka-python's alone says yes or no
+            elif name.lower().endswith("ssl_check_hostname"):  # kafka-python uses a boolean.
                 self.values[CHECKS_HOST] = "https" if value.strip().lower() == "true" else ""
             else:
                 self.unknown.append(name)
-        for name, same in IN_FILES.items():
+        for name, content_name in FILE_SETTINGS.items():
             if name in self.values:
-                self.values[same] = content(name, self.values.pop(name))
-        if self.values.get(CHECKS_HOST, "").lower() == "none":  # librdkafka's word
+                self.values[content_name] = read_setting_file(name, self.values.pop(name))
+        if self.values.get(CHECKS_HOST, "").lower() == "none":  # librdkafka's spelling
             self.values[CHECKS_HOST] = ""
         self.protocol = self.values.get("security.protocol", "PLAINTEXT").upper()
         if self.protocol not in PROTOCOLS:
@@ -81,15 +81,15 @@ class ClientSettings:
 
     @property
     def checks_certificate(self) -> bool:
-        """Whether the broker's has to be signed by somebody who is trusted."""
+        """Whether the broker's certificate must be signed by a trusted CA."""
         return self.values.get(CHECKS_CERTIFICATE, "true").lower() != "false"
 
-    def servers(self, given: str | None) -> str:
-        """Where the brokers are. given: as an option says; it comes first, and the environment behind these settings."""
-        return given or self.values.get(ADDRESS) or os.environ.get(ADDRESS_VARIABLE) or USUAL_ADDRESS
+    def servers(self, option: str | None) -> str:
+        """Return the bootstrap servers from the option, these settings, the environment or the default, in that order."""
+        return option or self.values.get(ADDRESS) or os.environ.get(ADDRESS_VARIABLE) or DEFAULT_ADDRESS
 
     def login(self, clock: Clock) -> OwnLogin | None:
-        """None: none is asked for."""
+        """Return the SASL credentials, or None if the protocol does not use SASL."""
         if not self.protocol.startswith("SASL"):
             return None
         from pykbroker.server.peers.own_login import login_of, own_login
@@ -105,43 +105,42 @@ class ClientSettings:
         return own_login(self.values.get(JAAS), JAAS, self.mechanism, clock)
 
     def as_of_a_listener(self) -> ListenerSettings:
-        """Where a broker reads the same."""
+        """Return these settings in the form that the broker's TLS and SASL code reads."""
         from pykbroker.config.broker import BrokerConfig
         from pykbroker.config.listener_settings import ListenerSettings
 
         return ListenerSettings(BrokerConfig(self.values), "")
 
 
-def read_client_settings(path: str | None, typed: Mapping[str, str] = {}) -> ClientSettings:
-    """Names that no client has are told. path: None: there is no file. typed: by --command-property; it comes first."""
+def read_client_settings(path: str | None, overrides: Mapping[str, str] = {}) -> ClientSettings:
+    """Read a settings file, if there is one, and warn about unknown names. `overrides` come from --command-property."""
     from pykbroker.config.properties import parse_properties
 
-    saved: Mapping[str, str] = {}
+    from_file: Mapping[str, str] = {}
     if path is not None:
         try:
-            saved = parse_properties(EXPORT.sub("", content("--command-config", path)))
+            from_file = parse_properties(EXPORT.sub("", read_setting_file("--command-config", path)))
         except ValueError as error:
             raise StartError(f"--command-config {path}: {error}", ExitCode.CONFIG) from None
-    found = ClientSettings({**saved, **typed})
-    for name in found.unknown:
-        near = nearest(name.lower().replace("_", "."), sorted(KNOWN))
-        hint = f"; nearest: {near}" if near else ""
-        where = f"--command-config {path}" if name in saved else "--command-property"
-        note(f"{where}: {name[:100]} is not a setting of Kafka's clients and is ignored{hint}")
-    for name in typed:
+    settings = ClientSettings({**from_file, **overrides})
+    for name in settings.unknown:
+        closest = nearest(name.lower().replace("_", "."), sorted(KNOWN))
+        hint = f"; did you mean {closest}?" if closest else ""
+        where = f"--command-config {path}" if name in from_file else "--command-property"
+        note(f"{where}: ignoring {name[:100]}, which is not a Kafka client setting{hint}")
+    for name in overrides:
         known = kafkas_name(name)
-        if known and not known.startswith(ENTRANCE) and not for_library({known: typed[name]}):
-            note(f"{name} has no effect here")
-    return found
+        if known and not known.startswith(ENTRANCE) and not for_library({known: overrides[name]}):
+            note(f"{name} has no effect in this command")
+    return settings
 
 
-def path_in(name: str, value: str) -> str:
+def parse_path_setting(name: str, value: str) -> str:
     try:
         return path_of(value)
     except ValueError as error:
         raise ConfigError(name, value, str(error)) from None
 
 
-def content(setting: str, path: str) -> str:
-    """Of a file that a setting names."""
+def read_setting_file(setting: str, path: str) -> str:
     return read_text(path, setting, code_page="latin-1")

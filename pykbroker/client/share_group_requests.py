@@ -1,4 +1,4 @@
-"""Share groups (KIP-932) as a cluster has them: who is a member, where they stand, and how far behind that is."""
+"""Requests for the start offsets of share groups (KIP-932)."""
 
 from __future__ import annotations
 
@@ -26,13 +26,15 @@ from wire.messages.describe_share_group_offsets import (
 
 
 def start_offsets(cluster: Cluster, name: str) -> dict[Place, Commit]:
-    """Before which the group is done with all. `left` is None where nobody has counted, as after a reset. Without partitions
-    with which it has not begun."""
-    asked = DescribeShareGroupOffsetsRequestGroup(group_id=name, topics=None)
-    request = DescribeShareGroupOffsetsRequest(groups=[asked])
-    answer = ask_coordinator(cluster, name, request)
-    (row,) = answer.groups
-    require_success(row, f"offsets of group {name}")
+    """Return the start offsets of the group's initialized partitions. The group has finished all earlier records.
+
+    `lag` is None if the coordinator has not counted it, as after a reset.
+    """
+    group = DescribeShareGroupOffsetsRequestGroup(group_id=name, topics=None)
+    request = DescribeShareGroupOffsetsRequest(groups=[group])
+    response = ask_coordinator(cluster, name, request)
+    (row,) = response.groups
+    require_success(row, f"cannot fetch the offsets of group {name}")
     return {
         (topic.topic_name, each.partition_index): Commit(
             each.start_offset, each.leader_epoch, each.lag if each.lag >= 0 else None
@@ -44,7 +46,7 @@ def start_offsets(cluster: Cluster, name: str) -> dict[Place, Commit]:
 
 
 def set_start_offsets(cluster: Cluster, name: str, offsets: Mapping[Place, int]) -> None:
-    """Of a group without members."""
+    """Set the start offsets of an empty share group."""
     topics = [
         AlterShareGroupOffsetsRequestTopic(
             topic_name=topic,
@@ -58,21 +60,21 @@ def set_start_offsets(cluster: Cluster, name: str, offsets: Mapping[Place, int])
         for topic, numbers in of_topics(offsets).items()
     ]
     request = AlterShareGroupOffsetsRequest(group_id=name, topics=topics)
-    answer = ask_coordinator(cluster, name, request)
-    require_success(answer, f"group {name}")
-    for row in answer.responses:
+    response = ask_coordinator(cluster, name, request)
+    require_success(response, f"group {name}")
+    for row in response.responses:
         for each in row.partitions:
-            place = f"{row.topic_name}-{each.partition_index}"
-            require_success(each, place)
+            subject = f"{row.topic_name}-{each.partition_index}"
+            require_success(each, subject)
 
 
 def delete_start_offsets(cluster: Cluster, name: str, topics: Iterable[str]) -> dict[str, str | None]:
-    """Topic -> why they cannot be deleted; None: they are."""
+    """Delete the start offsets of topics. Return each topic's error message, or None on success."""
     rows = [DeleteShareGroupOffsetsRequestTopic(topic_name=topic) for topic in topics]
     request = DeleteShareGroupOffsetsRequest(group_id=name, topics=rows)
-    answer = ask_coordinator(cluster, name, request)
-    require_success(answer, f"group {name}")
+    response = ask_coordinator(cluster, name, request)
+    require_success(response, f"group {name}")
     return {
         row.topic_name: (row.error_message or error_of(row.error_code).meaning) if row.error_code else None
-        for row in answer.responses
+        for row in response.responses
     }

@@ -1,4 +1,4 @@
-"""Receives what a share group gives (KIP-932), and says of each record what became of it."""
+"""A share consumer (KIP-932) based on librdkafka, with explicit acknowledgement."""
 
 from __future__ import annotations
 
@@ -14,47 +14,46 @@ from pykbroker.client.topic_requests import may_be_made
 
 
 class Sharing:
-    """See record_receiver.Source."""
+    """A `RecordSource` that is a member of a share group."""
 
     def __init__(self, cluster: Cluster, topic: str, group: str, outcome: AcknowledgeType) -> None:
-        """outcome: of what was printed."""
+        """`outcome` is the acknowledgement type for processed records."""
         may_be_made(cluster, topic)
         self.is_reading = False
         self._outcome = outcome
         self._rejected: list[Received] = []
-        self._outage = Outage("It goes on when one does.")
-        own = {"group.id": group, "share.acknowledgement.mode": "explicit"}
-        settings = settings_for_library(cluster, {}, own)
+        self._outage = Outage("Consuming resumes when one is back.")
+        overrides = {"group.id": group, "share.acknowledgement.mode": "explicit"}
+        settings = settings_for_library(cluster, {}, overrides)
         self._consumer: ShareConsumer = made(ShareConsumer, settings | {"error_cb": self._outage.on_error})
         self._consumer.subscribe([topic])
 
     def more(self) -> list[Received]:
-        """See Source."""
         try:
             messages = self._consumer.poll(LOOK_S)
         except KafkaException as error:
             raise failure_of(error.args[0], "reading") from None
-        found = []
+        records = []
         for message in messages:
-            wrong = message.error()
-            if wrong is None:
-                found.append(received(message))
+            message_error = message.error()
+            if message_error is None:
+                records.append(received(message))
             else:
-                require_passing(wrong, "reading")
-        if found:
+                require_passing(message_error, "reading")
+        if records:
             self.is_reading = True
             self._outage.end()
         else:
             require_reader()
-        return found
+        return records
 
     def done(self, records: Sequence[Received]) -> None:
-        """They are told with the next look, or at the end."""
+        """Acknowledge the records that were not rejected. The next poll or `close` sends the acknowledgements."""
         self._acknowledge([each for each in records if each not in self._rejected], self._outcome)
         self._rejected = []
 
     def reject(self, record: Received) -> None:
-        """It cannot be printed."""
+        """Reject a record that cannot be printed."""
         self._acknowledge([record], AcknowledgeType.REJECT)
         self._rejected.append(record)
 
@@ -66,7 +65,7 @@ class Sharing:
             self._consumer.acknowledge(each.message, outcome)
 
     def close(self) -> None:
-        # Where no broker is there now, the records go to others when their locks end.
+        # If no broker is available, the records are redelivered when their acquisition locks expire.
         with suppress(KafkaException):
             self._consumer.commit_sync(LOOK_S * 10)
         self._consumer.close()

@@ -1,4 +1,4 @@
-"""Finding topics, and the offsets at which their partitions begin and end."""
+"""Topic metadata and partition offsets: Metadata, DescribeTopicPartitions and ListOffsets."""
 
 from __future__ import annotations
 
@@ -28,37 +28,37 @@ if TYPE_CHECKING:
     from wire.messages.metadata import MetadataResponsePartition, MetadataResponseTopic
 
 LATEST, EARLIEST, NEWEST = -1, -2, -3
-"""What ListOffsets takes in place of a time. NEWEST: the record with the largest timestamp (KIP-734)."""
+"""The special timestamps of ListOffsets. MAX_TIMESTAMP selects the record with the largest timestamp (KIP-734)."""
 
 
-def of_topics(places: Iterable[Place]) -> dict[str, list[int]]:
-    """Topic -> its partitions, both in order."""
-    found = defaultdict(list)
-    for topic, number in sorted(places):
-        found[topic].append(number)
-    return found
+def of_topics(partitions: Iterable[Place]) -> dict[str, list[int]]:
+    """Group partition indexes by topic, with both sorted."""
+    by_topic = defaultdict(list)
+    for topic, number in sorted(partitions):
+        by_topic[topic].append(number)
+    return by_topic
 
 
 def all_topics(cluster: Cluster) -> list[MetadataResponseTopic]:
-    """In the order of their names."""
-    found = cluster.metadata(MetadataRequest(topics=None, allow_auto_topic_creation=False))
-    return sorted(found.topics, key=lambda topic: topic.name or "")
+    """Return the metadata of all topics, sorted by name."""
+    response = cluster.metadata(MetadataRequest(topics=None, allow_auto_topic_creation=False))
+    return sorted(response.topics, key=lambda topic: topic.name or "")
 
 
 def topics_named(cluster: Cluster, names: Collection[str]) -> list[MetadataResponseTopic]:
-    """Each once, in the order of the names. Raises: Failed, which for a topic that is not there tells the nearest name."""
-    found = topics_told(cluster, names)
+    """Return the metadata of each named topic once, in order. For an unknown topic, raise NotFound with the closest name."""
+    topics = topics_told(cluster, names)
     for name in names:
-        code = found[name].error_code if name in found else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        code = topics[name].error_code if name in topics else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         if code in (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.INVALID_TOPIC_EXCEPTION):
             raise no_topic(cluster, name)
         if code and code != ErrorCode.LEADER_NOT_AVAILABLE:
             raise refusal(code, None, name)
-    return [found[name] for name in dict.fromkeys(names)]
+    return [topics[name] for name in dict.fromkeys(names)]
 
 
 def partitions_in(topics: Iterable[MetadataResponseTopic]) -> dict[Place, MetadataResponsePartition]:
-    """Those of each topic in order."""
+    """Return the partitions of the topics, sorted by index within each topic."""
     return {
         (topic.name or "", each.partition_index): each
         for topic in topics
@@ -67,42 +67,42 @@ def partitions_in(topics: Iterable[MetadataResponseTopic]) -> dict[Place, Metada
 
 
 def topics_told(cluster: Cluster, names: Iterable[str]) -> dict[str, MetadataResponseTopic]:
-    """What a broker says of each topic, which may be an error. None is made."""
-    wanted = [MetadataRequestTopic(name=name) for name in names]
-    answer = cluster.metadata(MetadataRequest(topics=wanted, allow_auto_topic_creation=False))
-    return {topic.name or "": topic for topic in answer.topics}
+    """Return the metadata of topics without creating any. An entry may have an error code."""
+    topics = [MetadataRequestTopic(name=name) for name in names]
+    response = cluster.metadata(MetadataRequest(topics=topics, allow_auto_topic_creation=False))
+    return {topic.name or "": topic for topic in response.topics}
 
 
 def no_topic(cluster: Cluster, name: str) -> Missing:
     from pykbroker.core.cluster.topics import invalid_topic_name
 
-    near = nearest(name, [topic.name or "" for topic in all_topics(cluster)])
-    if not near and (reason := invalid_topic_name(name)):
+    closest = nearest(name, [topic.name or "" for topic in all_topics(cluster)])
+    if not closest and (reason := invalid_topic_name(name)):
         return Missing(reason)
-    listing = "`pykbroker topic list` shows those that there are, and `pykbroker topic create` makes one"
-    helps = f"did you mean {near}?" if near else listing
-    return Missing(f"there is no topic {name}; {helps}")
+    listing = "`pykbroker topic list` lists the topics, and `pykbroker topic create` creates one"
+    hint = f"did you mean {closest}?" if closest else listing
+    return Missing(f"topic {name} does not exist; {hint}")
 
 
 def eligible_leaders(
     cluster: Cluster, names: Sequence[str]
 ) -> dict[Place, tuple[Sequence[int], Sequence[int]]]:
-    """Replicas that may lead without being in sync (KIP-966): now, and as last known. Empty if the broker does not tell."""
-    found: dict[Place, tuple[Sequence[int], Sequence[int]]] = {}
+    """Return each partition's eligible leader replicas and last known ELR (KIP-966), if the broker supports them."""
+    result: dict[Place, tuple[Sequence[int], Sequence[int]]] = {}
     if not names or not cluster.serves(DescribeTopicPartitionsRequest):
-        return found
+        return result
     topics = [TopicRequest(name=name) for name in names]
     request = DescribeTopicPartitionsRequest(topics=topics)
     while True:
-        answer = cluster.ask(request)
-        for topic in answer.topics:
+        response = cluster.ask(request)
+        for topic in response.topics:
             for each in topic.partitions:
                 replicas = each.eligible_leader_replicas or (), each.last_known_elr or ()
-                found[topic.name or "", each.partition_index] = replicas
-        if answer.next_cursor is None:
-            return found
+                result[topic.name or "", each.partition_index] = replicas
+        if response.next_cursor is None:
+            return result
         cursor = Cursor(
-            topic_name=answer.next_cursor.topic_name, partition_index=answer.next_cursor.partition_index
+            topic_name=response.next_cursor.topic_name, partition_index=response.next_cursor.partition_index
         )
         request = DescribeTopicPartitionsRequest(topics=topics, cursor=cursor)
 
@@ -114,29 +114,33 @@ def offsets_at(
     committed_only: bool = False,
     leaves_out: bool = False,
 ) -> dict[Place, int]:
-    """The first offset of each partition that is not before a time in ms; or LATEST, EARLIEST. -1: there is none.
+    """Return each partition's first offset at or after a time in milliseconds, or -1 if there is none.
 
-    committed_only: LATEST is where the first open transaction begins. A partition without a leader is missing. leaves_out:
-    so is one that the leader refuses.
+    Partitions without a leader are omitted.
+
+    Args:
+        time: May also be LATEST or EARLIEST.
+        committed_only: LATEST means the last stable offset.
+        skip_errors: Also omit the partitions for which the leader returns an error.
     """
-    found = {}
+    offsets = {}
     for (name, number), row in answers_at(cluster, topics, time, committed_only).items():
         if not row.error_code:
-            found[name, number] = row.offset
+            offsets[name, number] = row.offset
         elif not leaves_out:
             raise refusal(row.error_code, None, f"{name}-{number}")
-    return found
+    return offsets
 
 
 def id_of(topic: MetadataResponseTopic) -> str | None:
-    """None: the broker gives it none."""
+    """Return the topic ID as a UUID string, or None if the broker assigns none."""
     import uuid
 
     return str(uuid.UUID(bytes=bytes(topic.topic_id))) if any(topic.topic_id) else None
 
 
 def replicas_of(partition: MetadataResponsePartition) -> dict[str, Any]:
-    """As JSON tells who has it."""
+    """Return a partition's leader, replicas and ISR, for JSON output."""
     return {
         "partition": partition.partition_index,
         "leader": partition.leader_id if partition.leader_id >= 0 else None,
@@ -148,7 +152,7 @@ def replicas_of(partition: MetadataResponsePartition) -> dict[str, Any]:
 def bounds(
     cluster: Cluster, topics: Sequence[MetadataResponseTopic], leaves_out: bool = False
 ) -> tuple[dict[Place, int], dict[Place, int]]:
-    """Where partitions begin and end. leaves_out: see `offsets_at`."""
+    """Return the start offsets and the end offsets of the partitions. `skip_errors` is as for `list_offsets`."""
     return (
         offsets_at(cluster, topics, EARLIEST, leaves_out=leaves_out),
         offsets_at(cluster, topics, LATEST, leaves_out=leaves_out),
@@ -158,17 +162,17 @@ def bounds(
 def answers_at(
     cluster: Cluster, topics: Sequence[MetadataResponseTopic], time: int, committed_only: bool = False
 ) -> dict[Place, ListOffsetsPartitionResponse]:
-    """What the leaders say to a time in ms, or to LATEST, EARLIEST or NEWEST: an offset and its time, or an error."""
-    wanted: dict[int, dict[str, list[ListOffsetsPartition]]] = defaultdict(lambda: defaultdict(list))
+    """Send ListOffsets to the leaders, and return each partition's entry, which may have an error code."""
+    by_leader: dict[int, dict[str, list[ListOffsetsPartition]]] = defaultdict(lambda: defaultdict(list))
     for topic in topics:
         for partition in topic.partitions:
             row = ListOffsetsPartition(partition_index=partition.partition_index, timestamp=time)
             if partition.leader_id >= 0:
-                wanted[partition.leader_id][topic.name or ""].append(row)
-    found: dict[Place, ListOffsetsPartitionResponse] = {}
-    for leader, of_topic in wanted.items():
-        rows = [ListOffsetsTopic(name=name, partitions=partitions) for name, partitions in of_topic.items()]
+                by_leader[partition.leader_id][topic.name or ""].append(row)
+    entries: dict[Place, ListOffsetsPartitionResponse] = {}
+    for leader, by_topic in by_leader.items():
+        rows = [ListOffsetsTopic(name=name, partitions=partitions) for name, partitions in by_topic.items()]
         request = ListOffsetsRequest(replica_id=-1, isolation_level=int(committed_only), topics=rows)
-        for answered in cluster.ask(request, leader).topics:
-            found |= {(answered.name, each.partition_index): each for each in answered.partitions}
-    return found
+        for entry in cluster.ask(request, leader).topics:
+            entries |= {(entry.name, each.partition_index): each for each in entry.partitions}
+    return entries

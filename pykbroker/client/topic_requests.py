@@ -1,4 +1,4 @@
-"""Making, growing and deleting topics: CreateTopics, CreatePartitions and DeleteTopics."""
+"""Topic requests: CreateTopics, CreatePartitions, DeleteTopics and automatic topic creation."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ if TYPE_CHECKING:
     from wire.messages.delete_topics import DeletableTopicResult
 
 
-BROKERS_CHOICE = -1
-TIMEOUT_MS = 20_000  # less than a connection waits for an answer
-OTHER_SIGNS = re.compile(r"[^a-zA-Z]")
-ALIKE = 0.8  # "orders" and "ordrs" are so to 0.91
-MOST_LOOKS = 20  # for a topic that may be made, with a pause of 0.1 s between them
+BROKER_DEFAULT = -1
+REQUEST_TIMEOUT_MS = 20_000  # shorter than the connection's response timeout
+NON_LETTERS = re.compile(r"[^a-zA-Z]")
+MIN_TYPO_SIMILARITY = 0.8  # "orders" and "ordrs" have a similarity of 0.91.
+MAX_AUTO_CREATE_POLLS = 20  # 0.1 s apart
 
 
 def create_topic(
@@ -46,21 +46,22 @@ def create_topic(
     brokers: Sequence[Sequence[int]] = (),
     dry_run: bool = False,
 ) -> CreatableTopicResult:
-    """partitions, replicas: None: the broker's setting. brokers: of each partition; then the numbers follow from it.
+    """Create a topic, and return the result, which may have an error code.
 
-    The result may be an error.
+    None for `partitions` or `replicas` means the broker's default. `brokers` is an explicit assignment, which implies
+    both.
     """
     topic = CreatableTopic(
         name=name,
-        num_partitions=partitions or BROKERS_CHOICE,
-        replication_factor=replicas or BROKERS_CHOICE,
+        num_partitions=partitions or BROKER_DEFAULT,
+        replication_factor=replicas or BROKER_DEFAULT,
         configs=[CreatableTopicConfig(name=setting, value=value) for setting, value in settings],
         assignments=[
             CreatableReplicaAssignment(partition_index=number, broker_ids=ids)
             for number, ids in enumerate(brokers)
         ],
     )
-    request = CreateTopicsRequest(topics=[topic], timeout_ms=TIMEOUT_MS, validate_only=dry_run)
+    request = CreateTopicsRequest(topics=[topic], timeout_ms=REQUEST_TIMEOUT_MS, validate_only=dry_run)
     return cluster.ask_controller(request).topics[0]
 
 
@@ -71,42 +72,42 @@ def add_partitions(
     brokers: Sequence[Sequence[int]] | None = None,
     dry_run: bool = False,
 ) -> CreatePartitionsTopicResult:
-    """count: of all then. brokers: of each new partition. The result may be an error."""
+    """Grow a topic to `count` partitions. `brokers` assigns the new ones. The result may have an error code."""
     assignments = None if brokers is None else [CreatePartitionsAssignment(broker_ids=ids) for ids in brokers]
     topic = CreatePartitionsTopic(name=name, count=count, assignments=assignments)
-    request = CreatePartitionsRequest(topics=[topic], timeout_ms=TIMEOUT_MS, validate_only=dry_run)
+    request = CreatePartitionsRequest(topics=[topic], timeout_ms=REQUEST_TIMEOUT_MS, validate_only=dry_run)
     return cluster.ask_controller(request).results[0]
 
 
 def delete_topics(cluster: Cluster, names: Sequence[str]) -> Sequence[DeletableTopicResult]:
-    """Results may be errors."""
-    request = DeleteTopicsRequest(topic_names=list(names), timeout_ms=TIMEOUT_MS)
+    """Delete topics. Each result may have an error code."""
+    request = DeleteTopicsRequest(topic_names=list(names), timeout_ms=REQUEST_TIMEOUT_MS)
     return cluster.ask_controller(request).responses
 
 
 def have_made(cluster: Cluster, name: str) -> bool:
-    """Whether the topic is there. A missing one is made, as for Java's clients, if auto.create.topics.enable lets them.
+    """Let the broker create a missing topic if auto.create.topics.enable allows it. Return whether the topic exists.
 
-    Brokers do not say whether they make it, only that it is not there yet.
+    The response does not say whether the topic is being created, so this polls for a while.
     """
     if is_there(cluster, name):
         return True
     request = MetadataRequest(topics=[MetadataRequestTopic(name=name)], allow_auto_topic_creation=True)
     for number, _ in enumerate(attempts()):
         code = cluster.metadata(request).topics[0].error_code
-        if code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION or number == MOST_LOOKS:
+        if code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION or number == MAX_AUTO_CREATE_POLLS:
             break
-    has_made = is_there(cluster, name)
-    if has_made:
-        note(f"There was no topic {name}; the broker has made it.")
-    return has_made
+    is_created = is_there(cluster, name)
+    if is_created:
+        note(f"Topic {name} did not exist, so the broker created it.")
+    return is_created
 
 
 def may_be_made(cluster: Cluster, name: str) -> bool:
-    """The same, but for a name that looks like a slip."""
+    """Like `auto_create`, but raise NotFound if the name looks like a misspelling of an existing topic."""
     if is_there(cluster, name):
         return True
-    if any(is_a_slip(name, topic.name or "") for topic in all_topics(cluster)):
+    if any(is_typo(name, topic.name or "") for topic in all_topics(cluster)):
         raise no_topic(cluster, name)
     return have_made(cluster, name)
 
@@ -116,10 +117,10 @@ def is_there(cluster: Cluster, name: str) -> bool:
     return topic.error_code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
-def is_a_slip(name: str, meant: str) -> bool:
-    """One letter too many or too few, or another one: `ordrs`, and not `orders-2`."""
+def is_typo(name: str, existing: str) -> bool:
+    """Return whether two names differ by about one letter: `ordrs` is a typo of `orders`, but `orders-2` is not."""
     from difflib import SequenceMatcher
 
-    if abs(len(name) - len(meant)) > 1 or OTHER_SIGNS.findall(name) != OTHER_SIGNS.findall(meant):
+    if abs(len(name) - len(existing)) > 1 or NON_LETTERS.findall(name) != NON_LETTERS.findall(existing):
         return False
-    return SequenceMatcher(None, name, meant).ratio() > ALIKE
+    return SequenceMatcher(None, name, existing).ratio() > MIN_TYPO_SIMILARITY

@@ -1,4 +1,4 @@
-"""Transactions as their coordinators know them, and as the partitions do that they have written to."""
+"""Requests that list, describe and abort transactions. Kafka counterpart: TransactionsCommand."""
 
 from __future__ import annotations
 
@@ -30,37 +30,38 @@ from wire.messages.write_txn_markers import (
 
 
 def all_transactions(
-    cluster: Cluster, lowest: int = 0, **wanted: Any
+    cluster: Cluster, lowest: int = 0, **filters: Any
 ) -> Iterator[tuple[int, ListedTransaction]]:
-    """With their coordinators. wanted: fields of the request. lowest: the version that has them."""
+    """Yield each transaction with its coordinator. `filters` are request fields, which need at least `min_version`."""
     for node in cluster.nodes():
-        answer = cluster.ask(ListTransactionsRequest(**wanted), node, versions=(lowest, 2))
-        require_success(answer, f"transactions of broker {node}")
-        yield from ((node, each) for each in answer.transaction_states)
+        response = cluster.ask(ListTransactionsRequest(**filters), node, versions=(lowest, 2))
+        require_success(response, f"cannot list the transactions of broker {node}")
+        yield from ((node, each) for each in response.transaction_states)
 
 
 def transaction_named(cluster: Cluster, name: str) -> TransactionState:
     request = DescribeTransactionsRequest(transactional_ids=[name])
-    (found,) = cluster.ask(request, cluster.coordinator(name, TRANSACTION)).transaction_states
-    require_success(found, f"transaction {name}")
-    return found
+    (state,) = cluster.ask(request, cluster.coordinator(name, TRANSACTION)).transaction_states
+    require_success(state, f"transaction {name}")
+    return state
 
 
 def force_end(cluster: Cluster, name: str, timeout_ms: int = 60_000) -> None:
-    """As if its producer began anew. timeout_ms: of what would follow."""
+    """Abort a transaction by fencing its producer with InitProducerId, which also sets the transaction timeout."""
     request = InitProducerIdRequest(transactional_id=name, transaction_timeout_ms=timeout_ms)
     for _ in attempts():
-        answer = cluster.ask(request, cluster.coordinator(name, TRANSACTION))
-        if answer.error_code != ErrorCode.CONCURRENT_TRANSACTIONS:  # the markers are still being written
+        response = cluster.ask(request, cluster.coordinator(name, TRANSACTION))
+        # That error means that the markers are still being written.
+        if response.error_code != ErrorCode.CONCURRENT_TRANSACTIONS:
             break
-    require_success(answer, f"transaction {name}")
+    require_success(response, f"transaction {name}")
 
 
 def producers_of(
-    cluster: Cluster, places: Sequence[Place], node: int
+    cluster: Cluster, partitions: Sequence[Place], node: int
 ) -> Iterator[tuple[Place, ProducerState]]:
-    """As a replica on that broker knows them."""
-    topics = [TopicRequest(name=name, partition_indexes=each) for name, each in of_topics(places).items()]
+    """Yield the active producers of partitions, as their replicas on this broker know them."""
+    topics = [TopicRequest(name=name, partition_indexes=each) for name, each in of_topics(partitions).items()]
     for topic in cluster.ask(DescribeProducersRequest(topics=topics), node).topics:
         for each in topic.partitions:
             require_success(each, f"producers of {topic.name}-{each.partition_index}")
@@ -68,17 +69,17 @@ def producers_of(
 
 
 def abort_transaction(
-    cluster: Cluster, place: Place, leader: int, producer_id: int, producer_epoch: int, coordinator_epoch: int
+    cluster: Cluster, tp: Place, leader: int, producer_id: int, producer_epoch: int, coordinator_epoch: int
 ) -> None:
-    """Writes the marker past the transaction's coordinator, which has forgotten it."""
+    """Abort a hanging transaction by sending the marker directly to the partition leader."""
     row = WritableTxnMarker(
         producer_id=producer_id,
         producer_epoch=producer_epoch,
         coordinator_epoch=coordinator_epoch,
         transaction_result=False,
-        topics=[WritableTxnMarkerTopic(name=place[0], partition_indexes=[place[1]])],
+        topics=[WritableTxnMarkerTopic(name=tp[0], partition_indexes=[tp[1]])],
     )
     for each in cluster.ask(WriteTxnMarkersRequest(markers=[row]), leader).markers:
         for topic in each.topics:
-            for found in topic.partitions:
-                require_success(found, f"transaction in {topic.name}-{found.partition_index}")
+            for result in topic.partitions:
+                require_success(result, f"transaction in {topic.name}-{result.partition_index}")

@@ -77,9 +77,11 @@ def test_a_killed_broker_is_stood_in_for_and_started_again(tmp_path: Path) -> No
             stdin.write(b"\n")
         eventually(lambda: "new leaders after" in cluster.out, 60)
         eventually(lambda: produced(brokers, "t"), 60)
-        killed = re.search(r"killed broker (\d), which led", cluster.out)
+        killed = re.search(r"Killed broker (\d), which led", cluster.out)
         assert killed
-        assert any(f"broker {killed[1]} has ended ({KILLED})" in line for line in cluster.complaints())
+        assert any(
+            f"broker {killed[1]}, which exited with code {KILLED}" in line for line in cluster.complaints()
+        )
         if sys.platform == "win32":  # its brokers end soon after it, however it does
             cluster.process.kill()
             eventually(lambda: not any(map(listens, brokers)))

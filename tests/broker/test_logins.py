@@ -167,22 +167,22 @@ def test_the_command(broker: Serve) -> None:
     secured = (broker.work_dir / "secured").read_text()
     assert user(broker, "list", config="librdkafka.properties", at=secured) == user(broker, "list")
     once = ("--mechanism", "SCRAM-SHA-256", "--iterations", "8192", "--password-file", "-")
-    assert user(broker, "add", "bob", *once, stdin="x\n") == (0, "User bob can log in.\n", "")
+    assert user(broker, "add", "bob", *once, stdin="x\n") == (0, "Saved the credentials of user bob.\n", "")
     assert "bob  SCRAM-SHA-256 (8192)\n" in user(broker, "list")[1]
-    assert user(broker, "remove", "bob") == (0, "User bob can no longer log in by SCRAM-SHA-256.\n", "")
+    assert user(broker, "remove", "bob") == (0, "Removed the SCRAM-SHA-256 credentials of user bob.\n", "")
     code, said, complaint = user(broker, "remove", "bob")
     assert (code, said) == (1, "")
     assert complaint == "pykbroker: This user has no credential for SCRAM-SHA-256.\n"
     code, _, complaint = user(broker, "add", "bob")
     assert (code, complaint) == (
         64,
-        "pykbroker: nobody can be asked for the password; give --password-file FILE\n",
+        "pykbroker: standard input is not a terminal; give the password with --password-file FILE\n",
     )
     wrong = (broker.work_dir / "client.properties").read_text().replace(ADMINS, "wrong")
     (broker.work_dir / "wrong.properties").write_text(wrong)
     code, _, complaint = user(broker, "list", config="wrong.properties")
     assert code == 69
-    assert complaint.endswith(": the login failed: the user or the password is wrong\n")
+    assert complaint.endswith(": authentication failed: the user or the password is wrong\n")
 
 
 def test_no_password_is_told_or_kept(broker: Serve) -> None:

@@ -124,7 +124,7 @@ def test_a_command(broker: Broker, provider: IdentityProvider, tmp_path: Path) -
     command = [sys.executable, "-m", "pykbroker", "topic", "create", "of-a-command"]
     where = ["--bootstrap-server", broker.bootstrap_servers, "--command-config", str(settings)]
     done = subprocess.run([*command, *where], env=ENVIRON, capture_output=True, text=True, timeout=PATIENCE_S)
-    assert (done.returncode, done.stdout) == (0, "Topic of-a-command is made.\n"), done.stderr
+    assert (done.returncode, done.stdout) == (0, "Created topic of-a-command.\n"), done.stderr
     produce = [*command[:3], "produce", "of-a-command", "a"]
     done = subprocess.run([*produce, *where], env=ENVIRON, capture_output=True, text=True, timeout=PATIENCE_S)
     assert (done.returncode, done.stderr) == (0, "1 record written to of-a-command\n")

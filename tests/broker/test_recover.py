@@ -33,7 +33,7 @@ def test_topics_come_back_when_the_znodes_are_damaged_and_when_they_are_lost(own
     assert "`pykbroker recover --data-dir DIR`" in own.err
     said = recover(own)
     assert ".damaged-" in said
-    assert "t: is back, with 1 of 1 partitions" in said
+    assert "t: recovered 1 of 1 partitions" in said
 
     with Client(own.start().address) as client:
         assert client.fetch("t").high_watermark == 1
@@ -46,7 +46,7 @@ def test_topics_come_back_when_the_znodes_are_damaged_and_when_they_are_lost(own
     assert own.stop() == 0
     assert "the metadata is lost" in own.err
     assert "Recovered 1 topics from their logs: t" in own.err
-    assert recover(own) == "t: is known\n"
+    assert recover(own) == "t: already exists\n"
 
 
 def test_logs_that_were_set_aside_come_back(own: Serve) -> None:
@@ -60,7 +60,7 @@ def test_logs_that_were_set_aside_come_back(own: Serve) -> None:
     log.rename(f"{log}.{'0' * 32}-stray")
     (own.data_dir / "log" / "pykbroker.znodes").unlink()
     said = recover(own)
-    assert said.startswith("t: is back, with 1 of 1 partitions; its settings are lost")
-    assert recover(own) == "t: is known\n"
+    assert said.startswith("t: recovered 1 of 1 partitions; its settings are lost")
+    assert recover(own) == "t: already exists\n"
     with Client(own.start().address) as client:
         assert client.fetch("t").high_watermark == 1

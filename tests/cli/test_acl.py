@@ -28,7 +28,7 @@ def rules(run: Run) -> list[str]:
 
 
 def test_rules_from_their_making_to_their_end(run: Run) -> None:
-    assert run("acls").out == "There are no access control lists for this.\n"
+    assert run("acls").out == "No matching ACLs.\n"
     run("acl", "allow", "reader", "read", "describe", "--topic", "orders", "--group", "reports", "--prefix")
     run("acl", "deny", "User:reader", "write", "--topic", "*", "--host", "10.0.0.1")
     run("acl", "allow", "CN=client", "all", "--cluster")
@@ -43,7 +43,7 @@ def test_rules_from_their_making_to_their_end(run: Run) -> None:
     assert len(run("acl", "list", "--topic", "orders-of-today", "--output", "json").json) == 3
     assert len(run("acl", "list", "--user", "CN=client", "--output", "json").json) == 1
     done = run("acl", "remove", "reader", "read")
-    assert "This removes 2 rules. Go on?" in done.err
+    assert "This removes 2 ACLs. Continue?" in done.err
     assert len(rules(run)) == 6, "nobody said yes"
     run("acl", "remove", "reader", "read", "--topic", "orders", "--prefix", "--yes")
     run("acl", "remove", "reader", "write", "--yes")
@@ -55,9 +55,9 @@ def test_rules_from_their_making_to_their_end(run: Run) -> None:
 
 def test_mistakes(run: Run) -> None:
     mistakes = {
-        "acl allow reader --topic orders": "say what reader may do or not: all, read, write",
-        "acl allow reader read": "say with what: --topic, --group, --transactional-id or --cluster",
-        "acl remove reader --yes": "nothing like this is said of User:reader",
+        "acl allow reader --topic orders": "give an operation after reader: all, read, write",
+        "acl allow reader read": "give a resource: --topic, --group, --transactional-id or --cluster",
+        "acl remove reader --yes": "User:reader has no matching ACL",
         "acl grant reader read --topic orders": "Did you mean 'pykbroker acl allow'?",
     }
     for words, said in mistakes.items():
@@ -69,10 +69,13 @@ def test_mistakes(run: Run) -> None:
 @pytest.mark.parametrize(
     ("arguments", "told"),
     [
-        (["reader", "read", "--topic", "orders", "--host", "localhost"], "'localhost' is no IP address"),
-        (["reader", "read", "--topic", "orders", "--host", "10.0.0.0/8"], "'10.0.0.0/8' is no IP address"),
-        (["", "read", "--topic", "orders"], "say who"),
-        (["User: ", "read", "--topic", "orders"], "say who"),
+        (["reader", "read", "--topic", "orders", "--host", "localhost"], "'localhost' is not an IP address"),
+        (
+            ["reader", "read", "--topic", "orders", "--host", "10.0.0.0/8"],
+            "'10.0.0.0/8' is not an IP address",
+        ),
+        (["", "read", "--topic", "orders"], "give a user name"),
+        (["User: ", "read", "--topic", "orders"], "give a user name"),
     ],
 )
 def test_a_denial_that_would_never_apply_is_refused(run: Run, arguments: list[str], told: str) -> None:
@@ -85,13 +88,16 @@ def test_a_broker_without_an_authorizer_says_so(anywhere: Run) -> None:
     with Broker() as broker:
         done = anywhere("acls", "--bootstrap-server", broker.bootstrap_servers)
     assert done.code == 1
-    assert "authorizer.class.name turns access control on" in done.err
+    assert "set authorizer.class.name on the brokers" in done.err
 
 
 def test_rights_that_mean_nothing_are_refused(run: Run) -> None:
     """A broker stores them, and never asks for them."""
     done = run("acl", "allow", "reader", "write", "--group", "reports")
-    assert (done.code, "write means nothing for a group; there are all, read, delete" in done.err) == (
+    assert (
+        done.code,
+        "write does not apply to a group; its operations are all, read, delete" in done.err,
+    ) == (
         2,
         True,
     )

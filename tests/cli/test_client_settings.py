@@ -33,7 +33,7 @@ def test_a_login_under_the_names_of_each_client(text: str, anywhere: Run, tmp_pa
         own = tmp_path / "client"
         own.write_text(f"{text}bootstrap_servers={broker.bootstrap_servers}\n")
         done = anywhere("topics", "--command-config", str(own))
-        assert (done.code, "is ignored" in done.err) == (0, False)
+        assert (done.code, "ignoring" in done.err) == (0, False)
 
 
 def test_which_address_comes_first(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -50,8 +50,8 @@ def test_a_name_that_no_client_has(run: Run, broker: Broker, tmp_path: Path) -> 
     own = tmp_path / "client.properties"
     own.write_text("secruity.protocol=PLAINTEXT\nkey.deserializer=x\nlinger.ms=5\n")
     done = run("topics", "--command-config", str(own))
-    told = "secruity.protocol is not a setting of Kafka's clients and is ignored; nearest: security.protocol"
-    assert [line for line in done.err.splitlines() if "ignored" in line] == [
+    told = "ignoring secruity.protocol, which is not a Kafka client setting; did you mean security.protocol?"
+    assert [line for line in done.err.splitlines() if "ignoring" in line] == [
         f"--command-config {own}: {told}"
     ]
 

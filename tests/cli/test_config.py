@@ -11,10 +11,8 @@ from tests.cli.conftest import Run
 
 def test_settings_of_a_topic(run: Run, broker: Broker) -> None:
     broker.create_topic("orders")
-    assert "Nothing was set for this topic" in run("config", "describe", "topic", "orders").out
-    assert run("config", "set", "topic", "orders", "retention.ms=7", "--dry-run").out.endswith(
-        "can be changed so.\n"
-    )
+    assert "No settings are overridden for this topic" in run("config", "describe", "topic", "orders").out
+    assert run("config", "set", "topic", "orders", "retention.ms=7", "--dry-run").out.endswith("is valid.\n")
     assert not broker.topics["orders"].config
     run("config", "set", "topic", "orders", "retention.ms=7", "cleanup.policy=compact,delete")
     own = run("config", "describe", "topic", "orders", "--output", "json").json
@@ -68,14 +66,14 @@ def test_mistakes(run: Run, broker: Broker) -> None:
     broker.create_topic("orders")
     mistakes = {
         "config set topic orders retention.m=1": "nearest: retention.ms",
-        "config set topic orders": "say which topic, and then the settings",
-        "config set topic orders retention.ms": "SETTING=VALUE retention.ms: this is not NAME=VALUE",
-        "config describe topic": "say which topic: pykbroker config describe topic NAME",
-        "config describe broker 7": "broker 7 is not there; there are: 0",
-        "config describe broker first": "brokers have numbers",
+        "config set topic orders": "give the name of the topic, followed by the settings",
+        "config set topic orders retention.ms": "SETTING=VALUE retention.ms: expected NAME=VALUE",
+        "config describe topic": "give the name of the topic: pykbroker config describe topic NAME",
+        "config describe broker 7": "broker 7 is not available; the live brokers are 0",
+        "config describe broker first": "a broker ID is a number",
         "config set user alice producer_byte_rate=much": "producer_byte_rate=much: give a number",
-        "config set topic orders --client x retention.ms=1": "--client is for a user",
-        "config describe orders": "is none of topic, broker, ",
+        "config set topic orders --client x retention.ms=1": "--client applies only to a user",
+        "config describe orders": "is not one of topic, broker, ",
     }
     for words, said in mistakes.items():
         done = run(*words.split())

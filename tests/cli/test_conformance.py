@@ -49,7 +49,7 @@ def test_a_list_of_cases(tmp_path: Path, encoding: str) -> None:
 @pytest.mark.parametrize(
     ("plan", "said"),
     [
-        (SuitePlan(address="", only="group"), "the suite has .*groups, "),
+        (SuitePlan(address="", only="group"), "the areas are .*groups, "),
         (SuitePlan(address="", cases=["test_nothing.py::test_a"]), "no 'test_nothing.py::test_a'"),
         (SuitePlan(address="", cases=["::test_a"]), "no '::test_a'"),
     ],
@@ -70,8 +70,8 @@ def test_nobody_answers(anywhere: Run) -> None:
         unused.bind(("127.0.0.1", 0))  # nobody else gets this port, and nobody listens
         where = f"127.0.0.1:{unused.getsockname()[1]}"
         done = anywhere("conformance", where)
-    fix = "start a broker with `pykbroker serve`, or say where a broker is: pykbroker conformance HOST:PORT"
-    assert (done.code, done.err) == (69, f"pykbroker: {where}: nobody answers there; {fix}\n")
+    fix = "start a broker with `pykbroker serve`, or give a broker's address: pykbroker conformance HOST:PORT"
+    assert (done.code, done.err) == (69, f"pykbroker: {where}: connection refused; {fix}\n")
 
 
 def test_reports(anywhere: Run) -> None:
@@ -83,7 +83,7 @@ def test_reports(anywhere: Run) -> None:
 
 
 def test_no_address(anywhere: Run) -> None:
-    assert "how to start one, --start COMMAND" in anywhere("conformance").err
+    assert "or --start COMMAND" in anywhere("conformance").err
     assert "--start broker 'x: No closing quotation" in anywhere("conformance", "--start", "broker 'x").err
     done = anywhere("conformance", "localhost")
     assert (done.code, done.err) == (

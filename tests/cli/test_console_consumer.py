@@ -80,7 +80,7 @@ def test_it_commits_what_it_has_printed(run: Run, broker: Broker, tmp_path: Path
     )
     done = run(*consume, "--max-messages", "2", "--consumer-property", "max.poll.records=1")
     assert done.out == "b\nc\n"
-    assert "max.poll.records has no effect here" in done.err
+    assert "max.poll.records has no effect in this command" in done.err
     assert "Processed a total of 2 messages" in done.err
 
 

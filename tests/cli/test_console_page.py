@@ -252,4 +252,4 @@ def delete_a_topic(page: Page, broker: Broker) -> None:
     page.wait("document.querySelector('.notice')")
     assert list(broker.topics) == ["orders"]
     page.run("location.hash = '#/topics/old-orders'")
-    page.wait("document.querySelector('.empty')?.innerText.includes('no topic old-orders')")
+    page.wait("document.querySelector('.empty')?.innerText.includes('old-orders does not exist')")

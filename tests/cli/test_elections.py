@@ -40,4 +40,4 @@ def test_a_record_waits_while_a_disk_fails(run: Run, broker: Broker, monkeypatch
     fault = broker.faults.on(api="Produce", times=20).fail("KAFKA_STORAGE_ERROR")
     done = run("produce", "orders", "x")
     assert (done.code, fault.hits) == (0, 20), done.err
-    assert done.err.count("has taken no record") == 1
+    assert done.err.count("has accepted no record") == 1

@@ -69,7 +69,7 @@ def test_records_come_back_as_they_were(target: str, run: Run, broker: Broker, t
         path += "/"
         assert run("export", "orders", "--to", path, "--format", "segments").code == 0
     else:
-        assert run("export", "orders", "--to", path).err == f"8 records of orders in {path}\n"
+        assert run("export", "orders", "--to", path).err == f"8 records exported from orders to {path}\n"
     broker.create_topic("again", 3)
     assert "8 records written to again\n" in run("import", path, "--topic", "again").err
     assert stored(broker, "again") == stored(broker, "orders")
@@ -83,9 +83,12 @@ def test_a_broker_that_sets_timestamps(run: Run, broker: Broker, tmp_path: Path)
         path = str(tmp_path / format)
         run("export", "orders", "--to", path, "--format", format)
         broker.create_topic(format)
-        assert "count as CreateTime now" in run("import", path, "--topic", format).err
+        assert "their type is now CreateTime" in run("import", path, "--topic", format).err
         assert stored(broker, format) == stored(broker, "orders")
-    assert "Their timestamps are new: orders has" in run("import", path, "--topic", "orders", "--append").err
+    assert (
+        "replaced the timestamps, because orders has"
+        in run("import", path, "--topic", "orders", "--append").err
+    )
 
 
 def test_old_records_do_not_last(run: Run, broker: Broker, tmp_path: Path) -> None:
@@ -118,7 +121,7 @@ def test_a_part_of_a_topic(run: Run, broker: Broker) -> None:
         done = run("export", "orders", "--to", "-", *words.split())
         found = sorted(json.loads(line)["value"] for line in done.out.splitlines())
         assert "".join(found) == values, words
-        assert done.err == f"{len(values)} record{'s'[: len(values) != 1]} of orders\n"
+        assert done.err == f"{len(values)} record{'s'[: len(values) != 1]} exported from orders\n"
     done = run("export", "orders", "--to", "nowhere/", "--dry-run")
     assert done.out.splitlines()[1].split() == ["orders", "0", "0", "3"]
     assert not os.path.exists("nowhere")
@@ -129,8 +132,8 @@ def test_a_topic_that_ends_with_a_transaction_is_not_empty(run: Run, broker: Bro
     (tmp_path / "x.jsonl").write_text('{"value": "x"}\n' * 99)
     before = len(stored(broker, "orders"))
     into = ["import", str(tmp_path / "x.jsonl"), "--topic", "orders"]
-    assert "would double" in run(*into).err
-    assert "does not have the beginning of" in run(*into, "--resume").err
+    assert "could duplicate" in run(*into).err
+    assert "is not a partial import of" in run(*into, "--resume").err
     assert len(stored(broker, "orders")) == before
 
 
@@ -156,7 +159,7 @@ def test_nothing_half_looks_whole(
     with monkeypatch.context() as patch:
         patch.setattr("pykbroker.client.record_reader.RecordReader.more", interrupt)
         stopped = run("export", "orders", "--to", str(tmp_path / "orders.jsonl"))
-    assert (stopped.code, stopped.err.strip()) == (130, "Interrupted: orders is not exported.")
+    assert (stopped.code, stopped.err.strip()) == (130, "Interrupted: orders was not exported.")
     assert {each.name for each in tmp_path.rglob("*")} <= {"segments", "stdin"}
     with monkeypatch.context() as patch:
         patch.setattr("pykbroker.client.record_reader.RecordReader.more", terminate)
@@ -164,7 +167,7 @@ def test_nothing_half_looks_whole(
             run("export", "orders", "--to", str(tmp_path / "orders.jsonl"))
     assert {each.name for each in tmp_path.rglob("*")} <= {"segments", "stdin"}
     (tmp_path / "orders.jsonl").write_text("older")
-    assert "would be replaced" in run("export", "orders", "--to", str(tmp_path / "orders.jsonl")).err
+    assert "will be replaced" in run("export", "orders", "--to", str(tmp_path / "orders.jsonl")).err
     assert (tmp_path / "orders.jsonl").read_text() == "older"
 
 
@@ -177,11 +180,14 @@ def test_an_interrupted_import_goes_on(run: Run, broker: Broker, tmp_path: Path)
     with broker.faults.on(api="Produce", nth=2).fail_after("UNKNOWN_SERVER_ERROR"):
         done = run(*into)
     assert (
-        "Not all was written: 5 records went to orders; the same command with --resume writes the rest"
+        "incomplete: 5 records written to orders; run the same command with --resume to write the rest"
         in done.err
     )
     again = run(*into)
-    assert (again.code, "topic orders has 9 records already, and an import would double" in again.err) == (
+    assert (
+        again.code,
+        "topic orders already has 9 records, and importing again could duplicate" in again.err,
+    ) == (
         1,
         True,
     )
@@ -204,9 +210,9 @@ def test_an_interrupted_import_goes_on(run: Run, broker: Broker, tmp_path: Path)
         b"more",
     ]
     path.write_text('{"value": "other"}\n' * 20)
-    assert "does not have the beginning of" in run(*into, "--resume").err
+    assert "is not a partial import of" in run(*into, "--resume").err
     path.write_text("")
-    assert "partition 0 has 5 records, and the file 0" in run(*into, "--resume").err
+    assert "partition 0 has 5 records, and the file has 0" in run(*into, "--resume").err
 
 
 def test_only_what_is_the_beginning_of_a_file_is_passed_by(run: Run, broker: Broker, tmp_path: Path) -> None:
@@ -215,7 +221,7 @@ def test_only_what_is_the_beginning_of_a_file_is_passed_by(run: Run, broker: Bro
     path.write_text('{"value": "on"}\n{"value": "off"}\n' * 9)
     broker.produce("states", "on", "broken", "on", "off")
     done = run("import", str(path), "--topic", "states", "--resume")
-    assert "partition 0 has others among its last records; --append writes all of it" in done.err
+    assert "the last records of partition 0 differ; --append writes the whole file" in done.err
     assert len(broker.records("states")) == 4
 
 
@@ -240,7 +246,7 @@ def test_offsets_of_a_topic_that_was_emptied_tell_nothing(run: Run, broker: Brok
     assert run("kafka-delete-records", "--offset-json-file", str(tmp_path / "all.json")).code == 0
     (tmp_path / "orders.jsonl").write_text('{"value": "a book", "timestamp_type": "CreateTime"}\nwrong\n')
     done = run("import", str(tmp_path / "orders.jsonl"), "--topic", "orders")
-    assert "1 record went to orders; --resume cannot go on" in done.err
+    assert "1 record written to orders; --resume will not work" in done.err
 
 
 text_or_bytes = st.none() | st.binary(max_size=9) | st.sampled_from(["Grüße", "\u202e"]).map(str.encode)
@@ -320,15 +326,15 @@ def test_mistakes(run: Run, broker: Broker, tmp_path: Path, monkeypatch: pytest.
         "import object.jsonl": "write nested JSON as a string",
         "import array.jsonl": "array.jsonl, line 1 is longer than 200 bytes",
         "import time.jsonl": "timestamp '2026': not a time; give one such as",
-        "import five.jsonl": "`pykbroker topic alter orders --partitions 5` adds some, --by-key needs none",
+        "import five.jsonl": "run `pykbroker topic alter orders --partitions 5`, or use --by-key",
         "import packed.jsonl": "`gunzip -c packed.jsonl | pykbroker import - --topic orders` reads it",
-        "import table.parquet": "pip install 'pyarrow>=18'` brings it",
-        "import cut.log": "it ends in the middle of a batch; `truncate -s 0 cut.log` keeps what is whole",
-        "import text.log": "this is no segment, or it is damaged at byte 0",
-        "import empty": "there are no segments in it",
+        "import table.parquet": "pip install 'pyarrow>=18'`, or use JSON Lines",
+        "import cut.log": "it ends in the middle of a batch; `truncate -s 0 cut.log` keeps the complete batches",
+        "import text.log": "not a log segment, or corrupt at byte 0",
+        "import empty": "it contains no segments",
         "import missing.jsonl": "missing.jsonl: No such file or directory",
         "import - --resume": "--resume reads the file twice",
-        "import x --resume --append": "give one",
+        "import x --resume --append": "use only one",
     }
     for words, said in mistakes.items():
         done = run(*words.split(), "--topic", "orders")
@@ -336,9 +342,9 @@ def test_mistakes(run: Run, broker: Broker, tmp_path: Path, monkeypatch: pytest.
         assert said in done.err, words
     assert not broker.records("orders")
     mistakes = {
-        "export orders --to orders.csv": "say --format jsonl, parquet or segments",
-        "export orders --to x.parquet": "pip install 'pyarrow>=18'` brings it",
-        "export orders --to - --format segments": "only JSON lines of one topic are printed",
+        "export orders --to orders.csv": "give --format jsonl, parquet or segments",
+        "export orders --to x.parquet": "pip install 'pyarrow>=18'`, or use JSON Lines",
+        "export orders --to - --format segments": "takes only JSON Lines of one topic",
         "export orders clients --to x.jsonl": "several topics need a directory, such as backup/",
         "export ordrs --to x": "did you mean orders?",
         "export orders --to x --partition 7": "topic orders has no partition 7",

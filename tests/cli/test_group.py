@@ -49,7 +49,7 @@ def consumed(run: Run, broker: Broker) -> None:
 
 
 def test_groups_are_listed(run: Run, broker: Broker) -> None:
-    assert "A consumer with a group.id makes one" in run("groups").err
+    assert "A consumer with a group.id creates one" in run("groups").err
     consumed(run, broker)
     for words in ("groups", "group", "group list", "consumer-groups"):
         assert run(*words.split()).out == "NAME     STATE  TYPE\nreaders  Empty  classic\n"
@@ -74,7 +74,7 @@ def test_partitions_without_a_commit_count_as_not_consumed(run: Run, broker: Bro
     told = run("lag")
     assert told.out.splitlines()[0].endswith("PARTITIONS  LAG  KAFKA LAG")
     assert told.out.split()[-3:] == ["3", "3", "0"]
-    assert "Group readers has committed nothing in 2 partitions of orders" in told.err
+    assert "Group readers has no committed offset in 2 partitions of orders" in told.err
     assert [line.split()[4] for line in run("group", "describe", "readers").out.splitlines()[2:]] == [
         "0",
         "2",
@@ -119,7 +119,7 @@ def test_a_lag_is_followed(run: Run, broker: Broker, monkeypatch: pytest.MonkeyP
     told = run("lag", "readers", "--follow")
     lags = [line.split()[-1] for line in told.out.splitlines() if line.startswith("readers")]
     assert lags == ["3", "4", "5"]
-    assert told.err.count("It is asked again.") == 1
+    assert told.err.count("Retrying.") == 1
 
 
 def test_many_groups_are_asked_about_together(run: Run, broker: Broker) -> None:
@@ -140,7 +140,7 @@ def test_a_group_that_has_consumed_what_was_lost(run: Run, broker: Broker) -> No
     assert run("kafka-consumer-groups", "--describe", "--group", "readers").out.split()[-4] == "-4"
     told = run("lag", "readers")
     assert told.out.splitlines()[1].split()[-1] == "0"
-    assert "1 partition ends before what group readers has committed: records were lost" in told.err
+    assert "1 partition ends before the committed offset of group readers: records were lost" in told.err
 
 
 def test_who_consumes_what(run: Run, broker: Broker) -> None:
@@ -151,7 +151,7 @@ def test_who_consumes_what(run: Run, broker: Broker) -> None:
         assert [member["client"] for member in told["members"]] == ["app"]
         assert told["partitions"][0]["consumer"] == "app@127.0.0.1"
         with consumer_without_partition(broker, first):
-            assert "without a partition: idle@127.0.0.1" in run("group", "describe", "readers").out
+            assert "members without partitions: idle@127.0.0.1" in run("group", "describe", "readers").out
 
 
 @contextmanager
@@ -175,7 +175,7 @@ def test_a_reset_is_shown_before_it_is_done(run: Run, broker: Broker) -> None:
     for where, offset in places.items():
         done = run("group", "reset", "readers", "--to", where, "--output", "json")
         assert done.json == [{"topic": "orders", "partition": 0, "committed": 2, "new": offset}], where
-        assert done.err == "Nothing was changed. Add --execute to do it.\n"
+        assert done.err == "Nothing was changed. Add --execute to apply the reset.\n"
     assert broker.groups["readers"].offsets == {("orders", 0): 2}
     run("group", "reset", "readers", "--to", "latest", "--topic", "orders:0", "--execute")
     assert broker.groups["readers"].offsets == {("orders", 0): 5}
@@ -191,10 +191,10 @@ def test_a_reset_to_a_number_that_may_be_a_time(run: Run, broker: Broker) -> Non
     for text in ("1769900000000", "1769900000", "20260201", "2026-02-01"):
         done = run(*reset, text)
         assert done.json[0]["new"] == 1, text
-        assert ("is taken for the time 2026-0" in done.err) == text.isdigit()
+        assert ("as the time 2026-0" in done.err) == text.isdigit()
     ends = {("orders", 0): 20_260_201}
     with pytest.raises(
-        Failed, match=r"an offset of orders-0, or the time 2026-02-01.* write offset:20260201 or"
+        Failed, match=r"an offset of orders-0 or the time 2026-02-01.* write offset:20260201 or"
     ):
         meant(target_from("20260201", "--to"), ends)
     assert meant(target_from("offset:20260201", "--to"), ends) == Target(offset=20_260_201)
@@ -218,7 +218,7 @@ def test_an_active_group_is_left_alone(run: Run, broker: Broker) -> None:
     consumed(run, broker)
     with consumer(broker, "readers"):
         done = run("group", "reset", "readers", "--to", "earliest", "--execute")
-        why = "its consumers would go on where they are; stop its consumers first: app@127.0.0.1"
+        why = "its consumers would overwrite the new offsets; stop its consumers first: app@127.0.0.1"
         assert done == (1, "", f"pykbroker: group readers is active: {why}\n")
         assert "stop its consumers first: app@127.0.0.1" in run("group", "delete", "readers", "--yes").err
         script = [
@@ -231,21 +231,21 @@ def test_an_active_group_is_left_alone(run: Run, broker: Broker) -> None:
         ]
         inactive = "Assignments can only be reset if the group 'readers' is inactive, but the current state is Stable."
         assert inactive in run(*script, "--execute").out
-    assert "This deletes the offsets of readers, for good" in run("group", "delete", "readers").err
-    assert run("group", "delete", "readers", "--yes").out == "Group readers is deleted.\n"
+    assert "This permanently deletes the offsets of readers" in run("group", "delete", "readers").err
+    assert run("group", "delete", "readers", "--yes").out == "Deleted group readers.\n"
     assert "readers" not in broker.groups
 
 
 def test_mistakes(run: Run, broker: Broker) -> None:
     consumed(run, broker)
     mistakes = {
-        "group describe readrs": "there is no group readrs; did you mean readers?",
-        "group delete x --yes": "there is no group x; `pykbroker group list` shows those that there are",
+        "group describe readrs": "group readrs does not exist; did you mean readers?",
+        "group delete x --yes": "group x does not exist; `pykbroker group list` lists the groups",
         "group reset readers --to tomorrow": "--to tomorrow: give beginning, end, an offset, -N, or a time",
-        "group reset readers --to 1 --topic ordrs": "there is no topic ordrs; did you mean orders?",
+        "group reset readers --to 1 --topic ordrs": "topic ordrs does not exist; did you mean orders?",
         "group reset readers --to 1 --topic orders:7": "topic orders has no partition 7 with a leader; it has [0]",
         "group reset readers --to 1 --topic orders:x": "--topic orders:x: give NAME, or NAME:0,1",
-        "group reset new --to 1": "there is no group new",
+        "group reset new --to 1": "group new does not exist",
     }
     for words, said in mistakes.items():
         done = run(*words.split())
@@ -297,7 +297,7 @@ def test_applications_of_kafka_streams(run: Run, broker: Broker) -> None:
 def test_a_broker_that_has_the_newer_protocol_turned_off(run: Run, broker: Broker) -> None:
     """It announces the request, and does not serve it."""
     with broker.faults.on(api="ConsumerGroupDescribe").fail("UNSUPPORTED_VERSION") as fault:
-        assert "there is no group readers; " in run("group", "describe", "readers").err
+        assert "group readers does not exist; " in run("group", "describe", "readers").err
         assert fault.hits
 
 

@@ -122,19 +122,19 @@ def test_the_timestamps_of_an_export_are_what_they_are(made: Any) -> None:
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("id,name\n42,a\n", "line 1: this is CSV, but no field is called `value`"),
-        ("key,value\n42,\n", "line 2: its value is empty, which may be an empty text"),
-        ("key,value\n42,a,b\n", "line 2: it has 3 fields, and the first line has 2 names"),
+        ("id,name\n42,a\n", "line 1: this is CSV without a `value` column"),
+        ("key,value\n42,\n", "line 2: its value is empty, which could be an empty string"),
+        ("key,value\n42,a,b\n", "line 2: it has 3 fields, but the header has 2"),
         ("key,value\n42,a\n43,\xff\n", "line 3: invalid UTF-8; save the file as UTF-8"),
         ("value,time\na,b\n", "line 2: unknown field 'time'"),
-        ("a book\n", "line 1: this is text; give lines such as"),
+        ("a book\n", "line 1: this is plain text; give lines such as"),
         ('{"value": 42}', 'value is the number 42; write "42" for the text, or'),
         ('{"key": 42, "value": "a"}', "key is the number 42"),
         ('{"value": {"id": 1}}', "write nested JSON as a string"),
-        ('{"id": 1}', "`pykbroker produce` makes a record of each line"),
+        ('{"id": 1}', "`pykbroker produce` writes each line as a record"),
         ('{"value": "a", "timestamp": "01/02/2026"}', "it could mean 2026-02-01 or 2026-01-02"),
-        ('{"value": "a", "payload": "b"}', "it has value twice"),
-        ('{"value": "a", "headers": ["a"]}', "its headers are no list"),
+        ('{"value": "a", "payload": "b"}', "it has the field value twice"),
+        ('{"value": "a", "headers": ["a"]}', "its headers are not a list"),
         ('[{"value": "a"}', "the JSON is incomplete: a ] is missing"),
         ('[\n{"value": "a"},\n{"value": a"}]', "line 3: 'a"),
         ("{'value': 'a'}", "line 1: JSON strings need double quotes"),
@@ -199,17 +199,17 @@ def test_parquet_of_other_tools(made: Any, tmp_path: Path) -> None:
         assert made(data, "r.parquet")[1] == ONE * number, form
     data = parquet(tmp_path, value=["a book"], timestamp=[date(2026, 2, 1)], customer=["x"])
     told, records = made(data, "r.parquet")
-    assert "other columns are left out: customer" in told
+    assert "columns that are not record fields: customer" in told
     assert records[-1][2] == int(datetime(2026, 2, 1, tzinfo=UTC).timestamp() * 1000)
 
 
 def test_parquet_that_may_mean_two_things(made: Any, tmp_path: Path) -> None:
     for columns, said in (
-        ({"key": [42]}, "key is of the type int64, so a record may get the text '42', or the bytes"),
-        ({"key": [[1]]}, "key is of the type list"),
+        ({"key": [42]}, "key has the type int64, which could mean the text '42' or the bytes"),
+        ({"key": [[1]]}, "key has the type list"),
         ({"timestamp": [[1]]}, "timestamp must be an integer"),
         ({"partition": [-1]}, "partition must be an integer from 0"),
-        ({"Value": ["b"]}, "both are its value"),
+        ({"Value": ["b"]}, "both stand for the field value"),
         (
             {"headers": [[{"title": "a", "value": "b"}]]},
             'a header must have the form {"name": ..., "value": ...}',

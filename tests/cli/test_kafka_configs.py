@@ -70,7 +70,7 @@ def test_loggers(run: Run) -> None:
         ("--describe --entity-type users --entity-type users", "each --entity-type can be given once"),
         ("--alter --user a --add-config SCRAM-SHA-256=[password=x],producer_byte_rate=1", "use two commands"),
         ("--alter --topic a --add-config a=b --add-config-file x", "mutually exclusive"),
-        ("--describe --topic a --bootstrap-controller x:1", "Brokers are asked"),
+        ("--describe --topic a --bootstrap-controller x:1", "Connect to a broker"),
     ],
 )
 def test_mistakes(run: Run, words: str, said: str) -> None:

@@ -94,7 +94,7 @@ def test_new_partitions_go_where_they_are_told(run: Run, broker: Broker) -> None
         ("--create --topic a --partitions x", "'x' is not a valid integer"),
         ("--create --topic a --delete-config b", "kafka-configs"),
         ("--describe --if-exists", "--describe needs --topic"),
-        ("--list --zookeeper a:2181", "Brokers are asked, and not ZooKeeper"),
+        ("--list --zookeeper a:2181", "Connect to a broker instead of ZooKeeper"),
     ],
 )
 def test_no_option_is_passed_over(anywhere: Run, broker: Broker, words: str, said: str) -> None:

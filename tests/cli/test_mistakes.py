@@ -17,7 +17,7 @@ from pykbroker.testing import Broker
 from tests.cli.conftest import Run
 
 OPTIONS = {
-    "--bootstrap-server x:1": "Options stand behind a command, as in `pykbroker topic list --bootstrap-server ...`",
+    "--bootstrap-server x:1": "Options go after the command, as in `pykbroker topic list --bootstrap-server ...`",
     "topics -b x:1": "Did you mean '--bootstrap-server'?",
     "topics --broker-list x:1": "Did you mean '--bootstrap-server'?",
     "topics --json": "Did you mean '--output json'?",
@@ -31,10 +31,10 @@ OPTIONS = {
     "consume orders --offset 3": "Did you mean '--from'?",
     "consume orders --from-beginning": "Did you mean '--from beginning'?",
     "consume orders -n 5": "Did you mean '--max-messages'?",
-    "consume orders --follow": "It waits for more records anyway.",
+    "consume orders --follow": "This command waits for new records by default.",
     "consume orders --group readers": "`pykbroker kafka-console-consumer --group NAME` consumes as a member",
     "group reset readers --to-earliest": "Did you mean '--to earliest'?",
-    "kafka-topics --zookeeper localhost:2181 --list": "Brokers are asked, and not ZooKeeper: --bootstrap-server HOST:PORT",
+    "kafka-topics --zookeeper localhost:2181 --list": "Connect to a broker instead of ZooKeeper: --bootstrap-server",
     "kafka-topics list": "Did you mean '--list'?",
     "kafka-topics --create orders": "Did you mean '--topic orders'?",
     "kafka-consumer-groups --describe readers": "Did you mean '--group readers'?",
@@ -47,22 +47,22 @@ OPTIONS = {
 """These reach no broker."""
 
 ASKED = {
-    "topic create orders": "Topic 'orders' already exists; `pykbroker topic alter` changes it",
+    "topic create orders": "Topic 'orders' already exists (TOPIC_ALREADY_EXISTS); `pykbroker topic alter` changes it",
     "topic create 'my orders'": "characters other than ASCII alphanumerics",
     "topic create x --replicas 3": "only 1 broker(s) are registered",
     "topic create x --set retenton.ms=5": "nearest: retention.ms",
     "topic create x --set retention.ms=1h": "not a whole number; give -1 or more",
-    "topic alter orders --partitions 1 --yes": "orders has 1 partition, and a topic can only get more",
-    "config set topic ordrs retention.ms=5": "there is no topic ordrs; did you mean orders?",
-    "config describe topic ordrs": "there is no topic ordrs; did you mean orders?",
+    "topic alter orders --partitions 1 --yes": "orders has 1 partition, and that number can only increase",
+    "config set topic ordrs retention.ms=5": "topic ordrs does not exist; did you mean orders?",
+    "config describe topic ordrs": "topic ordrs does not exist; did you mean orders?",
     "config describe orders": "Did you mean 'topic orders'?",
     "produce 'nu topic' x": "characters other than ASCII alphanumerics",
-    "produce orders x --header source": "--header source: this is not NAME=VALUE",
-    "transactions describe shop": "`pykbroker transactions list` shows those that there are",
-    "reassign move orders --brokers 5": "broker 5 is not there; there are: 0",
-    "consume orders --from +5": "-5 counts back from there",
-    "kafka-console-consumer --topic ordrs": "there is no topic ordrs; did you mean orders?",
-    "acl list": "the broker's setting authorizer.class.name turns access control on",
+    "produce orders x --header source": "--header source: expected NAME=VALUE",
+    "transactions describe shop": "`pykbroker transactions list` lists the transactional IDs",
+    "reassign move orders --brokers 5": "broker 5 is not available; the live brokers are 0",
+    "consume orders --from +5": "use -5 to count back from the end",
+    "kafka-console-consumer --topic ordrs": "topic ordrs does not exist; did you mean orders?",
+    "acl list": "set authorizer.class.name on the brokers to enable ACLs",
 }
 
 
@@ -94,12 +94,12 @@ def test_what_a_broker_refuses(run: Run, broker: Broker) -> None:
     }
     assert run("config", "describe", "topics", "orders").code == 0
     too_large = run("produce", "orders", stdin=b"x" * 2_000_000)
-    assert "the topic's setting max.message.bytes says how large a batch may be" in too_large.err
+    assert "the topic setting max.message.bytes limits the size of a batch" in too_large.err
 
 
 def test_zookeeper_is_no_broker() -> None:
     said = str(no_answer(ConnectionResetError("closed"), "127.0.0.1:2181", "PLAINTEXT", is_first=True))
-    assert said == "127.0.0.1:2181: closed; 2181 is ZooKeeper's port, and brokers usually have 9092"
+    assert said == "127.0.0.1:2181: closed; 2181 is ZooKeeper's port, and brokers usually listen on 9092"
 
 
 def test_an_error_or_ctrl_c_in_a_nursery_ends_a_command_as_elsewhere(

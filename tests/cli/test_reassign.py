@@ -86,22 +86,24 @@ def test_a_topic_moves(anywhere: Run, cluster: Cluster, monkeypatch: pytest.Monk
     move = ("reassign", "move", "orders", "--replicas", "2", "--output", "json", *where)
     planned = anywhere(*move)
     assert len(planned.json) == 2
-    assert planned.err == "Nothing was changed. Add --execute to do it.\n"
-    assert anywhere(*move, "--execute", "--wait").err == "All partitions are where they should be.\n"
+    assert planned.err == "Nothing was changed. Add --execute to start the reassignment.\n"
+    assert anywhere(*move, "--execute", "--wait").err == "The reassignment is complete.\n"
     assert not anywhere("reassign", "list", "--output", "json", *where).json
     (told,) = anywhere("topic", "describe", "orders", "--output", "json", *where).json
     assert [len(each["replicas"]) for each in told["partitions"]] == [2, 2]
-    assert anywhere(*move).err == "All partitions are where they should be.\n"
+    assert anywhere(*move).err == "No partition needs to be reassigned.\n"
     with monkeypatch.context() as patch:
         unfinished = {("orders", number): Moving([0, 1], [1], [0]) for number in (0, 1)}
         patch.setattr("pykbroker.client.partition_moves.moving", lambda _: unfinished)
         again = anywhere("reassign", "move", "orders", "--output", "json", *where).json
         assert {len(each["new"]) for each in again} == {1}, "those that are on their way out do not count"
-    assert "nothing of orders is moving" in anywhere("reassign", "cancel", "orders", *where).err
+    assert (
+        "no partition of orders is being reassigned" in anywhere("reassign", "cancel", "orders", *where).err
+    )
     mistakes = {
-        "--brokers 7": "broker 7 is not there; there are: ",
-        "--brokers x": "--brokers x: give numbers of brokers",
-        "--replicas 3": "3 replicas need 3 brokers, and there are 2",
+        "--brokers 7": "broker 7 is not available; the live brokers are ",
+        "--brokers x": "--brokers x: give broker IDs",
+        "--replicas 3": "replication factor 3 exceeds the number of brokers, 2",
     }
     for words, said in mistakes.items():
         assert said in anywhere("reassign", "move", "orders", *words.split(), *where).err

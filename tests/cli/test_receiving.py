@@ -67,7 +67,7 @@ def test_it_waits_for_a_topic(broker: Broker, capsys: pytest.CaptureFixture[str]
         closing(Alone(cluster, Wanted(None, "ord.*,x"), {})) as source,
     ):
         assert source.more() == []
-        assert "There is no such topic yet. It waits for one." in capsys.readouterr().err
+        assert "The topic does not exist yet. Waiting for it." in capsys.readouterr().err
         broker.produce("orders", "a")
         assert values(source, 1) == [b"a"]
 
@@ -88,7 +88,7 @@ def test_what_ends_does_not_wait_for_a_deleted_topic(
     settings = "--command-config", str(tmp_path / "quickly")
     found = run("consume", "orders", "--stop-at-end", *partitions, *settings)
     assert (found.code, found.out) == (1, "")
-    assert found.err.startswith("pykbroker: there is no topic orders;")
+    assert found.err.startswith("pykbroker: topic orders does not exist;")
 
 
 def test_what_ends_does_not_follow_a_busy_writer(
@@ -191,7 +191,7 @@ def test_consume_says_on_a_terminal_that_it_waits(broker: Broker) -> None:
     command += ["--bootstrap-server", broker.bootstrap_servers]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=terminal) as process:
         told = b""
-        while b"Waiting for more records of orders. Ctrl-C ends." not in told:
+        while b"Waiting for more records from orders. Press Ctrl-C to stop." not in told:
             told += os.read(keyboard, 1000)
         process.send_signal(signal.SIGINT)
         assert process.wait(60) == 130

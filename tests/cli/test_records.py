@@ -57,7 +57,7 @@ def test_what_stands_before_a_wrong_line_is_written(run: Run, broker: Broker) ->
     ours, kafkas = ["--key-separator", ":"], ["--property", "parse.key=true", "--property", "key.separator=:"]
     for command in (["produce", "orders", *ours], ["kafka-console-producer", "--topic", "orders", *kafkas]):
         done = run(*command, stdin=b"42:a\n43:b\nwrong\n44:c\n")
-        assert (done.code, "2 records written to orders before that\n" in done.err) == (1, True)
+        assert (done.code, "Stopped: 2 records written to orders\n" in done.err) == (1, True)
     assert [record.value for record in broker.records("orders")] == [b"a", b"b"] * 2
 
 
@@ -160,7 +160,7 @@ def test_a_topic_that_is_not_there(run: Run, broker: Broker) -> None:
     run("topic", "create", "orders")
     for command in ("consume", "produce"):
         done = run(command, "ordrs")
-        assert (done.code, done.err) == (1, "pykbroker: there is no topic ordrs; did you mean orders?\n")
+        assert (done.code, done.err) == (1, "pykbroker: topic ordrs does not exist; did you mean orders?\n")
     assert list(broker.topics) == ["orders"], "nobody has made one by a typing mistake"
     assert "has no partition 3" in run("produce", "orders", "x", "--partition", "3").err
     assert "has no partition 3" in run("consume", "orders", "--partition", "3").err

@@ -28,7 +28,7 @@ def test_a_topic_comes_back_with_its_offsets(anywhere: Run, tmp_path: Path) -> N
     with Broker(data_dir=str(data)):
         pass
     shutil.copytree(backup, data / "log", dirs_exist_ok=True)
-    assert "orders: is back, with 1 of 1 partitions" in anywhere("recover", "--data-dir", str(data)).out
+    assert "orders: recovered 1 of 1 partitions" in anywhere("recover", "--data-dir", str(data)).out
     with Broker(data_dir=str(data)) as new:
         assert new.records("orders") == kept
 

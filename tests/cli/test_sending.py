@@ -34,7 +34,7 @@ def test_a_record_is_not_refused_for_another_one(run: Run, broker: Broker) -> No
     options = [word for each in properties for word in ("--property", each)]
     done = run("kafka-console-producer", "--topic", "orders", *options, stdin=b"1:a\nb\n2:c\nd\n3:e\n")
     assert [record.value for record in broker.records("orders")] == [b"a", b"c", b"e"]
-    assert (done.code, done.err.count("takes no record without a key")) == (1, 2)
+    assert (done.code, done.err.count("rejects records without a key")) == (1, 2)
 
 
 def test_it_waits_for_a_broker_that_is_away(broker: Broker, capsys: pytest.CaptureFixture[str]) -> None:
@@ -45,7 +45,7 @@ def test_it_waits_for_a_broker_that_is_away(broker: Broker, capsys: pytest.Captu
     ):
         sender.send(1, Outgoing(None, b"1"))
         with broker.faults.down():
-            while "No broker answers now." not in capsys.readouterr().err:
+            while "All brokers are down." not in capsys.readouterr().err:
                 sender.serve()
         for number in (2, 3):
             sender.send(number, Outgoing(None, b"%d" % number))
@@ -59,7 +59,7 @@ def test_it_ends_where_nothing_would_get_through(command: list[str], run: Run, b
     done = run(*command, stdin=b"a\nb\n")
     assert done.code == 1
     assert "line 1 was not written: " in done.err
-    assert "0 records written to orders before that, and 2 not" in done.err
+    assert "Stopped: 0 records written to orders, and 2 not written" in done.err
 
 
 def test_a_topic_is_made_where_the_broker_does_so(run: Run, broker: Broker) -> None:

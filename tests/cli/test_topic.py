@@ -26,11 +26,11 @@ def test_whatever_people_type_first_lists_topics(words: str, run: Run) -> None:
 def test_a_new_broker_tells_how_to_begin(run: Run) -> None:
     done = run("topics")
     assert (done.code, done.out) == (0, "")
-    assert done.err == "There are no topics yet. `pykbroker topic create NAME` makes one.\n"
+    assert done.err == "There are no topics yet. `pykbroker topic create NAME` creates one.\n"
 
 
 def test_a_topic_from_its_making_to_its_end(run: Run, broker: Broker) -> None:
-    assert run("topic", "create", "orders", "--set", "retention.ms=60000").out == "Topic orders is made.\n"
+    assert run("topic", "create", "orders", "--set", "retention.ms=60000").out == "Created topic orders.\n"
     broker.produce("orders", b"a book")
     (told,) = run("topic", "describe", "orders", "--output", "json").json
     assert told["settings"] == {"retention.ms": "60000"}
@@ -41,7 +41,7 @@ def test_a_topic_from_its_making_to_its_end(run: Run, broker: Broker) -> None:
     table = run("topic", "describe", "orders").out
     assert table.startswith("orders  (2 partitions)\n  PARTITION  LEADER")
     assert "retention" not in table
-    assert run("topic", "delete", "orders", "--yes").out == "Topic orders is deleted.\n"
+    assert run("topic", "delete", "orders", "--yes").out == "Deleted topic orders.\n"
     assert not broker.topics
 
 
@@ -49,16 +49,16 @@ def test_a_name_that_is_typed_twice_counts_once(run: Run, broker: Broker) -> Non
     run("topic", "create", "orders", "payments")
     told = run("topic", "describe", "orders", "payments", "orders", "--output", "json").json
     assert [each["name"] for each in told] == ["orders", "payments"]
-    assert run("topic", "delete", "orders", "orders", "--yes").out == "Topic orders is deleted.\n"
+    assert run("topic", "delete", "orders", "orders", "--yes").out == "Deleted topic orders.\n"
     assert [*broker.topics] == ["payments"]
 
 
 def test_a_dry_run_changes_nothing(run: Run, broker: Broker) -> None:
-    assert run("topic", "create", "orders", "--dry-run").out == "Topic orders can be made.\n"
+    assert run("topic", "create", "orders", "--dry-run").out == "Topic orders can be created.\n"
     assert not broker.topics
     run("topic", "create", "orders")
     done = run("topic", "alter", "orders", "--partitions", "2", "--set", "retention.ms=1", "--dry-run")
-    assert done.out == "Topic orders can be changed so.\n"
+    assert done.out == "The change to topic orders is valid.\n"
     assert run("topic", "describe", "orders", "--output", "json").json[0]["settings"] == {}
     assert broker.topics["orders"].partitions == 1
 
@@ -68,7 +68,7 @@ def test_what_cannot_be_undone_asks_first(run: Run, broker: Broker) -> None:
     broker.produce("orders", b"a book")
     done = run("topic", "delete", "orders")
     assert done.code == 2
-    assert "This deletes orders with 1 record, for good" in done.err
+    assert "This permanently deletes orders with 1 record" in done.err
     assert "add --yes" in done.err
     assert run("topic", "alter", "orders", "--partitions", "2").code == 2
     assert broker.topics["orders"].partitions == 1
@@ -77,15 +77,15 @@ def test_what_cannot_be_undone_asks_first(run: Run, broker: Broker) -> None:
 def test_another_command_works_as_a_mistake_says(run: Run) -> None:
     run("topic", "create", "orders")
     mistakes = {
-        "topic describe ordrs": "there is no topic ordrs; did you mean orders?",
-        "topic delete nothing": "there is no topic nothing; `pykbroker topic list` shows those that there are",
+        "topic describe ordrs": "topic ordrs does not exist; did you mean orders?",
+        "topic delete nothing": "topic nothing does not exist; `pykbroker topic list` lists the topics",
         "topic create orders": "topic orders: Topic 'orders' already exists",
         "topic create new --set retention.m=1": "nearest: retention.ms",
-        "topic create new --set retention.ms": "--set retention.ms: this is not NAME=VALUE",
-        "topic create new --partitions 99999999999": "this cannot be asked: ",
-        "topic create \udcff": "this cannot be asked: ",
-        "topic alter orders": "nothing is to be changed; give --partitions, --set or --unset",
-        "topic alter orders --partitions 1 --yes": "a topic can only get more",
+        "topic create new --set retention.ms": "--set retention.ms: expected NAME=VALUE",
+        "topic create new --partitions 99999999999": "cannot encode the request: ",
+        "topic create \udcff": "cannot encode the request: ",
+        "topic alter orders": "nothing to change; give --partitions, --set or --unset",
+        "topic alter orders --partitions 1 --yes": "that number can only increase",
     }
     for words, said in mistakes.items():
         done = run(*words.split())
@@ -120,5 +120,5 @@ def test_what_was_deleted_is_told_although_more_was_refused(
     broker.create_topic("orders")
     broker.create_topic("clients")
     done = run("topic", "delete", "clients", "orders", "--yes")
-    assert (done.code, done.out) == (1, "Topic orders is deleted.\n")
+    assert (done.code, done.out) == (1, "Deleted topic orders.\n")
     assert "topic clients: " in done.err

@@ -20,8 +20,8 @@ def test_a_transaction_that_holds_up_consumers(run: Run, broker: Broker) -> None
     assert [row["id"] for row in run("transactions", "list", "--open", "--output", "json").json] == ["shop"]
     (told,) = run("transactions", "describe", "shop", "--output", "json").json
     assert (told["state"], told["partitions"]) == ("Ongoing", ["orders-0"])
-    assert "its producer can write no more" in run("transactions", "abort", "shop").err
-    assert run("transactions", "abort", "shop", "--yes").out == "Transaction shop is aborted.\n"
+    assert "fences its producer" in run("transactions", "abort", "shop").err
+    assert run("transactions", "abort", "shop", "--yes").out == "Aborted transaction shop.\n"
     assert not run("transactions", "list", "--open").out
     with pytest.raises(KafkaException):
         producer.commit_transaction(10)

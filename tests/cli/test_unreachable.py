@@ -45,8 +45,8 @@ def test_nobody_answers(anywhere: Run) -> None:
         unused.bind(("127.0.0.1", 0))  # nobody else gets this port, and nobody listens
         where = f"127.0.0.1:{unused.getsockname()[1]}"
         done = anywhere("topics", "--bootstrap-server", where)
-    fix = "start a broker with `pykbroker serve`, or say where a broker is: --bootstrap-server HOST:PORT"
-    assert (done.code, done.err) == (69, f"pykbroker: {where}: nobody answers there; {fix}\n")
+    fix = "start a broker with `pykbroker serve`, or give a broker's address: --bootstrap-server HOST:PORT"
+    assert (done.code, done.err) == (69, f"pykbroker: {where}: connection refused; {fix}\n")
 
 
 def test_the_next_address_is_tried(anywhere: Run, broker: Broker) -> None:
@@ -76,18 +76,18 @@ def test_a_web_server(anywhere: Run) -> None:
         answering.start()
         done = anywhere("topics", "--bootstrap-server", f"127.0.0.1:{server.getsockname()[1]}")
         answering.join()
-    assert "a web server answers there, and no broker" in done.err
+    assert "this is an HTTP server, not a broker" in done.err
 
 
 def test_a_port_that_speaks_tls(anywhere: Run, guarded: Broker) -> None:
     done = anywhere("topics", "--bootstrap-server", guarded.bootstrap_servers)
-    assert "speaks TLS" in done.err
+    assert "uses TLS" in done.err
     assert "--command-config FILE with security.protocol=SSL" in done.err
 
 
 def test_tls_on_a_port_that_speaks_none(run: Run, tmp_path: Path) -> None:
     done = run("topics", "--command-config", settings_file(tmp_path, security_protocol="SSL"))
-    assert "if this port speaks no TLS, the client settings need security.protocol=PLAINTEXT" in done.err
+    assert "if this port does not use TLS, the client settings need security.protocol=PLAINTEXT" in done.err
 
 
 def test_a_certificate_of_somebody_unknown(anywhere: Run, guarded: Broker, tmp_path: Path) -> None:
@@ -105,7 +105,7 @@ def test_a_login(anywhere: Run, guarded: Broker, tmp_path: Path) -> None:
     password = text.partition("sasl.password=")[2].partition("\n")[0]
     own.write_text(text.replace(password, "wrong"))
     done = anywhere(*asked)
-    assert done.err.endswith(": the login failed: the user or the password is wrong\n")
+    assert done.err.endswith(": authentication failed: the user or the password is wrong\n")
     assert "wrong" not in done.err.replace("is wrong", "")
 
 
@@ -121,9 +121,9 @@ def test_a_broker_that_tells_a_wrong_address(anywhere: Run) -> None:
         wrong = f"127.0.0.1:{unused.getsockname()[1]}"
         with Broker({"advertised.listeners": f"PLAINTEXT://{wrong}"}) as broker:
             done = anywhere("topic", "create", "orders", "--bootstrap-server", broker.bootstrap_servers)
-    said = f"{broker.bootstrap_servers} answers, but says that clients reach broker 0 at {wrong}, where this fails: "
+    said = f"{broker.bootstrap_servers} responds, but broker 0 is advertised at {wrong}, which cannot be reached: "
     assert said in done.err
-    assert done.err.endswith("; the broker's setting advertised.listeners says where clients reach it\n")
+    assert done.err.endswith("; check that broker's advertised.listeners\n")
 
 
 def test_whoever_types_slowly_is_heard(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -232,7 +232,7 @@ def test_settings_of_an_unknown_name(capsys: pytest.CaptureFixture[str]) -> None
     assert cli.main(["settings", "num.partitons"]) == 1
     assert (
         capsys.readouterr().err
-        == "pykbroker: num.partitons is not a setting of Kafka's; nearest: num.partitions\n"
+        == "pykbroker: num.partitons is not a Kafka setting; did you mean num.partitions?\n"
     )
 
 

@@ -1,4 +1,4 @@
-"""`pykbroker cluster --kill-one`: a broker dies when somebody types it, and its partitions get other leaders."""
+"""`pykbroker cluster --kill-one`: kill a broker on a key press, and time the leader failover."""
 
 from __future__ import annotations
 
@@ -15,29 +15,29 @@ from wire.messages.metadata import MetadataResponse
 
 
 async def kill_on_demand(members: Sequence[ClusterProcess], view: ClusterView) -> None:
-    say("Enter kills the controller, a number and Enter that broker")
+    say("Press Enter to kill the controller, or type a broker ID and Enter to kill that broker")
     lines = Lines(typed)
     while (line := await lines.next()) is not None:
-        wanted = line.strip() or str(await view.present_controller())
-        victim = next((each for each in members if str(each.id) == wanted), None)
+        broker_id = line.strip() or str(await view.present_controller())
+        victim = next((each for each in members if str(each.id) == broker_id), None)
         if victim is None or victim.process is None or len(members) == 1:
-            say(f"there is no broker {wanted[:20]!r} that others could stand in for")
+            say(f"Cannot kill broker {broker_id[:20]!r}: it does not exist, or it is the only one")
             continue
         await kill(victim, victim.process, view)
 
 
 async def kill(victim: ClusterProcess, process: Child, view: ClusterView) -> None:
-    led = epochs(await view.without(victim), victim.id)
-    began = trio.current_time()
+    led = leader_epochs(await view.without(victim), victim.id)
+    start_time = trio.current_time()
     process.kill()
-    say(f"killed broker {victim.id}, which led {len(led)} partitions")
-    while led.items() & epochs(await view.without(victim)).items():  # noqa: ASYNC110 - it is elsewhere
+    say(f"Killed broker {victim.id}, which led {len(led)} partitions")
+    while led.items() & leader_epochs(await view.without(victim)).items():  # noqa: ASYNC110 - polls another process
         await trio.sleep(LOOK_AGAIN_S)
-    say(f"they have new leaders after {trio.current_time() - began:.1f} s")
+    say(f"Its partitions have new leaders after {trio.current_time() - start_time:.1f} s")
 
 
-def epochs(metadata: MetadataResponse, leader: int | None = None) -> dict[tuple[str, int], int]:
-    """Leader epochs by topic and partition; leader: only of what this broker leads."""
+def leader_epochs(metadata: MetadataResponse, leader: int | None = None) -> dict[tuple[str, int], int]:
+    """Return the leader epoch of each partition, or only of those that `leader` leads."""
     return {
         (topic.name or "", each.partition_index): each.leader_epoch
         for topic in metadata.topics

@@ -1,4 +1,4 @@
-"""The processes of `pykbroker cluster`, each with its options, from its start to its end."""
+"""The options of `pykbroker cluster`, and the child processes that it starts and stops."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from pykbroker.config.zookeeper_variables import is_zookeeper_variable
 from pykbroker.errors import ConfigError, StartError
 from pykbroker.machine.children import Child, Fork, spawn
 
-LONGEST_STOP_S = 15.0  # of one broker; then it is killed
-PATIENCE_MS = 60_000  # of a start; the server of the znodes may be busy but not missing
-REPLICAS = 3  # of a topic, if there are so many brokers
-LONGEST_LINE = 64 * 1024
+STOP_TIMEOUT_S = 15.0  # for each broker, before it is killed
+CONNECTION_TIMEOUT_MS = 60_000  # The metadata server may be slow to start, but must not be missing.
+REPLICATION_FACTOR = 3  # the default, if there are enough brokers
+MAX_LINE_BYTES = 64 * 1024
 
 
 class Plan(NamedTuple):
-    """What the command line says. sets: settings of all brokers, "name=value" each."""
+    """The command-line options. `sets` holds NAME=VALUE settings for all brokers."""
 
     brokers: int
     listen: str
@@ -33,31 +33,36 @@ class Plan(NamedTuple):
     schema_registry: str | None = None
 
     def metrics_of(self, number: int) -> str | None:
-        """Where that broker tells its metrics: on the next port but so many."""
+        """Return a broker's metrics address. Brokers use consecutive ports."""
         if self.metrics is None:
             return None
         host, colon, port = self.metrics.rpartition(":")
         if not (port.isascii() and port.isdigit()):
-            raise ConfigError("--metrics", self.metrics, "not a port, nor HOST:PORT; give for example 9308")
+            raise ConfigError("--metrics", self.metrics, "expected a port or HOST:PORT, such as 9308")
         return f"{host}{colon}{int(port) + number if int(port) else 0}"
 
     def environ(self) -> dict[str, str]:
-        """What fits a cluster, unless the environment or --set say otherwise."""
-        replicas = min(REPLICAS, self.brokers)
-        ours = {
+        """Return the environment for the children, with defaults that suit a cluster. --set overrides them."""
+        replicas = min(REPLICATION_FACTOR, self.brokers)
+        defaults = {
             "KAFKA_DEFAULT_REPLICATION_FACTOR": replicas,
             "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR": replicas,
             "KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR": replicas,
             "KAFKA_TRANSACTION_STATE_LOG_MIN_ISR": min(2, replicas),
             "KAFKA_ZOOKEEPER_SESSION_TIMEOUT_MS": 6000,
-            "KAFKA_ZOOKEEPER_CONNECTION_TIMEOUT_MS": PATIENCE_MS,
+            "KAFKA_ZOOKEEPER_CONNECTION_TIMEOUT_MS": CONNECTION_TIMEOUT_MS,
         }
-        return {name: str(value) for name, value in ours.items()} | os.environ
+        return {name: str(value) for name, value in defaults.items()} | os.environ
 
 
 class ClusterProcess:
-    """One process. name: for people. listen: HOST:PORT, with the real port once it has been ready. arguments: those of
-    `pykbroker` for that address. id: of a broker; -1: it is none.
+    """One child process.
+
+    Args:
+        name: Its name in messages.
+        listen: HOST:PORT. Once the process has been ready, the attribute holds the actual port.
+        arguments: Returns the arguments of `pykbroker` for an address.
+        id: The broker ID, or -1 for other processes.
     """
 
     def __init__(
@@ -66,41 +71,40 @@ class ClusterProcess:
         self.name, self.listen, self.id = name, listen, id
         self.process: Child | None = None
         self._arguments, self._environ = arguments, plan.environ()
-        if (
-            arguments(listen)[0] == "zookeeper"
-        ):  # The variables describe the brokers, or some other ZooKeeper.
+        if arguments(listen)[0] == "zookeeper":
+            # These variables describe the brokers, or some other ZooKeeper.
             self._environ = {
                 name: value for name, value in self._environ.items() if not is_zookeeper_variable(name)
             }
-        self._has_begun = False  # it was forked, and has not been heard of
+        self._is_forked = False  # forked, but not yet awaited by `start`
 
     def begin(self, fork: Fork) -> None:
-        """Begins the first start, before a loop runs here."""
+        """Fork the process for its first start. This must happen before an event loop runs."""
         arguments = self._arguments(self.listen)
         self.process = fork(
             f"pykbroker-{'zk' if self.id < 0 else self.id}",
             lambda ready_fd: cli.main([*arguments, f"--ready-fd={ready_fd}"]),
             self._environ,
         )
-        self._has_begun = True
+        self._is_forked = True
 
     async def start(self) -> Child:
-        """Returns when it is ready."""
-        if not self._has_begun:
+        """Start the process unless it has been forked, and wait until it is ready."""
+        if not self._is_forked:
             self.process = await spawn(self._arguments(self.listen), self._environ)
-        self._has_begun = False
+        self._is_forked = False
         process = self.process
         assert process is not None
         address = await process.ready()
         if not address:
-            said = bytes(await process.stderr.receive_some()).decode(errors="replace").strip()
-            reason = said.rpartition("\n")[2].removeprefix("pykbroker: ")
+            stderr = bytes(await process.stderr.receive_some()).decode(errors="replace").strip()
+            reason = stderr.rpartition("\n")[2].removeprefix("pykbroker: ")
             raise StartError(f"{self.name} cannot start: {reason}", await process.wait())
         self.listen = address
         return process
 
-    async def end(self, longest_s: float = LONGEST_STOP_S) -> None:
-        """It is asked to, and killed when that takes too long."""
+    async def end(self, longest_s: float = STOP_TIMEOUT_S) -> None:
+        """Terminate the process, and kill it after the timeout."""
         process = self.process
         if process is None or process.returncode is not None:
             return
@@ -113,18 +117,18 @@ class ClusterProcess:
 
 
 class Lines:
-    """What `read` gives, line by line."""
+    """Splits the data that `read` returns into lines."""
 
     def __init__(self, read: Callable[[], Awaitable[bytes | bytearray]]) -> None:
         self._read = read
-        self._held = b""
+        self._buffer = b""
 
     async def next(self) -> str | None:
-        """None at the end."""
-        while b"\n" not in self._held and len(self._held) < LONGEST_LINE:
+        """Return the next line, or None at the end."""
+        while b"\n" not in self._buffer and len(self._buffer) < MAX_LINE_BYTES:
             data = await self._read()
             if not data:
                 return None
-            self._held += data
-        line, _, self._held = self._held.partition(b"\n")
+            self._buffer += data
+        line, _, self._buffer = self._buffer.partition(b"\n")
         return line.decode(errors="replace")

@@ -1,10 +1,11 @@
-"""`pykbroker cluster`: several brokers on one machine, and a server of their znodes, a process each.
+"""`pykbroker cluster`: several brokers and a metadata server on one machine, each in its own process.
 
-Start: all at once. They are ready when each broker knows all others. Who ends is started again, so that who kills one sees
-what clients notice of it. One that cannot start ends the cluster, but only at first: later the others go on, and it is tried
-again until it can.
-Stop: the brokers one after the other, the controller last, so that each can hand over what it leads; then the znodes.
-If this process is killed, the others go on without it.
+All processes start at once, and the cluster is ready when every broker knows all others. A process that exits is
+restarted, so users can kill one to see how clients react. A failure of the first start stops the cluster. Later
+failures are retried while the other processes continue.
+
+Shutdown stops the brokers one by one, with the controller last so that each can do a controlled shutdown, and then the
+metadata server. If this process is killed, its children keep running.
 """
 
 from __future__ import annotations
@@ -36,42 +37,44 @@ from pykbroker.text.addresses import bracketed
 
 logger = get_logger(__name__)
 
-RETRY_S = 2.0  # between two starts of a broker that has been there before
-TICK_MS = 500  # sessions may last from two ticks on
-LONGEST_ASKING_S = 2.0  # who the controller is, before a stop
+RESTART_BACKOFF_S = 2.0
+TICK_MS = 500  # The minimum session timeout is two ticks.
+CONTROLLER_LOOKUP_TIMEOUT_S = 2.0  # at shutdown
 
 
 def run(plan: Plan) -> int:
-    """Serves until SIGTERM (exit code 0), Ctrl-C (130) or SIGHUP (129)."""
+    """Run until SIGTERM (exit code 0), Ctrl-C (130) or SIGHUP (129)."""
     raise_open_files_limit()
     plan = plan._replace(data_dir=os.path.abspath(plan.data_dir))
     world = machine()
-    # A machine may have one of them alone.
+    # A machine may have only IPv4 or only IPv6.
     loopback = "[::1]" if ":" in listener_of(plan.listen).host else "127.0.0.1"
     port = bind_option(world.network, "--listen", f"{loopback}:0")
-    port.close()  # it is free
-    own = [f"--data-dir={plan.data_dir}/zk", f"--tick-ms={TICK_MS}", "--max-connections-per-ip=0"]
-    znodes = ClusterProcess(
+    port.close()  # It was bound only to find a free port.
+    arguments = [f"--data-dir={plan.data_dir}/zk", f"--tick-ms={TICK_MS}", "--max-connections-per-ip=0"]
+    metadata_server = ClusterProcess(
         plan,
-        "the server of the metadata",
+        "the metadata server",
         reached_at(port.host, port.port),
-        lambda listen: ["zookeeper", f"--listen={listen}", *own],
+        lambda listen: ["zookeeper", f"--listen={listen}", *arguments],
     )
-    brokers = brokers_of(plan, znodes.listen, world.files)
-    with endings_held_back():  # until `serve` hears them: they would leave brokers behind
+    brokers = broker_processes(plan, metadata_server.listen, world.files)
+    with endings_held_back():  # Until `serve` handles them, signals would leave the children running.
         try:
             if (fork := forking()) is not None:
-                for member in (znodes, *brokers):
+                for member in (metadata_server, *brokers):
                     member.begin(fork)
-            return run_loop(serve, plan, brokers, znodes, world)
+            return run_loop(serve, plan, brokers, metadata_server, world)
         finally:
-            for member in (*brokers, znodes):
+            for member in (*brokers, metadata_server):
                 if member.process is not None:
-                    member.process.kill()  # if it could not even be waited for
+                    member.process.kill()  # in case `serve` could not stop it
 
 
-async def serve(plan: Plan, brokers: list[ClusterProcess], znodes: ClusterProcess, world: World) -> int:
-    """The exit code."""
+async def serve(
+    plan: Plan, brokers: list[ClusterProcess], metadata_server: ClusterProcess, world: World
+) -> int:
+    """Supervise the processes until a signal arrives, and return the exit code."""
     exit_codes: list[int] = []
     stop = trio.Event()
 
@@ -83,7 +86,7 @@ async def serve(plan: Plan, brokers: list[ClusterProcess], znodes: ClusterProces
         async with trio.open_nursery() as nursery:
             await nursery.start(stop_on_signals, stopped)
             let_endings_through()
-            cluster = Processes(brokers, znodes, plan, world)
+            cluster = Supervisor(brokers, metadata_server, plan, world)
             async with trio.open_nursery() as running:
                 running.start_soon(cluster.run)
                 await stop.wait()
@@ -92,22 +95,25 @@ async def serve(plan: Plan, brokers: list[ClusterProcess], znodes: ClusterProces
             nursery.cancel_scope.cancel()
     finally:
         with trio.CancelScope(shield=True):
-            for member in (*brokers, znodes):
+            for member in (*brokers, metadata_server):
                 await member.end(longest_s=0)
     return exit_codes[0]
 
 
 def known_cluster_id(files: Files, data_dir: str, brokers: int) -> list[str]:
-    """As a setting, if the logs of a broker have one: where the znodes are lost, an empty broker would draw another."""
+    """Return the setting for the cluster ID in the brokers' logs, if any.
+
+    Without it, an empty broker could generate a new ID after the metadata has been lost.
+    """
     for number in range(brokers):
-        with suppress(OSError, StartError):  # the broker tells of that
-            found = read_meta_properties(files, f"{data_dir}/{number}/log") or {}
-            if "cluster.id" in found:
-                return [f"pykbroker.cluster.id={found['cluster.id']}"]
+        with suppress(OSError, StartError):  # The broker reports the error.
+            properties = read_meta_properties(files, f"{data_dir}/{number}/log") or {}
+            if "cluster.id" in properties:
+                return [f"pykbroker.cluster.id={properties['cluster.id']}"]
     return []
 
 
-def brokers_of(plan: Plan, znodes: str, files: Files) -> list[ClusterProcess]:
+def broker_processes(plan: Plan, metadata_server: str, files: Files) -> list[ClusterProcess]:
     name, host, port, _ = listener_of(plan.listen)
     scheme = f"{name}://" if "://" in plan.listen else ""
     sets = [*known_cluster_id(files, plan.data_dir, plan.brokers), *plan.sets]
@@ -116,45 +122,45 @@ def brokers_of(plan: Plan, znodes: str, files: Files) -> list[ClusterProcess]:
         options = {
             "--broker-id": number,
             "--data-dir": f"{plan.data_dir}/{number}",
-            "--zookeeper": znodes,
+            "--zookeeper": metadata_server,
             "--metrics": plan.metrics_of(number),
             "--log-level": plan.log_level,
         }
-        own = [f"{option}={value}" for option, value in options.items() if value is not None]
-        own += [f"--set={each}" for each in sets]
+        arguments = [f"{option}={value}" for option, value in options.items() if value is not None]
+        arguments += [f"--set={each}" for each in sets]
         return ClusterProcess(
             plan,
             f"broker {number}",
             f"{bracketed(host)}:{port + number if port else 0}",
-            lambda listen: ["serve", f"--listen={scheme}{listen}", *own],
+            lambda listen: ["serve", f"--listen={scheme}{listen}", *arguments],
             number,
         )
 
     return [*map(broker, range(plan.brokers))]
 
 
-class Processes:
-    """They are kept running."""
+class Supervisor:
+    """Starts the processes of the cluster, and restarts those that exit."""
 
     def __init__(
-        self, brokers: Sequence[ClusterProcess], znodes: ClusterProcess, plan: Plan, world: World
+        self, brokers: Sequence[ClusterProcess], metadata_server: ClusterProcess, plan: Plan, world: World
     ) -> None:
-        self._brokers, self._znodes = brokers, znodes
+        self._brokers, self._metadata_server = brokers, metadata_server
         self._plan = plan
         self._view = ClusterView(brokers, plan, world)
         self._registry: ClusterProcess | None = None
 
     async def run(self) -> None:
-        """Until cancelled. Raises: StartError if one of them cannot start at first."""
+        """Run until cancelled. Raise StartError if the first start of a process fails."""
         async with trio.open_nursery() as nursery:
             async with trio.open_nursery() as starting:
-                for member in (self._znodes, *self._brokers):
-                    starting.start_soon(nursery.start, self._keep, member)
+                for member in (self._metadata_server, *self._brokers):
+                    starting.start_soon(nursery.start, self._supervise, member)
             for broker in self._brokers:
-                while len((await self._view.of(broker)).brokers) < len(self._brokers):  # noqa: ASYNC110 - it is elsewhere
+                while len((await self._view.of(broker)).brokers) < len(self._brokers):  # noqa: ASYNC110 - polls another process
                     await trio.sleep(LOOK_AGAIN_S)
             bootstrap = ",".join(broker.listen for broker in self._brokers)
-            told = f"pykbroker: {len(self._brokers)} brokers are ready on {bootstrap}; data in {self._plan.data_dir}"
+            ready_line = f"pykbroker: {len(self._brokers)} brokers are ready on {bootstrap}; data in {self._plan.data_dir}"
             if (address := self._plan.schema_registry) is not None:
                 log_level = self._plan.log_level
                 self._registry = ClusterProcess(
@@ -163,53 +169,53 @@ class Processes:
                     address,
                     lambda listen: arguments_for(listen, bootstrap, log_level),
                 )
-                await nursery.start(self._keep, self._registry)
-                told += f"; schema registry at http://{self._registry.listen}"
+                await nursery.start(self._supervise, self._registry)
+                ready_line += f"; schema registry at http://{self._registry.listen}"
             config = load(None, self._plan.environ(), self._plan.sets, Options(self._plan.listen)).config
             if asks_for_security(config):
-                address = self._znodes.listen
+                address = self._metadata_server.listen
                 logger.warning(
                     "The metadata server at %s has no authentication: any local user %s", address, EXPOSED
                 )
-            say(told)
+            say(ready_line)
             tell_ready(self._plan.ready_fd, bootstrap)
             if self._plan.kill_one:
                 await kill_on_demand(self._brokers, self._view)
 
     async def stop(self) -> None:
-        """The schema registry, the brokers one after the other, the controller last; then the znodes."""
+        """Stop the schema registry, then the brokers with the controller last, and then the metadata server."""
         if self._registry is not None:
             await self._registry.end()
         controller = -1
-        with trio.move_on_after(LONGEST_ASKING_S):
+        with trio.move_on_after(CONTROLLER_LOOKUP_TIMEOUT_S):
             controller = await self._view.controller()
         for broker in sorted(self._brokers, key=lambda each: each.id == controller):
             await broker.end()
-        await self._znodes.end()
+        await self._metadata_server.end()
 
-    async def _keep(
+    async def _supervise(
         self, member: ClusterProcess, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
     ) -> None:
         process = await member.start()
         task_status.started()
         while True:
-            await pass_on(member, process)
+            await forward_log(member, process)
             exit_code = await process.wait()
-            logger.warning("%s has ended (%d) and is started again", member.name, exit_code)
-            process = await self._restarted(member)
+            logger.warning("Restarting %s, which exited with code %d", member.name, exit_code)
+            process = await self._restart(member)
 
-    async def _restarted(self, member: ClusterProcess) -> Child:
-        """As soon as it can start: the others go on meanwhile."""
+    async def _restart(self, member: ClusterProcess) -> Child:
+        """Start a process again, retrying until it is ready."""
         while True:
             try:
                 return await member.start()
             except StartError as error:
-                logger.error("%s; it is tried again", error)
-                await trio.sleep(RETRY_S)
+                logger.error("Retrying in %g s: %s", RESTART_BACKOFF_S, error)
+                await trio.sleep(RESTART_BACKOFF_S)
 
 
-async def pass_on(member: ClusterProcess, process: Child) -> None:
-    """What a broker logs, in this process's log, until it ends."""
+async def forward_log(member: ClusterProcess, process: Child) -> None:
+    """Copy a child's log lines to this process's log until the child exits."""
     lines = Lines(process.stderr.receive_some)
     while (line := await lines.next()) is not None:
         _time, level, text = (*line.split(maxsplit=2), "", "", "")[:3]

@@ -1,4 +1,4 @@
-"""What the brokers of `pykbroker cluster` say of their cluster."""
+"""Metadata requests to the brokers of `pykbroker cluster`."""
 
 from __future__ import annotations
 
@@ -22,28 +22,28 @@ LOOK_AGAIN_S = 0.03
 
 
 class ClusterView:
-    """members: who is asked."""
+    """The cluster as its brokers report it."""
 
     def __init__(self, members: Sequence[ClusterProcess], plan: Plan, world: World) -> None:
         self._members = members
         self._plan = plan
         self._world = world
-        self._ways: Ways | None = None  # until the first of them is asked
+        self._network: Ways | None = None  # created for the first request
 
     async def of(self, member: ClusterProcess) -> MetadataResponse:
-        """Raises: OSError."""
+        """Fetch the metadata from one broker. Raise OSError if it does not respond."""
         address = split_address(member.listen)
         assert address is not None
-        if self._ways is None:
-            self._ways = ways_to(self._plan, self._world)
-        peer = Peer(self._ways.connect, *address, CLIENT_ID)
+        if self._network is None:
+            self._network = inter_broker_network(self._plan, self._world)
+        peer = Peer(self._network.connect, *address, CLIENT_ID)
         try:
             return await peer.ask(METADATA, MetadataRequest(topics=None))
         finally:
             await peer.aclose()
 
     async def controller(self) -> int:
-        """As the first broker says that answers; -1 if none does."""
+        """Return the controller's ID according to the first broker that responds, or -1."""
         for member in self._members:
             try:
                 return (await self.of(member)).controller_id
@@ -52,13 +52,13 @@ class ClusterView:
         return -1
 
     async def present_controller(self) -> int:
-        """As soon as there is one: another is elected after the session of the last one has ended."""
-        while (controller := await self.controller()) < 0:  # noqa: ASYNC110 - it is elsewhere
+        """Wait until there is a controller, and return its ID. A new one is elected when the old one's session expires."""
+        while (controller := await self.controller()) < 0:  # noqa: ASYNC110 - polls another process
             await trio.sleep(LOOK_AGAIN_S)
         return controller
 
     async def without(self, victim: ClusterProcess) -> MetadataResponse:
-        """Metadata of the first other broker that answers: one that was killed before may still be on its way."""
+        """Fetch the metadata from any broker except `victim`. Another broker may still be restarting, so retry."""
         while True:
             for other in self._members:
                 if other is not victim:
@@ -67,12 +67,12 @@ class ClusterView:
             await trio.sleep(LOOK_AGAIN_S)
 
 
-def ways_to(plan: Plan, world: World) -> Ways:
-    """To the brokers, as they talk to each other. They have started by these settings, so these are right."""
+def inter_broker_network(plan: Plan, world: World) -> Ways:
+    """Return a network that connects as the brokers connect to each other. They have already validated the settings."""
     config = load(None, plan.environ(), plan.sets, Options(plan.listen)).config
-    between = between_brokers(config)
-    if between.protocol == "PLAINTEXT":
+    inter_broker = between_brokers(config)
+    if inter_broker.protocol == "PLAINTEXT":
         return world.network
     from pykbroker.server.peers.secured import ways_of_client
 
-    return ways_of_client(config, between, world, CLIENT_ID)
+    return ways_of_client(config, inter_broker, world, CLIENT_ID)

@@ -1,1 +1,1 @@
-"""Files that `pykbroker export` writes and `pykbroker import` reads: JSON, CSV, Parquet, and segments of Kafka's."""
+"""The file formats of `pykbroker export` and `pykbroker import`: JSON, CSV, Parquet and Kafka's log segments."""

@@ -1,9 +1,9 @@
-"""Records as spreadsheets and databases write them: CSV, whose first line names the fields, `value` among them.
+"""Records in CSV, as spreadsheets and databases write them. The header line names the fields, and must include `value`.
 
     key;value;timestamp
     42;"a book; used";2026-02-01 10:00
 
-All of it is text. An empty key is none; an empty value may be an empty text or none, and is refused.
+Keys and values are text. An empty key is null. An empty value could be an empty string or null, so it is rejected.
 """
 
 from __future__ import annotations
@@ -20,23 +20,25 @@ from pykbroker.text.words import unquoted
 SEPARATORS = ",;\t"
 
 
-def separator_of(first: str) -> str | None:
-    """By the line with the names; None: no field is called `value`."""
-    return next((each for each in SEPARATORS if "value" in names_in(first, each)), None)
+def separator_of(header: str) -> str | None:
+    """Detect the separator from the header line. Return None if no column is called `value`."""
+    return next((each for each in SEPARATORS if "value" in column_names(header, each)), None)
 
 
-def names_in(first: str, separator: str) -> list[str]:
-    return [own_name(unquoted(name)) for name in first.split(separator)]
+def column_names(header: str, separator: str) -> list[str]:
+    return [own_name(unquoted(name)) for name in header.split(separator)]
 
 
-def documents_in(lines: Iterable[str], separator: str, longest: int) -> Iterator[tuple[int, dict[str, Any]]]:
-    """Each with its last line. longest: so many characters may a field have. Raises: ValueError, which names the line."""
-    csv.field_size_limit(longest)
+def documents_in(
+    lines: Iterable[str], separator: str, max_field_chars: int
+) -> Iterator[tuple[int, dict[str, Any]]]:
+    """Yield each row as a document, with the number of its last line. Raise ValueError, which names the line."""
+    csv.field_size_limit(max_field_chars)
     source = iter(lines)
-    first = next(source)
-    has_blanks = f"{separator} " in first  # then they are no part of what stands behind them
-    rows = csv.reader(source, delimiter=separator, strict=True, skipinitialspace=has_blanks)
-    names = names_in(first, separator)
+    header = next(source)
+    has_spaces = f"{separator} " in header  # Then a space after a separator is not part of the field.
+    rows = csv.reader(source, delimiter=separator, strict=True, skipinitialspace=has_spaces)
+    names = column_names(header, separator)
     while True:
         try:
             row = next(rows, None)
@@ -52,17 +54,16 @@ def documents_in(lines: Iterable[str], separator: str, longest: int) -> Iterator
 
 
 def csv_document(names: list[str], row: list[str]) -> dict[str, Any]:
-    """Raises: ValueError."""
     if len(row) != len(names):
-        helps = "a text with a separator in it stands in double quotes"
-        raise ValueError(f"it has {len(row)} fields, and the first line has {len(names)} names; {helps}")
-    found: dict[str, Any] = {name: text for name, text in zip(names, row, strict=True) if text}
-    if "value" not in found:
-        two = 'an empty text ({"value": ""}) or none ({"value": null}), which deletes its key'
-        raise ValueError(f"its value is empty, which may be {two}; write JSON lines")
+        hint = "put text that contains the separator in double quotes"
+        raise ValueError(f"it has {len(row)} fields, but the header has {len(names)}; {hint}")
+    document: dict[str, Any] = {name: text for name, text in zip(names, row, strict=True) if text}
+    if "value" not in document:
+        meanings = 'an empty string ({"value": ""}) or a tombstone ({"value": null})'
+        raise ValueError(f"its value is empty, which could be {meanings}; use JSON Lines instead")
     for name in NUMBERS:
         with suppress(ValueError):
-            found[name] = float(found.get(name, "none"))
-    if "headers" in found:
-        found["headers"] = json_of(found["headers"])
-    return found
+            document[name] = float(document.get(name, "none"))
+    if "headers" in document:
+        document["headers"] = json_of(document["headers"])
+    return document

@@ -1,4 +1,4 @@
-"""What `pykbroker import` reads: JSON, Parquet or segments, as pieces of partitions."""
+"""The input of `pykbroker import`: detection of its format, and reading it as chunks of records."""
 
 from __future__ import annotations
 
@@ -24,36 +24,36 @@ from wire.records.json_lines import record_of
 from wire.records.record import Record
 
 READ_BYTES = 1 << 20
-LONGEST_LINE = 128 << 20  # bytes; a whole file may stand on one, which is no record then
-AT_ONCE = 1000  # records of a document
+LONGEST_LINE = 128 << 20  # A whole JSON document may be on one line.
+AT_ONCE = 1000  # for multi-line documents
 
-OWN = b'"timestamp_type"'
-"""What only an export has."""
-PARQUET = b"PAR1"
-NOTHING = b" \t\r\n\f\x1a"
-"""Signs of an empty line; DOS ends a file with the last one."""
-UNPACKING = {
+EXPORT_MARKER = b'"timestamp_type"'
+"""A field that marks the output of `pykbroker export`."""
+PARQUET_MAGIC = b"PAR1"
+BLANK = b" \t\r\n\f\x1a"
+"""The characters of a blank line. DOS ends a file with the last one."""
+DECOMPRESSORS = {
     b"\x1f\x8b": "gunzip -c",
     b"\x28\xb5\x2f\xfd": "zstd -dc",
     b"\xfd7zXZ": "xz -dc",
     b"BZh": "bzip2 -dc",
 }
-"""How a compressed file begins -> what opens it."""
-NOT_READ = {
-    PARQUET: "Parquet is read from a file alone; give its name",
+"""Maps the magic bytes of compressed files to the command that decompresses them."""
+UNSUPPORTED_FORMATS = {
+    PARQUET_MAGIC: "Parquet cannot be read from standard input; give the file's name",
     b"PK\x03\x04": "it is a ZIP file or a workbook; unpack it, or save it as CSV",
-    b"Obj\x01": "it is Avro; save it as Parquet or JSON lines",
-    b"ORC": "it is ORC; save it as Parquet or JSON lines",
-    b"ARROW1": "it is Arrow; save it as Parquet or JSON lines",
+    b"Obj\x01": "it is Avro; save it as Parquet or JSON Lines",
+    b"ORC": "it is ORC; save it as Parquet or JSON Lines",
+    b"ARROW1": "it is Arrow; save it as Parquet or JSON Lines",
 }
-"""How a file begins -> why it is not read."""
+"""Maps the magic bytes of unsupported files to the error message."""
 
-Numbered = tuple[int, Any]
-"""A line, and the JSON that begins there."""
+NumberedValue = tuple[int, Any]
+"""A line number, and the JSON value that begins there."""
 
 
 def read_source(path: str, topic: str) -> Iterator[Piece]:
-    """path: `-` for standard input. topic: which, where the source has several."""
+    """Read a file, a directory of segments, or `-` for standard input. `topic` selects among the topics of a directory."""
     try:
         if path == "-":
             yield from read_records_file(cast(BufferedReader, sys.stdin.buffer), path, topic)
@@ -73,141 +73,145 @@ def read_source(path: str, topic: str) -> Iterator[Piece]:
 
 
 def read_records_file(file: BufferedReader, path: str, topic: str) -> Iterator[Piece]:
-    """Raises: OSError."""
-    begins = file.peek(READ_BYTES)
-    if begins.startswith(PARQUET) and path != "-":
+    """Read Parquet, JSON or CSV from an open file."""
+    head = file.peek(READ_BYTES)
+    if head.startswith(PARQUET_MAGIC) and path != "-":
         from pykbroker.cli.record_files.parquet_file import read_parquet
 
         yield from read_parquet(path)
         return
     name = "standard input" if path == "-" else path
-    for sign, tool in UNPACKING.items():
-        if begins.startswith(sign):
-            helps = f"`{tool} {path} | pykbroker import - --topic {topic}` reads it"
-            raise Failed(f"{name}: it is compressed; {helps}")
-    for sign, why in NOT_READ.items():
-        if begins.startswith(sign):
-            raise Failed(f"{name}: {why}")
-    if OWN not in begins and file.seekable():
-        here = file.tell()  # a script may have read the first lines of its input
+    for magic, tool in DECOMPRESSORS.items():
+        if head.startswith(magic):
+            hint = f"`{tool} {path} | pykbroker import - --topic {topic}` reads it"
+            raise Failed(f"{name}: it is compressed; {hint}")
+    for magic, reason in UNSUPPORTED_FORMATS.items():
+        if head.startswith(magic):
+            raise Failed(f"{name}: {reason}")
+    if EXPORT_MARKER not in head and file.seekable():
+        position = file.tell()  # A script may already have read the first lines of standard input.
         for _ in read_text(file, name, topic):
-            pass  # what others have made is looked through before any of it is written
-        file.seek(here)
+            pass  # Validate a file from another tool before any of it is written.
+        file.seek(position)
     yield from read_text(file, name, topic)
 
 
 def read_text(file: BufferedReader, name: str, topic: str) -> Iterator[Piece]:
-    """Raises: Failed, which names the line."""
+    """Read JSON Lines, JSON documents or CSV. Errors name the line."""
     now_ms = SystemClock().now_ms()
-    pieces = numbered_blocks(InputLines(lambda _: file.read1(READ_BYTES), LONGEST_LINE))
+    blocks = numbered_blocks(InputLines(lambda _: file.read1(READ_BYTES), LONGEST_LINE))
     try:
-        first = next(pieces, [])
-        pieces = chain([first], pieces)
-        if not first or has_records_on_lines(first[0][1]):
-            for lines in pieces:
-                yield from line_pieces(lines, name, now_ms)
+        first = next(blocks, [])
+        blocks = chain([first], blocks)
+        if not first or is_json_lines(first[0][1]):
+            for lines in blocks:
+                yield from line_chunks(lines, name, now_ms)
             return
         begin, line = first[0]
-        texts = texts_of(chain.from_iterable(pieces))
+        texts = texts_of(chain.from_iterable(blocks))
         if line.lstrip()[:1] in (b"{", b"["):
             documents = values_of(texts, LONGEST_LINE, begin)
         else:
             separator = require_separator(line, begin, topic)
             rows = documents_in(texts, separator, LONGEST_LINE)
             documents = ((begin + number - 1, document) for number, document in rows)
-        yield from in_parts(documents, name, now_ms)
+        yield from document_chunks(documents, name, now_ms)
     except ValueError as error:
         raise Failed(f"{name}, {error}") from None
 
 
 def numbered_blocks(lines: InputLines) -> Iterator[list[tuple[int, bytes]]]:
-    """As they come, without empty ones at the beginning. Raises: ValueError."""
-    has_begun = False
+    """Yield blocks of numbered lines as they arrive, without leading blank lines. Raise ValueError."""
+    has_started = False
     while not lines.is_at_end:
         number = lines.count
-        found = [*enumerate(lines.more(), number + 1)]
-        if not has_begun:
-            found = [*dropwhile(lambda each: not each[1].strip(), found)]
-            has_begun = bool(found)
-        if found:
-            yield found
+        block = [*enumerate(lines.more(), number + 1)]
+        if not has_started:
+            block = [*dropwhile(lambda each: not each[1].strip(), block)]
+            has_started = bool(block)
+        if block:
+            yield block
 
 
-def has_records_on_lines(first: bytes) -> bool:
-    """Whether a line holds all of its JSON; else the whole file is a document, or several."""
+def is_json_lines(first: bytes) -> bool:
+    """Return whether the first line is a complete JSON object, rather than the start of a multi-line document."""
     try:
         return isinstance(loads(first), dict)
     except (ValueError, RecursionError):
-        # One that is only wrong is told as such.
+        # Treat a malformed object as a line too, so that the error is about that line.
         return first.rstrip().endswith(b"}") and first.lstrip().startswith(b"{")
 
 
-def require_separator(names: bytes, line: int, topic: str) -> str:
-    """Of CSV. Raises: ValueError, which says what else it looks like."""
-    found = separator_of(names.decode(errors="replace"))
-    if found is None:
-        looks = "CSV, but no field is called `value`" if re.search(rb"\w *[\"']?[,;\t]", names) else "text"
-        other = f"`pykbroker produce {topic}` makes a record of each line, as it stands"
-        raise ValueError(
-            f'line {line}: this is {looks}; give lines such as {{"key": "42", "value": "a book"}}; {other}'
+def require_separator(header: bytes, line: int, topic: str) -> str:
+    """Return the separator of a CSV header. Otherwise raise a ValueError that says what the line looks like."""
+    separator = separator_of(header.decode(errors="replace"))
+    if separator is None:
+        description = (
+            "CSV without a `value` column" if re.search(rb"\w *[\"']?[,;\t]", header) else "plain text"
         )
-    return found
+        alternative = f"`pykbroker produce {topic}` writes each line as a record"
+        raise ValueError(
+            f'line {line}: this is {description}; give lines such as {{"key": "42", "value": "a book"}}; {alternative}'
+        )
+    return separator
 
 
-def in_parts(values: Iterable[Numbered], name: str, now_ms: int) -> Iterator[Piece]:
-    """Of documents that go over several lines. Raises: ValueError."""
-    part: list[Numbered] = []
+def document_chunks(values: Iterable[NumberedValue], name: str, now_ms: int) -> Iterator[Piece]:
+    """Convert the values of multi-line documents to chunks."""
+    part: list[NumberedValue] = []
     for each in values:
         part.append(each)
         if len(part) == AT_ONCE:
-            yield from records_in(part, name, now_ms)
+            yield from convert_documents(part, name, now_ms)
             part = []
-    yield from records_in(part, name, now_ms)
+    yield from convert_documents(part, name, now_ms)
 
 
-def line_pieces(lines: Sequence[tuple[int, bytes]], name: str, now_ms: int) -> Iterator[Piece]:
-    """Raises: Failed, and what stands before the line with the mistake counts."""
-    lines = [each for each in lines if each[1].strip(NOTHING)]
-    documents = read_at_once([line for _, line in lines])
+def line_chunks(lines: Sequence[tuple[int, bytes]], name: str, now_ms: int) -> Iterator[Piece]:
+    """Convert JSON Lines to chunks. The records before a malformed line are yielded before the error is raised."""
+    lines = [each for each in lines if each[1].strip(BLANK)]
+    documents = parse_as_array([line for _, line in lines])
     if documents is not None:
-        yield from records_in(zip([number for number, _ in lines], documents, strict=True), name, now_ms)
+        yield from convert_documents(
+            zip([number for number, _ in lines], documents, strict=True), name, now_ms
+        )
         return
-    found: list[Numbered] = []
+    parsed: list[NumberedValue] = []
     failure = None
     for number, line in lines:
         try:
-            found.append((number, json_of(line.decode("utf-8-sig"), number)))
+            parsed.append((number, json_of(line.decode("utf-8-sig"), number)))
         except UnicodeDecodeError:
-            failure = f"line {number}: it is not in UTF-8; save the file so"
+            failure = f"line {number}: it is not valid UTF-8; save the file as UTF-8"
             break
         except ValueError as error:
             failure = str(error)
             break
-    yield from records_in(found, name, now_ms)
+    yield from convert_documents(parsed, name, now_ms)
     if failure is not None:
         raise Failed(f"{name}, {failure}")
 
 
-def records_in(documents: Iterable[Numbered], name: str, now_ms: int) -> Iterator[Piece]:
-    found: dict[int | None, list[Record]] = defaultdict(list)
-    of_brokers = set()
+def convert_documents(documents: Iterable[NumberedValue], name: str, now_ms: int) -> Iterator[Piece]:
+    by_partition: dict[int | None, list[Record]] = defaultdict(list)
+    append_time_partitions = set()
     failure = None
     for number, document in documents:
         try:
-            partition, record, has_broker_time = record_of(own_form(document), now_ms)
+            partition, record, is_append_time = record_of(own_form(document), now_ms)
         except ValueError as error:
             failure = Failed(f"{name}, line {number}: {error}")
-            break  # what stands before it counts, so that the number tells how far this went
-        found[partition].append(record)
-        if has_broker_time:
-            of_brokers.add(partition)
-    yield from together(found, of_brokers)
+            break  # Yield the earlier records, so that the line number shows how far the import got.
+        by_partition[partition].append(record)
+        if is_append_time:
+            append_time_partitions.add(partition)
+    yield from together(by_partition, append_time_partitions)
     if failure is not None:
         raise failure
 
 
-def read_at_once(lines: Sequence[bytes]) -> list[Any] | None:
-    """As one array, which takes half the time. None: some line is not right by itself."""
+def parse_as_array(lines: Sequence[bytes]) -> list[Any] | None:
+    """Parse lines as one JSON array, which takes half the time. Return None if a line is not one valid value."""
     try:
         documents = loads(b"[%b]" % b",".join(lines))
     except (ValueError, RecursionError):

@@ -1,8 +1,8 @@
-"""Records as other tools write them to JSON and Parquet, brought into the form of `pykbroker export`.
+"""Conversion of records that other tools wrote as JSON or Parquet to the format of `pykbroker export`.
 
-kcat -J         payload, ts and tstype, and names and values of headers in one list
-rpk, Spark      headers have a `key`; the kind of timestamp may be a number
-pandas, people  Key, Timestamp; times in seconds, microseconds or as text; whole numbers as 1.0
+kcat -J         payload, ts and tstype; header names and values alternate in one list
+rpk, Spark      headers have a `key`; the timestamp type may be a number
+pandas, people  Key, Timestamp; times in seconds, microseconds or text; integers as 1.0
 """
 
 from __future__ import annotations
@@ -17,58 +17,62 @@ from pykbroker.text.times import ms_of, time_of
 from wire.records.batch import NO_TIMESTAMP
 from wire.records.json_lines import APPENDED, CREATED, FIELDS
 
-OTHER_NAMES = {"payload": "value", "ts": "timestamp", "tstype": "timestamp_type", "broker": ""}
-"""Without signs between the words. "": it says nothing of the record."""
-KINDS = {"create": CREATED, "createtime": CREATED, "0": CREATED} | dict.fromkeys(
+FIELD_ALIASES = {"payload": "value", "ts": "timestamp", "tstype": "timestamp_type", "broker": ""}
+"""Maps other tools' field names, without separators, to ours. An empty name means that the field is ignored."""
+TIMESTAMP_TYPES = {"create": CREATED, "createtime": CREATED, "0": CREATED} | dict.fromkeys(
     ("logappend", "logappendtime", "append", "1"), APPENDED
 )
 NUMBERS = "partition", "offset"
-SHOWN = 40  # characters
+MAX_EXCERPT_CHARS = 40
 
 
 @cache
 def own_name(name: str) -> str:
-    """The field that is meant, or the name itself where none is."""
-    letters = letters_of(name)
-    return OTHER_NAMES.get(letters) or next((each for each in FIELDS if letters_of(each) == letters), name)
+    """Return our name for a field, or the name itself if it is unknown."""
+    letters = strip_separators(name)
+    return FIELD_ALIASES.get(letters) or next(
+        (each for each in FIELDS if strip_separators(each) == letters), name
+    )
 
 
-def letters_of(name: str) -> str:
+def strip_separators(name: str) -> str:
     return name.lower().replace("_", "").replace(" ", "").replace("-", "")
 
 
 def own_form(document: Any) -> Any:
-    """What `record_of` takes; what is no record stays as it is. Raises: ValueError."""
+    """Convert a document to the format of an export. Return other JSON values unchanged. Raise ValueError."""
     if not isinstance(document, dict) or ("timestamp_type" in document and document.keys() <= FIELDS):
-        return document  # the timestamp of an export is what it is, whatever year that gives
-    found: dict[str, Any] = {}
+        return document  # An export's timestamp is in milliseconds, whichever year that gives.
+    fields: dict[str, Any] = {}
     for name, value in document.items():
-        if own_name(name) in found:
-            raise ValueError(f"it has {own_name(name)} twice, the second time as {name!r}")
-        if OTHER_NAMES.get(letters_of(name)) != "":
-            found[own_name(name)] = value
-    if "value" not in found:
-        other = "`pykbroker produce` makes a record of each line, as it stands"
+        if own_name(name) in fields:
+            raise ValueError(f"it has the field {own_name(name)} twice, the second time as {name!r}")
+        if FIELD_ALIASES.get(strip_separators(name)) != "":
+            fields[own_name(name)] = value
+    if "value" not in fields:
+        alternative = "`pykbroker produce` writes each line as a record"
         raise ValueError(
-            f'this is not a record; expected an object such as {{"key": "42", "value": "a book"}}; {other}'
+            f'this is not a record; expected an object such as {{"key": "42", "value": "a book"}}; {alternative}'
         )
     for name in NUMBERS:
-        if type(found.get(name)) is float and found[name].is_integer():
-            found[name] = int(found[name])
-    kind = found.get("timestamp_type")
-    if "timestamp" in found:
-        found["timestamp"] = time_in(found["timestamp"], is_in_ms=kind is not None)
-    if kind is not None:
-        found["timestamp_type"] = kind_in(kind)
-    if found.get("headers"):
-        found["headers"] = [{"name": name, "value": value} for name, value in headers_in(found["headers"])]
-    return found
+        if type(fields.get(name)) is float and fields[name].is_integer():
+            fields[name] = int(fields[name])
+    timestamp_type = fields.get("timestamp_type")
+    if "timestamp" in fields:
+        fields["timestamp"] = time_in(fields["timestamp"], is_in_ms=timestamp_type is not None)
+    if timestamp_type is not None:
+        fields["timestamp_type"] = kind_in(timestamp_type)
+    if fields.get("headers"):
+        fields["headers"] = [{"name": name, "value": value} for name, value in headers_in(fields["headers"])]
+    return fields
 
 
 def time_in(value: Any, is_in_ms: bool) -> Any:
-    """Milliseconds since 1970; a text without a zone is in UTC. is_in_ms: Kafka's own clients have written it.
+    """Convert a timestamp to milliseconds. Text without a time zone is in UTC, and raises ValueError if it is not a
+    time.
 
-    What is no time stays as it is. Raises: ValueError.
+    `is_in_ms` means that a Kafka client wrote it, so the unit is not guessed. Values of other types are returned
+    unchanged.
     """
     if value is None:
         return NO_TIMESTAMP
@@ -76,37 +80,35 @@ def time_in(value: Any, is_in_ms: bool) -> Any:
         try:
             return time_of(value, 0, UTC)
         except ValueError as error:
-            raise ValueError(f"timestamp {shortened(value, SHOWN)!r}: {error}") from None
+            raise ValueError(f"timestamp {shortened(value, MAX_EXCERPT_CHARS)!r}: {error}") from None
     if is_in_ms or type(value) not in (int, float):
         return value
-    found = ms_of(value)
-    return value if found is None else found
+    milliseconds = ms_of(value)
+    return value if milliseconds is None else milliseconds
 
 
 def kind_in(value: Any) -> str:
-    """Raises: ValueError."""
-    found = KINDS.get(letters_of(str(value)))
-    if found is None:
-        raise ValueError(f"the type of its timestamp is {value!r}; give {CREATED} or {APPENDED}")
-    return found
+    timestamp_type = TIMESTAMP_TYPES.get(strip_separators(str(value)))
+    if timestamp_type is None:
+        raise ValueError(f"its timestamp type is {value!r}; give {CREATED} or {APPENDED}")
+    return timestamp_type
 
 
 def headers_in(value: Any) -> list[tuple[Any, Any]]:
-    """Names and values, whichever way they are put together. Raises: ValueError."""
+    """Return the names and values of headers in any supported layout. Raise ValueError for other layouts."""
     if isinstance(value, Mapping):
         return [*value.items()]
     if isinstance(value, list):
         if all(isinstance(each, Mapping) for each in value):
-            return [header_parts(each) for each in value]
+            return [parse_header(each) for each in value]
         if all(isinstance(each, list | tuple) and len(each) == 2 for each in value):
             return [(name, content) for name, content in value]
         if len(value) % 2 == 0 and all(each is None or isinstance(each, str) for each in value):
             return [*zip(value[::2], value[1::2], strict=True)]
-    raise ValueError('its headers are no list of {"name": ..., "value": ...}')
+    raise ValueError('its headers are not a list of {"name": ..., "value": ...}')
 
 
-def header_parts(header: Mapping[str, Any]) -> tuple[Any, Any]:
-    """Raises: ValueError."""
+def parse_header(header: Mapping[str, Any]) -> tuple[Any, Any]:
     letters = {name.lower(): value for name, value in header.items()}
     for name in ("name", "key"):
         if letters.keys() == {name, "value"}:

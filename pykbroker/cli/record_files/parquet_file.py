@@ -1,4 +1,4 @@
-"""Records as Parquet, one a row. pyarrow does it, which the extra `parquet` brings."""
+"""Records in Parquet, one per row. This needs pyarrow, from the `parquet` extra."""
 
 from __future__ import annotations
 
@@ -15,26 +15,26 @@ from wire.records.batch import NO_TIMESTAMP
 from wire.records.json_lines import APPENDED, CREATED, FIELDS, MOST, MOST_PARTITION, whole_number
 from wire.records.record import Header, Record
 
-ROWS = 65_536
-"""So many are written together, or fewer if they are large."""
-BYTES = 64 * 1024 * 1024
+MAX_ROW_GROUP_ROWS = 65_536
+"""The size of a row group, which is smaller if the values are large."""
+MAX_ROW_GROUP_BYTES = 64 * 1024 * 1024
 READ_ROWS = 10_000
 
 
-def arrow() -> Any:
+def import_pyarrow() -> Any:
     try:
         import pyarrow
         import pyarrow.parquet
     except ImportError:
         from pykbroker.machine.installing import to_add_extra
 
-        helps = f"`{to_add_extra('parquet')}` brings it; JSON lines and segments need nothing"
-        raise Failed(f"Parquet needs pyarrow, which is not installed; {helps}") from None
+        hint = f"install it with `{to_add_extra('parquet')}`, or use JSON Lines or segments"
+        raise Failed(f"Parquet needs pyarrow, which is not installed; {hint}") from None
     return pyarrow
 
 
 def schema(pa: Any) -> Any:
-    """Bytes are binary, and text only where Kafka has text: no reader takes a value for a formula or a number."""
+    """Return the export's schema. Keys, values and headers are binary, so no reader takes them for formulas or numbers."""
     header = pa.struct([("name", pa.binary()), ("value", pa.binary())])
     return pa.schema(
         [
@@ -51,28 +51,27 @@ def schema(pa: Any) -> Any:
 
 
 class ParquetFile:
-    """Where an export writes."""
+    """An export to a Parquet file."""
 
     def __init__(self, path: str, topic: str) -> None:
-        """Raises: OSError."""
-        self._arrow = arrow()
+        self._arrow = import_pyarrow()
         self._topic = topic
         self._schema = schema(self._arrow)
         self._writer = self._arrow.parquet.ParquetWriter(path, self._schema, compression="zstd")
-        self._waiting: list[Found] = []
+        self._buffered: list[Found] = []
         self._bytes = 0
 
     def take_more(self, reader: RecordReader) -> int:
-        """Writes what comes next; how many records that was. Raises: OSError."""
-        found = reader.more()
-        self._waiting += found
-        self._bytes += sum(len(each.record.value or b"") for each in found)
-        if len(self._waiting) >= ROWS or self._bytes >= BYTES:
+        """Write the next records, and return their number."""
+        records = reader.more()
+        self._buffered += records
+        self._bytes += sum(len(each.record.value or b"") for each in records)
+        if len(self._buffered) >= MAX_ROW_GROUP_ROWS or self._bytes >= MAX_ROW_GROUP_BYTES:
             self._flush()
-        return len(found)
+        return len(records)
 
     def _flush(self) -> None:
-        pa, rows = self._arrow, self._waiting
+        pa, rows = self._arrow, self._buffered
         columns: list[list[Any]] = [
             [self._topic] * len(rows),
             [row.partition for row in rows],
@@ -91,116 +90,115 @@ class ParquetFile:
         ]
         arrays = [pa.array(column, field.type) for column, field in zip(columns, self._schema, strict=True)]
         self._writer.write_table(pa.Table.from_arrays(arrays, schema=self._schema))
-        self._waiting, self._bytes = [], 0
+        self._buffered, self._bytes = [], 0
 
     def close(self) -> None:
-        """Raises: OSError."""
         self._flush()
         self._writer.close()
 
 
 def read_parquet(path: str) -> Iterator[Piece]:
-    """Also files that others have written, if they have a column `value`. Raises: OSError."""
-    pa = arrow()
+    """Read an export, or any Parquet file with a `value` column."""
+    pa = import_pyarrow()
     now_ms = SystemClock().now_ms()
     try:
         file = pa.parquet.ParquetFile(path)
-        columns = columns_of(file.schema_arrow.names)
+        columns = map_columns(file.schema_arrow.names)
         for batch in file.iter_batches(READ_ROWS, columns=[*columns.values()]):
-            yield from table_pieces(pa, batch, columns, now_ms)
+            yield from table_chunks(pa, batch, columns, now_ms)
     except pa.ArrowException as error:
         raise Failed(f"{path}: {str(error).splitlines()[0]}") from error
     except ValueError as error:
         raise Failed(f"{path}: {error}") from None
 
 
-def columns_of(names: Sequence[str]) -> dict[str, str]:
-    """Field of a record -> the column that has it. Tells of those that have none. Raises: ValueError."""
-    found: dict[str, str] = {}
+def map_columns(names: Sequence[str]) -> dict[str, str]:
+    """Map record fields to columns, and report the columns that are ignored. Raise ValueError."""
+    columns: dict[str, str] = {}
     for name in names:
-        if own_name(name) in found:
+        if own_name(name) in columns:
             raise ValueError(
-                f"the columns {found[own_name(name)]!r} and {name!r} both are its {own_name(name)}"
+                f"the columns {columns[own_name(name)]!r} and {name!r} both stand for the field {own_name(name)}"
             )
-        found[own_name(name)] = name
-    if "value" not in found:
-        raise ValueError(f"it has no column `value`, but {', '.join(sorted(names))}")
-    others = [name for field, name in found.items() if field not in FIELDS and not name.startswith("__index")]
-    if others:
-        note(f"Only the value goes into a record; other columns are left out: {', '.join(others)}")
-    return {field: name for field, name in found.items() if field in FIELDS - {"topic"}}
+        columns[own_name(name)] = name
+    if "value" not in columns:
+        raise ValueError(f"it has no `value` column; its columns are {', '.join(sorted(names))}")
+    ignored = [
+        name for field, name in columns.items() if field not in FIELDS and not name.startswith("__index")
+    ]
+    if ignored:
+        note(f"Ignoring columns that are not record fields: {', '.join(ignored)}")
+    return {field: name for field, name in columns.items() if field in FIELDS - {"topic"}}
 
 
-def table_pieces(pa: Any, batch: Any, columns: Mapping[str, str], now_ms: int) -> Iterator[Piece]:
-    """Raises: ArrowException or ValueError where a column has another type."""
+def table_chunks(pa: Any, batch: Any, columns: Mapping[str, str], now_ms: int) -> Iterator[Piece]:
+    """Convert a batch of rows to chunks. Raise ArrowException or ValueError if a column has the wrong type."""
     count = len(batch)
 
     def column(name: str, values_of: Callable[[Any], list[Any]], default: Any) -> list[Any]:
         if name not in columns:
             return [default] * count
-        found = batch.column(columns[name])
-        return values_of(found)
+        array = batch.column(columns[name])
+        return values_of(array)
 
-    kinds = column(
+    timestamp_types = column(
         "timestamp_type",
         lambda found: [kind_in(CREATED if each is None else each) for each in found.to_pylist()],
         CREATED,
     )
-    has_kinds = "timestamp_type" in columns
+    has_timestamp_types = "timestamp_type" in columns
     found: dict[int | None, list[Record]] = defaultdict(list)
-    of_brokers = set()
+    append_time_partitions = set()
     rows = zip(
-        column("partition", lambda found: numbers_in(pa, found, "partition", 0, MOST_PARTITION), None),
-        column("offset", lambda found: numbers_in(pa, found, "offset", -1, MOST), -1),
-        column("timestamp", lambda found: times_in(pa, found, has_kinds), now_ms),
-        kinds,
-        column("key", lambda found: bytes_in(found, columns["key"]), None),
-        column("value", lambda found: bytes_in(found, columns["value"]), None),
-        column("headers", lambda found: list(map(headers_of, found.to_pylist())), ()),
+        column("partition", lambda found: integer_column(pa, found, "partition", 0, MOST_PARTITION), None),
+        column("offset", lambda found: integer_column(pa, found, "offset", -1, MOST), -1),
+        column("timestamp", lambda found: timestamp_column(pa, found, has_timestamp_types), now_ms),
+        timestamp_types,
+        column("key", lambda found: bytes_column(found, columns["key"]), None),
+        column("value", lambda found: bytes_column(found, columns["value"]), None),
+        column("headers", lambda found: list(map(convert_headers, found.to_pylist())), ()),
         strict=True,
     )
-    for partition, offset, timestamp, kind, key, value, headers in rows:
+    for partition, offset, timestamp, timestamp_type, key, value, headers in rows:
         found[partition].append(Record(-1 if offset is None else offset, timestamp, key, value, headers))
-        if kind == APPENDED:
-            of_brokers.add(partition)
-    yield from together(found, of_brokers)
+        if timestamp_type == APPENDED:
+            append_time_partitions.add(partition)
+    yield from together(found, append_time_partitions)
 
 
-def numbers_in(pa: Any, column: Any, name: str, least: int, most: int) -> list[int | None]:
-    """Raises: ArrowException, ValueError."""
-    found = column.cast(pa.int64()).to_pylist()
-    return [None if each is None else whole_number(each, name, least, most) for each in found]
+def integer_column(pa: Any, column: Any, name: str, minimum: int, maximum: int) -> list[int | None]:
+    values = column.cast(pa.int64()).to_pylist()
+    return [None if each is None else whole_number(each, name, minimum, maximum) for each in values]
 
 
-def times_in(pa: Any, column: Any, is_in_ms: bool) -> list[Any]:
-    """Milliseconds, as Kafka has them: what is finer is cut off. Raises: ArrowException, ValueError."""
+def timestamp_column(pa: Any, column: Any, is_in_ms: bool) -> list[Any]:
+    """Convert a column to milliseconds, dropping any finer precision."""
     if pa.types.is_timestamp(column.type) or pa.types.is_date(column.type):
         in_ms = column.cast(pa.timestamp("ms", tz="UTC"), safe=False)
         return [NO_TIMESTAMP if each is None else each for each in in_ms.cast(pa.int64()).to_pylist()]
-    found = [time_in(each, is_in_ms) for each in column.to_pylist()]
-    return [whole_number(each, "timestamp", NO_TIMESTAMP, MOST) for each in found]
+    values = [time_in(each, is_in_ms) for each in column.to_pylist()]
+    return [whole_number(each, "timestamp", NO_TIMESTAMP, MOST) for each in values]
 
 
-def bytes_in(column: Any, name: str) -> list[bytes | None]:
-    """Raises: ValueError, with both meanings of a number."""
-    found = column.to_pylist()
-    other = next((each for each in found if not isinstance(each, str | bytes | None)), None)
-    if type(other) in (int, float):
-        two = f"the text {str(other)!r}, or the bytes that a serializer makes of it"
+def bytes_column(column: Any, name: str) -> list[bytes | None]:
+    """Convert a text or binary column to bytes. Raise ValueError for other types, since a number is ambiguous."""
+    values = column.to_pylist()
+    invalid = next((each for each in values if not isinstance(each, str | bytes | None)), None)
+    if type(invalid) in (int, float):
+        meanings = f"the text {str(invalid)!r} or the bytes that a serializer would write"
         raise ValueError(
-            f"{name} is of the type {column.type}, so a record may get {two}; cast it to text or binary"
+            f"{name} has the type {column.type}, which could mean {meanings}; cast it to text or binary"
         )
-    if other is not None:
-        raise ValueError(f"{name} is of the type {column.type}; cast it to text or binary")
-    return [each.encode() if isinstance(each, str) else each for each in found]
+    if invalid is not None:
+        raise ValueError(f"{name} has the type {column.type}; cast it to text or binary")
+    return [each.encode() if isinstance(each, str) else each for each in values]
 
 
-def headers_of(value: Any) -> list[Header]:
-    """Raises: ValueError."""
-    found: list[Header] = []
+def convert_headers(value: Any) -> list[Header]:
+    headers: list[Header] = []
     for name, content in headers_in(value or []):
         if not isinstance(name, str | bytes) or not isinstance(content, str | bytes | None):
-            raise ValueError("the name of a header is no text, or its value is neither text nor binary")
+            raise ValueError("the name and the value of a header must be text or binary")
         text = name if isinstance(name, str) else name.decode("utf-8", "surrogateescape")
-        found.append((text, content.encode() if isinstance(content, str) else content))
-    return found
+        headers.append((text, content.encode() if isinstance(content, str) else content))
+    return headers

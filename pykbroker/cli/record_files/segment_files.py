@@ -1,11 +1,11 @@
-"""Segments: the files in which Kafka keeps a partition, as `pykbroker export` writes them and `pykbroker import` reads them.
+"""Kafka's log segments, as `pykbroker export` writes them and `pykbroker import` reads them.
 
-    DIR/orders-0/00000000000000000000.log      batches as they are stored, one after the other
+    DIR/orders-0/00000000000000000000.log      the batches exactly as they are stored
 
-That is the layout of a broker's data directory, so a broker can take the directories in, with offsets, gaps and
-transactions. Over the network a broker gives new offsets, takes no transactions that have ended, and no batch with gaps. So
-of aborted transactions nothing is imported, batches without gaps go out with their records as they are (also compressed),
-and others are built anew.
+This is the layout of a log directory, so a broker can adopt the directories with their offsets, gaps and transactions.
+Over the network, a broker assigns new offsets and accepts neither finished transactions nor batches with gaps. So an
+import skips aborted transactions, sends the records of batches without gaps unchanged (even if compressed), and
+rebuilds the other batches.
 """
 
 from __future__ import annotations
@@ -46,15 +46,18 @@ LOG_DIRECTORY = re.compile(r"(.+)-([0-9]+)")
 
 
 class SegmentFiles:
-    """Where an export writes. directories: partition -> where its segments are to be. ends: partition -> where to stop.
+    """An export to segments, with a directory and an end offset for each partition.
 
-    A batch is kept whole. with_ends: a transaction, too, so that a partition may go a little further than asked.
+    Batches are never split. With `completes_transactions`, a partition continues past its end offset until its open
+    transactions have ended.
     """
 
-    def __init__(self, directories: Mapping[int, str], ends: Mapping[int, int], with_ends: bool) -> None:
+    def __init__(
+        self, directories: Mapping[int, str], ends: Mapping[int, int], completes_transactions: bool
+    ) -> None:
         self._directories = directories
         self._ends = ends
-        self._with_ends = with_ends
+        self._completes_transactions = completes_transactions
         self._open: dict[int, IO[bytes]] = {}
         self._sizes: dict[int, int] = defaultdict(int)
         self._transactions: dict[int, set[int]] = defaultdict(set)
@@ -62,11 +65,11 @@ class SegmentFiles:
             os.makedirs(path)
 
     def take_more(self, reader: RecordReader) -> int:
-        """Writes what comes next; how many records that was. Raises: OSError."""
+        """Write the next batches, and return their record count."""
         count = 0
-        for number, since, data, _ in reader.fetch():
+        for number, fetch_offset, data, _ in reader.fetch():
             position = 0
-            open_ones = self._transactions[number]
+            open_transactions = self._transactions[number]
             while (size := peek_size(data, position, len(data))) and position + size <= len(data):
                 batch = data[position : position + size]
                 position += size
@@ -75,23 +78,22 @@ class SegmentFiles:
                     count += 1
                     continue
                 header = read_header(batch)
-                if header.last_offset < since:
+                if header.last_offset < fetch_offset:
                     continue
-                if header.base_offset >= self._ends[number] and not open_ones:
+                if header.base_offset >= self._ends[number] and not open_transactions:
                     break
                 if header.is_control:
-                    open_ones.discard(header.producer_id)
+                    open_transactions.discard(header.producer_id)
                 else:
                     count += header.count
-                    if header.is_transactional and self._with_ends:
-                        open_ones.add(header.producer_id)
+                    if header.is_transactional and self._completes_transactions:
+                        open_transactions.add(header.producer_id)
                 self._write(number, header.base_offset, batch)
-            if open_ones:
+            if open_transactions:
                 reader.go_on(number)
         return count
 
     def _write(self, number: int, offset: int, batch: bytes) -> None:
-        """Raises: OSError."""
         if number not in self._open or self._sizes[number] + len(batch) > SEGMENT_BYTES:
             path = os.path.join(self._directories[number], f"{offset:020}.log")
             if number in self._open:
@@ -102,112 +104,105 @@ class SegmentFiles:
         self._sizes[number] += len(batch)
 
     def close(self) -> None:
-        """Raises: OSError."""
         for file in self._open.values():
             file.close()
 
 
-def segments_of(path: str, topic: str) -> dict[int, list[str]]:
-    """Partition -> its segments in order. path: of one, of a partition's directory, or of a directory with those of a topic.
+def find_segments(path: str, topic: str) -> dict[int, list[str]]:
+    """Return the segments of each partition, in order.
 
-    topic: which of several. Raises: OSError.
+    `path` is a segment, a partition's directory, or a directory of these. `topic` selects among several topics.
     """
     if not os.path.isdir(path):
         return {directory_partition(os.path.dirname(os.path.abspath(path))): [path]}
-    if own := segments_in(path):
-        return {directory_partition(path): own}
-    found: dict[str, dict[int, list[str]]] = defaultdict(dict)
+    if segments := segments_in(path):
+        return {directory_partition(path): segments}
+    topics: dict[str, dict[int, list[str]]] = defaultdict(dict)
     for name in sorted(os.listdir(path)):
-        named = LOG_DIRECTORY.fullmatch(name)
+        match = LOG_DIRECTORY.fullmatch(name)
         inside = os.path.join(path, name)
-        if named and os.path.isdir(inside):
-            found[named[1]][int(named[2])] = segments_in(inside)
-    if topic in found or len(found) == 1:
-        return found[topic] if topic in found else next(iter(found.values()))
-    if not found:
-        raise Failed(f"{path}: there are no segments in it, such as orders-0/00000000000000000000.log")
-    one = os.path.join(path, f"{next(iter(found))}-0")
+        if match and os.path.isdir(inside):
+            topics[match[1]][int(match[2])] = segments_in(inside)
+    if topic in topics or len(topics) == 1:
+        return topics[topic] if topic in topics else next(iter(topics.values()))
+    if not topics:
+        raise Failed(f"{path}: it contains no segments, such as orders-0/00000000000000000000.log")
+    example = os.path.join(path, f"{next(iter(topics))}-0")
     raise Failed(
-        f"{path}: it has the topics {', '.join(found)}, and no {topic}; name a partition, such as {one}"
+        f"{path}: it has the topics {', '.join(topics)}, but not {topic}; give one partition, such as {example}"
     )
 
 
 def segments_in(directory: str) -> list[str]:
-    """Raises: OSError."""
     return [
         os.path.join(directory, name) for name in sorted(os.listdir(directory)) if SEGMENT.fullmatch(name)
     ]
 
 
 def directory_partition(directory: str) -> int:
-    named = LOG_DIRECTORY.fullmatch(os.path.basename(directory.rstrip("/")))
-    return int(named[2]) if named else 0
+    match = LOG_DIRECTORY.fullmatch(os.path.basename(directory.rstrip("/")))
+    return int(match[2]) if match else 0
 
 
 def read_segments(path: str, topic: str) -> Iterator[Piece]:
-    """What consumers see. Raises: OSError."""
-    for number, segments in segments_of(path, topic).items():
-        aborted = unfinished(segments)
+    """Yield the records in segments as chunks, with those of uncommitted transactions marked as aborted."""
+    for number, segments in find_segments(path, topic).items():
+        aborted = uncommitted_ranges(segments)
         for segment in segments:
             for batch in stored_batches(segment):
                 try:
-                    yield from batch_pieces(number, batch, aborted)
+                    yield from batch_chunks(number, batch, aborted)
                 except WireError as error:
                     offset = int.from_bytes(batch[:8], "big")
                     raise Failed(f"{segment}: the batch at offset {offset}: {error}") from error
 
 
 def stored_batches(path: str) -> Iterator[bytes]:
-    """One by one. Raises: OSError."""
+    """Yield the batches of a segment."""
     with open(path, "rb") as file:
-        left = os.fstat(file.fileno()).st_size
+        remaining = os.fstat(file.fileno()).st_size
         position = 0
-        # A broker may have made room before it wrote.
+        # A preallocated segment ends with zeros.
         while (head := file.read(MAGIC_OFFSET + 1)).strip(b"\0"):
             try:
                 size = peek_size(head, 0, len(head))
             except CorruptBatch as error:
-                raise Failed(
-                    f"{path}: this is no segment, or it is damaged at byte {position}: {error}"
-                ) from error
-            if size is None or size > left:
-                helps = f"`truncate -s {position} {path}` keeps what is whole"
-                raise Failed(f"{path}: it ends in the middle of a batch; {helps}")
+                raise Failed(f"{path}: not a log segment, or corrupt at byte {position}: {error}") from error
+            if size is None or size > remaining:
+                hint = f"`truncate -s {position} {path}` keeps the complete batches"
+                raise Failed(f"{path}: it ends in the middle of a batch; {hint}")
             yield head + file.read(size - len(head))
             position += size
-            left -= size
+            remaining -= size
 
 
-def unfinished(segments: list[str]) -> dict[int, list[tuple[int, int]]]:
-    """Producer id -> (first offset, end) of its transactions that were aborted, or have no end here.
-
-    Raises: OSError.
-    """
-    begun: dict[int, int] = {}
-    found: dict[int, list[tuple[int, int]]] = defaultdict(list)
+def uncommitted_ranges(segments: list[str]) -> dict[int, list[tuple[int, int]]]:
+    """Return each producer's offset ranges of transactions that were aborted or have no marker in these segments."""
+    first_offsets: dict[int, int] = {}
+    ranges: dict[int, list[tuple[int, int]]] = defaultdict(list)
     for segment in segments:
         for batch in stored_batches(segment):
             if batch[MAGIC_OFFSET] < MAGIC_V2 or len(batch) < HEADER_SIZE:
                 continue
             header = read_header(batch)
             if header.is_control:
-                since = begun.pop(header.producer_id, None)
+                first_offset = first_offsets.pop(header.producer_id, None)
                 marker = read_marker(read_records(batch, header)[0]) if header.count > 0 else None
-                if since is not None and (marker is None or not marker.committed):
-                    found[header.producer_id].append((since, header.base_offset))
+                if first_offset is not None and (marker is None or not marker.committed):
+                    ranges[header.producer_id].append((first_offset, header.base_offset))
             elif header.is_transactional:
-                begun.setdefault(header.producer_id, header.base_offset)
-    for producer_id, since in begun.items():
-        found[producer_id].append((since, 1 << 63))
-    return found
+                first_offsets.setdefault(header.producer_id, header.base_offset)
+    for producer_id, first_offset in first_offsets.items():
+        ranges[producer_id].append((first_offset, 1 << 63))
+    return ranges
 
 
-def batch_pieces(number: int, batch: bytes, aborted: Mapping[int, list[tuple[int, int]]]) -> Iterator[Piece]:
-    """Raises: CorruptBatch, InvalidRecord."""
+def batch_chunks(number: int, batch: bytes, aborted: Mapping[int, list[tuple[int, int]]]) -> Iterator[Piece]:
+    """Convert a stored batch to chunks that a broker accepts. Raise CorruptBatch or InvalidRecord."""
     if batch[MAGIC_OFFSET] < MAGIC_V2:
-        for together in older_batches(batch):
-            records = list(together.records)
-            yield Piece(number, records[0].offset, len(records), records, None, together.is_append_time)
+        for legacy in older_batches(batch):
+            records = list(legacy.records)
+            yield Piece(number, records[0].offset, len(records), records, None, legacy.is_append_time)
         return
     require_v2(batch, 0, len(batch))
     header = read_header(batch)
@@ -215,7 +210,7 @@ def batch_pieces(number: int, batch: bytes, aborted: Mapping[int, list[tuple[int
         return
     verify_crc(batch, header)
     if header.is_transactional and any(
-        since <= header.base_offset < end for since, end in aborted.get(header.producer_id, ())
+        first_offset <= header.base_offset < end for first_offset, end in aborted.get(header.producer_id, ())
     ):
         yield Piece(number, header.base_offset, header.count, is_aborted=True)
     elif header.count != header.last_offset_delta + 1 or header.is_log_append_time:
@@ -223,11 +218,11 @@ def batch_pieces(number: int, batch: bytes, aborted: Mapping[int, list[tuple[int
         built = build_batch(records, codec=header.codec)
         yield Piece(number, records[0].offset, len(records), records, built, header.is_log_append_time)
     else:
-        yield Piece(number, header.base_offset, header.count, None, of_nobody(batch, header))
+        yield Piece(number, header.base_offset, header.count, None, without_producer(batch, header))
 
 
-def of_nobody(batch: bytes, header: BatchHeader) -> bytes:
-    """The same records, in a batch that belongs to no producer and no transaction."""
+def without_producer(batch: bytes, header: BatchHeader) -> bytes:
+    """Return the same records in a batch without a producer ID or a transaction."""
     plain = header._replace(
         base_offset=0,
         attributes=header.attributes & CODEC_MASK,

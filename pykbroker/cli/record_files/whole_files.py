@@ -1,4 +1,4 @@
-"""Files and directories that get their names when they are whole: whatever stops a command, nothing half looks whole."""
+"""Atomic creation of files and directories, so that an interrupted command leaves nothing that looks complete."""
 
 from __future__ import annotations
 
@@ -13,52 +13,52 @@ from pykbroker.machine.files import DiskFiles
 
 @contextmanager
 def whole(*paths: str) -> Iterator[list[str]]:
-    """Where to write meanwhile what is to have these names: files or directories. What is left of a failure is removed.
+    """Yield temporary paths for files or directories, and rename them to `paths` on success. Remove them on failure.
 
-    An old file of that name stays until then, and is replaced. Raises: Failed where the disk does not take it.
+    An existing file is replaced only by the rename. An OSError becomes a CommandError.
     """
     if len(paths) == 1 and is_stream(paths[0]):
-        with telling_of_files(paths[0]):
+        with reporting_file_errors(paths[0]):
             yield [*paths]
         return
-    targets = [os.path.realpath(path) for path in paths]  # a link stays one
-    beside = [place_beside(path, number) for number, path in enumerate(targets)]
-    named: list[str] = []
+    targets = [os.path.realpath(path) for path in paths]  # Write through symbolic links.
+    temporary = [temporary_path(path, number) for number, path in enumerate(targets)]
+    renamed: list[str] = []
     try:
-        with telling_of_files(paths[0]):
-            yield beside
-            for part in beside:
+        with reporting_file_errors(paths[0]):
+            yield temporary
+            for part in temporary:
                 sync(part)
-            for part, path in zip(beside, targets, strict=True):
+            for part, path in zip(temporary, targets, strict=True):
                 DiskFiles().rename(part, path)
-                named.append(path)
+                renamed.append(path)
             for directory in {os.path.dirname(path) for path in targets}:
                 DiskFiles().sync_directory(directory)
     except BaseException:
-        remove_whole(beside if len(named) == len(targets) else [*beside, *named])
+        remove_paths(temporary if len(renamed) == len(targets) else [*temporary, *renamed])
         raise
 
 
 def is_stream(path: str) -> bool:
-    """A pipe or a device, such as /dev/stdout: it takes what comes, and nothing may stand in its place."""
+    """Return whether a path is a pipe or a device, such as /dev/stdout, which must be written directly."""
     return os.path.exists(path) and not os.path.isfile(path) and not os.path.isdir(path)
 
 
-def place_beside(path: str, number: int) -> str:
-    """Of a name that `*` leaves out, that no broker takes for a partition's, and that is never too long."""
+def temporary_path(path: str, number: int) -> str:
+    """Return a temporary name that `*` does not match, that no broker takes for a partition, and that is never too long."""
     return os.path.join(os.path.dirname(path), f".pykbroker-{os.getpid()}-{number}.part")
 
 
 @contextmanager
-def telling_of_files(path: str) -> Iterator[None]:
-    """Raises: Failed in place of OSError. path: where that names none."""
+def reporting_file_errors(path: str) -> Iterator[None]:
+    """Convert an OSError to a CommandError. `path` is used if the error names no file."""
     try:
         yield
     except OSError as error:
         raise Failed(f"{error.filename or path}: {error.strerror}") from error
 
 
-def remove_whole(paths: Iterable[str]) -> None:
+def remove_paths(paths: Iterable[str]) -> None:
     for path in paths:
         if os.path.isdir(path):
             shutil.rmtree(path, ignore_errors=True)
@@ -67,7 +67,7 @@ def remove_whole(paths: Iterable[str]) -> None:
 
 
 def sync(path: str) -> None:
-    """A file, or a directory with all that is in it. Raises: OSError."""
+    """Flush a file, or a directory with all its content."""
     files = DiskFiles()
     if not os.path.isdir(path):
         file = files.open(path)

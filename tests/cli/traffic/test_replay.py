@@ -175,7 +175,7 @@ def test_differences_are_told(run: Run, tmp_path: Path) -> None:
     )
     run("topic", "create", "orders")
     refused = run("replay", str(tmp_path / "r"), "--speed", "max")
-    assert (refused.code, "and so would this: orders. Go on?" in refused.err) == (2, True)
+    assert (refused.code, "so the replay will too: orders. Continue?" in refused.err) == (2, True)
     assert "orders" in run("topics").out
     assert run("replay", str(tmp_path / "r"), "--speed", "max", "--yes").code == 0
     assert "orders" not in run("topics").out
@@ -242,7 +242,7 @@ def test_a_capture_becomes_a_recording(anywhere: Run, tmp_path: Path) -> None:
         for name in (clients, made)
     ]
     assert told[0] == told[1]
-    assert "is there already" in anywhere("record", made, "--read", clients).err
+    assert "already exists" in anywhere("record", made, "--read", clients).err
 
 
 def test_a_recording_that_cannot_begin_leaves_no_file(anywhere: Run, tmp_path: Path) -> None:

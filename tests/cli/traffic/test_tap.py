@@ -108,7 +108,7 @@ def test_clients_do_not_lose_their_broker_when_a_pager_is_closed(broker: Broker)
             assert "ApiVersions" in process.stdout.readline()
             process.stdout.close()
             client.nodes()
-            assert "nothing is shown any more (Broken pipe)" in process.stderr.readline()
+            assert "Cannot print any more (Broken pipe)" in process.stderr.readline()
             assert client.metadata(MetadataRequest(topics=[])).brokers
         assert process.wait() == 1
 
@@ -119,7 +119,7 @@ def test_what_is_about_the_tap_may_go_nowhere(monkeypatch: pytest.MonkeyPatch) -
     os.close(reader)
     with os.fdopen(writer, "w") as stderr:
         monkeypatch.setattr(sys, "stderr", stderr)
-        say_of_tap("nothing is shown any more")
+        say_of_tap("Cannot print any more")
 
 
 def test_the_command(anywhere: Run, broker: Broker) -> None:

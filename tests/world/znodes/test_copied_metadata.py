@@ -33,20 +33,20 @@ async def test_a_broker_takes_its_znodes_home_and_gives_them_back(cluster: Clust
     await cluster.create("t", replicas=1)
     await cluster.produce("t", b"1")
     host = cluster.host(0)
-    with pytest.raises(StartError, match="the brokers 0 run"):
+    with pytest.raises(StartError, match="these brokers are running: 0"):
         await copy(PLACE, "/data", host.world, DEFAULTS)
     await cluster.stop(0)
-    with pytest.raises(StartError, match="zk:2181/nowhere: there are no znodes"):
+    with pytest.raises(StartError, match="zk:2181/nowhere: it contains no metadata"):
         await copy(f"{PLACE}/nowhere", "/data", host.world, DEFAULTS)
-    assert "with 1 topic are at /data now" in await copy(PLACE, "/data", host.world, DEFAULTS)
-    with pytest.raises(StartError, match="there are znodes already, in /data/zk/version-2"):
+    assert "with 1 topic to /data;" in await copy(PLACE, "/data", host.world, DEFAULTS)
+    with pytest.raises(StartError, match="/data/zk/version-2 already contains metadata"):
         await copy(PLACE, "/data", host.world, DEFAULTS)
     async with serving(host, **KEEPS_ALL) as client:
         assert await consume(client, "t") == [b"1"]
         await produce(client, "t", b"2")
         with pytest.raises(StartError, match="in use"):
             await copy("/data", f"{PLACE}/again", host.world, DEFAULTS)
-    with pytest.raises(StartError, match="/admin is there already"):
+    with pytest.raises(StartError, match="/admin already exists"):
         await copy("/data", PLACE, host.world, DEFAULTS)
     await copy("/data", f"{PLACE}/again", host.world, DEFAULTS)
     async with serving(host, **KEEPS_ALL, **{"zookeeper.connect": f"{PLACE}/again"}) as client:
@@ -95,7 +95,7 @@ async def test_a_cluster_that_has_begun_in_a_part_of_a_copy_is_not_deleted(clust
     async with by_hand(cluster) as store:
         await store.create(f"/moved{COPY_BEGUN}", b"admin brokers cluster")
     before = await data_below(cluster, "/moved")
-    with pytest.raises(StartError, match="/admin is there already"):
+    with pytest.raises(StartError, match="/admin already exists"):
         await copy("/kept", f"{PLACE}/moved", world, DEFAULTS)
     assert await data_below(cluster, "/moved") == before
 
@@ -103,9 +103,9 @@ async def test_a_cluster_that_has_begun_in_a_part_of_a_copy_is_not_deleted(clust
 @in_world()
 async def test_what_holds_no_cluster_is_told_apart(world: MemoryWorld) -> None:
     machine = world.host("a").world
-    with pytest.raises(StartError, match="/nothing: there are no znodes"):
+    with pytest.raises(StartError, match="/nothing: it contains no metadata"):
         await copy("/nothing", "/there", machine, DEFAULTS)
-    with pytest.raises(StartError, match="b:2181: no server took us"):
+    with pytest.raises(StartError, match="b:2181: cannot connect to any server"):
         await copy("b:2181", "/there", machine, DEFAULTS)
     machine.files.mkdir("/member/version-2")
     machine.files.atomic_write("/member/version-2/currentEpoch", b"3")
