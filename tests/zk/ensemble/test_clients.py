@@ -13,7 +13,7 @@ from zk.data import Acl, KeeperState, Perms, WatchEvent
 from zk.errors import AuthFailed, BadArguments, BadVersion, MultiError, NoAuth, NodeExists
 from zk.fourletter import NOT_SERVING
 from zk.link import Credential
-from zk.operations import Create, SetData
+from zk.operations import CloseSession, Create, SetData
 from zk.proto import Op
 
 ROLES = pytest.mark.parametrize("role", [0, 1], ids=["leader", "follower"])
@@ -204,3 +204,15 @@ async def test_server_without_a_quorum_is_alive_but_not_serving(
     stream = await ensemble.world.host("client").world.network.connect(survivor.name, PORT)
     await stream.send_all(command)
     assert await stream.receive_some() == response
+
+
+@with_ensemble()
+async def test_forwarded_write_that_arrives_after_its_session_has_ended_is_rejected(
+    ensemble: Ensemble,
+) -> None:
+    leader, follower, _ = await ensemble.roles()
+    client = await raw_client(ensemble, follower)
+    leader.replica.database.submit(CloseSession(), client.session_id)  # The follower does not know yet.
+    await client.send(Op.CREATE, schemas.CreateRequest, path="/late", acl=[Acl(Perms.ALL, "world", "anyone")])
+    assert await client.frame() is None
+    assert not any(each.paths for each in await ensemble.roles())

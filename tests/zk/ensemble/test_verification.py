@@ -13,7 +13,7 @@ from tests.zk.ensemble.test_failing_disk import replica_on
 from zk.data import READ_ACL_UNSAFE
 from zk.ensemble import peer_log
 from zk.ensemble.digest import DigestedNodes
-from zk.ensemble.identity import PeerIdentity, find_mismatch
+from zk.ensemble.identity import PeerIdentity, PeerVerifier, find_mismatch
 from zk.ensemble.packets import ProtocolError
 from zk.operations import Create, Delete, SetAcl, SetData
 
@@ -212,3 +212,13 @@ async def test_repeated_messages_are_logged_once_per_interval(
     for number in range(1000):
         log.warning("from %d", number)
     assert len(caplog.messages) <= 2 + peer_log.MAX_KEYS
+
+
+async def test_cluster_id_that_a_server_learns_later_is_verified() -> None:
+    own = OWN._replace(cluster_id=None)
+    verifier, foreign = PeerVerifier(lambda: own), PEER._replace(cluster_id="theirs").encode()
+    verifier.verify(2, foreign)
+    own = OWN
+    with pytest.raises(ProtocolError, match="its cluster ID is theirs"):
+        verifier.verify(2, foreign)
+    assert verifier.own_identity() == OWN.encode()
