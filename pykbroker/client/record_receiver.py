@@ -61,6 +61,8 @@ RESET_TIMESTAMPS = {"earliest": -2, "beginning": -2, "smallest": -2, "latest": -
 
 MAX_AGE = "metadata.max.age.ms"
 INTERNAL_TOPICS = ("__consumer_offsets", "__transaction_state", "__share_group_state")
+UNUSED_GROUP = "pykbroker-unused-group-needs-no-acl"
+"""librdkafka requires a group ID and looks up its coordinator. The name is for operators who see that denied in a log."""
 IGNORED_WITHOUT_GROUP = (KafkaError.GROUP_AUTHORIZATION_FAILED,)
 """A standalone consumer needs no group ACL, although librdkafka looks up a coordinator."""
 
@@ -262,7 +264,7 @@ class Alone(Receiver):
             adds_partitions: Also read partitions that are created later.
             waits_for_topic: Announce that the consumer is waiting if the topic does not exist.
         """
-        defaults = {"group.id": "pykbroker-alone", "isolation.level": "read_uncommitted"}
+        defaults = {"group.id": UNUSED_GROUP, "isolation.level": "read_uncommitted"}
         super().__init__(cluster, subscription, defaults, {**overrides, "enable.auto.commit": "false"})
         self._waits_for_topic, self._adds_partitions = waits, is_all
         self._next_refresh_ms = self._clock.monotonic_ms() + self._refresh_interval_ms

@@ -10,7 +10,7 @@ block later ones. Any other error would affect all records, and ends the command
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from confluent_kafka import KafkaError, KafkaException, Producer
@@ -95,9 +95,7 @@ class RecordSender:
                 if self._outage.is_on:
                     self._outage.end()
             elif error.code() == SAME_BATCH_AS_INVALID:
-                self._to_resend.append(
-                    (number, record, partition)
-                )  # Another record in its batch was invalid.
+                self._to_resend.append((number, record, partition))
             else:
                 self._on_failure(number, error)
 
@@ -110,14 +108,14 @@ class RecordSender:
                 )
                 return
             except BufferError:
-                self._producer.poll(POLL_TIMEOUT_S)
+                self._wait(self._producer.poll, POLL_TIMEOUT_S)
                 self._check_progress()
             except KafkaException as error:
                 return self._on_failure(number, error.args[0])
 
     def serve(self) -> None:
         """Handle delivery reports, and resend the valid records of rejected batches."""
-        self._producer.poll(0)
+        self._wait(self._producer.poll, 0)
         self._raise_if_failed()
         while self._to_resend:
             self.send(*self._to_resend.popleft())
@@ -125,10 +123,33 @@ class RecordSender:
     def finish(self) -> None:
         """Wait until every record is acknowledged or has failed."""
         self._last_progress_ms = self._clock.monotonic_ms()
-        while self._producer.flush(POLL_TIMEOUT_S) or self._to_resend:
+        while self._wait(self._producer.flush, POLL_TIMEOUT_S) or self._to_resend:
             self.serve()
             self._check_progress()
         self._raise_if_failed()
+
+    def _wait(self, method: Callable[[float], int], timeout_s: float) -> int:
+        """Call the producer's `poll` or `flush`, and remember a fatal error for `_raise_if_failed`."""
+        try:
+            return method(timeout_s)
+        except (KafkaException, SystemError) as raised:
+            # confluent-kafka runs callbacks while its exception is pending, which wraps that in a SystemError.
+            cause: BaseException | None = raised
+            while isinstance(cause, SystemError):
+                cause = cause.__cause__
+            if not isinstance(cause, KafkaException):
+                raise
+            self._failure = self._convert(cause.args[0], f"cannot write to {self._topic}")
+            return 0
+
+    def _convert(self, error: KafkaError, subject: str) -> Failed:
+        """Convert an error. InitProducerId reports a missing WRITE permission as CLUSTER_AUTHORIZATION_FAILED."""
+        if error.code() in (KafkaError.CLUSTER_AUTHORIZATION_FAILED, KafkaError.TOPIC_AUTHORIZATION_FAILED):
+            fix = f"`pykbroker acl allow USER write --topic {self._topic}` grants it"
+            return Failed(
+                f"{subject}: the user needs the WRITE permission on the topic ({error.name()}); {fix}"
+            )
+        return failure_of(error, subject)
 
     def _check_progress(self) -> None:
         """Report a stall once. librdkafka retries silently if a disk is full or too few replicas are in sync."""
@@ -142,7 +163,7 @@ class RecordSender:
 
     def _on_failure(self, number: int, error: KafkaError) -> None:
         self.refused += 1
-        failure = failure_of(error, f"{self._unit} {number} was not written")
+        failure = self._convert(error, f"{self._unit} {number} was not written")
         if error.code() not in RECORD_ERRORS:
             self._failure = self._failure or failure
         elif self.refused <= MAX_REPORTED_FAILURES:
@@ -179,7 +200,7 @@ class RecordSender:
         deadline_ms = self._clock.monotonic_ms() + ABORT_FLUSH_TIMEOUT_MS
         while (
             self._failure is None
-            and self._producer.flush(POLL_TIMEOUT_S)
+            and self._wait(self._producer.flush, POLL_TIMEOUT_S)
             and self._clock.monotonic_ms() < deadline_ms
         ):
             pass

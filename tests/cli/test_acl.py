@@ -149,3 +149,27 @@ def test_the_script_reads_its_answer_from_a_pipe(run: Run) -> None:
     assert rules(run) == ["reader allow read topic a literal *"]
     run("kafka-acls", "--remove", "--topic", "a", "--force")
     assert not rules(run)
+
+
+@pytest.mark.parametrize("may_write_elsewhere", [False, True])
+def test_read_only_user_can_consume_and_is_told_to_get_write_permission(
+    may_write_elsewhere: bool, anywhere: Run
+) -> None:
+    with Broker(
+        AUTHORIZER | {"super.users": "User:admin", "allow.everyone.if.no.acl.found": "true"}
+    ) as broker:
+        where = "--bootstrap-server", broker.bootstrap_servers
+        broker.create_topic("orders")
+        broker.produce("orders", b"a book")
+        for rule in (
+            "allow ANONYMOUS read --topic *",
+            "allow admin read --group *",
+            *(["allow ANONYMOUS write --topic other"] if may_write_elsewhere else []),
+            "allow admin all --cluster",
+        ):
+            assert anywhere("acl", *rule.split(), *where).code == 0
+        assert anywhere("consume", "orders", "--stop-at-end", *where) == (0, "a book\n", "")
+        done = anywhere("produce", "orders", "a pen", *where)
+        assert done.code == 1
+        assert "the user needs the WRITE permission on the topic" in done.err.splitlines()[-1]
+        assert len(broker.records("orders")) == 1
