@@ -102,6 +102,33 @@ def test_registry_uses_the_certificate_and_users_of_a_secured_broker(tmp_path: P
         assert ask(url, "GET", path, Authorization=basic("alice:three")) == (200, [1])
 
 
+def test_cluster_with_sasl_needs_client_settings_for_its_registry(tmp_path: Path) -> None:
+    port, client = free_port(), tmp_path / "client.properties"
+    client.write_text(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=app\nsasl.password=one\n"
+    )
+    jaas = f'{PLAIN} username="app" password="one" user_app="one";'
+    arguments = (
+        *("cluster", "1", "--listen=SASL_PLAINTEXT://127.0.0.1:0", f"--data-dir={tmp_path / 'data'}"),
+        *(f"--schema-registry={port}", "--set=sasl.enabled.mechanisms=PLAIN"),
+        *(
+            "--set=security.inter.broker.protocol=SASL_PLAINTEXT",
+            "--set=sasl.mechanism.inter.broker.protocol=PLAIN",
+        ),
+        f"--set=listener.name.sasl_plaintext.plain.sasl.jaas.config={jaas}",
+    )
+    with running(*arguments) as process:
+        assert process.wait(PATIENCE_S) == 78
+        assert process.stderr is not None
+        assert process.stderr.read().endswith("set PYKBROKER_COMMAND_CONFIG=FILE\n")
+    assert not (tmp_path / "data").exists()
+    url, path = f"http://127.0.0.1:{port}", "/subjects/orders/versions"
+    with running(*arguments, PYKBROKER_COMMAND_CONFIG=str(client)) as process:
+        ready_line(process)
+        assert ask(url, "POST", path, SCHEMA)[0] == 401
+        assert ask(url, "POST", path, SCHEMA, Authorization=basic("app:one"))[0] == 200
+
+
 def test_registry_error_stops_the_broker_before_it_starts(tmp_path: Path) -> None:
     arguments = serve(tmp_path, free_port(), {"listeners": f"PLAINTEXT://127.0.0.1:{free_port()}"})
     with running(*arguments, SCHEMA_REGISTRY_AUTHENTICATION_METHOD="BASIC") as process:

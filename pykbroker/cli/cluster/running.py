@@ -21,9 +21,9 @@ from pykbroker.cli.cluster.kill_one import kill_on_demand
 from pykbroker.cli.cluster.member import ClusterProcess, Lines, Plan
 from pykbroker.cli.cluster.view import LOOK_AGAIN_S, ClusterView
 from pykbroker.cli.registry_process import arguments_for
-from pykbroker.config.loading import Options, listener_of, load
+from pykbroker.config.loading import Options, listener_of, listeners_of, load
 from pykbroker.config.metadata_exposure import EXPOSED, asks_for_security
-from pykbroker.errors import StartError
+from pykbroker.errors import ExitCode, StartError
 from pykbroker.log.log_dir_owner import read_meta_properties
 from pykbroker.machine.announcing import reached_at, say, tell_ready
 from pykbroker.machine.children import Child, forking
@@ -46,6 +46,8 @@ def run(plan: Plan) -> int:
     """Run until SIGTERM (exit code 0), Ctrl-C (130) or SIGHUP (129)."""
     raise_open_files_limit()
     plan = plan._replace(data_dir=os.path.abspath(plan.data_dir))
+    if plan.schema_registry is not None:
+        require_registry_credentials(plan)
     world = machine()
     # A machine may have only IPv4 or only IPv6.
     loopback = "[::1]" if ":" in listener_of(plan.listen).host else "127.0.0.1"
@@ -69,6 +71,22 @@ def run(plan: Plan) -> int:
             for member in (*brokers, metadata_server):
                 if member.process is not None:
                     member.process.kill()  # in case `serve` could not stop it
+
+
+def require_registry_credentials(plan: Plan) -> None:
+    """Stop startup if the brokers require TLS or SASL and the schema registry has no client settings for that."""
+    config = load(None, plan.environ(), plan.sets, Options(plan.listen)).config
+    protocol = listeners_of(config)[0].protocol
+    if protocol == "PLAINTEXT" or os.environ.get("PYKBROKER_COMMAND_CONFIG"):
+        return
+    from pykbroker.registry.settings import read_settings
+
+    if read_settings(os.environ).way.client.protocol != protocol:
+        raise StartError(
+            f"--schema-registry: the brokers use {protocol}, so the registry needs client settings;"
+            " set PYKBROKER_COMMAND_CONFIG=FILE",
+            ExitCode.CONFIG,
+        )
 
 
 async def serve(
