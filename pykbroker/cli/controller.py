@@ -12,6 +12,7 @@ from pykbroker.machine.announcing import SWITCH_INTERVAL_S
 from pykbroker.machine.this_process import awaited_end, raise_open_files_limit
 from pykbroker.machine.world import World, machine
 from pykbroker.process import run_loop
+from pykbroker.program_log import get_logger
 from pykbroker.protection import controller_network_of
 from pykbroker.server.cluster.broker_stores import (
     check_configured_cluster_id,
@@ -27,6 +28,19 @@ if TYPE_CHECKING:
     from pykbroker.config.kraft_quorum import QuorumPlan
     from pykbroker.config.paths import DataPaths
     from pykbroker.server.cluster.controller_network import ControllerNetwork
+
+logger = get_logger("pykbroker.settings")
+
+
+def warn_about_broker_options(config: BrokerConfig, schema_registry: str | None) -> None:
+    """Warn about ports that only a broker opens. They are no error, because nodes often share their settings."""
+    if config.text("pykbroker.metrics.listen"):
+        logger.warning(
+            "Ignoring --metrics (pykbroker.metrics.listen): a controller-only node has no metrics port."
+            " To check its health, send `srvr` to its controller listener"
+        )
+    if schema_registry is not None:
+        logger.warning("Ignoring --schema-registry: a controller-only node runs no schema registry")
 
 
 def run_controller(config: BrokerConfig, plan: QuorumPlan, paths: DataPaths, ready_fd: int | None) -> int:

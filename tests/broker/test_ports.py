@@ -136,6 +136,21 @@ def test_controller_listener(start: Start) -> None:
     assert requires_certificate(controller("SSL", **mutual_tls("controller")), RUOK, b"imok")
 
 
+def test_controller_only_node_warns_about_the_ports_of_a_broker(start: Start) -> None:
+    port = free_port()
+    settings = {
+        "process.roles": "controller",
+        "node.id": "1",
+        "controller.quorum.voters": f"1@{LOOPBACK}:{port}",
+        "listeners": f"CONTROLLER://{LOOPBACK}:{port}",
+        "listener.security.protocol.map": "CONTROLLER:PLAINTEXT",
+    }
+    node = start("--metrics=0", "--schema-registry=0", settings=settings)
+    assert "Ignoring --metrics" in node.err
+    assert "Ignoring --schema-registry" in node.err
+    assert b"Mode: " in exchange(port, b"srvr")
+
+
 def test_zookeeper_listen(start: Start) -> None:
     port = free_port()
     broker = start(
