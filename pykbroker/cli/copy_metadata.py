@@ -31,6 +31,8 @@ from zk.client import ClientStore, with_tls
 from zk.data import OPEN_ACL_UNSAFE, is_session
 from zk.ensemble.replica import CURRENT_EPOCH_FILE
 from zk.errors import NoAuth, NoNode, ZkError
+from zk.files import numbered
+from zk.log_directory import MARKER_NAME
 from zk.operations import Create, Delete, SetData, Step
 from zk.sessions import is_embedded
 from zk.snapshot import Snapshot
@@ -109,6 +111,16 @@ async def _read_directory(directory: str, world: World, config: BrokerConfig) ->
             raise _copy_error(
                 directory, "a ZooKeeper server is using it. Stop the server, or give its HOST:PORT"
             )
+    names = [name for name, _ in files.listdir(data)]
+    # Apache ZooKeeper leaves no marker. Only a copy has no log, and a copy has a single snapshot.
+    if not numbered(names, "log.") and (
+        files.exists(f"{store}/{MARKER_NAME}") or len(numbered(names, "snapshot.")) > 1
+    ):
+        raise _copy_error(
+            directory,
+            "its transaction log is in a separate dataLogDir, so it lacks the latest changes."
+            " Start the server, and give its HOST:PORT",
+        )
     with opening(store):
         # Opened as an ensemble member, the database closes no stale sessions, and so writes nothing.
         database = open_database(store, world, "always", is_member=True)
@@ -140,6 +152,12 @@ async def _write_directory(directory: str, snapshot: Snapshot, world: World, con
     if files.exists(final) and files.listdir(final):
         raise _copy_error(
             directory, f"{final} already contains metadata. Move it away if it is no longer needed"
+        )
+    if files.exists(f"{store}/{MARKER_NAME}"):
+        raise _copy_error(
+            directory,
+            "its server has a separate dataLogDir, whose log would be replayed on top of the copy."
+            " Start the server, and give its HOST:PORT",
         )
     files.mkdir(temporary)
     for name, _ in files.listdir(temporary):

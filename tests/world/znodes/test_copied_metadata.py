@@ -112,3 +112,20 @@ async def test_what_holds_no_cluster_is_told_apart(world: MemoryWorld) -> None:
     with pytest.raises(StartError, match="one server of an ensemble"):
         await copy("/member", "/there", machine, DEFAULTS)
     assert not machine.files.exists("/there")
+
+
+@on_cluster(brokers=1)
+async def test_a_directory_with_a_separate_data_log_dir_is_rejected(cluster: Cluster) -> None:
+    await cluster.stop(0)
+    world = cluster.host(0).world
+    for directory in "/ours", "/apache":
+        await copy(PLACE, directory, world, DEFAULTS)
+    world.files.atomic_write("/ours/.dataLogDir", b"/logs")
+    world.files.atomic_write("/apache/version-2/snapshot.0", b"")
+    world.files.mkdir("/emptied")
+    world.files.atomic_write("/emptied/.dataLogDir", b"/logs")
+    for source, target in ("/ours", "/there"), ("/apache", "/there"), (PLACE, "/emptied"):
+        with pytest.raises(StartError, match="separate dataLogDir"):
+            await copy(source, target, world, DEFAULTS)
+    assert not world.files.exists("/there")
+    assert not world.files.exists("/emptied/version-2")
