@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from pykbroker.cli import typing_mistakes
-from pykbroker.cli.options import made_of, parameters_of
+from pykbroker.cli.options import factories_of, parameters_of
 from pykbroker.text.paths import path_of
 
 if TYPE_CHECKING:
@@ -102,7 +102,7 @@ class Command(WithExamples):
         super().__init__(*args, **kwargs)
         function: Callable[..., Any] = self.callback or print
         self.params = [*parameters_of(function), *self.params]
-        self.factories = made_of(function)
+        self.factories = factories_of(function)
         for each in self.params:
             if isinstance(each, click.Option | click.Argument) and each.metavar in PATH_METAVARS:
                 each.type = ExpandedPath(each.type)

@@ -287,6 +287,7 @@ def settings(
 
 def describe_setting(kind: str, setting: Setting) -> str:
     """Describe a setting in several lines."""
+    from pykbroker.config.dynamic import STATIC_ONLY
     from pykbroker.config.setting import REASONS, REFUSALS
     from pykbroker.config.values import expected
 
@@ -301,9 +302,9 @@ def describe_setting(kind: str, setting: Setting) -> str:
     lines = [
         f"{setting.name}  ({kind})",
         f"  {setting.doc}",
-        f"  default   {default}",
-        f"  takes     {setting.type}: {expected(setting.type, setting.rule)}",
-        f"  changes   {setting.mode}",
-        f"  here      {handling}",
+        f"  type         {setting.type}: {expected(setting.type, setting.rule)}",
+        f"  default      {default}",
+        f"  update mode  {'read-only' if setting.name in STATIC_ONLY else setting.mode}",
+        f"  status       {handling}",
     ]
     return "\n".join(lines)

@@ -89,7 +89,12 @@ class SuitePlan(Options):
     workers: int | None = option(
         "N", "The number of checks that run in parallel. [2 per CPU]", least=1, most=64
     )
-    patience: float = option("SECONDS", "No check takes longer.", usual=30.0, type=click.FloatRange(min=1))
+    timeout: float = option(
+        "SECONDS", "The time limit of each check.", usual=30.0, type=click.FloatRange(min=1)
+    )
+    patience: float | None = option(
+        "SECONDS", hidden=True, type=click.FloatRange(min=1)
+    )  # the former name of --timeout
 
 
 @command(

@@ -16,6 +16,11 @@ if TYPE_CHECKING:
     from pykbroker.client.group_offsets import GroupProgress
     from pykbroker.client.group_requests import Group
 
+RESET_TARGETS = (
+    "earliest, latest, an offset, +N or -N from the committed offset,"
+    " or a time such as 2026-12-20T08:00 or '1h ago'"
+)
+
 
 @command_group(
     "pykbroker group list",
@@ -90,10 +95,7 @@ def delete(names: tuple[str, ...] = argument("NAME..."), yes: bool = YES, cluste
 )
 def reset(
     name: str = argument(),
-    target: str = option(
-        "--to WHERE",
-        "earliest, latest, an offset, +N or -N from where it is, or a time such as 2026-12-20T08:00 or '1h ago'.",
-    ),
+    target: str = option("--to WHERE", f"{RESET_TARGETS}."),
     topics: tuple[str, ...] = option(
         "--topic NAME[:N,...]",
         "Reset only this topic, or these partitions of it; may be repeated. [all topics with committed offsets]",
@@ -110,7 +112,7 @@ def reset(
     from pykbroker.client.offset_reset import planned
     from pykbroker.client.offset_target import target_from
 
-    position = target_from(target, "--to")
+    position = target_from(target, "--to", RESET_TARGETS)
     changes = planned(cluster, name, position, topics)
     rows = [
         {"topic": each.place[0], "partition": each.place[1], "committed": each.now, "new": each.new}

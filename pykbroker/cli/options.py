@@ -32,7 +32,7 @@ class Declaration(NamedTuple):
     words: str
     more: Mapping[str, Any]
 
-    def made(self, name: str, annotation: str) -> click.Parameter:
+    def to_parameter(self, name: str, annotation: str) -> click.Parameter:
         """Create the Click parameter. `annotation` is the source text of its type."""
         import click
 
@@ -81,8 +81,8 @@ def option(
 
     Args:
         words: The metavar, such as `NAME`. Option names may precede it, as in `--topic NAME`.
-        default: The default value, which --help shows.
-        flag_value: The value if the option is given without one.
+        usual: The default value, which --help shows.
+        alone: The value if the option is given without one.
         more: `least` and `most` limit a number, and `among` lists the choices. The rest is passed to `ScriptOption`.
     """
     more |= {} if usual is None else {"default": usual, "show_default": True}
@@ -100,15 +100,15 @@ def one_of(*options: Any) -> Any:
     return options
 
 
-class Together(NamedTuple):
+class OptionGroup(NamedTuple):
     """Several options whose values `factory` combines into the value of one parameter."""
 
-    make: Callable[..., Any]
+    factory: Callable[..., Any]
 
 
-def options(make: Callable[..., T]) -> T:
+def options(factory: Callable[..., T]) -> T:
     """Declare all options of an `Options` class or of a function. The parameter receives the result of calling it."""
-    return cast(T, Together(make))
+    return cast(T, OptionGroup(factory))
 
 
 def declarations(source: Callable[..., Any]) -> Iterator[tuple[str, str, Any]]:
@@ -128,13 +128,15 @@ def parameters_of(source: Callable[..., Any]) -> Iterator[click.Parameter]:
     """Yield the Click parameters that a function or an `Options` class declares."""
     for name, annotation, default in declarations(source):
         if isinstance(default, Declaration):
-            yield default.made(name, annotation)
+            yield default.to_parameter(name, annotation)
         elif type(default) is tuple:
-            yield from (each.made(name, annotation) for each in default)
-        elif isinstance(default, Together):
-            yield from parameters_of(default.make)
+            yield from (each.to_parameter(name, annotation) for each in default)
+        elif isinstance(default, OptionGroup):
+            yield from parameters_of(default.factory)
 
 
-def made_of(source: Callable[..., Any]) -> dict[str, Callable[..., Any]]:
+def factories_of(source: Callable[..., Any]) -> dict[str, Callable[..., Any]]:
     """Return the factory of each parameter that is declared with `options`."""
-    return {name: default.make for name, _, default in declarations(source) if isinstance(default, Together)}
+    return {
+        name: default.factory for name, _, default in declarations(source) if isinstance(default, OptionGroup)
+    }

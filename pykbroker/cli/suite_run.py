@@ -177,7 +177,7 @@ def arguments(plan: SuitePlan, suite: Path, chosen: Sequence[str]) -> list[str]:
     options = {
         "--start": plan.start,
         "--bootstrap": None if plan.start else plan.address,
-        "--check-timeout": plan.patience,
+        "--check-timeout": plan.patience or plan.timeout,
         "--clients": plan.clients,
         "--case-versions": "some" if plan.quick else None,
         "--command-config": plan.command_config,

@@ -12,6 +12,7 @@ from pykbroker.client.group_descriptions import group_if_any, group_named, requi
 from pykbroker.client.group_offsets import committed, stands, topics_there
 from pykbroker.client.offset_target import Target, spans
 from pykbroker.client.topic_lookup import topics_named
+from pykbroker.text.words import strip_list_spaces
 
 if TYPE_CHECKING:
     from collections.abc import Set as AbstractSet
@@ -30,7 +31,7 @@ def places_named(texts: Iterable[str]) -> dict[str, AbstractSet[int]]:
     """Parse arguments of the form NAME or NAME:0,1. An empty set means all partitions."""
     partitions: dict[str, AbstractSet[int]] = {}
     for text in texts:
-        name, colon, numbers = text.partition(":")
+        name, colon, numbers = strip_list_spaces(text).partition(":")
         parts = numbers.split(",") if colon else []
         if not all(part.isascii() and part.isdigit() for part in parts):
             raise Failed(f"--topic {text}: give NAME, or NAME:0,1 for specific partitions", exit_code=2)

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from wire.messages.metadata import MetadataResponseTopic
 
 KEYWORDS = {"earliest": EARLIEST, "beginning": EARLIEST, "latest": LATEST, "end": LATEST}
+POSITIONS = f"beginning, end, an offset, -N, or a time such as {EXAMPLE}"
 
 
 class Target(NamedTuple):
@@ -44,8 +45,8 @@ class OffsetRange(NamedTuple):
     is_behind_all: bool = False
 
 
-def target_from(text: str, option: str) -> Target:
-    """Parse the value of an option such as `--from`."""
+def target_from(text: str, option: str, expected: str = POSITIONS) -> Target:
+    """Parse the value of an option such as `--from`. `expected` lists its valid values for the error message."""
     if text in KEYWORDS:
         return Target(time=KEYWORDS[text])
     if re.fullmatch("[+-][0-9]{1,18}", text):
@@ -63,8 +64,7 @@ def target_from(text: str, option: str) -> Target:
             Target(offset=int(text)) if time is None else Target(time, int(text), argument=f"{option} {text}")
         )
     if time is None:
-        fix = f"give beginning, end, an offset, -N, or a time such as {EXAMPLE}"
-        raise Failed(f"{option} {text}: {fix}", exit_code=2)
+        raise Failed(f"{option} {text}: give {expected}", exit_code=2)
     return Target(time=time)
 
 

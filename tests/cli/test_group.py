@@ -241,7 +241,7 @@ def test_mistakes(run: Run, broker: Broker) -> None:
     mistakes = {
         "group describe readrs": "group readrs does not exist; did you mean readers?",
         "group delete x --yes": "group x does not exist; `pykbroker group list` lists the groups",
-        "group reset readers --to tomorrow": "--to tomorrow: give beginning, end, an offset, -N, or a time",
+        "group reset readers --to tomorrow": "--to tomorrow: give earliest, latest, an offset, +N or -N",
         "group reset readers --to 1 --topic ordrs": "topic ordrs does not exist; did you mean orders?",
         "group reset readers --to 1 --topic orders:7": "topic orders has no partition 7 with a leader; it has [0]",
         "group reset readers --to 1 --topic orders:x": "--topic orders:x: give NAME, or NAME:0,1",
@@ -333,3 +333,16 @@ def test_share_groups_are_shown_and_reset_as_others(run: Run, broker: Broker) ->
     assert run("lag", "--output", "json").json == [behind]
     assert run("group", "delete", "workers", "--yes").code == 0
     assert run("groups").out == ""
+
+
+def test_invalid_reset_target_lists_the_values_of_the_help(run: Run, anywhere: Run) -> None:
+    done = run("group", "reset", "readers", "--to", "nowhere")
+    values = done.err.removeprefix("pykbroker: --to nowhere: give ").strip()
+    assert (done.code, values[:17]) == (2, "earliest, latest,")
+    assert values in " ".join(anywhere("group", "reset", "--help").out.split())
+
+
+def test_reset_accepts_spaces_in_a_partition_list(run: Run, broker: Broker) -> None:
+    broker.create_topic("orders", partitions=3)
+    done = run("group", "reset", "readers", "--topic", "orders: 0, 2", "--to", "earliest", "--output", "json")
+    assert [row["partition"] for row in done.json] == [0, 2]

@@ -13,8 +13,11 @@ import click
 import pytest
 
 from pykbroker import cli
+from pykbroker.cli import suite_run
 from pykbroker.cli.command_tree import Command, Commands
 from pykbroker.cli.commands import MODULES, commands
+from pykbroker.errors import StartError
+from pykbroker.registry.settings import CommandLine
 from pykbroker.testing import Broker
 from tests.cli.conftest import Run
 
@@ -129,3 +132,43 @@ def test_shells_complete(
     with pytest.raises(SystemExit):
         cli.main([])
     assert capsys.readouterr().out == f"plain,{follows}\n"
+
+
+@pytest.mark.parametrize(("name", "mode"), [("listeners", "read-only"), ("log.retention.ms", "cluster-wide")])
+def test_settings_shows_the_update_mode_that_applies(name: str, mode: str, anywhere: Run) -> None:
+    assert f"  update mode  {mode}\n" in anywhere("settings", name).out
+
+
+@pytest.mark.parametrize("command", ["dev", "serve", "cluster"])
+def test_help_shows_no_default_for_a_port_that_is_closed_by_default(command: str, anywhere: Run) -> None:
+    text = anywhere(command, "--help").out
+    assert "[off]" in text
+    assert not re.search(r"\[(9090|8081|9308)\]", text)
+
+
+@pytest.mark.parametrize(
+    ("command", "former", "current"),
+    [("registry", "--no-login", "--no-authentication"), ("conformance", "--patience", "--timeout")],
+)
+def test_help_hides_former_option_names(command: str, former: str, current: str, anywhere: Run) -> None:
+    text = anywhere(command, "--help").out
+    assert current in text
+    assert former not in text
+
+
+@pytest.mark.parametrize("option", ["--no-authentication", "--no-login"])
+def test_no_login_is_an_alias(option: str, anywhere: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    def read_settings(_variables: object, command_line: CommandLine, **_: object) -> None:
+        raise StartError(f"no_authentication={command_line.no_authentication}", 1)
+
+    monkeypatch.setattr("pykbroker.registry.settings.read_settings", read_settings)
+    monkeypatch.setattr("pykbroker.cli.registry.configure_process", lambda _: None)
+    assert anywhere("registry", option).err == "pykbroker: no_authentication=True\n"
+
+
+@pytest.mark.parametrize("option", ["--timeout", "--patience"])
+def test_patience_is_an_alias(option: str, anywhere: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    passed: list[str] = []
+    monkeypatch.setattr(suite_run, "run", lambda plan: passed.extend(suite_run.arguments(plan, ROOT, [])))
+    assert anywhere("conformance", "127.0.0.1:1", option, "7").err == ""
+    assert any(each.endswith("=7.0") for each in passed)

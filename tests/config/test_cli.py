@@ -214,8 +214,8 @@ def test_settings_lists_all(capsys: pytest.CaptureFixture[str]) -> None:
 def test_settings_tells_about_one(capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main(["settings", "group.initial.rebalance.delay.ms"]) == 0
     told = capsys.readouterr().out
-    assert "default   0 (Kafka: 3000)" in told
-    assert "here      used" in told
+    assert "default      0 (Kafka: 3000)" in told
+    assert "status       used" in told
     assert cli.main(["settings", "compression.type"]) == 0  # of the broker and of a topic
     told = capsys.readouterr().out
     assert "(broker)" in told
@@ -223,7 +223,7 @@ def test_settings_tells_about_one(capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main(["settings", "ssl.provider"]) == 0
     assert "refused, unless it is Kafka's default" in capsys.readouterr().out
     assert cli.main(["settings", "SUPER_USERS"]) == 0  # no table of Kafka's has it
-    assert "here      used" in capsys.readouterr().out
+    assert "status       used" in capsys.readouterr().out
     assert cli.main(["settings", "listener.name.external.ssl.client.auth"]) == 0
     assert "ssl.client.auth  (broker, for one listener)" in capsys.readouterr().out
 
