@@ -45,7 +45,7 @@ def test_error_names_the_fix_if_the_policy_cannot_be_changed(kafka_broker: Broke
 
 @pytest.mark.parametrize(
     ("code", "expected"),
-    [("TOPIC_AUTHORIZATION_FAILED", "--command-config"), ("KAFKA_STORAGE_ERROR", "the disk failed")],
+    [("TOPIC_AUTHORIZATION_FAILED", "--command-config"), ("KAFKA_STORAGE_ERROR", "a disk error")],
 )
 def test_rejected_write_reports_the_cause(
     kafka_broker: Broker, monkeypatch: pytest.MonkeyPatch, code: str, expected: str

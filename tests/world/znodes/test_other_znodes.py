@@ -99,7 +99,7 @@ async def test_recover_on_one_broker_adopts_the_new_store(cluster: Cluster) -> N
     async with znodes_elsewhere(cluster) as elsewhere:
         cluster.settings |= elsewhere
         (told,) = await recover(cluster.paths, cluster.host(0).world, config_of(cluster.settings))
-        assert told.startswith("t: is back")
+        assert told.startswith("t: recovered")
         await cluster.start(0, 1, 2)
         await cluster.until_in_sync("t")
         assert await cluster.values("t") == [b"1"]
@@ -113,7 +113,7 @@ async def test_recover_adopts_the_new_store(cluster: Cluster) -> None:
     await cluster.stop(0)
     # It is to go on alone, without the ensemble.
     (told,) = await recover(cluster.paths, cluster.host(0).world, config_of(KEEPS_ALL))
-    assert told.startswith("t: is back")
+    assert told.startswith("t: recovered")
     cluster.settings = KEEPS_ALL
     await cluster.start(0)
     assert await cluster.values("t") == [b"1"]
