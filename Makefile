@@ -164,7 +164,7 @@ dist: $(VENV)/.test
 
 # The frameworks in docs/testing.md and docs/asyncio.md pin their own dependencies, so they get a separate environment.
 examples: build/examples/.installed
-	build/examples/bin/python -m pytest -q -p no:asyncio tests/testing/test_guide.py tests/house/test_typed.py $(ARGS)
+	build/examples/bin/python -m pytest -q -p no:asyncio tests/testing/test_doc_examples.py tests/house/test_typed.py $(ARGS)
 
 build/examples/.installed: pyproject.toml
 	@$(PYTHON) -m venv build/examples

@@ -26,9 +26,9 @@ from pykbroker.core.coordinator_machine import Producer
 from pykbroker.core.groups.records import OffsetRecord, StoredOffset, encode_offset
 from pykbroker.core.transactions import records
 from pykbroker.core.transactions.records import Transaction
-from pykbroker.core.transactions.states import State
-from pykbroker.machine.world import machine
-from pykbroker.server.upkeep.compactor import SEALED_BYTES
+from pykbroker.core.transactions.states import TxnState
+from pykbroker.machine.world import real_world
+from pykbroker.server.upkeep.log_cleaner import MAX_INTERNAL_ACTIVE_BYTES
 from pykbroker.testing.client import Client
 from pykbroker_conformance.harness.process import PykbrokerProcess
 from wire.messages.offset_fetch import OffsetFetchRequestTopic
@@ -37,12 +37,12 @@ from wire.records.record import Record, build_batch
 TOPIC, OFFSETS_TOPIC = "__transaction_state", "__consumer_offsets"
 PARTITIONS = 50
 GROUP, COMMITTED = "group", 100
-HISTORY = (State.EMPTY, State.ONGOING, State.PREPARE_COMMIT, State.COMPLETE_COMMIT)
+HISTORY = (TxnState.EMPTY, TxnState.ONGOING, TxnState.PREPARE_COMMIT, TxnState.COMPLETE_COMMIT)
 
 
 async def connect(bootstrap: str) -> Client:
     host, _, port = bootstrap.rpartition(":")
-    return await Client.connect(machine().network, host, int(port))
+    return await Client.connect(real_world().network, host, int(port))
 
 
 async def make_topic(bootstrap: str, key_type: int) -> None:
@@ -100,7 +100,10 @@ def wait_compacted(log_dir: Path) -> None:
     """Wait until the log cleaner has shrunk every oversized segment."""
     while True:
         with suppress(FileNotFoundError):  # A segment was just deleted.
-            if all(file.stat().st_size <= SEALED_BYTES for file in log_dir.glob(f"{OFFSETS_TOPIC}-*/*.log")):
+            if all(
+                file.stat().st_size <= MAX_INTERNAL_ACTIVE_BYTES
+                for file in log_dir.glob(f"{OFFSETS_TOPIC}-*/*.log")
+            ):
                 return
         time.sleep(0.1)
 

@@ -32,8 +32,8 @@ from statistics import median
 
 from procfs import CpuMeter, loop_cpu_s, resident_mb
 
-from pykbroker.core.security import client_logins
-from pykbroker.core.security.client_logins import ClientLogin, PlainClient, ScramClient
+from pykbroker.core.security import sasl_clients
+from pykbroker.core.security.sasl_clients import PlainClient, SaslClient, ScramClient
 from pykbroker_conformance.harness import rawwire
 from pykbroker_conformance.harness.process import PykbrokerProcess
 
@@ -49,10 +49,10 @@ ANNOUNCED_BYTES = 100 << 20
 TIMEOUT_S = 60.0
 
 # Cache the client's key derivation, which takes milliseconds, so that only the broker is measured.
-client_logins.salted_password = lru_cache(client_logins.salted_password)
+sasl_clients.salted_password = lru_cache(sasl_clients.salted_password)
 
 
-def sasl_client(mechanism: str) -> ClientLogin:
+def sasl_client(mechanism: str) -> SaslClient:
     if mechanism == "PLAIN":
         return PlainClient(USER, PASSWORD)
     return ScramClient(mechanism, USER, PASSWORD, os.urandom(12).hex())
@@ -65,7 +65,7 @@ def authenticate(address: str, mechanism: str, on_response: Callable[[], None] =
         rawwire.read_frame(sock)
         on_response()
         client = sasl_client(mechanism)
-        message: bytes | None = client.first()
+        message: bytes | None = client.initial_response()
         while message is not None:
             sock.sendall(rawwire.request(SASL_AUTHENTICATE, 1, 1, struct.pack(">i", len(message)) + message))
             response = rawwire.read_frame(sock)
@@ -73,7 +73,7 @@ def authenticate(address: str, mechanism: str, on_response: Callable[[], None] =
             code, length = struct.unpack_from(">hh", response, 4)
             assert code == 0, response[8 : 8 + length]
             # Skip the null error message and the length prefix; drop the session lifetime.
-            message = client.answer(response[12:-8])
+            message = client.evaluate_challenge(response[12:-8])
 
 
 class LoopMeter:

@@ -27,7 +27,7 @@ from wire.records.compression import compress, decompress
 from wire.records.convert import batch_to_messages, messages_to_batch
 from wire.records.legacy import open_wrapper, read_messages, write_message
 from wire.records.parsing import RawRecords, find_by_timestamp, summarize_records, validate_records
-from wire.records.record import Record, build_batch, read_records, unpack_records
+from wire.records.record import Record, build_batch, decompress_records, read_records
 
 SIZES = (16 << 10, 1 << 20)
 LIMIT = 1 << 20
@@ -240,7 +240,7 @@ def our_scans() -> Iterator[Format]:
     """Yield the loops that scan records without decoding them."""
     batch = build_batch(RECORDS)
     header = read_header(batch)
-    data = unpack_records(batch, header)
+    data = decompress_records(batch, header)
     yield Format("v2, validate", None, lambda: validate_records(data, COUNT))
     yield Format("v2, validate for a compacted topic", None, lambda: summarize_records(data, header))
     yield Format("v2, scan for compaction", None, lambda: list(RawRecords(data, header)))

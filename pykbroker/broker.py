@@ -12,56 +12,56 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from pykbroker.api.bound_apis import Around
+from pykbroker.api.bound_apis import HandlerWrapper
 from pykbroker.api.dispatchers import new_dispatcher
-from pykbroker.config.dynamic import in_force
+from pykbroker.config.dynamic import apply_dynamic
 from pykbroker.config.loading import security_warnings
 from pykbroker.core.cluster import cordoned
 from pykbroker.core.cluster.image import NO_CONTROLLER, BrokerImage, ClusterImage
 from pykbroker.core.cluster.topics import SHARE_GROUP_STATE_TOPIC
 from pykbroker.lifecycle import BrokerLifecycle
-from pykbroker.log.log_dir_owner import check_owner
-from pykbroker.log.log_dirs import LogDirs
-from pykbroker.log.znodes_copy import noted_count
-from pykbroker.machine.files import most_open_files
+from pykbroker.log.log_dir import check_owner
+from pykbroker.log.log_manager import LogManager
+from pykbroker.log.metadata_copy import read_count
+from pykbroker.machine.files import max_open_files
 from pykbroker.machine.poller import Poller
-from pykbroker.machine.world import World, machine
+from pykbroker.machine.world import World, real_world
 from pykbroker.program_log import get_logger
-from pykbroker.protection import Protection
 from pykbroker.registration import Registration
+from pykbroker.security import BrokerSecurity
 from pykbroker.server.cluster.broker_stores import check_configured_cluster_id, open_store
 from pykbroker.server.cluster.feature_levels import FeatureLevels
-from pykbroker.server.cluster.membership import Membership
+from pykbroker.server.cluster.membership import ClusterMembership
 from pykbroker.server.cluster.metadata_cache import MetadataCache
-from pykbroker.server.cluster.producer_ids import ProducerIds
-from pykbroker.server.cluster.restore_progress import begin_if_older
+from pykbroker.server.cluster.producer_ids import ProducerIdManager
+from pykbroker.server.cluster.recovery_progress import start_if_outdated
 from pykbroker.server.controller.controller import Controller
-from pykbroker.server.controller.first_topics import wanted_topics
+from pykbroker.server.controller.startup_topics import parse_startup_topics
 from pykbroker.server.coordinators.groups import GroupCoordinator
 from pykbroker.server.coordinators.transactions import TransactionCoordinator
 from pykbroker.server.net.binding import bind_option
 from pykbroker.server.net.ports import Ports
-from pykbroker.server.partitions.fetches import Fetches
-from pykbroker.server.partitions.own_orders import OwnOrders
-from pykbroker.server.partitions.replicas import Replicas
+from pykbroker.server.partitions.fetch_manager import FetchManager
+from pykbroker.server.partitions.local_commands import LocalCommands
+from pykbroker.server.partitions.replica_manager import ReplicaManager
 from pykbroker.server.peers.connections import Peers
 from pykbroker.server.upkeep.upkeep import Upkeep
-from pykbroker.server.znode_recovery.outdated_znodes import OutdatedZnodesCheck
+from pykbroker.server.znode_recovery.loss_detection import MetadataRecovery
 
 if TYPE_CHECKING:
-    from pykbroker.api.client_rights import ClientRights
+    from pykbroker.api.client_authorizer import ClientAuthorizer
     from pykbroker.api.waiting_admin_clients import WaitingAdminClients
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.config.kraft_quorum import QuorumPlan
     from pykbroker.config.paths import DataPaths
     from pykbroker.core.telemetry.clients import ClientTelemetry
     from pykbroker.metrics.port import Metrics
-    from pykbroker.server.coordinators.share_states import ShareStates
+    from pykbroker.server.coordinators.share_states import ShareStatePersister
     from pykbroker.server.net.connection import Connection
     from pykbroker.server.partitions.partition import Partition
     from pykbroker.server.replication.replication import Replication
     from pykbroker.server.security.authorizer import Authorizer
-    from pykbroker.server.security.tokens import DelegationTokens
+    from pykbroker.server.security.tokens import DelegationTokenManager
     from pykbroker.server.sharing.services import ShareServices
 
 logger = get_logger(__name__)
@@ -89,20 +89,20 @@ class Broker:
         paths: DataPaths,
         world: World | None = None,
         zookeeper_listen: str | None = None,
-        around: Sequence[Around] = (),
+        wrappers: Sequence[HandlerWrapper] = (),
         quorum: QuorumPlan | None = None,
     ) -> None:
-        self.world = world or machine()
+        self.world = world or real_world()
         self.clock = self.world.clock
         self.static_config = config
         self.config = config
         self.paths = paths
         self.id = config.integer("broker.id")
         first_topics = config.listing("pykbroker.create.topics")
-        self.first_topics = wanted_topics(first_topics) if first_topics else []
+        self.startup_topics = parse_startup_topics(first_topics) if first_topics else []
         self.metadata = MetadataCache()
         self.feature_level = FeatureLevels(self._current_config, self.metadata).level
-        self._wrappers = around
+        self._wrappers = wrappers
 
         # Many brokers never need these, so they are imported and built on demand.
         self.replication: Replication | None = None
@@ -131,28 +131,28 @@ class Broker:
 
             self.metrics = metrics_port.Metrics(self, self.config, self.world, address)
             on_failure.callback(self.metrics.port.close)
-            self._wrappers = self.metrics.traffic.around, *self._wrappers
+            self._wrappers = self.metrics.traffic.wrap_handler, *self._wrappers
 
     def _open_network(self, on_failure: ExitStack, quorum: QuorumPlan | None) -> None:
         """Load the security settings of incoming and inter-broker connections, and bind the listeners."""
-        self.protection = Protection(
+        self.security = BrokerSecurity(
             static_config=self.static_config,
             config=self._current_config,
             metadata=self.metadata,
             world=self.world,
-            around=self._wrappers,
+            wrappers=self._wrappers,
             quorum=quorum,
         )
-        network = self.protection.ways_to_brokers(self.id, self._current_poller)
-        self.peers = Peers(self.id, network, self._current_image, self.protection.between)
+        network = self.security.inter_broker_network(self.id, self._current_poller)
+        self.peers = Peers(self.id, network, self._current_image, self.security.inter_broker)
         self.ports = Ports(self.world.network, self.config)
         on_failure.callback(self.ports.close)
         self.advertises = self.ports.are_advertised
 
     def _open_log_dirs(self, on_failure: ExitStack) -> None:
         is_shared = bool(self.config.text("zookeeper.connect"))
-        self.log_dirs = LogDirs.open(
-            self.world.files, self.paths.log_dirs, most_open_files(), may_lack=is_shared
+        self.log_dirs = LogManager.open(
+            self.world.files, self.paths.log_dirs, max_open_files(), tolerate_failed=is_shared
         )
         on_failure.callback(self.log_dirs.abandon)
         cordoned.check_cordoned(self.config, self.paths.log_dirs)
@@ -163,23 +163,23 @@ class Broker:
         if zookeeper_listen is not None:
             port = bind_option(self.world.network, "--zookeeper-listen", zookeeper_listen)
             on_failure.callback(port.close)
-        backup_count = noted_count(self.world.files, self.log_dirs.signed_paths)
+        backup_count = read_count(self.world.files, self.log_dirs.owned_paths)
         cluster_id = self._check_identity()
-        if (controller_network := self.protection.controller) is not None:
+        if (controller_network := self.security.controller_network) is not None:
             controller_network.bind()
             on_failure.callback(controller_network.close)
-        self.znodes = open_store(
+        self.metadata_store = open_store(
             self.id,
             self.config,
             self.paths.store_dir,
             self.world,
             port=port,
-            first=partial(begin_if_older, backup_count, self.log_dirs.cluster_id, self.id),
+            on_open=partial(start_if_outdated, backup_count, self.log_dirs.cluster_id, self.id),
             controller=controller_network,
-            noted=backup_count,
+            local_count=backup_count,
             cluster_id=cluster_id,
         )
-        self.store = self.znodes.store
+        self.store = self.metadata_store.store
 
     def _check_identity(self) -> str | None:
         """Return the cluster ID that the log directories or the settings name. Raise StartError if they contradict.
@@ -189,24 +189,24 @@ class Broker:
         stored_id = self.log_dirs.cluster_id
         if stored_id is None:
             return self.config.text("pykbroker.cluster.id") or self.log_dirs.formatted_for
-        check_configured_cluster_id(self.config, stored_id, ",".join(self.log_dirs.signed_paths))
+        check_configured_cluster_id(self.config, stored_id, ",".join(self.log_dirs.owned_paths))
         for directory in self.log_dirs.dirs:
             if (directory.properties or {}).get("cluster.id") == stored_id:
                 check_owner(directory.path, directory.properties, self.id, stored_id)
         return stored_id
 
     def _build_partitions(self) -> None:
-        self.replicas = Replicas(
+        self.replicas = ReplicaManager(
             log_dirs=self.log_dirs,
             config=self.config,
             clock=self.clock,
             threads=self.world.threads,
             broker_id=self.id,
             image=self._current_image,
-            others_may_lead=self._may_have_lost_session,
+            session_may_have_expired=self._may_have_lost_session,
         )
-        self.fetches = Fetches(self.config, self.clock)
-        self.own_orders = OwnOrders(self.id, self.replicas)
+        self.fetches = FetchManager(self.config, self.clock)
+        self.local_commands = LocalCommands(self.id, self.replicas)
         if self.metrics is not None:
             self.replicas.new_partition = self.metrics.traffic.new_partition
             self.metadata.subscribe(self.metrics.image_changed)
@@ -216,20 +216,20 @@ class Broker:
             config=self._current_config,
             clock=self.clock,
             threads=self.world.threads,
-            server_time=self.znodes.now_ms,
+            server_time=self.metadata_store.now_ms,
             image=self._current_image,
         )
 
     def _build_cluster_membership(self) -> None:
         """Build the controller, this broker's registration, and the components that depend on being registered."""
-        self.znodes_check = OutdatedZnodesCheck(
+        self.metadata_recovery = MetadataRecovery(
             broker_id=self.id,
-            store=self.znodes,
+            store=self.metadata_store,
             log_dirs=self.log_dirs,
             metadata=self.metadata,
             threads=self.world.threads,
             session_timeout_ms=self.config.integer("zookeeper.session.timeout.ms"),
-            connect=self.peers.to,
+            connect=self.peers.new_peer,
         )
         self.controller = Controller(
             broker_id=self.id,
@@ -238,7 +238,7 @@ class Broker:
             clock=self.clock,
             config=self._current_config,
             logs=self.replicas,
-            connect=self.peers.to,
+            connect=self.peers.new_peer,
             check_change=self._check_change,
         )
         self.registration = Registration(
@@ -250,17 +250,17 @@ class Broker:
                 log_dirs=self.log_dirs.paths,
                 cordoned=tuple(self.config.listing(cordoned.SETTING)),
             ),
-            znodes=self.znodes,
-            znodes_check=self.znodes_check,
+            metadata_store=self.metadata_store,
+            metadata_recovery=self.metadata_recovery,
             log_dirs=self.log_dirs,
             metadata=self.metadata,
             controller=self.controller,
-            orders=self.own_orders,
+            local_commands=self.local_commands,
             clock=self.clock,
             threads=self.world.threads,
             new_cluster_id=self.config.text("pykbroker.cluster.id") or self.log_dirs.formatted_for,
         )
-        self.membership = Membership(
+        self.membership = ClusterMembership(
             broker_id=self.id,
             store=self.store,
             metadata=self.metadata,
@@ -272,8 +272,8 @@ class Broker:
         )
         # This closes a cycle: the authorizer waits for the registration, which runs metadata recovery, which backs up
         # the authorizer's ACLs.
-        self.protection.open(self.store, self.registration.wait)
-        self.znodes_check.authorizer = self.protection.authorizer
+        self.security.open(self.store, self.registration.wait)
+        self.metadata_recovery.authorizer = self.security.authorizer
 
     def _build_coordinators(self) -> None:
         self.groups = GroupCoordinator(
@@ -284,7 +284,7 @@ class Broker:
             threads=self.world.threads,
             share_states=self._share_states,
         )
-        self.producer_ids = ProducerIds(self.store, self.id, self.clock.now_ms)
+        self.producer_ids = ProducerIdManager(self.store, self.id, self.clock.now_ms)
         self.transactions = TransactionCoordinator(
             broker_id=self.id,
             config=self.config,
@@ -311,8 +311,8 @@ class Broker:
     def _broker_epoch(self) -> int:
         return self.registration.last_epoch
 
-    def _share_states(self) -> ShareStates:
-        return self.sharing.states
+    def _share_states(self) -> ShareStatePersister:
+        return self.sharing.persister
 
     def _may_have_lost_session(self) -> bool:
         return trio.current_time() >= self.store.lives_until
@@ -324,19 +324,19 @@ class Broker:
 
     @property
     def authorizer(self) -> Authorizer | None:
-        return self.protection.authorizer
+        return self.security.authorizer
 
     @property
-    def rights(self) -> ClientRights | None:
-        return self.protection.rights
+    def client_authorizer(self) -> ClientAuthorizer | None:
+        return self.security.client_authorizer
 
     @property
     def telemetry(self) -> ClientTelemetry | None:
         return None if self.metrics is None else self.metrics.telemetry
 
     @property
-    def tokens(self) -> DelegationTokens | None:
-        return self.protection.tokens
+    def tokens(self) -> DelegationTokenManager | None:
+        return self.security.tokens
 
     @property
     def sharing(self) -> ShareServices:
@@ -353,7 +353,7 @@ class Broker:
                 image=self._current_image,
                 peer=self.peers.shared,
                 ensure_topic=self.controller.topic_auto_creation.ensure,
-                create_topics=self.controller.topic_auto_creation.create_anywhere,
+                create_topics=self.controller.topic_auto_creation.create_via_controller,
                 level=partial(self.feature_level, "share.version"),
                 nursery=self._coordinator_nursery,
             )
@@ -365,13 +365,13 @@ class Broker:
     def controller_id(self) -> int:
         """The controller ID to report to clients, or NO_CONTROLLER while the last known controller is unreachable."""
         controller_id = self.metadata.image.controller_id
-        has_lost = self.replication is not None and self.replication.fetchers.has_lost(controller_id)
+        has_lost = self.replication is not None and self.replication.fetchers.is_unreachable(controller_id)
         return NO_CONTROLLER if has_lost else controller_id
 
-    def has_told_controller(self, client: Connection, correlation_id: int, controller_id: int) -> None:
+    def on_controller_reported(self, client: Connection, correlation_id: int, controller_id: int) -> None:
         """Record which controller a client was given in response to a Metadata request without topics."""
         if self._waiting_admins is not None:
-            self._waiting_admins.note(client, correlation_id, controller_id)
+            self._waiting_admins.record(client, correlation_id, controller_id)
 
     def follower_caught_up(self, partition: Partition) -> None:
         """Check whether a follower can join the partition's ISR."""
@@ -407,7 +407,7 @@ class Broker:
             logger.info("Emulating %s", self.config.release)
         dispatcher = new_dispatcher(self, *self._wrappers)
         nursery.start_soon(poller.run)
-        self.protection.start(nursery, dispatcher, self.registration.wait, self._is_controller)
+        self.security.start(nursery, dispatcher, self.registration.wait, self._is_controller)
         self.ports.serve(
             nursery,
             service=dispatcher,
@@ -415,10 +415,10 @@ class Broker:
             config=self.config,
             clock=self.clock,
             threads=self.world.threads,
-            login=lambda listener: self.protection.login(listener, self, dispatcher),
-            tls=self.protection.tls,
+            sasl=lambda listener: self.security.sasl_service(listener, self, dispatcher),
+            tls=self.security.tls,
         )
-        self.protection.bound_new_connections(self.ports.listeners)
+        self.security.limit_connection_rates(self.ports.listeners)
 
     def enable_replication(self, nursery: trio.Nursery) -> None:
         """Start replication in `nursery` as soon as there is another broker or a replicated partition."""
@@ -443,14 +443,14 @@ class Broker:
         """Raise ConfigError if this broker cannot use the new settings."""
         if after.listing(cordoned.SETTING) != before.listing(cordoned.SETTING):
             cordoned.check_cordoned(after, self.paths.log_dirs)
-        await self.protection.check_change(before, after)
+        await self.security.check_change(before, after)
 
     def _image_changed(self, old: ClusterImage, new: ClusterImage) -> None:
         """Apply a new metadata image: first the settings, then the partitions, and then the coordinators."""
         entities = (f"brokers/{self.id}", "brokers/<default>")
         if any(old.config(entity) is not new.config(entity) for entity in entities):
             per_broker, cluster_wide = (new.config(entity) for entity in entities)
-            self.config, problems = in_force(self.static_config, per_broker, cluster_wide)
+            self.config, problems = apply_dynamic(self.static_config, per_broker, cluster_wide)
             for problem in problems:
                 logger.error("Ignoring an invalid dynamic setting: %s", problem)
             for warning in security_warnings(self.config, {**cluster_wide, **per_broker}):
@@ -458,11 +458,11 @@ class Broker:
             self.replicas.reconfigure(self.config)
             self.fetches.reconfigure(self.config)
             self.ports.reconfigure(self.config)
-            self.protection.settings_changed()
+            self.security.settings_changed()
             self._cordon()
         if old.configs is not new.configs:
-            self.protection.take_in_quotas(old, new)
-        self.own_orders.image_changed(old, new)
+            self.security.update_quotas(old, new)
+        self.local_commands.image_changed(old, new)
         if old.brokers is not new.brokers:
             self._start_replication_if_needed(new)
             if self.replication is not None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from wire.errors import ErrorCode
 
-MAX_MESSAGE = 500
+MAX_MESSAGE_CHARS = 500
 
 
 class ApiError(Exception):
@@ -22,20 +22,20 @@ class ApiError(Exception):
 
     def __init__(self, code: ErrorCode, message: str | None = None) -> None:
         if message is not None:
-            message = shortened(message)
+            message = shorten(message)
         super().__init__(f"{code.name}: {message or code.meaning}")
         self.code = code
         self.message = message
 
 
-def shortened(text: str, most: int = MAX_MESSAGE) -> str:
+def shorten(text: str, max_chars: int = MAX_MESSAGE_CHARS) -> str:
     """Remove the middle of a text that is too long. That is where a message usually quotes its input."""
-    if len(text) <= most:
+    if len(text) <= max_chars:
         return text
-    return f"{text[: most // 2]} ... {text[5 - most // 2 :]}"
+    return f"{text[: max_chars // 2]} ... {text[5 - max_chars // 2 :]}"
 
 
-class BadRecords(ApiError):
+class RecordValidationError(ApiError):
     """A batch contains invalid records (KIP-467). Kafka counterpart: RecordValidationException.
 
     Attributes:

@@ -26,7 +26,7 @@ logger = get_logger(__name__)
 
 T = TypeVar("T")
 
-AFTER_S = 0.3
+START_DELAY_S = 0.3
 PAUSE_S = 0.005  # between two imports
 PACKAGES = (
     "pykbroker.api",
@@ -39,11 +39,11 @@ PACKAGES = (
     "zk",
 )
 SINGLE_MODULES = (
-    "pykbroker.machine.installing",
+    "pykbroker.machine.install_commands",
     "wire.codegen",
     "wire.reference",
     "wire.resolve",
-    "wire.saved_text",
+    "wire.text_encoding",
     "decimal",
     "ipaddress",
     "difflib",
@@ -59,15 +59,15 @@ def modules() -> Iterator[str]:
             if module.name not in EXCLUDED_MODULES:
                 yield module.name
     yield from SINGLE_MODULES
-    from pykbroker.api.served_versions import APIS
+    from pykbroker.api.api_table import APIS
 
     for api in APIS:
         yield f"wire.messages.{api.module}"
 
 
-async def import_the_rest(threads: Threads) -> None:
+async def import_remaining(threads: Threads) -> None:
     """Import the remaining modules. Failures are not fatal."""
-    await trio.sleep(AFTER_S)
+    await trio.sleep(START_DELAY_S)
     await import_codecs(threads)
     with suppress(ImportError, OSError):
         await run_with_fd_retry(threads, crc32c, b"")
@@ -100,4 +100,4 @@ async def run_with_fd_retry(threads: Threads, work: Callable[..., T], *arguments
         except OSError as error:
             if error.errno not in OUT_OF_DESCRIPTORS:
                 raise
-        await trio.sleep(AFTER_S)
+        await trio.sleep(START_DELAY_S)

@@ -17,8 +17,8 @@ import trio
 from pykbroker.core.cluster.znodes import MalformedZnode
 from pykbroker.errors import ApiError, ExitCode, StartError, StartInterrupted
 from pykbroker.program_log import get_logger
-from pykbroker.registration import RETRY_S, failed
-from pykbroker.server.controller.first_topics import create_first_topics
+from pykbroker.registration import RETRY_S, to_start_error
+from pykbroker.server.controller.startup_topics import create_startup_topics
 from pykbroker.server.upkeep.startup_recovery import StartupRecovery
 from zk.errors import SessionExpired, StorageError, ZkError
 
@@ -46,7 +46,7 @@ class BrokerLifecycle:
             return None
         if self.has_recovered_logs:
             return "the broker is about to serve clients"
-        if self._broker.own_orders.have_begun:
+        if self._broker.local_commands.is_loaded:
             return "the broker is recovering its logs"
         return "the broker is joining its cluster"
 
@@ -90,8 +90,8 @@ class BrokerLifecycle:
         """Register the broker, or raise StartError. Return early if the broker is stopped."""
         broker = self._broker
         try:
-            with self._join_scope, broker.znodes.bounded_silence():
-                await broker.registration.enter(broker.protection.load)
+            with self._join_scope, broker.metadata_store.startup_reconnect_limit():
+                await broker.registration.register(broker.security.load)
         except MalformedZnode as error:
             raise StartError(f"{error}; fix or delete that znode", ExitCode.DATAERR) from error
         except SessionExpired as error:
@@ -105,17 +105,17 @@ class BrokerLifecycle:
                 ExitCode.IOERR,
             ) from error
         except (ApiError, ZkError) as error:
-            if isinstance(error, ZkError) and not broker.znodes.is_shared:
+            if isinstance(error, ZkError) and not broker.metadata_store.is_shared:
                 raise  # Only this broker writes to the store, so this is a bug.
             await trio.sleep(RETRY_S)
-            raise failed(error) from error
+            raise to_start_error(error) from error
 
     async def _recover_logs(self) -> None:
         """Recover the logs, and then let the coordinators read them. Return early if the broker is stopped."""
         broker = self._broker
         recovery = StartupRecovery(
             log_dirs=broker.log_dirs,
-            settings_of=broker.replicas.settings.of,
+            settings_of=broker.replicas.settings.for_topic,
             clock=broker.clock,
             threads=broker.world.threads,
             threads_per_dir=broker.config.integer("num.recovery.threads.per.data.dir"),
@@ -135,50 +135,50 @@ class BrokerLifecycle:
     def _start_services(self, nursery: trio.Nursery) -> None:
         broker = self._broker
         nursery.start_soon(broker.upkeep.run)
-        broker.znodes.make_durable()  # Earlier writes need no flush, because the next startup would repeat them.
+        broker.metadata_store.make_durable()  # Earlier writes need no flush, because the next startup would repeat them.
         broker.accept_clients(nursery)
         broker.enable_replication(nursery)
         nursery.start_soon(broker.membership.run)
-        nursery.start_soon(broker.registration.begin_life, broker.replicas.has_doubtful_log)
-        nursery.start_soon(broker.znodes_check.run)
-        nursery.start_soon(broker.znodes_check.compare_after_reconnects, broker.registration.renew)
+        nursery.start_soon(broker.registration.renew_on_suspect_log, broker.replicas.has_suspect_log)
+        nursery.start_soon(broker.metadata_recovery.run)
+        nursery.start_soon(broker.metadata_recovery.check_after_reconnects, broker.registration.renew)
 
     async def _create_initial_users_and_topics(self, nursery: trio.Nursery) -> None:
         broker = self._broker
-        await broker.protection.create_first_users(broker.controller.configs)
-        if broker.first_topics:
-            create = broker.controller.topic_auto_creation.create_anywhere
-            await nursery.start(create_first_topics, broker.first_topics, create)
+        await broker.security.create_initial_users(broker.controller.configs)
+        if broker.startup_topics:
+            create = broker.controller.topic_auto_creation.create_via_controller
+            await nursery.start(create_startup_topics, broker.startup_topics, create)
 
     async def _shut_down(self) -> None:
         """Do the part of a shutdown that needs the services to be running."""
         broker = self._broker
-        broker.transactions.finish()
+        broker.transactions.write_completions()
         if broker.replication is not None:
             try:
-                await broker.replication.leave()
+                await broker.replication.controlled_shutdown()
             except (ApiError, OSError) as error:
                 logger.warning("Controlled shutdown failed; stopping without moving leaderships: %s", error)
-        if broker.own_orders.have_begun:
-            await broker.znodes_check.finish()
+        if broker.local_commands.is_loaded:
+            await broker.metadata_recovery.finish()
 
     async def _close(self) -> None:
         broker = self._broker
         broker.ports.close()
-        if broker.own_orders.have_begun:
+        if broker.local_commands.is_loaded:
             broker.replicas.close(broker.registration.last_epoch)
         else:
             broker.log_dirs.abandon()
         await broker.peers.aclose()
-        await broker.znodes.close()
+        await broker.metadata_store.close()
 
     async def _run_metadata_store(self) -> None:
         """Register again after each lost session, and stop the broker if the store's disk fails."""
-        failure = await self._broker.znodes.run(self._broker.registration.renew)
+        failure = await self._broker.metadata_store.run(self._broker.registration.renew)
         if failure is not None:
             logger.error("Shutting down because the metadata store failed: %s", failure)
             self.stop(ExitCode.IOERR)
 
     async def _bound_shutdown_time(self) -> None:
         await self._stopping.wait()
-        await self._broker.znodes.hurry()
+        await self._broker.metadata_store.bound_shutdown_time()

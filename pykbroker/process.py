@@ -14,8 +14,8 @@ import trio
 
 from pykbroker.broker import Broker
 from pykbroker.errors import StartError, StartInterrupted
-from pykbroker.machine.announcing import SWITCH_INTERVAL_S, reached_at, say, tell_ready
-from pykbroker.machine.this_process import endings_heard, raise_open_files_limit
+from pykbroker.machine.announcing import SWITCH_INTERVAL_S, connect_address, print_status, report_ready
+from pykbroker.machine.this_process import handle_stop_signals, raise_open_files_limit
 from pykbroker.program_log import get_logger
 
 if TYPE_CHECKING:
@@ -60,14 +60,14 @@ def run_once(
     broker = Broker(config, paths, zookeeper_listen=zookeeper_listen, quorum=quorum)
 
     def ready() -> None:
-        settle_the_collector()
-        announce(broker, paths, ready_fd)
+        configure_gc()
+        announce_ready(broker, paths, ready_fd)
         on_ready()
         if config.is_set("advertised.listeners"):
             # Imported late: few brokers need this check, and readiness does not depend on it.
-            from pykbroker.server.net.unreachable_addresses import look_once
+            from pykbroker.server.net.unreachable_addresses import check_in_background
 
-            look_once(config)
+            check_in_background(config)
 
     return run_loop(_serve, broker, ready)
 
@@ -80,10 +80,10 @@ def run_loop(serve: Callable[..., Awaitable[int]], *arguments: object) -> int:
         start_errors, other = group.split(StartError)
         if other is not None or start_errors is None:
             raise
-        raise first(start_errors) from None
+        raise first_error(start_errors) from None
 
 
-def settle_the_collector() -> None:
+def configure_gc() -> None:
     """Configure and enable the garbage collector once startup is complete."""
     gc.freeze()  # Objects from startup live forever, so there is no point in examining them.
     gc.set_threshold(*GC_THRESHOLDS)
@@ -97,9 +97,9 @@ async def _serve(broker: Broker, ready: Callable[[], None]) -> int:
 
         def when_ready() -> None:
             ready()
-            from pykbroker.late_imports import import_the_rest
+            from pykbroker.late_imports import import_remaining
 
-            nursery.start_soon(import_the_rest, broker.world.threads)
+            nursery.start_soon(import_remaining, broker.world.threads)
 
         code = await broker.run(when_ready)
         nursery.cancel_scope.cancel()
@@ -111,18 +111,18 @@ async def stop_on_signals(
 ) -> None:
     """Call `stop` with the exit code when a termination signal arrives."""
     loop = trio.lowlevel.current_trio_token()
-    with endings_heard(lambda exit_code: loop.run_sync_soon(stop, exit_code)):
+    with handle_stop_signals(lambda exit_code: loop.run_sync_soon(stop, exit_code)):
         task_status.started()
         await trio.sleep_forever()
 
 
-def announce(broker: Broker, paths: DataPaths, ready_fd: int | None) -> None:
+def announce_ready(broker: Broker, paths: DataPaths, ready_fd: int | None) -> None:
     """Print the ready line, and write HOST:PORT to `ready_fd` if there is one."""
-    addresses = [reached_at(address.host, sock.port) for address, sock in broker.ports.sockets]
-    say(f"pykbroker is ready on {', '.join(addresses)}; data in {', '.join(paths.log_dirs)}")
-    tell_ready(ready_fd, addresses[0])
+    addresses = [connect_address(address.host, sock.port) for address, sock in broker.ports.sockets]
+    print_status(f"pykbroker is ready on {', '.join(addresses)}; data in {', '.join(paths.log_dirs)}")
+    report_ready(ready_fd, addresses[0])
 
 
-def first(group: BaseExceptionGroup[StartError]) -> StartError:
+def first_error(group: BaseExceptionGroup[StartError]) -> StartError:
     error = group.exceptions[0]
-    return first(error) if isinstance(error, BaseExceptionGroup) else error
+    return first_error(error) if isinstance(error, BaseExceptionGroup) else error

@@ -20,13 +20,13 @@ import sys
 from collections.abc import Callable, Hashable
 from typing import TextIO
 
-from pykbroker.errors import shortened
+from pykbroker.errors import shorten
 
-MAX_LINE = 2000  # characters per message
+MAX_LINE_CHARS = 2000  # characters per message
 PIPE_BUF = 4096  # A pipe that is reported writable accepts this many bytes without blocking.
-PEACE_MS = 60_000  # After this long, an event counts as new again.
-MOST_REMEMBERED = 1000
-NAMED_BROKER = "broker "
+REPETITION_RESET_MS = 60_000  # After this long, an event counts as new again.
+MAX_TRACKED_EVENTS = 1000
+BROKER_THREAD_PREFIX = "broker "
 """The prefix of the name of a thread that runs one of several brokers. Its log messages start with the thread's name."""
 LEVELS = ("debug", "info", "warning", "error")
 
@@ -82,11 +82,11 @@ class LineHandler(logging.Handler):
             fd = self._stream.fileno()
         except ValueError:
             return
-        is_written = write_now(fd, f"{text}\n".encode(self._stream.encoding, "backslashreplace"))
+        is_written = write_nonblocking(fd, f"{text}\n".encode(self._stream.encoding, "backslashreplace"))
         self._dropped = 0 if is_written else self._dropped + 1
 
 
-def settle_process() -> None:
+def prepare_standard_streams() -> None:
     """Make sure that file descriptors 0 to 2 are open, and set up the Windows console. Call this first.
 
     The parent process may have closed one of them. The next file to be opened, such as a log segment, would get that
@@ -98,11 +98,11 @@ def settle_process() -> None:
     if sys.platform == "win32":
         from pykbroker.windows import endings, streams
 
-        streams.speak_code_page()
-        endings.end_hung_waits()
+        streams.use_console_code_page()
+        endings.exit_on_blocked_ctrl_c()
 
 
-def write_now(fd: int, data: bytes) -> bool:
+def write_nonblocking(fd: int, data: bytes) -> bool:
     """Write without blocking, and return whether all of the data was written."""
     if sys.platform == "win32":
         from pykbroker.windows import streams
@@ -120,7 +120,7 @@ def write_now(fd: int, data: bytes) -> bool:
     return True
 
 
-def tell(stream: TextIO | None, line: str) -> bool:
+def print_line(stream: TextIO | None, line: str) -> bool:
     """Write a line to a standard stream without blocking, and return whether that succeeded.
 
     Characters that the stream cannot encode are escaped. Nothing stays in the stream's buffer, because a failed flush
@@ -133,23 +133,23 @@ def tell(stream: TextIO | None, line: str) -> bool:
     except (OSError, ValueError):  # A program that embeds the command line has replaced it.
         print(line, file=stream, flush=True)
         return True
-    return write_now(fd, f"{line}\n".encode(stream.encoding, "backslashreplace"))
+    return write_nonblocking(fd, f"{line}\n".encode(stream.encoding, "backslashreplace"))
 
 
-class Repetitions:
+class RepetitionCounter:
     """A counter that limits how often a repeated event is logged. The first `always_log` occurrences are all logged."""
 
-    def __init__(self, monotonic_ms: Callable[[], int], freely: int = 1) -> None:
+    def __init__(self, monotonic_ms: Callable[[], int], always_log: int = 1) -> None:
         self._monotonic_ms = monotonic_ms
-        self._always_log = freely
+        self._always_log = always_log
         self._seen: dict[Hashable, tuple[int, int]] = {}  # (occurrences, time of the last one)
 
     def count(self, event: Hashable) -> int:
         """Record an occurrence. Return its number if it should be logged (1, 10, 100 ...), and otherwise 0."""
         now_ms = self._monotonic_ms()
         times, last_ms = self._seen.pop(event, (0, now_ms))
-        times = 1 if now_ms - last_ms > PEACE_MS else times + 1
-        if len(self._seen) >= MOST_REMEMBERED:
+        times = 1 if now_ms - last_ms > REPETITION_RESET_MS else times + 1
+        if len(self._seen) >= MAX_TRACKED_EVENTS:
             del self._seen[next(iter(self._seen))]
         self._seen[event] = times, now_ms
         return times if times <= self._always_log or str(times).strip("0") == "1" else 0
@@ -167,9 +167,9 @@ class ShortFormatter(logging.Formatter):
         return super().format(record)
 
     def formatMessage(self, record: logging.LogRecord) -> str:
-        record.message = shortened(record.message, MAX_LINE)
+        record.message = shorten(record.message, MAX_LINE_CHARS)
         if not record.message.isprintable():
             record.message = "".join(c if c.isprintable() else repr(c)[1:-1] for c in record.message)
-        if record.threadName is not None and record.threadName.startswith(NAMED_BROKER):
+        if record.threadName is not None and record.threadName.startswith(BROKER_THREAD_PREFIX):
             record.message = f"{record.threadName}: {record.message}"
         return super().formatMessage(record)

@@ -22,9 +22,9 @@ import trio
 from pykbroker.core.cluster.image import BrokerImage
 from pykbroker.core.cluster.znodes import BROKER_TOPICS
 from pykbroker.errors import ApiError, ExitCode, StartError, StartInterrupted
-from pykbroker.log import replaced_disks
-from pykbroker.log.log_dir_owner import start_errors
-from pykbroker.log.log_dirs import LogDirs
+from pykbroker.log import log_incarnation
+from pykbroker.log.log_dir import start_errors
+from pykbroker.log.log_manager import LogManager
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger
@@ -33,14 +33,14 @@ from pykbroker.server.cluster.broker_stores import BrokerStore
 from pykbroker.server.cluster.image_loading import children
 from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.controller.controller import Controller
-from pykbroker.server.partitions.own_orders import OwnOrders
-from pykbroker.server.znode_recovery.outdated_znodes import OutdatedZnodesCheck
+from pykbroker.server.partitions.local_commands import LocalCommands
+from pykbroker.server.znode_recovery.loss_detection import MetadataRecovery
 from wire.errors import ErrorCode
 from zk.data import KeeperState
 from zk.errors import (
+    AuthenticationRequired,
     BadVersion,
     ConnectionLoss,
-    LoginRequired,
     NoAuth,
     NodeExists,
     NoNode,
@@ -52,7 +52,7 @@ from zk.errors import (
 logger = get_logger(__name__)
 
 RETRY_S = 0.5
-REFUSED_S = 30.0
+REJECTED_RETRY_S = 30.0
 
 # These errors mean that others are writing to the metadata store, or have restored it from a backup.
 CONCURRENT_CHANGE_CODES = {each.code for each in (ConnectionLoss, NoNode, BadVersion, NodeExists, NotEmpty)}
@@ -74,12 +74,12 @@ class Registration:
     def __init__(
         self,
         broker: BrokerImage,
-        znodes: BrokerStore,
-        znodes_check: OutdatedZnodesCheck,
-        log_dirs: LogDirs,
+        metadata_store: BrokerStore,
+        metadata_recovery: MetadataRecovery,
+        log_dirs: LogManager,
         metadata: MetadataCache,
         controller: Controller,
-        orders: OwnOrders,
+        local_commands: LocalCommands,
         clock: Clock,
         threads: Threads,
         new_cluster_id: str | None,
@@ -88,17 +88,17 @@ class Registration:
         self._threads = threads
         self._broker = broker
         self._broker_id = broker.id
-        self._metadata_store = znodes
-        self._store = znodes.store
-        self._metadata_recovery = znodes_check
+        self._metadata_store = metadata_store
+        self._store = metadata_store.store
+        self._metadata_recovery = metadata_recovery
         self._log_dirs = log_dirs
         self._metadata = metadata
         self._controller = controller
-        self._local_commands = orders
+        self._local_commands = local_commands
         self._clock = clock
         self.current: BrokerImage | None = None
         self.last_epoch = -1
-        self.ordered_over = 0
+        self.controller_connection = 0
         self._first_epoch = 0
         self._incarnation = 0  # as in `BrokerImage`
         self._registered = trio.Event()
@@ -115,7 +115,7 @@ class Registration:
         """Wait until this broker is registered in its current session."""
         await self._registered.wait()
 
-    async def enter(self, load: Callable[[], Awaitable[None]]) -> None:
+    async def register(self, load: Callable[[], Awaitable[None]]) -> None:
         """Run the checks and register for the first time.
 
         Args:
@@ -125,22 +125,22 @@ class Registration:
             StartError, ZkError, MalformedZnode: Startup fails.
         """
         await self._metadata_store.wait_ready()
-        loss = await self._metadata_recovery.doubt_at_start()
-        cluster_id = await broker_registration.prepare(
+        loss = await self._metadata_recovery.detect_loss_at_startup()
+        cluster_id = await broker_registration.prepare_cluster(
             self._store, self._log_dirs.cluster_id, self._clock, self._new_cluster_id
         )
-        unclean_shutdown = not self._log_dirs.left_cleanly
+        unclean_shutdown = not self._log_dirs.had_clean_shutdown
         self._log_dirs.identify(self._broker_id, cluster_id)
         is_shared, files, dirs = self._metadata_store.is_shared, self._log_dirs.files, self._log_dirs.dirs
-        previous_dir_count = len(dirs) if is_shared else replaced_disks.noted_directories(files, dirs)
+        previous_dir_count = len(dirs) if is_shared else log_incarnation.read_directory_count(files, dirs)
         may_lack_logs = is_shared or (
-            (self._log_dirs.has_new or previous_dir_count > len(dirs))
+            (self._log_dirs.has_new_directory or previous_dir_count > len(dirs))
             and bool(await children(self._store, BROKER_TOPICS))
         )
         if not is_shared:
             with start_errors(",".join(self._log_dirs.paths)):
-                life = replaced_disks.noted_life(files, self._log_dirs.paths)
-            self._incarnation = life or replaced_disks.FIRST_LIFE
+                life = log_incarnation.read_incarnation(files, self._log_dirs.paths)
+            self._incarnation = life or log_incarnation.FIRST_INCARNATION
         if may_lack_logs:
             # Imported late, because a standalone broker rarely needs it.
             from pykbroker.server.znode_recovery import lost_logs
@@ -153,31 +153,35 @@ class Registration:
                 unclean_shutdown,
                 self._controller.registered_brokers.read,
             )
-            self._incarnation = run.life or self._incarnation
+            self._incarnation = run.incarnation or self._incarnation
         if loss is not None:
             self._metadata_store.make_durable()  # The recovered metadata must not be lost again.
-            await self._metadata_recovery.put_in(loss)
+            await self._metadata_recovery.recover(loss)
         await load()
         if unclean_shutdown:
             self._metadata_store.make_durable()  # New leader epochs must be durable before they are used.
         await self._register(cluster_id, unclean_shutdown)
         if may_lack_logs:
-            await lost_logs.note_run(self._store, self._broker_id, run)
+            await lost_logs.record_run(self._store, self._broker_id, run)
         if previous_dir_count != len(dirs):
             with suppress(OSError):  # If the disk is full, a later startup records it.
-                replaced_disks.note_directories(files, dirs)
+                log_incarnation.write_directory_count(files, dirs)
 
     async def _register(self, cluster_id: str, unclean_shutdown: bool) -> None:
-        broker = self._broker._replace(first_epoch=self._first_epoch, life=self._incarnation)
+        broker = self._broker._replace(first_epoch=self._first_epoch, incarnation=self._incarnation)
         registered = await self._controller.start(cluster_id, broker, unclean_shutdown)
-        self.current, self.last_epoch, self._first_epoch = registered, registered.epoch, registered.since
+        self.current, self.last_epoch, self._first_epoch = (
+            registered,
+            registered.epoch,
+            registered.running_since,
+        )
         self._registered.set()
 
-    async def begin_life(self, has_doubtful_log: trio.Event) -> None:
+    async def renew_on_suspect_log(self, has_doubtful_log: trio.Event) -> None:
         """Start a new log incarnation and register again if a log turns out to be shorter than it was.
 
         Once is enough: no log of the old incarnation counts as intact any more, so all of them are compared before an
-        election (log/replaced_disks.py).
+        election (log/log_incarnation.py).
         """
         await has_doubtful_log.wait()
         if not self._metadata_store.is_shared:
@@ -189,10 +193,10 @@ class Registration:
                 await self.wait()
                 last = await lost_logs.last_run(self._store, self._broker_id)
                 new_run = await self._threads.run(lost_logs.next_run, self._log_dirs, last, False)
-                self._incarnation = new_run.life
-                await lost_logs.note_run(self._store, self._broker_id, new_run)
+                self._incarnation = new_run.incarnation
+                await lost_logs.record_run(self._store, self._broker_id, new_run)
                 # `ClusterMembership` notices the missing registration and renews it.
-                await broker_registration.withdraw(self._store, self._broker_id)
+                await broker_registration.deregister(self._store, self._broker_id)
                 return
             await trio.sleep(RETRY_S)
 
@@ -210,35 +214,37 @@ class Registration:
     async def _renew(self, cluster_id: str) -> None:
         while True:
             try:
-                loss = await self._metadata_recovery.doubt()
-                await broker_registration.withdraw(self._store, self._broker_id)
+                loss = await self._metadata_recovery.detect_loss()
+                await broker_registration.deregister(self._store, self._broker_id)
                 # The metadata was lost or restored from a backup while this broker ran.
                 if loss is not None:
                     self.current = None
-                    self._local_commands.lead_nothing()
-                    await broker_registration.prepare(self._store, cluster_id, self._clock)
-                    await self._metadata_recovery.put_in(loss)
-                self._local_commands.lead_again()
+                    self._local_commands.resign_all()
+                    await broker_registration.prepare_cluster(self._store, cluster_id, self._clock)
+                    await self._metadata_recovery.recover(loss)
+                self._local_commands.allow_leading()
                 await self._register(cluster_id, unclean_shutdown=False)
-                self._local_commands.repeat(self._metadata.image)
+                self._local_commands.reapply(self._metadata.image)
                 return
             except SessionExpired:
                 return  # `renew` is called again for the next session.
-            except broker_registration.RegisteredAlready as error:
+            except broker_registration.AlreadyRegistered as error:
                 # The registration belongs to a session that this broker has abandoned, or to another broker with this ID,
                 # which the operator may yet stop.
                 logger.warning("Waiting to register with the cluster: %s", error)
-                with suppress(ZkError), trio.move_on_after(REFUSED_S):
+                with suppress(ZkError), trio.move_on_after(REJECTED_RETRY_S):
                     await broker_registration.wait_unregistered(self._store, self._broker_id)
             except StartError as error:  # The store now has another cluster, which the operator may yet fix.
-                logger.error("Cannot register with the cluster; retrying in %g s: %s", REFUSED_S, error)
-                await trio.sleep(REFUSED_S)
+                logger.error(
+                    "Cannot register with the cluster; retrying in %g s: %s", REJECTED_RETRY_S, error
+                )
+                await trio.sleep(REJECTED_RETRY_S)
             except (ZkError, ApiError, OSError) as error:
                 logger.warning("Failed to register with the cluster; retrying: %s", error)
                 await trio.sleep(RETRY_S)
 
 
-def failed(error: ApiError | ZkError) -> StartError:
+def to_start_error(error: ApiError | ZkError) -> StartError:
     """Convert an error from the first registration into a StartError, or a StartInterrupted if a retry can help."""
     if isinstance(error, ApiError):
         if error.code is ErrorCode.KAFKA_STORAGE_ERROR:
@@ -249,7 +255,7 @@ def failed(error: ApiError | ZkError) -> StartError:
     if error.code == ZkError.code:
         return StartInterrupted(f"the metadata store cannot write; its disk may be full ({error})")
     fix = "the broker needs all permissions on it"
-    if error.code == LoginRequired.code:
+    if error.code == AuthenticationRequired.code:
         fix = (
             "brokers do not authenticate to ZooKeeper with SASL, so disable `enforce.auth.enabled` and"
             " `sessionRequireClientSASLAuth` on it"

@@ -8,8 +8,8 @@ from typing import Any
 
 from wire import schema
 from wire.resolve import UUID, List, Nullable, Number, Sized, Struct, Tagged
-from wire.runtime import JOINED_AT_ONCE, in_parts, string_length, tag_section, uvarint
-from wire.sourcecode import NULL, SHORT_ARRAY, SourceWriter, struct_of
+from wire.runtime import MAX_JOINED_PIECES, join_in_chunks, string_length, tag_section, uvarint
+from wire.sourcecode import NULL_ERROR, SHORT_ARRAY, SourceWriter, struct_of
 
 ONE_BYTE = tuple(bytes((n,)) for n in range(128))
 
@@ -39,8 +39,8 @@ class BuilderWriter(SourceWriter):
             Z=b"\0",
             pack=struct.pack,
             section=tag_section,
-            MANY=JOINED_AT_ONCE,
-            in_parts=in_parts,
+            MANY=MAX_JOINED_PIECES,
+            join_in_chunks=join_in_chunks,
         )
 
     def packed(self, extra: str = "") -> str:
@@ -52,16 +52,16 @@ class BuilderWriter(SourceWriter):
 
     def flush(self) -> None:
         if self.pending:
-            self.put(f"w({self.packed()})")
+            self.emit(f"w({self.packed()})")
             self.pending.clear()
 
     def flush_varint(self, long_encoder: str) -> None:
         """Emit the pending numbers, followed by the varint `n`."""
         if not self.pending:
-            self.put(f"w(V[n] if n < 128 else {long_encoder}(n))")
+            self.emit(f"w(V[n] if n < 128 else {long_encoder}(n))")
             return
-        self.put(f"if n < 128: w({self.packed('B n')})")
-        self.put(f"else: w({self.packed()}); w({long_encoder}(n))")
+        self.emit(f"if n < 128: w({self.packed('B n')})")
+        self.emit(f"else: w({self.packed()}); w({long_encoder}(n))")
         self.pending.clear()
 
     def struct(self, tree: Struct, var: str) -> None:
@@ -74,13 +74,13 @@ class BuilderWriter(SourceWriter):
     def value(self, shape: Any, source: str) -> None:
         if isinstance(shape, Number):
             if shape == UUID:
-                self.put(f"if len({source}) != 16: fail('a UUID must be 16 bytes')")
+                self.emit(f"if len({source}) != 16: fail('a UUID must be 16 bytes')")
             self.pending.append((shape.letter, source))
         elif isinstance(shape, Struct):
             var = self.name("o")
-            self.put(f"{var} = {source}")
+            self.emit(f"{var} = {source}")
             if is_empty(shape):
-                self.put(f"if {var} is None: fail({NULL!r})")
+                self.emit(f"if {var} is None: fail({NULL_ERROR!r})")
             self.struct(shape, var)
         elif isinstance(shape, Nullable):
             self.nullable_struct(shape, source)
@@ -104,30 +104,30 @@ class BuilderWriter(SourceWriter):
         encoded = f"{source}.encode()" if shape.is_text else f"memoryview({source})"
         plus = " + 1" if shape.compact else ""
         if shape.nullable:
-            self.put(f"{var} = {source}")
+            self.emit(f"{var} = {source}")
             encoded = encoded.replace(source, var)
-            self.put(f"if {var} is None: {var} = b''; n = {0 if shape.compact else -1}")
-            self.put(f"else: {var} = {encoded}; n = len({var}){plus}")
+            self.emit(f"if {var} is None: {var} = b''; n = {0 if shape.compact else -1}")
+            self.emit(f"else: {var} = {encoded}; n = len({var}){plus}")
         else:
-            self.put(f"{var} = {encoded}; n = len({var}){plus}")
+            self.emit(f"{var} = {encoded}; n = len({var}){plus}")
         self.length(shape, "LS" if shape.is_text else "LV")
-        self.put(f"w({var})")
+        self.emit(f"w({var})")
 
     def records(self, shape: Sized, source: str) -> None:
         self.has_records = True
         var = self.name("r")
-        self.put(f"{var} = {source}")
-        null = f"{0 if shape.compact else -1}" if shape.nullable else f"fail({NULL!r})"
-        self.put(f"n = {null} if {var} is None else len({var}){' + 1' if shape.compact else ''}")
+        self.emit(f"{var} = {source}")
+        null = f"{0 if shape.compact else -1}" if shape.nullable else f"fail({NULL_ERROR!r})"
+        self.emit(f"n = {null} if {var} is None else len({var}){' + 1' if shape.compact else ''}")
         self.length(shape, "LV")
-        self.put(f"if {var}: chunks.append(b''.join(out)); out.clear(); chunks.append({var})")
+        self.emit(f"if {var}: chunks.append(b''.join(out)); out.clear(); chunks.append({var})")
 
     def nullable_struct(self, shape: Nullable, source: str) -> None:
         var = self.name("o")
         marker = "B" if shape.tagged else "b"
-        self.put(f"{var} = {source}")
-        self.put(f"if {var} is None: w({self.packed(f'{marker} {0 if shape.tagged else -1}')})")
-        self.put("else:")
+        self.emit(f"{var} = {source}")
+        self.emit(f"if {var} is None: w({self.packed(f'{marker} {0 if shape.tagged else -1}')})")
+        self.emit("else:")
         self.depth += 1
         self.pending.append((marker, "1"))
         self.struct(shape.struct, var)
@@ -136,24 +136,24 @@ class BuilderWriter(SourceWriter):
 
     def array(self, shape: List, source: str) -> None:
         var = self.name("l")
-        self.put(f"{var} = {source}")
+        self.emit(f"{var} = {source}")
         plus = " + 1" if shape.compact else ""
         if shape.nullable:
-            self.put(f"if {var} is None: {var} = (); n = {0 if shape.compact else -1}")
-            self.put(f"else: n = len({var}){plus}")
+            self.emit(f"if {var} is None: {var} = (); n = {0 if shape.compact else -1}")
+            self.emit(f"else: n = len({var}){plus}")
         else:
-            self.put(f"n = len({var}){plus}")
+            self.emit(f"n = len({var}){plus}")
         if isinstance(shape.element, Number) and shape.element != UUID:
             self.numbers(shape, shape.element.letter, var)
             return
         self.length(shape, "LV")
         item = self.name("e")
-        self.put(f"for {item} in {var}:")
+        self.emit(f"for {item} in {var}:")
         self.depth += 1
         if isinstance(shape.element, Struct):
             self.struct(shape.element, item)
             if is_empty(shape.element):
-                self.put("pass")
+                self.emit("pass")
         else:
             self.value(shape.element, item)
         self.flush()
@@ -167,38 +167,38 @@ class BuilderWriter(SourceWriter):
         else:
             length, head = "B" if shape.compact else shape.length.letter, "n, "
         short = self.constant(short_packers(letter, length), "A")
-        self.put(f"if len({var}) < {SHORT_ARRAY}: w({short}[len({var})]({head}*{var}))")
-        self.put("else:")
+        self.emit(f"if len({var}) < {SHORT_ARRAY}: w({short}[len({var})]({head}*{var}))")
+        self.emit("else:")
         self.depth += 1
         if head:
             self.length(shape, "LV")
-        self.put(f"w(pack(f'>{{len({var})}}{letter}', *{var}))")
+        self.emit(f"w(pack(f'>{{len({var})}}{letter}', *{var}))")
         self.depth -= 1
 
     def tags(self, section: list[Tagged], var: str) -> None:
         """Emit a struct's tagged fields. Usually there are none, and a zero byte is packed with the pending numbers."""
         unknown = f"{var}.{schema.UNKNOWN_TAGS}"
         differs = [(field, self.differs(field, f"{var}.{field.name}")) for field in section]
-        self.put(f"if {' or '.join([unknown, *(text for _, text in differs)])}:")
+        self.emit(f"if {' or '.join([unknown, *(text for _, text in differs)])}:")
         self.depth += 1
         if self.pending:
-            self.put(f"w({self.packed()})")
+            self.emit(f"w({self.packed()})")
         run, self.pending = self.pending, []
         known = self.name("k")
-        self.put(f"{known} = {{}}")
+        self.emit(f"{known} = {{}}")
         for field, text in differs:
-            self.put(f"if {text}:")
+            self.emit(f"if {text}:")
             self.depth += 1
             outer, self.list = self.list, self.name("out")
-            self.put(f"{known}[{field.tag}] = {self.list} = []; w = {self.list}.append")
+            self.emit(f"{known}[{field.tag}] = {self.list} = []; w = {self.list}.append")
             self.value(field.shape, f"{var}.{field.name}")
             self.flush()
             self.list = outer
             self.depth -= 1
-        self.put(f"w = {self.list}.append; {self.list} += section({known}, {unknown})")
+        self.emit(f"w = {self.list}.append; {self.list} += section({known}, {unknown})")
         self.depth -= 1
         self.pending = run
-        self.put(f"else: w({self.packed('x') if run else 'Z'})")
+        self.emit(f"else: w({self.packed('x') if run else 'Z'})")
         self.pending = []
 
     def differs(self, field: Tagged, source: str) -> str:

@@ -12,7 +12,7 @@ PACKAGES = ("wire.messages", "wire.stored")
 
 
 @cache
-def by_name() -> dict[str, Message]:
+def messages_by_name() -> dict[str, Message]:
     """Return all messages, sorted by name. The caller must not modify the result."""
     messages: dict[str, Message] = {}
     for package in PACKAGES:
@@ -24,7 +24,7 @@ def by_name() -> dict[str, Message]:
 
 
 def all_messages() -> list[Message]:
-    return list(by_name().values())
+    return list(messages_by_name().values())
 
 
 @cache

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 MAX_SHOWN_BYTES = 200
 
 
-class Disagreement(AssertionError):
+class CodecMismatchError(AssertionError):
     """Generated code and the reference differ, which is a bug here. `where` names the message, version and field."""
 
     def __init__(self, where: str, generated: Any, expected: Any, given: Any) -> None:
@@ -72,9 +72,9 @@ def _compare(message: Message, version: int, given: Any, result: Any, expected: 
         path = f"{message.name} v{version}"
         if isinstance(result, tuple) and isinstance(expected, tuple):
             if result[1] == expected[1]:
-                raise Disagreement(*first_difference(path, result[0], expected[0]), given)
+                raise CodecMismatchError(*first_difference(path, result[0], expected[0]), given)
             result, expected = (f"end position {outcome[1]}" for outcome in (result, expected))
-        raise Disagreement(path, result, expected, given)
+        raise CodecMismatchError(path, result, expected, given)
 
 
 def first_difference(path: str, one: Any, other: Any) -> tuple[str, Any, Any]:

@@ -63,7 +63,7 @@ def make_parser(message: Message, version: int) -> Parser:
 
 
 def _generate_parser(message: Message, version: int, tree: Struct, other: Any) -> Any:
-    out = ParserWriter(quick=other is not None)
+    out = ParserWriter(is_bytes_input=other is not None)
 
     def failed(buf: Any, start: int, end: int, at: int, error: Exception) -> WireError:
         from wire import reference
@@ -75,7 +75,7 @@ def _generate_parser(message: Message, version: int, tree: Struct, other: Any) -
     out.struct(tree, var)
     out.flush()
     head = ["def generated(buf, pos=0, end=None):", "    if end is None: end = len(buf)"]
-    if out.quick:
+    if out.is_bytes_input:
         head.append("    if buf.__class__ is not bytes: return other(buf, pos, end)")
     head.append("    begin = pos")
     tail = [
@@ -101,17 +101,17 @@ def make_builder(message: Message, version: int) -> Builder:
     out.struct(tree, "obj")
     out.flush()
     head = ["def generated(obj):", "    out = []; w = out.append"]
-    tail = ["        return [b''.join(out)] if len(out) < MANY else in_parts(out)"]
+    tail = ["        return [b''.join(out)] if len(out) < MANY else join_in_chunks(out)"]
     if out.has_records:
         head.append("    chunks = []")
         tail = [
-            "        if len(out) >= MANY: chunks += in_parts(out)",
+            "        if len(out) >= MANY: chunks += join_in_chunks(out)",
             "        elif out: chunks.append(b''.join(out))",
             "        return chunks",
         ]
     tail += ["    except FAILURES as error:", "        raise failed(obj, error) from None"]
     if not out.lines:
-        out.put("pass")
+        out.emit("pass")
     builder: Builder = out.compile("\n".join(head), tail, f"{message.name} v{version} build")
     if is_check_enabled():
         from wire.check import checked_builder

@@ -29,7 +29,7 @@ _FOREIGN_PROTOCOLS = (
 )
 
 
-def foreign_protocol(first: bytes) -> str:
+def describe_foreign_protocol(first: bytes) -> str:
     """Return a message such as "it is HTTP, not a Kafka request" for a stream's first four bytes, or ""."""
     for prefixes, description in _FOREIGN_PROTOCOLS:
         if bytes(first).startswith(prefixes):
@@ -43,7 +43,7 @@ def check_length(first: bytes, limit: int, limit_name: str = "the limit") -> int
     if 0 <= length <= limit:
         return length
     reason = "is negative" if length < 0 else f"is above {limit_name} of {limit}"
-    foreign = foreign_protocol(first)
+    foreign = describe_foreign_protocol(first)
     raise FrameError(foreign or f"a frame length of {length} {reason}", bytes(first))
 
 
@@ -72,7 +72,7 @@ class FrameReader:
             self._pos = 0
         self._data += data
 
-    def cut(self, data: bytes) -> Iterable[bytes]:
+    def split(self, data: bytes) -> Iterable[bytes]:
         """Feed `data` and return the complete frames, with a fast path for exactly one frame."""
         size = len(data) - LENGTH_BYTES
         if self._pos == len(self._data) and 0 <= size <= self.limit and LENGTH.unpack_from(data)[0] == size:

@@ -7,9 +7,9 @@ from functools import cache
 from typing import Any
 
 from wire import schema
-from wire.resolve import UUID, List, Nullable, Number, Sized, Struct, Tagged, smallest
+from wire.resolve import UUID, List, Nullable, Number, Sized, Struct, Tagged, min_size
 from wire.runtime import long_string, long_varint, next_tag, unknown_fields, varint
-from wire.sourcecode import NULL, SHORT_ARRAY, SourceWriter, struct_of
+from wire.sourcecode import NULL_ERROR, SHORT_ARRAY, SourceWriter, struct_of
 
 
 @cache
@@ -19,18 +19,18 @@ def short_unpackers(letter: str) -> tuple[Any, ...]:
 
 
 class ParserWriter(SourceWriter):
-    def __init__(self, quick: bool) -> None:
+    def __init__(self, is_bytes_input: bool) -> None:
         super().__init__()
-        self.quick = quick  # Whether `buf` is known to be `bytes`.
+        self.is_bytes_input = is_bytes_input  # Whether `buf` is known to be `bytes`.
         self.pending: list[tuple[str, str]] = []  # Numbers to unpack with one call: (format letter, target).
         self.names.update(LV=long_varint, LS=long_string, unknown=unknown_fields, tag=next_tag, varint=varint)
         self.names.update(new=object.__new__, unpack_from=struct.unpack_from)
 
     def text(self, piece: str) -> str:
-        return f"{piece}.decode()" if self.quick else f"str({piece}, 'utf-8')"
+        return f"{piece}.decode()" if self.is_bytes_input else f"str({piece}, 'utf-8')"
 
     def data(self, piece: str) -> str:
-        return piece if self.quick else f"bytes({piece})"
+        return piece if self.is_bytes_input else f"bytes({piece})"
 
     def read(self) -> int:
         """Emit the read of the pending numbers, and return their size. The caller advances `pos`."""
@@ -38,28 +38,28 @@ class ParserWriter(SourceWriter):
         targets = ", ".join(target for _, target in self.pending)
         self.pending.clear()
         if fmt == "B":
-            self.put(f"{targets} = buf[pos]")
+            self.emit(f"{targets} = buf[pos]")
             return 1
         compiled = struct_of(fmt)
-        self.put(f"{targets}, = {self.constant(compiled.unpack_from, 'U')}(buf, pos)")
+        self.emit(f"{targets}, = {self.constant(compiled.unpack_from, 'U')}(buf, pos)")
         return compiled.size
 
     def flush(self) -> None:
         """Emit the read of the pending numbers, and advance `pos`."""
         if self.pending:
-            self.put(f"pos += {self.read()}")
+            self.emit(f"pos += {self.read()}")
 
     def new_object(self, tree: Struct, target: str = "") -> str:
         """Emit the creation of an object, with defaults for absent and tagged fields. Return its variable."""
         var = self.name("o")
         cls = self.constant(tree.group.cls, "C")
-        self.put(f"{var} = {target}new({cls})")
+        self.emit(f"{var} = {target}new({cls})")
         attributes: dict[str, list[str]] = {}
         for field in (*tree.absent, *(tree.tagged or ())):
             attributes.setdefault(self.literal(field.default), []).append(f"{var}.{field.name}")
         attributes.setdefault("None", []).append(f"{var}.{schema.UNKNOWN_TAGS}")
         for value, targets in attributes.items():
-            self.put(f"{' = '.join(targets)} = {value}")
+            self.emit(f"{' = '.join(targets)} = {value}")
         return var
 
     def struct(self, tree: Struct, var: str) -> None:
@@ -96,46 +96,48 @@ class ParserWriter(SourceWriter):
             if shape.type is schema.Records:
                 result = "memoryview(buf)[start:pos]"
         if shape.compact:
-            self.put(f"if 0 < n < 128: start = pos + {size}; pos += n + {size - 1}; {target} = {result}")
-            null = "None" if shape.nullable else f"fail({NULL!r})"
-            self.put(f"elif n: n, start = {long_decoder}(buf, pos + {size}, n); pos = start + (n and n - 1)")
+            self.emit(f"if 0 < n < 128: start = pos + {size}; pos += n + {size - 1}; {target} = {result}")
+            null = "None" if shape.nullable else f"fail({NULL_ERROR!r})"
+            self.emit(f"elif n: n, start = {long_decoder}(buf, pos + {size}, n); pos = start + (n and n - 1)")
             # A zero may be encoded in several bytes.
             self.lines[-1] += f"; {target} = {result} if n else {null}"
         else:
-            self.put(f"if n >= 0: start = pos + {size}; pos = start + n; {target} = {result}")
-        self.put(f"else: pos += {size}; {target} = None" if shape.nullable else f"else: raise W({NULL!r})")
+            self.emit(f"if n >= 0: start = pos + {size}; pos = start + n; {target} = {result}")
+        self.emit(
+            f"else: pos += {size}; {target} = None" if shape.nullable else f"else: raise W({NULL_ERROR!r})"
+        )
 
     def nullable_struct(self, shape: Nullable, target: str) -> None:
         if shape.tagged:
             self.flush()
-            self.put("n, pos = varint(buf, pos)")
-            self.put("if n:")
+            self.emit("n, pos = varint(buf, pos)")
+            self.emit("if n:")
         else:
             self.pending.append(("b", "n"))
             self.flush()
-            self.put("if n >= 0:")
+            self.emit("if n >= 0:")
         self.depth += 1
         self.struct(shape.struct, self.new_object(shape.struct, f"{target} = "))
         self.flush()
         self.depth -= 1
-        self.put(f"else: {target} = None")
+        self.emit(f"else: {target} = None")
 
     def array(self, shape: List, target: str) -> None:
         """Emit the read of an array. The count is checked before anything is allocated."""
         count = self.name("n")
-        self.put(f"pos += {self.read_length(shape)}")
+        self.emit(f"pos += {self.read_length(shape)}")
         if shape.compact:
-            self.put("if n > 127: n, pos = LV(buf, pos, n)")
-        self.put(f"{count} = n{' - 1' if shape.compact else ''}")
-        self.put(
-            f"if {count} * {smallest(shape.element)} > end - pos: raise W('the array count exceeds the remaining bytes')"
+            self.emit("if n > 127: n, pos = LV(buf, pos, n)")
+        self.emit(f"{count} = n{' - 1' if shape.compact else ''}")
+        self.emit(
+            f"if {count} * {min_size(shape.element)} > end - pos: raise W('the array count exceeds the remaining bytes')"
         )
         if not shape.nullable:
-            self.put(f"if {count} < 0: raise W({NULL!r})")
+            self.emit(f"if {count} < 0: raise W({NULL_ERROR!r})")
             self.elements(shape.element, target, count)
             return
-        self.put(f"if {count} < 0: {target} = None")
-        self.put("else:")
+        self.emit(f"if {count} < 0: {target} = None")
+        self.emit("else:")
         self.depth += 1
         self.elements(shape.element, target, count)
         self.depth -= 1
@@ -143,27 +145,27 @@ class ParserWriter(SourceWriter):
     def elements(self, shape: Any, target: str, count: str) -> None:
         if shape == UUID:
             piece = self.data("buf[start:start + 16]")
-            self.put(
+            self.emit(
                 f"start = pos; pos += {count} * 16; {target} = [{piece} for start in range(start, pos, 16)]"
             )
             return
         if isinstance(shape, Number):
             letter = shape.letter
             short = self.constant(short_unpackers(letter), "A")
-            self.put(f"if {count} < {SHORT_ARRAY}: {target} = list({short}[{count}](buf, pos))")
-            self.put(f"else: {target} = list(unpack_from(f'>{{{count}}}{letter}', buf, pos))")
-            self.put(f"pos += {count} * {shape.size}")
+            self.emit(f"if {count} < {SHORT_ARRAY}: {target} = list({short}[{count}](buf, pos))")
+            self.emit(f"else: {target} = list(unpack_from(f'>{{{count}}}{letter}', buf, pos))")
+            self.emit(f"pos += {count} * {shape.size}")
             return
         result = self.name("l")
-        self.put(f"{target} = {result} = []")
+        self.emit(f"{target} = {result} = []")
         if isinstance(shape, Struct):
             self.structs(shape, result, count)
             return
-        self.put(f"while {count}:")
+        self.emit(f"while {count}:")
         self.depth += 1
-        self.put(f"{count} -= 1")
+        self.emit(f"{count} -= 1")
         self.value(shape, "item")
-        self.put(f"{result}.append(item)")
+        self.emit(f"{result}.append(item)")
         self.depth -= 1
 
     def structs(self, shape: Struct, result: str, count: str) -> None:
@@ -173,30 +175,30 @@ class ParserWriter(SourceWriter):
             return
         fmt, names, tagged = fixed
         compiled = struct_of(fmt + ("x" if tagged else ""))
-        self.put(f"stop = pos + {count} * {compiled.size}")
+        self.emit(f"stop = pos + {count} * {compiled.size}")
         if tagged:  # The fast path applies only if no element has tagged fields.
-            self.put(f"if {count} > 1 and not any(buf[pos + {compiled.size - 1}:stop:{compiled.size}]):")
+            self.emit(f"if {count} > 1 and not any(buf[pos + {compiled.size - 1}:stop:{compiled.size}]):")
             self.depth += 1
-        self.put(f"for item in {self.constant(compiled.iter_unpack, 'I')}(buf[pos:stop]):")
+        self.emit(f"for item in {self.constant(compiled.iter_unpack, 'I')}(buf[pos:stop]):")
         self.depth += 1
         var = self.new_object(shape)
-        self.put(f"{', '.join(f'{var}.{name}' for name in names)}, = item")
-        self.put(f"{result}.append({var})")
+        self.emit(f"{', '.join(f'{var}.{name}' for name in names)}, = item")
+        self.emit(f"{result}.append({var})")
         self.depth -= 1
-        self.put("pos = stop")
+        self.emit("pos = stop")
         if tagged:
             self.depth -= 1
-            self.put("else:")
+            self.emit("else:")
             self.depth += 1
             self.struct_loop(shape, result, count)
             self.depth -= 1
 
     def struct_loop(self, shape: Struct, result: str, count: str) -> None:
-        self.put(f"while {count}:")
+        self.emit(f"while {count}:")
         self.depth += 1
-        self.put(f"{count} -= 1")
+        self.emit(f"{count} -= 1")
         var = self.new_object(shape)
-        self.put(f"{result}.append({var})")
+        self.emit(f"{result}.append({var})")
         self.struct(shape, var)
         self.flush()
         self.depth -= 1
@@ -205,27 +207,27 @@ class ParserWriter(SourceWriter):
         self.pending.append(("B", "n"))
         self.flush()
         if not section:
-            self.put(f"if n: {var}.{schema.UNKNOWN_TAGS}, pos = unknown(buf, pos, end, n)")
+            self.emit(f"if n: {var}.{schema.UNKNOWN_TAGS}, pos = unknown(buf, pos, end, n)")
             return
         tag, last, stop, count = (self.name(prefix) for prefix in ("t", "last", "stop", "n"))
-        self.put("if n:")
+        self.emit("if n:")
         self.depth += 1
-        self.put("if n > 127: n, pos = LV(buf, pos, n)")
-        self.put(f"{last} = -1; {count} = n")
-        self.put(f"while {count}:")
+        self.emit("if n > 127: n, pos = LV(buf, pos, n)")
+        self.emit(f"{last} = -1; {count} = n")
+        self.emit(f"while {count}:")
         self.depth += 1
-        self.put(f"{count} -= 1; {tag}, pos, {stop} = tag(buf, pos, end, {last}); {last} = {tag}")
+        self.emit(f"{count} -= 1; {tag}, pos, {stop} = tag(buf, pos, end, {last}); {last} = {tag}")
         for i, field in enumerate(section):
-            self.put(f"{'el' if i else ''}if {tag} == {field.tag}:")
+            self.emit(f"{'el' if i else ''}if {tag} == {field.tag}:")
             self.depth += 1
             self.value(field.shape, f"{var}.{field.name}")
             self.flush()
-            self.put(f"if pos != {stop}: raise W('a tagged field does not match its declared size')")
+            self.emit(f"if pos != {stop}: raise W('a tagged field does not match its declared size')")
             self.depth -= 1
-        self.put("else:")
+        self.emit("else:")
         kept = f"{var}.{schema.UNKNOWN_TAGS}"
-        self.put(f"    if {kept} is None: {kept} = {{}}")
-        self.put(f"    {kept}[{tag}] = bytes(buf[pos:{stop}]); pos = {stop}")
+        self.emit(f"    if {kept} is None: {kept} = {{}}")
+        self.emit(f"    {kept}[{tag}] = bytes(buf[pos:{stop}]); pos = {stop}")
         self.depth -= 2
 
 

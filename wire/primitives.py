@@ -164,16 +164,16 @@ class Records(Bytes):
 class Array(Sized):
     """An array, represented as a list."""
 
-    def __init__(self, subcon: Any, smallest: int, compact: bool, nullable: bool) -> None:
+    def __init__(self, subcon: Any, min_element_size: int, compact: bool, nullable: bool) -> None:
         super().__init__(compact, nullable)
         self.subcon = subcon
-        self.smallest = smallest
+        self.min_element_size = min_element_size
 
     def _parse(self, stream: Any, context: Any, path: str) -> list[Any] | None:
         count = self._read_length(stream, context, path)
         if count is None:
             return None
-        if count * self.smallest > remaining(stream):
+        if count * self.min_element_size > remaining(stream):
             raise WireError(f"{count} elements cannot fit into {remaining(stream)} bytes", path)
         return [self.subcon._parsereport(stream, context, path) for _ in range(count)]
 
@@ -297,5 +297,5 @@ def construct_of(shape: Any) -> Any:
         case resolve.Nullable(struct, tagged):
             return NullableStruct(struct_of(struct), UVarint if tagged else number("b"))
         case resolve.List(element, compact, nullable):
-            return Array(construct_of(element), resolve.smallest(element), compact, nullable)
+            return Array(construct_of(element), resolve.min_size(element), compact, nullable)
     return SIZED[shape.type](shape.compact, shape.nullable)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from wire.schema import Buffer, Message
 
 # Naming the field takes a second parse that is about 20 times slower. This limit keeps a peer from abusing that.
-EXPLAIN_BYTES = 64 * 1024
+MAX_EXPLAIN_BYTES = 64 * 1024
 
 FAILURES = (
     ConstructError,
@@ -123,7 +123,7 @@ def explain_parse(
     message: Message, version: int, buf: Buffer, start: int, end: int, at: int, error: Exception
 ) -> WireError:
     """Return the error for input that the generated parser rejected. Name the field only if the input is small."""
-    if end - start <= EXPLAIN_BYTES:
+    if end - start <= MAX_EXPLAIN_BYTES:
         try:
             reference_parse(message, version, memoryview(buf)[:end], start)
         except WireError as detailed:

@@ -134,16 +134,16 @@ def default_check(field: Field) -> Any:
     return lambda value: value is default or value == default
 
 
-def smallest(shape: Any) -> int:
+def min_size(shape: Any) -> int:
     """Return a value's minimum encoded size. It is at least 1 because, as in Kafka, a count cannot exceed the bytes left."""
-    return max(1, _smallest(shape))
+    return max(1, _min_size(shape))
 
 
-def _smallest(shape: Any) -> int:
+def _min_size(shape: Any) -> int:
     if isinstance(shape, Number):
         return shape.size
     if isinstance(shape, Sized | List):
         return 1 if shape.compact else shape.length.size
     if isinstance(shape, Struct):
-        return sum(_smallest(each) for _, each in shape.fields) + (shape.tagged is not None)
+        return sum(_min_size(each) for _, each in shape.fields) + (shape.tagged is not None)
     return 1  # The null marker.

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 MAX_STRING_BYTES = 0x7FFF
 MAX_INT32 = 0x7FFFFFFF
-JOINED_AT_ONCE = 20_000  # Joining more would hold the GIL for over a millisecond.
+MAX_JOINED_PIECES = 20_000  # Joining more would hold the GIL for over a millisecond.
 
 
 def uvarint(value: int) -> bytes:
@@ -29,12 +29,12 @@ def uvarint(value: int) -> bytes:
     return bytes(out)
 
 
-def in_parts(pieces: list[bytes]) -> list[bytes]:
+def join_in_chunks(pieces: list[bytes]) -> list[bytes]:
     """Join the pieces into a few buffers, and empty `pieces`."""
     joined = []
     while pieces:  # Work from the end, where deletion is cheap.
-        joined.append(b"".join(pieces[-JOINED_AT_ONCE:]))
-        del pieces[-JOINED_AT_ONCE:]
+        joined.append(b"".join(pieces[-MAX_JOINED_PIECES:]))
+        del pieces[-MAX_JOINED_PIECES:]
     joined.reverse()
     return joined
 

@@ -62,7 +62,7 @@ NO_VERSION = Versions(1, 0)
 _ranges: dict[str, Versions] = {"": NO_VERSION, "none": NO_VERSION}
 
 
-def versions_of(text: str) -> Versions:
+def parse_versions(text: str) -> Versions:
     """Parse Kafka's notation: "3-7", "0+", "5" or "none"."""
     cached = _ranges.get(text)
     if cached is None:
@@ -156,13 +156,13 @@ class Field:
     ) -> None:
         self.name = name
         self.type = type
-        self.versions = versions_of(versions)
-        self.nullable = versions_of(nullable)
+        self.versions = parse_versions(versions)
+        self.nullable = parse_versions(nullable)
         self.explicit_default = default
         self.tag = tag
-        self.tagged = versions_of(tagged) if tagged or tag is None else self.versions
+        self.tagged = parse_versions(tagged) if tagged or tag is None else self.versions
         self.kafka = kafka
-        self.flexible = versions_of(flexible)
+        self.flexible = parse_versions(flexible)
 
     @property
     def default(self) -> Any:
@@ -324,8 +324,8 @@ class Message(Group):
             _RESPONSES[name.removesuffix("Response")] = self
         self.key = key
         self.kind = kind
-        self.versions = versions_of(versions)
-        self.flexible = versions_of(flexible)
+        self.versions = parse_versions(versions)
+        self.flexible = parse_versions(flexible)
         self._structs: dict[int, Any] = {}
         self._parsers: dict[int, Parser] = {}
         self._builders: dict[int, Builder] = {}

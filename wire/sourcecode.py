@@ -8,7 +8,7 @@ from typing import Any
 from wire.errors import WireError
 from wire.runtime import fail
 
-NULL = "null in a non-nullable field"
+NULL_ERROR = "null in a non-nullable field"
 SHORT_ARRAY = 10  # Shorter arrays of numbers, such as replica lists, use a precompiled format.
 
 _structs: dict[str, struct.Struct] = {}
@@ -32,7 +32,7 @@ class SourceWriter:
         self._count = 0
         self._constants: dict[int, str] = {}
 
-    def put(self, line: str) -> None:
+    def emit(self, line: str) -> None:
         self.lines.append("    " * self.depth + line)
 
     def name(self, prefix: str) -> str:

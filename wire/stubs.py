@@ -36,14 +36,14 @@ _TYPES = {
 }
 
 
-def declaring() -> Iterator[str]:
+def declaration_modules() -> Iterator[str]:
     """Yield the names of the modules that declare Kafka's messages."""
     for package in PACKAGES:
         for module in iter_modules(import_module(package).__path__):
             yield f"{package}.{module.name}"
 
 
-def stub_of(name: str) -> tuple[Path, str]:
+def render_stub(name: str) -> tuple[Path, str]:
     """Return the path and text of a module's stub."""
     module = import_module(name)
     return Path(inspect.getfile(module)).with_suffix(".pyi"), _text(module)
@@ -91,6 +91,6 @@ def _default(field: Field) -> str:
 
 
 if __name__ == "__main__":
-    for name in sys.argv[1:] or declaring():
-        path, text = stub_of(name)
+    for name in sys.argv[1:] or declaration_modules():
+        path, text = render_stub(name)
         path.write_text(text)

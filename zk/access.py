@@ -65,7 +65,7 @@ _ID_VALIDATORS: dict[str, Callable[[str], bool]] = {
 }
 
 
-def checked_acl(path: str, acl: Sequence[Acl], who: Identities | None = None) -> tuple[Acl, ...]:
+def checked_acl(path: str, acl: Sequence[Acl], identities: Identities | None = None) -> tuple[Acl, ...]:
     """Return an ACL as it is stored: without duplicates, and with the client's identities in place of `auth`.
 
     Raises:
@@ -73,7 +73,7 @@ def checked_acl(path: str, acl: Sequence[Acl], who: Identities | None = None) ->
     """
     if acl is OPEN_ACL_UNSAFE:
         return OPEN_ACL_UNSAFE
-    if who is not None and len(acl) > MAX_ACL_ENTRIES:
+    if identities is not None and len(acl) > MAX_ACL_ENTRIES:
         raise InvalidACL(
             path,
             f"an ACL may have at most {MAX_ACL_ENTRIES} entries, not {len(acl)}; one entry can cover a network: 10.0.0.0/8",
@@ -81,7 +81,11 @@ def checked_acl(path: str, acl: Sequence[Acl], who: Identities | None = None) ->
     found: dict[Acl, None] = {}
     for entry in acl:
         if entry.scheme == "auth":
-            own = [Acl(entry.perms, *identity) for identity in who or () if identity.scheme in AUTHENTICATED]
+            own = [
+                Acl(entry.perms, *identity)
+                for identity in identities or ()
+                if identity.scheme in AUTHENTICATED
+            ]
             if not own:
                 raise InvalidACL(path, "the auth scheme requires an authenticated client")
             found.update(dict.fromkeys(own))
@@ -96,26 +100,26 @@ def checked_acl(path: str, acl: Sequence[Acl], who: Identities | None = None) ->
     return OPEN_ACL_UNSAFE if unique == OPEN_ACL_UNSAFE else unique
 
 
-def allows(acl: Sequence[Acl], perms: int, who: Identities | None) -> bool:
+def allows(acl: Sequence[Acl], perms: int, identities: Identities | None) -> bool:
     """Return whether the ACL grants the client at least one of `perms`."""
-    if acl is OPEN_ACL_UNSAFE or who is None:
+    if acl is OPEN_ACL_UNSAFE or identities is None:
         return True
-    return any(entry.perms & perms and _matches(entry, who) for entry in acl) or any(
-        identity.scheme == "super" for identity in who
+    return any(entry.perms & perms and _matches(entry, identities) for entry in acl) or any(
+        identity.scheme == "super" for identity in identities
     )
 
 
-def check_access(path: str, acl: Sequence[Acl], perms: int, who: Identities | None) -> None:
+def check_access(path: str, acl: Sequence[Acl], perms: int, identities: Identities | None) -> None:
     """Raise NoAuth unless the ACL grants the client at least one of `perms`."""
-    if not allows(acl, perms, who):
+    if not allows(acl, perms, identities):
         raise NoAuth(path)
 
 
-def _matches(entry: Acl, who: Identities) -> bool:
-    if entry.scheme == "world" or (entry.scheme, entry.id) in who:
+def _matches(entry: Acl, identities: Identities) -> bool:
+    if entry.scheme == "world" or (entry.scheme, entry.id) in identities:
         return True
     return entry.scheme == "ip" and any(
-        identity.scheme == "ip" and _is_in_network(identity.id, entry.id) for identity in who
+        identity.scheme == "ip" and _is_in_network(identity.id, entry.id) for identity in identities
     )
 
 

@@ -3,8 +3,8 @@
     store = ClientStore("zk1:2181,zk2:2181,zk3:2181/kafka", timeout_ms=18_000, random_bytes=os.urandom)
     nursery.start_soon(store.run)
 
-This module has the operations, the watches and the chroot. zk/link.py manages the session and its connections. A call waits
-for a connection until its caller cancels it.
+This module has the operations, the watches and the chroot. zk/client_session.py manages the session and its connections. A
+call waits for a connection until its caller cancels it.
 
 The server keeps one watch per path and kind, and the client dispatches each event to its callbacks. After a reconnection,
 the client registers its watches again with the last zxid that it saw (SetWatches), and the server sends the missed events.
@@ -22,9 +22,16 @@ import trio
 
 from wire.schema import Message
 from zk import proto, schemas
+from zk.client_session import (
+    Address,
+    ClientSession,
+    Connect,
+    Credential,
+    ResponseCallback,
+    SessionCredentials,
+)
 from zk.data import OPEN_ACL_UNSAFE, Acl, EventType, KeeperState, Stat, WatchEvent, check_path, parent_of
 from zk.errors import BadArguments, MultiError, NodeExists, NoNode, NoWatcher, ZkError, from_code
-from zk.link import Address, Connect, Credential, Link, ResponseCallback, Ticket
 from zk.operations import Create, Delete, Multi, SetData, Step, check_arguments
 from zk.proto import Flags, Op, WatcherType
 from zk.store import StateListener, Watch
@@ -91,13 +98,13 @@ class ClientStore:
         random_bytes: Callable[[int], bytes],
         connect: Connect | None = None,
         credentials: Sequence[Credential] = (),
-        ticket: Ticket | None = None,
+        session_credentials: SessionCredentials | None = None,
     ) -> None:
         addresses, self._chroot = parse_connect(servers)
         self._watches: Watches[Watch] = Watches()
         self._exist_watches: set[str] = set()  # Watched paths that had no znode.
         self._listeners: list[StateListener] = []
-        self._link = Link(
+        self._link = ClientSession(
             addresses,
             timeout_ms=timeout_ms,
             connect=connect or trio.open_tcp_stream,
@@ -106,7 +113,7 @@ class ClientStore:
             on_event=self._dispatch_event,
             on_state=self._state_changed,
             watch_requests=self._set_watches_requests,
-            ticket=ticket,
+            session_credentials=session_credentials,
         )
 
     async def run(self) -> None:
@@ -128,7 +135,7 @@ class ClientStore:
         if trouble is not None:
             raise trouble
 
-    async def make_chroot(self) -> None:
+    async def create_chroot(self) -> None:
         """Create the missing znodes of the chroot. Even without a chroot, wait until a server has responded."""
         for path in _with_parents(self._chroot or "/"):
             body = proto.build(schemas.CreateRequest, path=path, acl=OPEN_ACL_UNSAFE)
@@ -143,9 +150,9 @@ class ClientStore:
         return self._link.session_id
 
     @property
-    def ticket(self) -> Ticket:
+    def session_credentials(self) -> SessionCredentials:
         """The ID and password with which another client could resume the session."""
-        return self._link.ticket
+        return self._link.session_credentials
 
     @property
     def state(self) -> KeeperState:
@@ -161,9 +168,9 @@ class ClientStore:
         return self._link.timeout_ms
 
     @property
-    def trouble(self) -> str:
+    def connect_error(self) -> str:
         """A description of why the last connection attempts failed."""
-        return self._link.trouble
+        return self._link.connect_error
 
     @property
     def closed(self) -> bool:
@@ -172,12 +179,12 @@ class ClientStore:
     async def wait_closed(self) -> None:
         await self._link.ended.wait()
 
-    def on_refusal(self, callback: Callable[[], object]) -> None:
+    def on_handshake_closed(self, callback: Callable[[], object]) -> None:
         """Call `callback` whenever a server closes the connection during the handshake.
 
         A server does that, among other reasons, if this client has seen a higher zxid than its own.
         """
-        self._link.on_refusal = callback
+        self._link.on_handshake_closed = callback
 
     def listen(self, listener: StateListener) -> None:
         self._listeners.append(listener)
@@ -187,9 +194,9 @@ class ClientStore:
         """The highest zxid in any response so far."""
         return self._link.last_zxid
 
-    def give_up(self) -> None:
+    def abandon_session(self) -> None:
         """Abandon the session and forget `last_zxid`, so that `renew` can use servers that have lost data."""
-        self._link.give_up()
+        self._link.abandon_session()
 
     async def renew(self) -> None:
         await self._link.renew()

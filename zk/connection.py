@@ -36,7 +36,7 @@ from zk.errors import AuthFailed, MarshallingError, SessionExpired, SessionMoved
 from zk.expiry import monotonic_ms
 from zk.operations import CloseSession, Operation
 from zk.proto import Op
-from zk.requests import TABLE, parsed
+from zk.requests import HANDLERS, parse_request
 from zk.sessions import negotiated_timeout_ms
 from zk.transport import RECEIVE_BYTES, Transport
 
@@ -75,7 +75,7 @@ class Connection:
         self.database = server.database
         self.watches: Watches[Connection] = server.watches
         self.address = transport.address
-        self.who: tuple[Identity, ...] = (Identity("ip", self.address.rpartition(":")[0]),)
+        self.identities: tuple[Identity, ...] = (Identity("ip", self.address.rpartition(":")[0]),)
         self.session_id = 0
         self.timeout_ms = 0
         self._connect_version = 0  # The version of the ConnectResponse.
@@ -88,20 +88,20 @@ class Connection:
         self._readable = False
         self._is_at_eof = False  # The client has shut down its side, but data may remain to be read.
         self._frames: Iterable[bytes] = self._reader
-        self._left = False  # `_frames` may contain complete requests.
-        self._ending: bytes | None = None  # A request to process again in the next turn.
+        self._has_frames = False  # `_frames` may contain complete requests.
+        self._retry_frame: bytes | None = None  # A request to process again in the next turn.
         self._unsent: list[bytes] = []
         self.unsent_bytes = 0
-        self.tells_zxid = 0
+        self.required_zxid = 0
         # Packets that were queued while `_unsent` waited, and need the next fsync.
         self._deferred: list[bytes] = []
         self._deferred_zxid = 0  # The transaction that they wait for.
         self._is_held = False
         self._now = 0.0  # When this turn began, or its last request finished.
         # The start time and number of the requests whose responses are unsent.
-        self._unanswered: tuple[float, int] | None = None
-        self._over = False  # Close the connection once the queue is empty.
-        self._awaits = False  # Reading is paused until the leader responds (zk/ensemble/servers.py).
+        self._pending_latency: tuple[float, int] | None = None
+        self._is_closing = False  # Close the connection once the queue is empty.
+        self._is_paused = False  # Reading is paused until the leader responds (zk/ensemble/servers.py).
         self._closed = False
 
     # -- the stream
@@ -115,7 +115,7 @@ class Connection:
     def resume(self) -> None:
         """Continue after the transactions that the queued packets waited for have been committed."""
         if self._proceed(may_read=False):
-            self.transport.again()
+            self.transport.reschedule()
 
     def _proceed(self, may_read: bool) -> bool:
         """Proceed as far as possible, and close the connection on an error. Return True if work remains."""
@@ -124,10 +124,10 @@ class Connection:
         try:
             return self._run_turn(may_read)
         except (OSError, FrameError, WireError, struct.error):
-            self.hang_up()
+            self.close()
         except Exception:
             logger.exception("Closing the connection from %s after an internal error", self.address)
-            self.hang_up()
+            self.close()
         return False
 
     def _run_turn(self, may_read: bool) -> bool:
@@ -135,17 +135,22 @@ class Connection:
         turn_deadline = self._now + TURN_S
         while True:
             if not self._unsent or self._send():
-                if self._over:
-                    self.hang_up()
-                if self._closed or self._awaits or not (self._left or self._readable):
+                if self._is_closing:
+                    self.close()
+                if self._closed or self._is_paused or not (self._has_frames or self._readable):
                     return False
-            elif self._over or self._awaits or not self._left or self.unsent_bytes > MAX_READ_AHEAD_BYTES:
+            elif (
+                self._is_closing
+                or self._is_paused
+                or not self._has_frames
+                or self.unsent_bytes > MAX_READ_AHEAD_BYTES
+            ):
                 return False
             if not may_read:
                 return True
-            if self._left or self._receive():
-                self._left = self.session_id != 0 and self._process_requests(turn_deadline)
-                may_read = not self._left
+            if self._has_frames or self._receive():
+                self._has_frames = self.session_id != 0 and self._process_requests(turn_deadline)
+                may_read = not self._has_frames
 
     def _receive(self) -> bool:
         """Read one chunk, and return False if there was none. Raise OSError, FrameError or WireError."""
@@ -153,12 +158,12 @@ class Connection:
         if not data:
             self._readable = False
             if data is not None:
-                self.hang_up()
+                self.close()
             return False
         if len(data) < RECEIVE_BYTES and not self._is_at_eof:
             self._readable = False  # After a short read, the poller reports new data again.
         if self.session_id:
-            self._frames = self._reader.cut(data)
+            self._frames = self._reader.split(data)
         else:
             self._handle_first_bytes(data)
         return True
@@ -172,8 +177,8 @@ class Connection:
                 return
             response = fourletter.respond(self.server, self.server.limits, data[:4])
             if response is not None:
-                self.tell(response.encode())
-                self._over = True
+                self.enqueue(response.encode())
+                self._is_closing = True
                 return
             self._first_bytes = None
         self._reader.feed(data)
@@ -182,7 +187,7 @@ class Connection:
             self._connect(frame)
             self._reader.limit = self.server.limits.max_packet_bytes
 
-    def hang_up(self) -> None:
+    def close(self) -> None:
         """Close the connection. The session stays alive."""
         if not self._closed:
             self._closed = True
@@ -194,8 +199,8 @@ class Connection:
 
         The client learns of an expiry when it reconnects.
         """
-        if not self._over:
-            self.hang_up()
+        if not self._is_closing:
+            self.close()
 
     @property
     def unsent(self) -> int:
@@ -218,31 +223,31 @@ class Connection:
                 limits.min_session_timeout_ms,
                 limits.max_session_timeout_ms,
             )
-            self._begin_session()
+            self._create_session()
         elif hmac.compare_digest(request.password or b"", self.server.password(request.session_id)):
-            self._take_over(request.session_id)
+            self._resume_session(request.session_id)
         else:
-            self.welcome(0)
+            self.send_connect_response(0)
 
-    def _begin_session(self) -> None:
-        self.welcome(self.database.begin_network_session(self.server.id, self.timeout_ms))
+    def _create_session(self) -> None:
+        self.send_connect_response(self.database.create_network_session(self.server.id, self.timeout_ms))
 
-    def _take_over(self, session_id: int) -> None:
+    def _resume_session(self, session_id: int) -> None:
         session = self.database.sessions.get(session_id)
         if session is None or session.expires_at_ms is None:
-            self.welcome(0)
+            self.send_connect_response(0)
             return
         self.timeout_ms = session.timeout_ms
         self.database.sessions.touch(session_id, monotonic_ms())
-        self.welcome(session_id)
+        self.send_connect_response(session_id)
 
-    def welcome(self, session_id: int) -> None:
+    def send_connect_response(self, session_id: int) -> None:
         """Send the ConnectResponse. A session ID of 0 tells the client that its session has expired."""
         if session_id:
             self.session_id = session_id
             self.server.attach(self)
         else:
-            self._over = True
+            self._is_closing = True
         response = proto.build(
             schemas.ConnectResponse,
             self._connect_version,
@@ -250,7 +255,7 @@ class Connection:
             session_id=session_id,
             password=self.server.password(session_id) if session_id else NO_PASSWORD,
         )
-        self.tell(proto.packet(response))
+        self.enqueue(proto.packet(response))
 
     # -- requests
 
@@ -260,114 +265,114 @@ class Connection:
         self.database.sessions.touch(self.session_id, int(started_at * 1000))
         before, must_yield = self.received, False
         frames, self._frames = self._frames, self._reader
-        if self._ending is not None:
-            frames, self._ending = chain((self._ending,), frames), None
+        if self._retry_frame is not None:
+            frames, self._retry_frame = chain((self._retry_frame,), frames), None
         for frame in frames:
-            self._answer(frame)
+            self._process_request(frame)
             self._now = trio.current_time()
             must_yield = (
                 self.unsent_bytes > MAX_RESPONSE_BYTES_PER_TURN
                 or self._now >= turn_deadline
-                or self._ending is not None
+                or self._retry_frame is not None
             )
-            if must_yield or self._over:
+            if must_yield or self._is_closing:
                 break
         if self.received > before:
-            started_at, earlier = self._unanswered or (started_at, 0)
-            self._unanswered = (started_at, earlier + self.received - before)
+            started_at, earlier = self._pending_latency or (started_at, 0)
+            self._pending_latency = (started_at, earlier + self.received - before)
         return must_yield
 
-    def _answer(self, frame: bytes) -> None:
+    def _process_request(self, frame: bytes) -> None:
         """Process one request and queue its response. Raise struct.error if it is shorter than a header."""
         self.received += 1
         xid, op = proto.REQUEST_HEADER.unpack_from(frame)
         error, body = 0, b""
-        handler = TABLE.get(op)
+        handler = HANDLERS.get(op)
         try:
             if handler is not None:
-                body = handler.handle(self, xid, parsed(handler.request, frame))
+                body = handler.handle(self, xid, parse_request(handler.request, frame))
             elif op == Op.AUTH:
                 self._authenticate(frame)
             elif op == Op.CLOSE_SESSION:
                 if self.database.expiry.delete_ephemeral_batch(self.session_id):
-                    self._ending = frame
+                    self._retry_frame = frame
                     self.received -= 1
                     return
-                self._over = True
+                self._is_closing = True
                 self.submit(CloseSession(), xid)
             else:
-                self._over = True
+                self._is_closing = True
                 raise Unimplemented if op != Op.SASL else AuthFailed
         except SessionMoved:
             # The session's owner may be an abandoned connection whose handshake arrived late. Closing this connection makes
             # a live client reconnect and reclaim the session, as in FinalRequestProcessor.
-            self._over = True
-            self.hang_up()
+            self._is_closing = True
+            self.close()
             return
         except ZkError as failure:
             error = failure.code
             if isinstance(failure, SessionExpired):
-                self._over = True
+                self._is_closing = True
         except (WireError, struct.error):
             error = MarshallingError.code
         self.last_zxid = self.database.tree.zxid
-        self.tell(proto.reply_packet(xid, self.last_zxid, error, body))
+        self.enqueue(proto.reply_packet(xid, self.last_zxid, error, body))
 
     def submit(self, operation: Operation, xid: int) -> Applied:
         """Execute a write on behalf of the client. Raise ZkError."""
-        return self.database.submit(operation, self.session_id, xid, self.who)
+        return self.database.submit(operation, self.session_id, xid, self.identities)
 
     def _authenticate(self, frame: bytes) -> None:
         """Add the identity of an AuthPacket. On failure, raise AuthFailed and close after the response."""
         request, _ = schemas.AuthPacket.parse(0, frame, proto.REQUEST_HEADER.size)
         credential = (request.auth or b"").decode(errors="replace")
-        if len(credential) > MAX_CREDENTIAL_LENGTH or len(self.who) > MAX_IDENTITIES:
-            self._over = True
+        if len(credential) > MAX_CREDENTIAL_LENGTH or len(self.identities) > MAX_IDENTITIES:
+            self._is_closing = True
             raise AuthFailed(None, "the credential is too long, or the client has too many identities")
         if request.scheme == "digest" and ":" in credential:
             identity = Identity("digest", digest_id(credential))
             if hmac.compare_digest(identity.id.encode(), (self.server.super_digest or "").encode()):
                 identity = Identity("super", "")
-        elif request.scheme == "x509" and self.who[0].scheme == "x509":
-            identity = self.who[0]
+        elif request.scheme == "x509" and self.identities[0].scheme == "x509":
+            identity = self.identities[0]
         elif request.scheme == "ip":
-            identity = next(known for known in self.who if known.scheme == "ip")
+            identity = next(known for known in self.identities if known.scheme == "ip")
         else:
-            self._over = True
+            self._is_closing = True
             raise AuthFailed(None, f"the authentication scheme {request.scheme} is not supported")
-        if identity not in self.who:
-            self.who = (*self.who, identity)
+        if identity not in self.identities:
+            self.identities = (*self.identities, identity)
 
     # -- responses and events
 
-    def tell(self, packet: bytes) -> None:
+    def enqueue(self, packet: bytes) -> None:
         """Append a packet to the send queue."""
         if self._closed:
             return
         zxid = self.database.tree.zxid
         self.unsent_bytes += len(packet)
         self.server.unsent_bytes += len(packet)
-        if self._deferred or (self._is_held and zxid > self.tells_zxid):
+        if self._deferred or (self._is_held and zxid > self.required_zxid):
             self._deferred.append(packet)
             self._deferred_zxid = zxid
         else:
             self._unsent.append(packet)
-            self.tells_zxid = zxid
+            self.required_zxid = zxid
 
     def send_event(self, packet: bytes) -> None:
         """Queue a watch event, and schedule its delivery, because no request of this client is in progress."""
-        self.tell(packet)
+        self.enqueue(packet)
         share = MAX_TOTAL_UNSENT_BYTES // max(len(self.server.connections), 1)
         is_full = self.server.unsent_bytes > MAX_TOTAL_UNSENT_BYTES
         if self.unsent_bytes > MAX_UNSENT_BYTES or (is_full and self.unsent_bytes > share):
-            self.hang_up()  # The session survives, and SetWatches recovers the missed events.
+            self.close()  # The session survives, and SetWatches recovers the missed events.
         elif not self._closed:
             self._is_held = True
             self.server.hold(self)
 
     def _send(self) -> bool:
         """Send the packets that may be sent, and return True if none remain. Raise OSError."""
-        while self.database.settled_zxid >= self.tells_zxid:
+        while self.database.committed_zxid >= self.required_zxid:
             if self._is_held:  # The wait for the disk must not count against the session.
                 self._is_held = False
                 self.database.sessions.touch(self.session_id, int(self._now * 1000))
@@ -376,7 +381,7 @@ class Connection:
             if not self._deferred:
                 return True
             self._unsent, self._deferred = self._deferred, []
-            self.tells_zxid = self._deferred_zxid
+            self.required_zxid = self._deferred_zxid
         self._is_held = True
         self.server.hold(self)
         return False
@@ -396,8 +401,8 @@ class Connection:
             if count < len(data):
                 self._unsent.append(data[count:])
                 self.sent -= 1
-        if self._unanswered is not None:
-            started_at, count = self._unanswered
-            self._unanswered = None
+        if self._pending_latency is not None:
+            started_at, count = self._pending_latency
+            self._pending_latency = None
             self.server.latency.add(self._now - started_at, count)
         return True

@@ -35,11 +35,11 @@ import trio
 
 from zk.access import Identities
 from zk.data import WatchEvent
-from zk.decisions import decide
 from zk.errors import BadArguments, ConnectionLoss, CorruptStore, SessionExpired, StorageError
 from zk.expiry import Expiry, monotonic_ms
 from zk.files import OUT_OF_DESCRIPTORS, FileLock, Files
 from zk.operations import CloseSession, CreateSession, Operation
+from zk.preparation import prepare_txn
 from zk.sessions import EMBEDDED_SERVER_ID, SessionTable, is_embedded
 from zk.snapshot import Snapshot
 from zk.storage import Recovery, Storage, SyncJob
@@ -111,14 +111,14 @@ class Database:
     ) -> None:
         self.sync: Sync = "always"
         self.recovery = recovery
-        self.found_zxid = storage.last_zxid  # The last transaction of earlier processes.
+        self.recovered_zxid = storage.last_zxid  # The last transaction of earlier processes.
         self.ended_sessions: tuple[int, ...] = ()  # The sessions that opening closed.
         self.snapshot_every = SNAPSHOT_EVERY
         self.failure: OSError | None = None  # The error that closed the database, if one did.
         self.on_write_error: Callable[[OSError], None] = lambda error: None  # Called when an append fails.
         self.durable_zxid = 0 if storage.is_dirty else storage.last_zxid
         # Clients may see transactions up to here: they are flushed or, in an ensemble, committed by a majority.
-        self.settled_zxid = self.durable_zxid
+        self.committed_zxid = self.durable_zxid
         self.is_member = False
         self._committed = trio.Event()  # Set when `settle` is called.
         self.tree = tree
@@ -150,9 +150,9 @@ class Database:
         snapshot_every: int = SNAPSHOT_EVERY,
         run_blocking: RunBlocking | None = None,
         reserve_bytes: int = 0,
-        first: Callable[[Database], None] | None = None,
+        on_open: Callable[[Database], None] | None = None,
         is_member: bool = False,
-        replayed: Callable[[Txn], None] | None = None,
+        on_replay: Callable[[Txn], None] | None = None,
         lock: FileLock | None = None,
         log_directory: str | None = None,
     ) -> Database:
@@ -167,32 +167,32 @@ class Database:
             first: Called before any other write. It may write, and may raise the same errors as this method.
             is_member: The server is part of an ensemble (zk/ensemble), so it writes nothing until a leader tells it to.
             replayed: Called with each transaction after the latest snapshot.
-            lock: The directory's lock, from `Storage.hand_over`.
+            lock: The directory's lock, from `Storage.close_keeping_lock`.
             log_directory: ZooKeeper's dataLogDir; None keeps the log in `directory`.
 
         Raises:
             DirectoryInUse, ForeignDirectory, CorruptStore, StorageError, OSError: The directory cannot be used.
         """
         database = cls._load(
-            files, directory.rstrip("/") or "/", log_directory, now_ms, run_blocking, replayed, lock
+            files, directory.rstrip("/") or "/", log_directory, now_ms, run_blocking, on_replay, lock
         )
         database.sync = sync
         database.is_member = is_member
         database.snapshot_every = snapshot_every
         try:
             if reserve_bytes:
-                database.storage.keep_reserve(reserve_bytes)
-            if first is not None:
-                first(database)
+                database.storage.allocate_reserve(reserve_bytes)
+            if on_open is not None:
+                on_open(database)
             if not is_member:
-                database.storage.leave_ensemble()
-                database.end_left_behind()
+                database.storage.mark_provisional()
+                database.close_stale_sessions()
         except BaseException:
             database.storage.close()
             raise
         return database
 
-    def end_left_behind(self, all_of_them: bool = False) -> None:
+    def close_stale_sessions(self, include_network_sessions: bool = False) -> None:
         """Close earlier processes' in-process sessions, and delete the ephemerals of closed sessions.
 
         Args:
@@ -202,7 +202,7 @@ class Database:
             StorageError: The log cannot be written.
         """
         self.ended_sessions = tuple(
-            [each for each in self.sessions.ids() if all_of_them or is_embedded(each)]
+            [each for each in self.sessions.ids() if include_network_sessions or is_embedded(each)]
         )
         orphaned = self.tree.ephemerals.keys() - self.sessions.ids()
         for session_id in (*self.ended_sessions, *orphaned):
@@ -216,7 +216,7 @@ class Database:
         log_directory: str | None,
         now_ms: Callable[[], int],
         run_blocking: RunBlocking | None,
-        replayed: Callable[[Txn], None] | None,
+        on_replay: Callable[[Txn], None] | None,
         lock: FileLock | None,
     ) -> Database:
         tree, sessions = Tree(), SessionTable()
@@ -232,8 +232,8 @@ class Database:
         def apply(txn: Txn) -> None:
             tree.apply(txn)
             sessions.apply(txn, 0)
-            if replayed is not None:
-                replayed(txn)
+            if on_replay is not None:
+                on_replay(txn)
 
         storage, recovery = Storage.open(files, directory, restore, apply, lock, log_directory)
         return cls(storage, tree, sessions, now_ms, recovery, run_blocking)
@@ -246,18 +246,18 @@ class Database:
 
         return EmbeddedStore(self)
 
-    def begin_session(self) -> int:
+    def create_session(self) -> int:
         """Create an in-process session, which lasts until a CloseSession, and return its ID."""
         session_id = self.sessions.next_id(EMBEDDED_SERVER_ID, self.now_ms())
         self.submit(CreateSession(SESSION_TIMEOUT_MS), session_id)
         return session_id
 
-    def begin_network_session(self, server_id: int, timeout_ms: int) -> int:
+    def create_network_session(self, server_id: int, timeout_ms: int) -> int:
         """Create a session that expires after `timeout_ms` without a touch, and return its ID."""
         session_id = self.sessions.next_id(server_id, self.now_ms())
         self.submit(CreateSession(timeout_ms), session_id)
         self.sessions.touch(session_id, monotonic_ms())
-        self.expiry.session_came()
+        self.expiry.session_added()
         return session_id
 
     def observe(self, observer: Observer) -> None:
@@ -274,7 +274,7 @@ class Database:
             raise SessionExpired(None, "the store is closed" + (f": {self.failure}" if self.failure else ""))
 
     def submit(
-        self, operation: Operation, session_id: int, cxid: int = 0, who: Identities | None = None
+        self, operation: Operation, session_id: int, cxid: int = 0, identities: Identities | None = None
     ) -> Applied:
         """Validate, log and apply an operation atomically. `wait_durable(tree.zxid)` then waits for its fsync.
 
@@ -285,14 +285,16 @@ class Database:
             ZkError: The operation failed and changed nothing.
         """
         self.check_open()
-        return self._write(operation, session_id, cxid, who)
+        return self._write(operation, session_id, cxid, identities)
 
     def _write(
-        self, operation: Operation, session_id: int, cxid: int = 0, who: Identities | None = None
+        self, operation: Operation, session_id: int, cxid: int = 0, identities: Identities | None = None
     ) -> Applied:
-        return self.accept(decide(self.tree, operation, session_id, self.now_ms(), cxid, who))
+        return self.append_and_apply(
+            prepare_txn(self.tree, operation, session_id, self.now_ms(), cxid, identities)
+        )
 
-    def accept(self, txn: Txn) -> Applied:
+    def append_and_apply(self, txn: Txn) -> Applied:
         """Log and apply a transaction that this server or its leader prepared. Raise StorageError or BadArguments."""
         try:
             self.storage.append(txn)
@@ -335,11 +337,13 @@ class Database:
         await trio.lowlevel.checkpoint_if_cancelled()  # What follows is shielded.
         job = self.begin_sync()
         if job is not None:
-            await self.do_blocking(job.run, partial(self.end_sync, job))
+            await self.run_with_callback(job.run, partial(self.end_sync, job))
             if self.durable_zxid < job.zxid and self.failure is None:
                 await trio.sleep(SYNC_RETRY_S)
 
-    async def do_blocking(self, work: Callable[[], None], done: Callable[[OSError | None], None]) -> None:
+    async def run_with_callback(
+        self, work: Callable[[], None], done: Callable[[OSError | None], None]
+    ) -> None:
         """Run `work` without blocking the loop, then call `done` with its error. Cancellation cannot separate them."""
         with trio.CancelScope(shield=True):
             try:
@@ -349,7 +353,7 @@ class Database:
             else:
                 done(None)
 
-    async def come_to_rest(self) -> None:
+    async def wait_flushed(self) -> None:
         """Wait until the whole log is flushed and no fsync is using its files. Raise ConnectionLoss."""
         await self.wait_durable(self.storage.last_zxid)
         while self._syncing is not None:
@@ -372,11 +376,11 @@ class Database:
     def _mark_durable(self, zxid: int) -> None:
         self.durable_zxid = zxid
         if not self.is_member:
-            self.settled_zxid = zxid
+            self.committed_zxid = zxid
 
-    def settle(self, zxid: int) -> None:
+    def commit(self, zxid: int) -> None:
         """Record that a majority of the ensemble has committed everything up to `zxid`."""
-        self.settled_zxid = zxid
+        self.committed_zxid = zxid
         self._committed.set()
         self._committed = trio.Event()
         for observer in tuple(self._observers):
@@ -446,9 +450,9 @@ class Database:
         self._snapshotting = trio.Event()
         try:
             self.storage.begin_snapshot()
-            picture = self.picture()
+            picture = self.capture_snapshot()
             # A snapshot must contain only committed transactions, because it cannot be truncated like the log.
-            while self.is_member and self.settled_zxid < picture.zxid:
+            while self.is_member and self.committed_zxid < picture.zxid:
                 await self._committed.wait()
             with trio.CancelScope(shield=True):
                 await self.run_blocking(lambda: self.storage.write_snapshot(picture))
@@ -460,7 +464,7 @@ class Database:
             self._snapshotting.set()
             self._snapshotting = None
 
-    def picture(self) -> Snapshot:
+    def capture_snapshot(self) -> Snapshot:
         """Return a snapshot of the current state. Znodes are immutable, so a shallow copy is enough."""
         return Snapshot(self.tree.zxid, dict(self.tree.nodes), self.sessions.timeouts_ms())
 
@@ -490,7 +494,7 @@ class Database:
             await self.wait_durable(self.tree.zxid)
         while self._snapshotting is not None:
             await self._snapshotting.wait()
-        is_final = not self.is_member or self.settled_zxid >= self.tree.zxid
+        is_final = not self.is_member or self.committed_zxid >= self.tree.zxid
         if self.failure is None and is_final and self.storage.since_snapshot >= SNAPSHOT_ON_CLOSE:
             await self._take_snapshot()
 

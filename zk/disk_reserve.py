@@ -41,7 +41,7 @@ class Reserve:
             with suppress(OSError):
                 self._file.truncate(self._current_size)
 
-    def give(self, needed: int) -> bool:
+    def release(self, needed: int) -> bool:
         """Release enough space for `needed` bytes. Return False if none could be released."""
         if self._file is None or self._current_size == 0:
             return False

@@ -46,7 +46,7 @@ class EmbeddedStore:
         self._listeners: list[StateListener] = []
         self._state = KeeperState.SYNC_CONNECTED
         self._ended = trio.Event()
-        self._session_id = database.begin_session()
+        self._session_id = database.create_session()
         database.observe(self)
 
     @classmethod
@@ -103,7 +103,7 @@ class EmbeddedStore:
         if self._state is KeeperState.CLOSED:
             self._check_open()
         if self._state is KeeperState.EXPIRED:
-            self._session_id = self.database.begin_session()
+            self._session_id = self.database.create_session()
             self.database.observe(self)
             self._ended = trio.Event()
             self._set_state(KeeperState.SYNC_CONNECTED)

@@ -144,7 +144,7 @@ class RequestTimeout(ZkError):
     code = -122
 
 
-class LoginRequired(ZkError):
+class AuthenticationRequired(ZkError):
     """The server requires authentication, and has closed the session (SESSIONCLOSEDREQUIRESASLAUTH)."""
 
     code = -124

@@ -36,7 +36,7 @@ class Expiry:
         self._unfinished: list[int] = []  # Expired sessions that still own znodes.
         self._unfinished_added = trio.Event()
 
-    def session_came(self) -> None:
+    def session_added(self) -> None:
         """Wake the expiry task, because a new session may expire before all others."""
         self._session_added.set()
 

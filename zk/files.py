@@ -27,7 +27,7 @@ class File(Protocol):
 
     def truncate(self, size: int) -> None: ...
 
-    def make_room(self, size: int) -> None:
+    def preallocate(self, size: int) -> None:
         """Extend the file to `size` bytes with a sparse region, or do nothing where that is not supported.
 
         A write into the region does not change the file's length, which makes its fsync faster.
@@ -71,7 +71,7 @@ class Files(Protocol):
         """Lock a file exclusively, creating it if necessary. Return None instead of waiting if it is locked."""
 
 
-def numbered(names: list[str], prefix: str) -> list[tuple[int, str]]:
+def files_by_zxid(names: list[str], prefix: str) -> list[tuple[int, str]]:
     """Return (zxid, name) for the names of the form <prefix><hex zxid>, sorted by zxid."""
     found = []
     for name in names:

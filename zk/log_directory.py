@@ -13,7 +13,7 @@ from __future__ import annotations
 import os
 
 from zk.errors import DirectoryInUse, ForeignDirectory
-from zk.files import DATA_NAME, LOCK_NAME, File, FileLock, Files, numbered
+from zk.files import DATA_NAME, LOCK_NAME, File, FileLock, Files, files_by_zxid
 
 MARKER_NAME = ".dataLogDir"
 
@@ -178,4 +178,4 @@ def _names(files: Files, directory: str) -> list[str] | None:
 
 
 def _has(files: Files, directory: str, prefix: str) -> bool:
-    return bool(numbered(_names(files, directory) or [], prefix))
+    return bool(files_by_zxid(_names(files, directory) or [], prefix))

@@ -1,4 +1,4 @@
-"""The write operations that a client can request. zk/decisions.py turns one into a transaction.
+"""The write operations that a client can request. zk/preparation.py turns one into a transaction.
 
 A version of -1 matches any version. Data of None is null, which differs from empty data.
 
@@ -81,7 +81,7 @@ class CloseSession(NamedTuple):
         most: The maximum number of znodes to delete, or 0 for all. The rest remain until the next CloseSession.
     """
 
-    most: int = 0
+    max_ephemerals: int = 0
 
 
 Step = Create | Delete | SetData | Check
@@ -95,7 +95,7 @@ STEP_BYTES = 64
 """The maximum size of an operation without its path, data and ACL, in a request or in the log."""
 
 
-def bytes_of(step: Step) -> int:
+def max_size(step: Step) -> int:
     """Return an upper bound for the size of an operation, in a request or in the log."""
     size = STEP_BYTES + len(step.path.encode())
     if isinstance(step, Create | SetData):

@@ -39,7 +39,7 @@ class RequestHandler(NamedTuple):
     handle: Handler
 
 
-def parsed(message: Message | None, frame: bytes) -> Any:
+def parse_request(message: Message | None, frame: bytes) -> Any:
     """Parse the request that follows the header. Raise WireError."""
     if message is None:
         return frame[proto.REQUEST_HEADER.size :]
@@ -191,7 +191,7 @@ def _multi_read(connection: Connection, xid: int, raw: bytes) -> bytes:
     for op, request in proto.read_multi(raw, _READS):
         request.watch = False
         try:
-            body = TABLE[op].handle(connection, xid, request)
+            body = HANDLERS[op].handle(connection, xid, request)
         except ZkError as error:
             results.append(_error_result(error.code))
         else:
@@ -208,7 +208,7 @@ def _multi_read(connection: Connection, xid: int, raw: bytes) -> bytes:
 def _node(connection: Connection, path: str, perms: int = Perms.READ) -> Node:
     """Return a znode on which the client has one of `perms`. Raise NoNode or NoAuth."""
     node = connection.database.tree.node(path)
-    check_access(path, node.acl, perms, connection.who)
+    check_access(path, node.acl, perms, connection.identities)
     return node
 
 
@@ -217,7 +217,7 @@ def _exists(connection: Connection, xid: int, request: schemas.ReadRequest) -> b
     tree, path = connection.database.tree, request.path
     node = tree.nodes.get(path)
     if node is not None:
-        check_access(path, node.acl, Perms.READ, connection.who)
+        check_access(path, node.acl, Perms.READ, connection.identities)
     elif "\0" in path:
         raise BadArguments(path)
     if request.watch:
@@ -267,7 +267,7 @@ def _get_acl(connection: Connection, xid: int, request: schemas.PathRequest) -> 
     path = request.path
     node = _node(connection, path, Perms.READ | Perms.ADMIN)
     acl = node.acl
-    if not allows(acl, Perms.ADMIN, connection.who):
+    if not allows(acl, Perms.ADMIN, connection.identities):
         acl = tuple([_without_password(entry) for entry in acl])
     return proto.build(schemas.GetACLResponse, acl=acl, stat=connection.database.tree.stat(path, node))
 
@@ -305,7 +305,7 @@ def count_descendants(tree: Tree, path: str) -> int:
 def _who_am_i(connection: Connection, xid: int, request: object) -> bytes:
     infos = [
         schemas.ClientInfo(scheme=scheme, user=name.partition(":")[0] if scheme == "digest" else name)
-        for scheme, name in connection.who
+        for scheme, name in connection.identities
     ]
     return proto.build(schemas.WhoAmIResponse, client_info=infos)
 
@@ -363,7 +363,7 @@ def _set_watches(
         if missed is None:
             register(path, connection)
         else:
-            connection.tell(proto.event_packet(WatchEvent(missed, path)))
+            connection.enqueue(proto.event_packet(WatchEvent(missed, path)))
 
     for path in request.data_watches or ():
         node = nodes.get(path)
@@ -387,7 +387,7 @@ def _set_watches2(connection: Connection, xid: int, request: schemas.SetWatches2
     return b""
 
 
-TABLE: dict[int, RequestHandler] = {
+HANDLERS: dict[int, RequestHandler] = {
     Op.CREATE: RequestHandler(schemas.CreateRequest, _create),
     Op.DELETE: RequestHandler(schemas.VersionRequest, _delete),
     Op.EXISTS: RequestHandler(schemas.ReadRequest, _exists),

@@ -30,7 +30,7 @@ from zk.data import MAX_PACKET_BYTES, WatchEvent
 from zk.database import Database, StartBlocking
 from zk.sessions import NETWORK_SERVER_ID, password
 from zk.transactions import CloseSessionTxn, Txn
-from zk.transport import Polled, Poller, Port, Streamed, Transport
+from zk.transport import PolledTransport, Poller, Port, StreamTransport, Transport
 from zk.tree import Node
 from zk.watches import Watches
 
@@ -152,7 +152,7 @@ class Server:
             if port is not None and poller is not None:
                 poller.remove(port.fileno())
             for connection in tuple(self.connections):
-                connection.hang_up()
+                connection.close()
 
     # -- connections
 
@@ -165,7 +165,7 @@ class Server:
             return False
         if socket is None:
             return False
-        transport = Polled(socket, poller)
+        transport = PolledTransport(socket, poller)
         if self._is_within_limits(transport):
             transport.watch(self._open(transport).on_ready)
         else:
@@ -174,12 +174,12 @@ class Server:
 
     async def _accept_later(self, port: Port, poller: Poller) -> None:
         await trio.sleep(ACCEPT_PAUSE_S)
-        poller.again(port.fileno())
+        poller.reschedule(port.fileno())
 
     async def serve(self, stream: trio.abc.Stream) -> None:
         """Serve one client on a Trio stream, and close the stream."""
         try:
-            transport = Streamed(stream, address_of(stream))
+            transport = StreamTransport(stream, address_of(stream))
             if self._is_within_limits(transport):
                 await self._serve_connection(stream, transport, self._open(transport))
         except (trio.BrokenResourceError, trio.TooSlowError, OSError):  # The client has left, or TLS failed.
@@ -190,7 +190,7 @@ class Server:
             await trio.aclose_forcefully(stream)
 
     async def _serve_connection(
-        self, stream: trio.abc.Stream, transport: Streamed, connection: Connection
+        self, stream: trio.abc.Stream, transport: StreamTransport, connection: Connection
     ) -> None:
         try:
             with trio.fail_after(HANDSHAKE_S):
@@ -198,10 +198,10 @@ class Server:
             if subject is not None:
                 if len(subject.encode()) > MAX_IDENTITY_BYTES:
                     return
-                connection.who = (Identity("x509", subject), *connection.who)
+                connection.identities = (Identity("x509", subject), *connection.identities)
             await transport.run(connection.on_ready)
         finally:
-            connection.hang_up()
+            connection.close()
 
     def _is_within_limits(self, transport: Transport) -> bool:
         maximum = self.limits.max_connections_per_ip
@@ -236,7 +236,7 @@ class Server:
             await trio.sleep(HANDSHAKE_S / 2)
             for connection in silent:
                 if not connection.session_id:
-                    connection.hang_up()
+                    connection.close()
             silent = [connection for connection in self.connections if not connection.session_id]
 
     # -- waiting for the log
@@ -252,11 +252,11 @@ class Server:
             self._start_blocking(job.run, partial(self.database.end_sync, job))
 
     def _start_in_task(self, work: Callable[[], None], done: Callable[[OSError | None], None]) -> None:
-        self._nursery.start_soon(self.database.do_blocking, work, done)
+        self._nursery.start_soon(self.database.run_with_callback, work, done)
 
     def synced(self) -> None:
-        settled_zxid = self.database.settled_zxid
-        ready = [connection for connection in self._held if connection.tells_zxid <= settled_zxid]
+        settled_zxid = self.database.committed_zxid
+        ready = [connection for connection in self._held if connection.required_zxid <= settled_zxid]
         for connection in ready:
             del self._held[connection]
         if self._held:
@@ -289,7 +289,7 @@ class Server:
         previous = self._by_session.get(connection.session_id)
         self._by_session[connection.session_id] = connection
         if previous is not None:
-            previous.hang_up()
+            previous.close()
 
     # -- Observer
 

@@ -35,7 +35,7 @@ from zk.disk_reserve import OUT_OF_SPACE, Reserve
 from zk.errors import CorruptStore, DirectoryInUse, ForeignDirectory
 from zk.files import DATA_NAME as DATA_NAME
 from zk.files import LOCK_NAME, OUT_OF_DESCRIPTORS, File, FileLock, Files
-from zk.files import numbered as numbered
+from zk.files import files_by_zxid as files_by_zxid
 from zk.jute import JuteError
 from zk.log_directory import check_log_directory, with_log_directory
 from zk.snapshot import Snapshot
@@ -134,7 +134,7 @@ class Storage:
         self._dirty = False
         self._reserve: Reserve | None = None
         self.last_zxid = 0
-        self.latest = b""  # The last appended transaction, encoded.
+        self.last_txn = b""  # The last appended transaction, encoded.
         self.is_member = False  # The server is a full member of an ensemble, not a provisional one.
         # The znode changes since the last snapshot, which the next startup would have to replay.
         self.since_snapshot = 0
@@ -181,7 +181,7 @@ class Storage:
     def _recover(self, restore: Callable[[Snapshot], None], apply: Callable[[Txn], object]) -> Recovery:
         names = [name for name, _ in self._files.listdir(self._data)]
         self.is_member = MEMBER_NAME in names
-        found, logs = numbered(names, "snapshot."), numbered(names, "log.")
+        found, logs = files_by_zxid(names, "snapshot."), files_by_zxid(names, "log.")
         # A standalone server that has written a log starts with snapshot.0 or has taken several snapshots. A single later
         # one is a copy, and a follower may have received all its snapshots from leaders.
         if found and not logs and (len(found) > 1 or not found[0][0]) and "acceptedEpoch" not in names:
@@ -196,7 +196,7 @@ class Storage:
             self.last_zxid = snapshot.zxid
         replayed, truncated_bytes = self._replay(logs, apply)
         if bad and self.last_zxid < found[-1][0]:
-            self.leave_ensemble()
+            self.mark_provisional()
         return Recovery(snapshot.zxid if snapshot else 0, replayed, truncated_bytes, tuple(bad))
 
     def _load_snapshot(
@@ -241,7 +241,7 @@ class Storage:
             reached = records[-1][0] if records else begin_zxid - 1
             if reached >= covered and (torn := raw[end:].rstrip(b"\0")):
                 self._save_truncated_tail(name, torn, end)
-                self.leave_ensemble()
+                self.mark_provisional()
             if name == found[-1][1] and end and covered < reached == self.last_zxid:
                 truncated_bytes = len(raw) - end
                 self._resume_file(path, end, truncated_bytes)
@@ -309,7 +309,7 @@ class Storage:
         if truncated_bytes:
             self._log.truncate(end)
 
-    def leave_ensemble(self) -> None:
+    def mark_provisional(self) -> None:
         """Make this server provisional, because its log may differ from what it acknowledged. Raise OSError.
 
         This also applies to a server that continues standalone, which assigns zxids that the ensemble uses too.
@@ -335,7 +335,7 @@ class Storage:
         self.write_with_reserve(len(record), self._append, txn.zxid, record)
         self._size += len(record)
         self._dirty = True
-        self.last_zxid, self.latest = txn.zxid, raw
+        self.last_zxid, self.last_txn = txn.zxid, raw
         self.since_snapshot += changes_of(txn)
 
     def write_with_reserve(
@@ -345,7 +345,7 @@ class Storage:
         try:
             write(*arguments)
         except OSError as error:
-            if self._reserve is None or error.errno not in OUT_OF_SPACE or not self._reserve.give(size):
+            if self._reserve is None or error.errno not in OUT_OF_SPACE or not self._reserve.release(size):
                 raise
             write(*arguments)
 
@@ -354,7 +354,7 @@ class Storage:
         if self._reserve is not None:
             self._reserve.fill()
 
-    def keep_reserve(self, size: int) -> None:
+    def allocate_reserve(self, size: int) -> None:
         """Set aside `size` bytes for writes on a full disk."""
         self._reserve = Reserve(self._files, f"{self.directory}/{RESERVE_NAME}", size)
         self._reserve.fill()
@@ -366,7 +366,7 @@ class Storage:
             self._truncate_tail(log)
         if self._size + len(record) > self._preallocated_end:
             self._preallocated_end = self._size + len(record) + PREALLOCATION_BYTES
-            log.make_room(self._preallocated_end)
+            log.preallocate(self._preallocated_end)
         try:
             log.pwritev([record], len(record), self._size)
         except OSError:
@@ -489,11 +489,11 @@ class Storage:
     def _purge(self) -> None:
         """Delete all but the two latest snapshots and the log from the older of them on."""
         names = [name for name, _ in self._files.listdir(self._data)]
-        found = numbered(names, "snapshot.")
+        found = files_by_zxid(names, "snapshot.")
         if len(found) < SNAPSHOTS_KEPT:
             return
         oldest = found[-SNAPSHOTS_KEPT][0]
-        logs = numbered(names, "log.")
+        logs = files_by_zxid(names, "log.")
         needed = max((zxid for zxid, _ in logs if zxid <= oldest + 1), default=0)
         for name in [name for zxid, name in found if zxid < oldest] + [
             name for zxid, name in logs if zxid < needed
@@ -502,9 +502,9 @@ class Storage:
 
     def close(self) -> None:
         """Close the files and release the lock, without flushing."""
-        self.hand_over().release()
+        self.close_keeping_lock().release()
 
-    def hand_over(self) -> FileLock:
+    def close_keeping_lock(self) -> FileLock:
         """Close the files but keep and return the lock, so that the caller can modify and reopen them."""
         if self._log is not None and self._preallocated_end:
             with suppress(OSError):  # Recovery tolerates trailing zeros.

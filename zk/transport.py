@@ -1,7 +1,7 @@
 """The non-blocking transports of server connections: receive, send, close, and a callback for readiness.
 
-`Polled` is a socket that one poller watches together with all others, so a request needs no task switch. `Streamed` wraps
-any Trio stream, such as TLS or an in-memory stream, with one task that reads and one that writes.
+`PolledTransport` is a socket that one poller watches together with all others, so a request needs no task switch.
+`StreamTransport` wraps any Trio stream, such as TLS or an in-memory stream, with one task that reads and one that writes.
 
 `Socket`, `Port` and `Poller` are the parts of the broker's network interfaces (pykbroker/machine) that this package uses.
 """
@@ -57,7 +57,7 @@ class Poller(Protocol):
 
     def remove(self, fd: int) -> None: ...
 
-    def again(self, fd: int) -> None: ...
+    def reschedule(self, fd: int) -> None: ...
 
 
 class Transport(Protocol):
@@ -69,14 +69,14 @@ class Transport(Protocol):
 
     def send(self, buffers: Sequence[bytes | memoryview], size: int) -> int: ...
 
-    def again(self) -> None:
+    def reschedule(self) -> None:
         """Schedule another call of `on_ready`."""
 
     def close(self) -> None:
         """Close the transport. Data that was sent is still delivered if the client reads it."""
 
 
-class Polled:
+class PolledTransport:
     """A transport over a socket that a poller watches."""
 
     __slots__ = ("_poller", "_socket", "address", "receive", "send")
@@ -89,15 +89,15 @@ class Polled:
     def watch(self, on_ready: OnReady) -> None:
         self._poller.add(self._socket.fileno(), on_ready)
 
-    def again(self) -> None:
-        self._poller.again(self._socket.fileno())
+    def reschedule(self) -> None:
+        self._poller.reschedule(self._socket.fileno())
 
     def close(self) -> None:
         self._poller.remove(self._socket.fileno())
         self._socket.close()
 
 
-class Streamed:
+class StreamTransport:
     """A transport over a Trio stream. It works only while `run` is running."""
 
     def __init__(self, stream: trio.abc.Stream, address: str) -> None:
@@ -158,7 +158,7 @@ class Streamed:
         self._write_requested.set()
         return size
 
-    def again(self) -> None:
+    def reschedule(self) -> None:
         if self._nursery is not None:
             self._nursery.start_soon(self._notify)
 

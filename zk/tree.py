@@ -1,6 +1,6 @@
 """The tree of znodes, and how transactions change it (DataTree).
 
-    txn = decide(tree, operation, session_id, now_ms)    only reads the tree (zk/decisions.py)
+    txn = decide(tree, operation, session_id, now_ms)    only reads the tree (zk/preparation.py)
     ... append the transaction to the log ...
     applied = tree.apply(txn)                            the only way in which the tree changes
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import pytest
 
 from pykbroker_conformance.frame.report import results
-from wire.schema import Message, versions_of
+from wire.schema import Message, parse_versions
 
 if TYPE_CHECKING:
     from pykbroker_conformance.frame.needs import Need
@@ -79,7 +79,7 @@ class Case:
                 continue
             selected = {"all": api.versions, "flexible": api.flexible}.get(self.versions)
             if selected is None:
-                selected = versions_of(self.versions)
+                selected = parse_versions(self.versions)
             for version in range(api.versions.first, api.versions.last + 1):
                 if version in selected:
                     yield Check(self, api, version)

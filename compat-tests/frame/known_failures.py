@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from wire.saved_text import text_of
+from wire.text_encoding import decode_text
 
 NOT_RUN_PREFIXES = ("not run:", "not asked")  # The second is the former spelling.
 
@@ -22,7 +22,7 @@ NOT_RUN_PREFIXES = ("not run:", "not asked")  # The second is the former spellin
 def read(path: Path) -> dict[str, str]:
     """Return the reasons by test name, relative to compat-tests. Raise ValueError for a line without a reason."""
     known: dict[str, str] = {}
-    for line in text_of(path.read_bytes()).splitlines():
+    for line in decode_text(path.read_bytes()).splitlines():
         name, _, reason = line.partition("#")
         if not name.strip():
             continue

@@ -9,15 +9,15 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from pykbroker.text.json_text import json_of
+from pykbroker.text.json_text import parse_json
 from pykbroker_conformance.frame.connection import Connection, Entrance, InvalidResponse
 from pykbroker_conformance.frame.exchanges import Trace
 from pykbroker_conformance.harness.rawwire import parse_address
 from wire.messages.api_versions import ApiVersionsRequest
 from wire.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResource
 from wire.messages.metadata import MetadataRequest
-from wire.saved_text import text_of
 from wire.schema import Message
+from wire.text_encoding import decode_text
 
 BROKER_RESOURCE = 4  # ConfigResource.Type.BROKER
 METADATA, FIRST_4X_METADATA = 3, 13  # Metadata v13 was added in Kafka 4.0.
@@ -186,7 +186,7 @@ def read_credentials(path: Path) -> tuple[dict[str, Account], str | None]:
 
     {"users": {"alice": {"password": "secret", "mechanisms": ["PLAIN", "SCRAM-SHA-256"]}}, "ca_file": "ca.pem"}
     """
-    data = json_of(text_of(path.read_bytes()))
+    data = parse_json(decode_text(path.read_bytes()))
     users = data.get("users", {}) if isinstance(data, dict) else None
     if not isinstance(users, dict):
         raise ValueError('expected {"users": {NAME: {"password": ...}}}')

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import IO
 
-from pykbroker.machine.programs import ProcessGroup, words_of
+from pykbroker.machine.programs import ProcessGroup, split_command
 from pykbroker_conformance.harness import rawwire
 from pykbroker_conformance.harness.process import BrokerProcess, StartFailed, free_port
 
@@ -43,7 +43,7 @@ class GivenProcess(BrokerProcess):
     start_timeout_s = 60.0
 
     def __init__(self, command: str, work_dir: Path | None = None) -> None:
-        self._arguments = words_of(command)
+        self._arguments = split_command(command)
         if not any(PORT in argument for argument in self._arguments):
             raise ValueError(f"the command must contain {PORT}, for example: broker --port {PORT}")
         self.name = os.path.basename(self._arguments[0])
@@ -80,7 +80,7 @@ class GivenProcess(BrokerProcess):
 
     def terminate(self) -> None:
         if self.running:
-            self._group.ask_to_end()
+            self._group.terminate()
 
     def stop(self) -> int:
         code = super().stop()

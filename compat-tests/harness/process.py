@@ -26,7 +26,7 @@ from importlib import metadata
 from pathlib import Path
 from typing import IO, Any
 
-from pykbroker.machine.programs import APART
+from pykbroker.machine.programs import NEW_PROCESS_GROUP
 from pykbroker_conformance.harness import rawwire
 
 
@@ -129,7 +129,7 @@ class BrokerProcess(ABC):
             stderr=log,
             cwd=self.cwd,
             preexec_fn=DIE_WITH_THE_PARENT,
-            **APART,
+            **NEW_PROCESS_GROUP,
         )
 
     def _answers(self) -> bool:
@@ -304,9 +304,9 @@ class PykbrokerProcess(BrokerProcess):
         all_listeners = {"PLAINTEXT": self.bootstrap or "127.0.0.1:0", **self.listeners}
         settings = {"listeners": ",".join(f"{name}://{address}" for name, address in all_listeners.items())}
         if any(name.endswith("SSL") for name in self.protocols):
-            from pykbroker.machine.dev_certificates import make  # Requires `cryptography`.
+            from pykbroker.machine.dev_certificates import create_certificates  # Requires `cryptography`.
 
-            generated = make(str(self.certificates))
+            generated = create_certificates(str(self.certificates))
             self.ca_file = generated.ca
             settings |= {"ssl.keystore.location": generated.broker, "ssl.truststore.location": generated.ca}
         return settings

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.core.security.acls import Filter
+from pykbroker.core.security.acls import AclFilter
 from pykbroker.errors import ApiError
 from pykbroker.server.net.connection import Disconnect
 from wire.errors import ErrorCode
@@ -18,20 +18,20 @@ if TYPE_CHECKING:
     from pykbroker.server.security.authorizer import Authorizer
 
 UNKNOWN = 0
-MANY = 1_000  # scanning this many ACLs takes about a millisecond
+MAX_INLINE_ACLS = 1_000  # scanning this many ACLs takes about a millisecond
 
 
-def authorizer_of(ctx: Context) -> Authorizer:
+def require_authorizer(ctx: Context) -> Authorizer:
     """Return the authorizer, or raise SECURITY_DISABLED. Consoles rely on that error to detect whether ACLs are enabled."""
     if ctx.broker.authorizer is None:
         raise ApiError(ErrorCode.SECURITY_DISABLED, "No Authorizer is configured on the broker")
     return ctx.broker.authorizer
 
 
-def filter_of(row: Any) -> Filter:
+def to_acl_filter(row: Any) -> AclFilter:
     """Convert a DescribeAclsRequest or a DeleteAclsFilter into an ACL filter."""
-    check_known(row.resource_type_filter, row.pattern_type_filter, row.operation, row.permission_type)
-    return Filter(
+    check_no_unknown(row.resource_type_filter, row.pattern_type_filter, row.operation, row.permission_type)
+    return AclFilter(
         row.resource_type_filter,
         row.resource_name_filter,
         row.pattern_type_filter,
@@ -42,7 +42,7 @@ def filter_of(row: Any) -> Filter:
     )
 
 
-def check_known(*codes: int) -> None:
+def check_no_unknown(*codes: int) -> None:
     """Disconnect the client if any of the enum values is UNKNOWN."""
     if UNKNOWN in codes:
         raise Disconnect("it sent an ACL with an element of type UNKNOWN")

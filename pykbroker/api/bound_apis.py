@@ -7,7 +7,7 @@ import struct
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.api.served_versions import Api
+from pykbroker.api.api_table import Api
 from pykbroker.errors import ApiError
 from pykbroker.machine.transport import Buffer
 from pykbroker.program_log import get_logger
@@ -20,26 +20,26 @@ logger = get_logger(__name__)
 
 PRODUCE, API_VERSIONS = 0, 18
 # A larger request is parsed in a worker thread, because parsing takes up to a microsecond per byte.
-LARGE = 8 * 1024
+LARGE_REQUEST_BYTES = 8 * 1024
 # Records are not parsed, so Produce has a higher threshold. It covers the default request size limit of producers.
 LARGE_PRODUCE_BYTES = 1024 * 1024 + 4096
 RESPONSE_HEADER = struct.Struct(">ii")  # length, correlation ID
 FLEXIBLE_RESPONSE_HEADER = struct.Struct(">iib")  # the same, followed by an empty tagged field section
 
 
-class Bound:
+class BoundApi:
     """Everything that the dispatcher needs for one (API key, version) pair, resolved once."""
 
     __slots__ = (
         "api",
         "build",
         "cls",
-        "flexible_answer",
+        "error_response",
         "flexible_header",
+        "flexible_response",
         "handle",
-        "large",
+        "max_inline_bytes",
         "parse",
-        "refuse",
         "version",
     )
 
@@ -50,26 +50,26 @@ class Bound:
         self.parse: Callable[[Buffer, int, int], tuple[Any, int]] = request.parser(version)
         self.build: Callable[[Any], list[Buffer]] = response.builder(version)
         if os.environ.get("PYKBROKER_WIRE_CHECK") == "1":
-            self.parse, self.build = disagreement_closes(self.parse), disagreement_closes(self.build)
+            self.parse, self.build = close_on_mismatch(self.parse), close_on_mismatch(self.build)
         self.cls: Any = response.cls
-        self.handle, self.refuse = api.handler()
-        self.large = LARGE_PRODUCE_BYTES if api.key == PRODUCE else LARGE
+        self.handle, self.error_response = api.handler()
+        self.max_inline_bytes = LARGE_PRODUCE_BYTES if api.key == PRODUCE else LARGE_REQUEST_BYTES
         self.flexible_header: bool = request.flexible_version(version)
-        self.flexible_answer: bool = response.flexible_version(version) and api.key != API_VERSIONS
+        self.flexible_response: bool = response.flexible_version(version) and api.key != API_VERSIONS
 
 
-Around = Callable[[Bound], Callable[..., Any]]
+HandlerWrapper = Callable[[BoundApi], Callable[..., Any]]
 """A function that returns a replacement for `BoundApi.handle`. It is called once for each (API key, version) pair.
 
-Authorization (gate.py) and fault injection (pykbroker.testing.faults) are wrappers. Without wrappers there is no
+Authorization (authorization.py) and fault injection (pykbroker.testing.faults) are wrappers. Without wrappers there is no
 overhead.
 """
 
 
-def refused(bound: Bound, ctx: Context, request: Any, error: ApiError) -> Any:
+def build_error_response(bound: BoundApi, ctx: Context, request: Any, error: ApiError) -> Any:
     """Return the response that reports `error` for the whole request, or raise ProtocolError if it has no error field."""
-    if bound.refuse is not None:
-        return bound.refuse(ctx, request, error)
+    if bound.error_response is not None:
+        return bound.error_response(ctx, request, error)
     response = bound.cls()
     if not hasattr(response, "error_code"):
         raise ProtocolError(
@@ -81,25 +81,25 @@ def refused(bound: Bound, ctx: Context, request: Any, error: ApiError) -> Any:
     return response
 
 
-def disagreement_closes(codec: Callable[..., Any]) -> Callable[..., Any]:
+def close_on_mismatch(codec: Callable[..., Any]) -> Callable[..., Any]:
     """Wrap a codec so that a mismatch found by `wire.check` is logged and closes the connection."""
-    from wire.check import Disagreement
+    from wire.check import CodecMismatchError
 
     def checked(*arguments: Any) -> Any:
         try:
             return codec(*arguments)
-        except Disagreement as error:
+        except CodecMismatchError as error:
             logger.error("PYKBROKER_WIRE_CHECK: %s", error)
             raise ProtocolError(f"PYKBROKER_WIRE_CHECK found a bug in the broker: {error.where}") from None
 
     return checked
 
 
-def framed(bound: Bound, correlation_id: int, buffers: Sequence[Buffer]) -> Answer:
+def frame_response(bound: BoundApi, correlation_id: int, buffers: Sequence[Buffer]) -> Answer:
     """Prefix a response body with its length and the response header."""
     size = 4
     for buffer in buffers:
         size += len(buffer)
-    if bound.flexible_answer:
+    if bound.flexible_response:
         return [FLEXIBLE_RESPONSE_HEADER.pack(size + 1, correlation_id, 0), *buffers]
     return [RESPONSE_HEADER.pack(size, correlation_id), *buffers]

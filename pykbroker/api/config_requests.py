@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from pykbroker.api.context import Context
 from pykbroker.core.controller.config_changes import ConfigChange
-from pykbroker.core.controller.config_rules import Alteration, Resource
+from pykbroker.core.controller.config_rules import ConfigAlteration, ConfigResourceType
 from pykbroker.core.controller.duplicate_names import repeated
 from pykbroker.errors import ApiError
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.time_slice import TimeSlice
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -37,31 +37,31 @@ async def alter(
         change: Converts one config entry of the request.
         row: The API's AlterConfigsResourceResponse type.
     """
-    alterations = await ctx.compute(to_alterations, request, change, incremental)
+    alterations = await ctx.maybe_offload(to_alterations, request, change, incremental)
     errors = await apply_alterations(ctx, alterations, request.validate_only)
-    return await ctx.compute(results, row, request.resources, errors)
+    return await ctx.maybe_offload(build_results, row, request.resources, errors)
 
 
 def to_alterations(
     request: Request, change: Callable[[Any], ConfigChange], incremental: bool
-) -> list[Alteration]:
+) -> list[ConfigAlteration]:
     return [
-        Alteration(each.resource_type, each.resource_name, [*map(change, each.configs)], incremental)
+        ConfigAlteration(each.resource_type, each.resource_name, [*map(change, each.configs)], incremental)
         for each in request.resources
     ]
 
 
 async def apply_alterations(
-    ctx: Context, alterations: Sequence[Alteration], validate_only: bool
+    ctx: Context, alterations: Sequence[ConfigAlteration], validate_only: bool
 ) -> list[ApiError | None]:
     """Apply the alterations and return the error of each, in request order."""
-    duplicates, stored, loggers = await ctx.compute(classify, alterations)
+    duplicates, stored, loggers = await ctx.maybe_offload(classify, alterations)
     errors = await ctx.broker.controller.configs.alter(stored, validate_only)
-    turns = Turns(ctx.broker.clock)
+    turns = TimeSlice(ctx.broker.clock)
     for each in loggers:
-        await turns.others()
+        await turns.yield_if_due()
         errors.append(_alter_loggers(ctx, each, validate_only))
-    return await ctx.compute(
+    return await ctx.maybe_offload(
         errors_in_request_order, alterations, duplicates, zip([*stored, *loggers], errors, strict=True)
     )
 
@@ -71,23 +71,23 @@ ResourceKey = tuple[int, str]
 
 
 def classify(
-    alterations: Sequence[Alteration],
-) -> tuple[Collection[ResourceKey], list[Alteration], list[Alteration]]:
+    alterations: Sequence[ConfigAlteration],
+) -> tuple[Collection[ResourceKey], list[ConfigAlteration], list[ConfigAlteration]]:
     """Return the duplicated resources, the alterations to store, and the alterations of log levels."""
     duplicates = repeated((each.kind, each.name) for each in alterations)
-    stored: list[Alteration] = []
-    loggers: list[Alteration] = []
+    stored: list[ConfigAlteration] = []
+    loggers: list[ConfigAlteration] = []
     for each in alterations:
         if (each.kind, each.name) not in duplicates:
-            is_logger = each.kind == Resource.BROKER_LOGGER and each.incremental
+            is_logger = each.kind == ConfigResourceType.BROKER_LOGGER and each.incremental
             (loggers if is_logger else stored).append(each)
     return duplicates, stored, loggers
 
 
 def errors_in_request_order(
-    alterations: Iterable[Alteration],
+    alterations: Iterable[ConfigAlteration],
     duplicates: Iterable[ResourceKey],
-    errors: Iterable[tuple[Alteration, ApiError | None]],
+    errors: Iterable[tuple[ConfigAlteration, ApiError | None]],
 ) -> list[ApiError | None]:
     by_name = {(each.kind, each.name): error for each, error in errors}
     for name in duplicates:
@@ -95,7 +95,7 @@ def errors_in_request_order(
     return [by_name[each.kind, each.name] for each in alterations]
 
 
-def _alter_loggers(ctx: Context, alteration: Alteration, validate_only: bool) -> ApiError | None:
+def _alter_loggers(ctx: Context, alteration: ConfigAlteration, validate_only: bool) -> ApiError | None:
     from pykbroker.server.cluster.broker_loggers import alter_levels
 
     try:
@@ -105,7 +105,7 @@ def _alter_loggers(ctx: Context, alteration: Alteration, validate_only: bool) ->
     return None
 
 
-def results(
+def build_results(
     row: Callable[..., Row],
     resources: Sequence[alter_configs.AlterConfigsResource | incremental_alter_configs.AlterConfigsResource],
     errors: Sequence[ApiError | None],

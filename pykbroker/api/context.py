@@ -13,14 +13,14 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, TypeVarTuple, Union
 
 from pykbroker.api.long_requests import RequestThreads
-from pykbroker.core.security.operations import AclOperation, Kind
-from pykbroker.server.controller.topic_admin import unbounded
+from pykbroker.core.security.operations import AclOperation, ResourceType
+from pykbroker.server.controller.topic_admin import no_quota
 
 if TYPE_CHECKING:
     from pykbroker.api.services import Services
-    from pykbroker.core.coordinator_machine import AnsweredCommand
+    from pykbroker.core.coordinator_machine import CommandWithResult
     from pykbroker.server.coordinators.coordinator import Coordinator
-    from pykbroker.server.coordinators.pending_answers import Early, Pending
+    from pykbroker.server.coordinators.pending_results import PendingLoad, PendingResult
     from pykbroker.server.net.connection import Connection
     from wire.messages.fetch import FetchRequest
     from wire.messages.metadata import MetadataResponseBroker
@@ -30,7 +30,7 @@ T = TypeVar("T")
 Result = TypeVar("Result")
 Arguments = TypeVarTuple("Arguments")
 
-AtOnceOrLater = Union[T, Coroutine[Any, Any, T]]  # noqa: UP007 - mypy takes T | ... for no type
+MaybeAwaitable = Union[T, Coroutine[Any, Any, T]]  # noqa: UP007 - mypy takes T | ... for no type
 """A handler's return type: the response, or a coroutine that returns it."""
 
 
@@ -38,15 +38,15 @@ def ignore_warning(_connection: Connection, _what: str, _reason: str) -> None:
     """Discard a warning about a client. This is the default for contexts that tests create."""
 
 
-class Cost(Protocol):
-    """The quota accounting of one request, as handlers and the dispatcher use it (request_costs.py)."""
+class QuotaUsage(Protocol):
+    """The quota accounting of one request, as handlers and the dispatcher use it (request_quotas.py)."""
 
     @property
-    def bounds_changes(self) -> bool: ...
-    def begin_fetch(self, request: FetchRequest | ShareFetchRequest, follows: bool) -> None: ...
-    def holds_back(self, count: int) -> bool: ...
-    def took(self, count: int) -> None: ...
-    def mutate(self, is_told: bool, count: int) -> None: ...
+    def has_mutation_quota(self) -> bool: ...
+    def begin_fetch(self, request: FetchRequest | ShareFetchRequest, is_follower: bool) -> None: ...
+    def throttle_fetch(self, count: int) -> bool: ...
+    def charge_fetched(self, count: int) -> None: ...
+    def charge_mutations(self, is_strict: bool, count: int) -> None: ...
     def settle(self, key: int, request: Any) -> int: ...
 
 
@@ -66,15 +66,15 @@ class Context:
     __slots__ = (
         "_threads",
         "broker",
+        "broker_list_cache",
         "client_id",
-        "complain",
         "connection",
         "correlation_id",
-        "cost",
-        "is_long",
-        "reached",
+        "is_large",
+        "quota_usage",
         "software",
         "version",
+        "warn_about_client",
     )
 
     def __init__(
@@ -82,65 +82,72 @@ class Context:
         broker: Services,
         connection: Connection,
         threads: RequestThreads | None = None,
-        complain: Callable[[Connection, str, str], None] = ignore_warning,
+        warn_about_client: Callable[[Connection, str, str], None] = ignore_warning,
     ) -> None:
         self.broker = broker
         self.connection = connection
         self.version = 0
         self.client_id: str | None = None
         self.correlation_id = 0
-        self.is_long = False
-        self.reached: tuple[object, tuple[list[MetadataResponseBroker], frozenset[int]]] | None = None
-        self.cost: Cost | None = None
+        self.is_large = False
+        self.broker_list_cache: tuple[object, tuple[list[MetadataResponseBroker], frozenset[int]]] | None = (
+            None
+        )
+        self.quota_usage: QuotaUsage | None = None
         self.software = ("unknown", "unknown")
         self._threads = threads
-        self.complain = complain
+        self.warn_about_client = warn_about_client
 
-    def allows(self, operation: AclOperation, kind: Kind, name: str) -> bool:
+    def allows(self, operation: AclOperation, kind: ResourceType, name: str) -> bool:
         """Return whether the client may perform the operation on the resource.
 
-        Handlers need this only for resources that the request does not name. gate.py has already checked the others.
+        Handlers need this only for resources that the request does not name. authorization.py has already checked the
+        others.
         """
-        rights = self.broker.rights
+        rights = self.broker.client_authorizer
         return rights is None or rights.allows(self.connection, operation, kind, name)
 
-    def allowed_topics(self, operation: AclOperation) -> Callable[[str], bool] | None:
+    def topic_authorizer(self, operation: AclOperation) -> Callable[[str], bool] | None:
         """Return a predicate that authorizes the operation by topic name, or None if there is no authorizer.
 
         Unlike the context, the predicate may be kept after the request.
         """
-        rights = self.broker.rights
+        rights = self.broker.client_authorizer
         if rights is None:
             return None
-        return partial(rights.allows, self.connection, operation, Kind.TOPIC)
+        return partial(rights.allows, self.connection, operation, ResourceType.TOPIC)
 
-    def changes_topics(self, told_since: int) -> Callable[[int], None]:
+    def mutation_quota(self, strict_since: int) -> Callable[[int], None]:
         """Return a function that charges a number of partitions against the controller mutation quota.
 
         It is called before the partitions are created or deleted. From request version `strict_since` on, it raises
         THROTTLING_QUOTA_EXCEEDED if the quota is used up. Older clients do not know that error, so they proceed and are
         throttled afterwards.
         """
-        return unbounded if self.cost is None else partial(self.cost.mutate, self.version >= told_since)
+        return (
+            no_quota
+            if self.quota_usage is None
+            else partial(self.quota_usage.charge_mutations, self.version >= strict_since)
+        )
 
     async def run_in_thread(self, work: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
         """Run `work` in a worker thread and mark the request as large. `work` may read only data that does not change."""
-        self.is_long = True
+        self.is_large = True
         threads = self._threads = self._threads or RequestThreads()
         return await threads.run(work, *arguments)
 
-    async def compute(self, work: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
+    async def maybe_offload(self, work: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
         """Run `work` in a worker thread if the request is large, and inline otherwise."""
-        return await self.run_in_thread(work, *arguments) if self.is_long else work(*arguments)
+        return await self.run_in_thread(work, *arguments) if self.is_large else work(*arguments)
 
-    def ask(
+    def call_coordinator(
         self,
         coordinator: Coordinator[Any, Any],
         key: str,
-        command: AnsweredCommand[Result],
-        answer: Callable[[Result], T],
-        is_long: Callable[[Result], bool] = lambda _: False,
-    ) -> AtOnceOrLater[T]:
+        command: CommandWithResult[Result],
+        respond: Callable[[Result], T],
+        is_large: Callable[[Result], bool] = lambda _: False,
+    ) -> MaybeAwaitable[T]:
         """Submit one command to the coordinator of a group or transactional ID, and return the handler's response.
 
         Args:
@@ -152,17 +159,17 @@ class Context:
             ApiError: See `Coordinator.post`.
         """
         pending = coordinator.post(key, command)
-        return answer(pending.result) if pending.is_answered else self._await_result(pending, answer, is_long)
+        return respond(pending.result) if pending.is_done else self._await_result(pending, respond, is_large)
 
     async def _await_result(
         self,
-        pending: Pending[Result] | Early[Result],
+        pending: PendingResult[Result] | PendingLoad[Result],
         respond: Callable[[Result], T],
         is_large: Callable[[Result], bool],
     ) -> T:
         result = await pending.wait()
-        self.is_long = self.is_long or is_large(result)
-        return await self.compute(respond, result)
+        self.is_large = self.is_large or is_large(result)
+        return await self.maybe_offload(respond, result)
 
     @property
     def controller_id(self) -> int:

@@ -1,7 +1,7 @@
 """Checks that the four delegation token APIs share.
 
 Anonymous clients may not use these APIs. Nor may a client that authenticated with a token, or a stolen token could be
-extended forever. Tokens are not resources that gate.py can find in a request, so the handlers authorize access
+extended forever. Tokens are not resources that authorization.py can find in a request, so the handlers authorize access
 themselves.
 
 Kafka counterpart: KafkaApis.allowTokenRequests.
@@ -17,19 +17,19 @@ from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
     from pykbroker.api.context import Context
-    from pykbroker.server.security.tokens import DelegationTokens
+    from pykbroker.server.security.tokens import DelegationTokenManager
 
-NEVER = -1  # the timestamp in error responses
+NO_TIMESTAMP = -1  # the timestamp in error responses
 
 
-def check_may_ask(ctx: Context) -> None:
+def check_token_requests_allowed(ctx: Context) -> None:
     """Raise DELEGATION_TOKEN_REQUEST_NOT_ALLOWED if the client is anonymous or authenticated with a token."""
     principal = ctx.connection.principal
-    if principal == ANONYMOUS or principal.by_token:
+    if principal == ANONYMOUS or principal.token_authenticated:
         raise ApiError(ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED)
 
 
-def tokens_of(ctx: Context) -> DelegationTokens:
+def require_token_manager(ctx: Context) -> DelegationTokenManager:
     """Return the token manager, or raise DELEGATION_TOKEN_AUTH_DISABLED."""
     tokens = ctx.broker.tokens
     if tokens is None:

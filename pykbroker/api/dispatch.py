@@ -9,12 +9,12 @@ because such a client could not read any response. The exception is an ApiVersio
 body is not parsed, and it gets a version 0 response with UNSUPPORTED_VERSION and the supported range of ApiVersions.
 
 Two kinds of repeated request have a fast path: a Produce like the connection's previous one (repeated_produce.py), and a
-Metadata request whose response is cached (server/cluster/kept_answers.py). Both are off while handlers are wrapped
-(`Around`), because the wrappers must see every request.
+Metadata request whose response is cached (server/cluster/response_cache.py). Both are off while handlers are wrapped
+(`HandlerWrapper`), because the wrappers must see every request.
 
-An ApiError for the whole request becomes the response that the handler module's `refuse(ctx, request, error)` returns, or
-else the response's `error_code`. The code is mapped to one that clients of that version know (error_codes.py). Any other
-exception, including one from encoding the response, is a bug: it is logged with its traceback and reported as
+An ApiError for the whole request becomes the response that the handler module's `error_response(ctx, request, error)`
+returns, or else the response's `error_code`. The code is mapped to one that clients of that version know (error_codes.py).
+Any other exception, including one from encoding the response, is a bug: it is logged with its traceback and reported as
 UNKNOWN_SERVER_ERROR. If no response is possible at all, the connection is closed. No failure affects another connection.
 """
 
@@ -28,16 +28,24 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import trio
 
-from pykbroker.api.bound_apis import API_VERSIONS, LARGE, PRODUCE, Around, Bound, framed, refused
+from pykbroker.api.api_table import BY_KEY
+from pykbroker.api.bound_apis import (
+    API_VERSIONS,
+    LARGE_REQUEST_BYTES,
+    PRODUCE,
+    BoundApi,
+    HandlerWrapper,
+    build_error_response,
+    frame_response,
+)
 from pykbroker.api.context import Context
-from pykbroker.api.error_codes import told_error
+from pykbroker.api.error_codes import client_error
 from pykbroker.api.long_requests import RequestThreads, free
 from pykbroker.api.repeated_produce import MAX_MISSES, RepeatedProduce, make_template
-from pykbroker.api.served_versions import BY_KEY
 from pykbroker.errors import ApiError
 from pykbroker.machine.transport import Buffer
-from pykbroker.program_log import Repetitions, get_logger
-from pykbroker.server.cluster.kept_answers import KeptAnswers
+from pykbroker.program_log import RepetitionCounter, get_logger
+from pykbroker.server.cluster.response_cache import ResponseCache
 from pykbroker.server.net.connection import Answer, Connection, ProtocolError
 from wire.errors import ErrorCode, WireError
 
@@ -72,7 +80,7 @@ Serve = Callable[[Connection, Buffer, int, int], Any]
 class MetadataCacheMiss(NamedTuple):
     """A Metadata request whose response is not cached yet, and the cache of the cluster image at its arrival."""
 
-    cache: KeptAnswers
+    cache: ResponseCache
     key: Hashable
     request_bytes: int
     controller_id: int
@@ -90,7 +98,7 @@ class MetadataCacheMiss(NamedTuple):
         )
 
     def store(self, body: list[Buffer]) -> None:
-        self.cache.keep(self.key, body, self.request_bytes + sum(map(len, body)))
+        self.cache.put(self.key, body, self.request_bytes + sum(map(len, body)))
 
 
 class ClientContext(Context):
@@ -112,27 +120,33 @@ class ClientContext(Context):
 class Dispatcher:
     """Route the requests of all connections of one broker to their handlers."""
 
-    def __init__(self, broker: Services, *around: Around) -> None:
+    def __init__(self, broker: Services, *around: HandlerWrapper) -> None:
         """`around` are the handler wrappers, innermost first."""
         self._broker = broker
-        self.serve: Serve = self.answer_to
-        self._around = around
-        self._bound: dict[tuple[int, int], Bound] = {}
+        self.serve: Serve = self.dispatch
+        self._wrappers = around
+        self._bound: dict[tuple[int, int], BoundApi] = {}
         self._threads = RequestThreads(broker.world.threads)
-        self._warnings_by_reason = Repetitions(broker.clock.monotonic_ms, freely=WARNINGS_PER_REASON)
-        self._warnings_by_host = Repetitions(broker.clock.monotonic_ms, freely=WARNINGS_PER_HOST)
+        self._warnings_by_reason = RepetitionCounter(
+            broker.clock.monotonic_ms, always_log=WARNINGS_PER_REASON
+        )
+        self._warnings_by_host = RepetitionCounter(broker.clock.monotonic_ms, always_log=WARNINGS_PER_HOST)
 
-    def surround(self, *around: Around, measured: Callable[[Dispatcher], Serve] | None = None) -> None:
+    def set_wrappers(
+        self, *around: HandlerWrapper, meter: Callable[[Dispatcher], Serve] | None = None
+    ) -> None:
         """Replace the handler wrappers, from the next request on. `measured` creates a wrapper for `answer_to` itself."""
-        self._around = around
+        self._wrappers = around
         self._bound.clear()
-        self.serve = self.answer_to if measured is None else measured(self)
+        self.serve = self.dispatch if meter is None else meter(self)
 
     def create_context(self, connection: Connection) -> ClientContext:
-        ctx = connection.context = ClientContext(self._broker, connection, self._threads, self.complain)
+        ctx = connection.context = ClientContext(
+            self._broker, connection, self._threads, self.warn_about_client
+        )
         return ctx
 
-    def answer_to(self, connection: Connection, buffer: Buffer, start: int, end: int) -> Any:
+    def dispatch(self, connection: Connection, buffer: Buffer, start: int, end: int) -> Any:
         """Process the request in `buffer[start:end]`, as `server.net.connection.Service.serve` specifies."""
         ctx = connection.context
         if ctx is None:
@@ -140,7 +154,7 @@ class Dispatcher:
         template = ctx.last_produce
         if (
             template is not None
-            and not self._around
+            and not self._wrappers
             and (correlation_id := template.match(buffer, start, end)) is not None
         ):
             ctx.version, ctx.client_id, ctx.produce_misses = template.bound.version, template.client_id, 0
@@ -165,27 +179,27 @@ class Dispatcher:
             if bound is None:  # an unsupported version of ApiVersions
                 from pykbroker.api.handlers import api_versions
 
-                return api_versions.unsupported(correlation_id)
+                return api_versions.unsupported_version_frame(correlation_id)
             if bound.flexible_header:
                 at = at + 1 if at < end and not buffer[at] else skip_header_tags(buffer, at, end)
             ctx.version = version
-            if end - start > bound.large:
+            if end - start > bound.max_inline_bytes:
                 ctx.correlation_id = correlation_id
                 return self._respond_to_large(bound, ctx, buffer, at, end)
-            if key == METADATA and not self._around and ctx.cost is None:
-                cache, controller_id = self._broker.metadata.answers, ctx.controller_id
+            if key == METADATA and not self._wrappers and ctx.quota_usage is None:
+                cache, controller_id = self._broker.metadata.responses, ctx.controller_id
                 address = connection.listener, connection.local_host, connection.local_port
                 cache_key = bytes(buffer[at:end]), version, address, controller_id
                 cached = cache.get(cache_key)
                 if cached is not None:
-                    return framed(bound, correlation_id, cached)
+                    return frame_response(bound, correlation_id, cached)
                 miss = MetadataCacheMiss(cache, cache_key, end - at, controller_id)
-                in_progress = cache.being_made.get(cache_key)
+                in_progress = cache.in_progress.get(cache_key)
                 if in_progress is not None:
                     ctx.correlation_id = correlation_id
                     return self._respond_when_cached(in_progress, miss, bound, ctx, buffer, at, end)
             request, _ = bound.parse(buffer, at, end)
-            if key == PRODUCE and ctx.produce_misses < MAX_MISSES and not self._around:
+            if key == PRODUCE and ctx.produce_misses < MAX_MISSES and not self._wrappers:
                 ctx.produce_misses += 1
                 ctx.last_produce = make_template(bound, ctx.client_id, buffer, start, at, end)
         except PARSE_ERRORS as error:
@@ -194,7 +208,7 @@ class Dispatcher:
 
     def _respond(
         self,
-        bound: Bound,
+        bound: BoundApi,
         ctx: ClientContext,
         correlation_id: int,
         request: Any,
@@ -209,13 +223,15 @@ class Dispatcher:
         """
         ctx.correlation_id = correlation_id
         try:
-            if template is not None and (ctx.cost is None or not ctx.cost.settle(PRODUCE, request)):
+            if template is not None and (
+                ctx.quota_usage is None or not ctx.quota_usage.settle(PRODUCE, request)
+            ):
                 answer = template.try_append(ctx)
                 if answer is not None:
                     return answer
             response = bound.handle(ctx, request)
-            if ctx.cost is not None and (response is None or response.__class__ is bound.cls):
-                throttle_ms = ctx.cost.settle(bound.api.key, request)
+            if ctx.quota_usage is not None and (response is None or response.__class__ is bound.cls):
+                throttle_ms = ctx.quota_usage.settle(bound.api.key, request)
                 if throttle_ms:
                     response, template = with_throttle_time(response, throttle_ms), None
             if response.__class__ is bound.cls:
@@ -224,7 +240,7 @@ class Dispatcher:
                 body = bound.build(response)
                 if miss is not None and miss.is_cacheable(response):
                     miss.store(body)
-                answer = framed(bound, correlation_id, body)
+                answer = frame_response(bound, correlation_id, body)
                 if template is not None:
                     template.learn_response(response, answer)
                 return answer
@@ -236,14 +252,14 @@ class Dispatcher:
             return None
         ctx.last_produce = None  # the waiting handler keeps the request object
         if miss is not None:
-            miss.cache.being_made[miss.key] = trio.Event()
+            miss.cache.in_progress[miss.key] = trio.Event()
         return self._await_response(bound, ctx, request, response, miss)
 
     async def _respond_when_cached(
         self,
         in_progress: trio.Event,
         miss: MetadataCacheMiss,
-        bound: Bound,
+        bound: BoundApi,
         ctx: ClientContext,
         buffer: Buffer,
         at: int,
@@ -254,16 +270,16 @@ class Dispatcher:
         cached = miss.cache.get(miss.key)
         if cached is None:
             return await self._respond_to_large(bound, ctx, buffer, at, end)
-        return framed(bound, ctx.correlation_id, cached)
+        return frame_response(bound, ctx.correlation_id, cached)
 
     def closed(self, connection: Connection, reason: str | None) -> None:
         """Log a warning if the peer violated the protocol, and a debug line for a normal disconnect."""
         if reason is None:
             logger.debug("%s disconnected", connection.peer)
         else:
-            self.complain(connection, f"closed the connection of {connection.peer}", reason)
+            self.warn_about_client(connection, f"closed the connection of {connection.peer}", reason)
 
-    def complain(self, connection: Connection, what: str, reason: str) -> None:
+    def warn_about_client(self, connection: Connection, what: str, reason: str) -> None:
         """Log a warning about a client, less and less often if its host keeps causing it."""
         times = self._warnings_by_reason.count((connection.peer_host, connection.listener, reason))
         if times and self._warnings_by_host.count(connection.peer_host):
@@ -271,15 +287,15 @@ class Dispatcher:
             logger.warning("%s: %s%s", what, reason, again)
 
     async def _respond_to_large(
-        self, bound: Bound, ctx: ClientContext, buffer: Buffer, at: int, end: int
+        self, bound: BoundApi, ctx: ClientContext, buffer: Buffer, at: int, end: int
     ) -> Any:
         """Process a request whose parsing, encoding and freeing need worker threads. Raises only ProtocolError."""
         name = f"{bound.api.name} v{ctx.version}"
         size, limit = end - at, MAX_BYTES_WITHOUT_RECORDS
         if size > limit and bound.api.key == PRODUCE:
-            from pykbroker.api.produce_sizes import bytes_beside_records
+            from pykbroker.api.produce_sizes import size_without_records
 
-            size = await self._threads.run(bytes_beside_records, buffer, at, end, ctx.version, limit)
+            size = await self._threads.run(size_without_records, buffer, at, end, ctx.version, limit)
         if size > limit:
             raise ProtocolError(
                 f"{name} of {end - at} bytes: a request may have {limit} bytes, not counting records"
@@ -290,7 +306,7 @@ class Dispatcher:
             raise ProtocolError(f"{name}: {error}") from None
         except MemoryError:
             raise ProtocolError(f"{name} of {end - at} bytes: out of memory while parsing it") from None
-        ctx.is_long = True
+        ctx.is_large = True
         try:
             return await self._await_response(bound, ctx, request, call_handler(bound, ctx, request))
         finally:
@@ -301,7 +317,7 @@ class Dispatcher:
 
     async def _await_response(
         self,
-        bound: Bound,
+        bound: BoundApi,
         ctx: ClientContext,
         request: Any,
         pending: Awaitable[Any],
@@ -310,12 +326,14 @@ class Dispatcher:
         """Wait for a handler and encode its response. Raises only ProtocolError, since it runs in the listener's nursery."""
         try:
             response = await pending
-            if ctx.cost is not None and (throttle_ms := ctx.cost.settle(bound.api.key, request)):
+            if ctx.quota_usage is not None and (
+                throttle_ms := ctx.quota_usage.settle(bound.api.key, request)
+            ):
                 response = with_throttle_time(response, throttle_ms)
             if response is None:
                 return None
             is_cacheable = miss is not None and miss.is_cacheable(response)
-            if ctx.is_long:
+            if ctx.is_large:
                 only_reference = [response]
                 del response
                 body = await self._threads.run(encode_and_free, bound, only_reference)
@@ -323,17 +341,17 @@ class Dispatcher:
                 body = bound.build(response)
             if miss is not None and is_cacheable:
                 miss.store(body)
-            return framed(bound, ctx.correlation_id, body)
+            return frame_response(bound, ctx.correlation_id, body)
         except ProtocolError:
             raise
         except Exception as error:
-            return await ctx.compute(self._error_frame, bound, ctx, request, error)
+            return await ctx.maybe_offload(self._error_frame, bound, ctx, request, error)
         finally:
-            ctx.is_long = False
+            ctx.is_large = False
             if miss is not None:
-                miss.cache.being_made.pop(miss.key).set()
+                miss.cache.in_progress.pop(miss.key).set()
 
-    def _bind(self, key: int, version: int) -> Bound | None:
+    def _bind(self, key: int, version: int) -> BoundApi | None:
         """Bind an API version at its first request. Return None for an unsupported version of ApiVersions."""
         api = BY_KEY.get(key)
         if api is None:
@@ -344,26 +362,26 @@ class Dispatcher:
             raise ProtocolError(
                 f"it sent {api.name} v{version}; the supported versions are {api.lowest} to {api.highest}"
             )
-        bound = Bound(api, version)
+        bound = BoundApi(api, version)
         if api.name in CONTROLLER_APIS:
             bound.handle = partial(handle_on_controller, bound, bound.handle)
-        for around in self._around:
+        for around in self._wrappers:
             bound.handle = around(bound)
         self._bound[key, version] = bound
         return bound
 
-    def _error_frame(self, bound: Bound, ctx: Context, request: Any, error: Exception) -> Answer:
+    def _error_frame(self, bound: BoundApi, ctx: Context, request: Any, error: Exception) -> Answer:
         """Encode the response to a request that failed as a whole. Raises ProtocolError if that is impossible."""
         try:
             body = bound.build(error_response(bound, ctx, request, error))
-            return framed(bound, ctx.correlation_id, body)
+            return frame_response(bound, ctx.correlation_id, body)
         except ProtocolError:
             raise
         except Exception as second:
             raise ProtocolError(f"{bound.api.name} v{ctx.version} cannot be answered: {second!r}") from second
 
 
-def error_response(bound: Bound, ctx: Context, request: Any, error: Exception) -> Any:
+def error_response(bound: BoundApi, ctx: Context, request: Any, error: Exception) -> Any:
     """Return the response that reports `error`, and log the error unless it is an ApiError."""
     if isinstance(error, OSError):
         logger.error("%s v%d failed: %s", bound.api.name, ctx.version, error)
@@ -375,7 +393,7 @@ def error_response(bound: Bound, ctx: Context, request: Any, error: Exception) -
             "%s v%d from %s failed", bound.api.name, ctx.version, ctx.connection.peer, exc_info=error
         )
         reported = ApiError(ErrorCode.UNKNOWN_SERVER_ERROR, "a bug in the broker; see the broker's log")
-    return refused(bound, ctx, request, told_error(bound.api.name, ctx.version, reported))
+    return build_error_response(bound, ctx, request, client_error(bound.api.name, ctx.version, reported))
 
 
 def with_throttle_time(response: Any, throttle_ms: int) -> Any:
@@ -386,22 +404,22 @@ def with_throttle_time(response: Any, throttle_ms: int) -> Any:
     return response
 
 
-async def call_handler(bound: Bound, ctx: Context, request: Any) -> Any:
+async def call_handler(bound: BoundApi, ctx: Context, request: Any) -> Any:
     """Return the handler's response, waiting for it if necessary."""
     response = bound.handle(ctx, request)
     return response if response is None or response.__class__ is bound.cls else await response
 
 
-def handle_on_controller(bound: Bound, handle: Callable[..., Any], ctx: Context, request: Any) -> Any:
+def handle_on_controller(bound: BoundApi, handle: Callable[..., Any], ctx: Context, request: Any) -> Any:
     """Call the handler if this broker is the controller, and forward the request to the controller otherwise."""
-    if not ctx.broker.znodes.is_shared:  # a standalone broker is always the controller
+    if not ctx.broker.metadata_store.is_shared:  # a standalone broker is always the controller
         return handle(ctx, request)
-    from pykbroker.api.to_controller import ask_controller  # a standalone broker need not import it
+    from pykbroker.api.forwarding import handle_or_forward  # a standalone broker need not import it
 
-    return ask_controller(bound, handle, ctx, request)
+    return handle_or_forward(bound, handle, ctx, request)
 
 
-def encode_and_free(bound: Bound, only_reference: list[Any]) -> list[Buffer]:
+def encode_and_free(bound: BoundApi, only_reference: list[Any]) -> list[Buffer]:
     """Encode a large response, the list's only element, and free it piece by piece."""
     try:
         return bound.build(only_reference[0])
@@ -413,4 +431,4 @@ def skip_header_tags(buffer: Buffer, at: int, end: int) -> int:
     """Return the position after a request header's tagged fields. None is defined so far, so their size is limited."""
     from wire.headers import skip_tagged_fields
 
-    return skip_tagged_fields(buffer, at, min(end, at + LARGE))
+    return skip_tagged_fields(buffer, at, min(end, at + LARGE_REQUEST_BYTES))

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pykbroker.api.bound_apis import Around
+from pykbroker.api.bound_apis import HandlerWrapper
 from pykbroker.api.dispatch import Dispatcher
 
 if TYPE_CHECKING:
     from pykbroker.api.services import Services
 
 
-def new_dispatcher(broker: Services, *around: Around) -> Dispatcher:
+def new_dispatcher(broker: Services, *wrappers: HandlerWrapper) -> Dispatcher:
     """Return a dispatcher for pykbroker's own API versions, or for those of the emulated release."""
     if broker.config.release is None:
-        return Dispatcher(broker, *around)
+        return Dispatcher(broker, *wrappers)
     from pykbroker.api.emulated_versions import EmulatingDispatcher  # keeps it out of a normal startup
 
-    return EmulatingDispatcher(broker, *around)
+    return EmulatingDispatcher(broker, *wrappers)

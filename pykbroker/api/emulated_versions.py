@@ -12,9 +12,9 @@ from collections.abc import Callable, Mapping
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.api.bound_apis import API_VERSIONS, PRODUCE, Around, Bound
+from pykbroker.api.api_table import APIS, BY_KEY
+from pykbroker.api.bound_apis import API_VERSIONS, PRODUCE, BoundApi, HandlerWrapper
 from pykbroker.api.dispatch import Dispatcher
-from pykbroker.api.served_versions import APIS, BY_KEY
 from pykbroker.api.single_voter import QUORUM_APIS
 from pykbroker.core.cluster.features import SETTINGS
 from pykbroker.server.net.connection import ProtocolError
@@ -34,7 +34,7 @@ KNOWN_APIS = dict(sorted((api.key, api) for api in (*APIS, *QUORUM_APIS)))
 def advertised_versions(broker: Services, release: Release) -> dict[int, Range]:
     """Return the version range of each API key that the release and pykbroker have in common."""
     versions = {}
-    for api in APIS if broker.znodes.is_shared else KNOWN_APIS.values():
+    for api in APIS if broker.metadata_store.is_shared else KNOWN_APIS.values():
         lowest, highest = release.apis.get(api.name, (0, -1))
         lowest, highest = max(lowest, api.lowest), min(highest, api.highest)
         if lowest <= highest:
@@ -55,7 +55,7 @@ def finalized_levels(broker: Services, release: Release) -> Mapping[str, int]:
 class EmulatingDispatcher(Dispatcher):
     """A dispatcher that accepts only the request versions of the emulated release from clients."""
 
-    def __init__(self, broker: Services, *wrappers: Around) -> None:
+    def __init__(self, broker: Services, *wrappers: HandlerWrapper) -> None:
         super().__init__(broker, *wrappers)
         assert broker.config.release is not None
         self._release = broker.config.release
@@ -63,7 +63,7 @@ class EmulatingDispatcher(Dispatcher):
         if not self._release.behavior.accepts_message_sets:
             self._accepted[PRODUCE] = FIRST_PRODUCE_WITH_BATCHES, self._accepted[PRODUCE][1]
 
-    def _bind(self, key: int, version: int) -> Bound | None:
+    def _bind(self, key: int, version: int) -> BoundApi | None:
         lowest, highest = self._accepted.get(key, (0, -1))
         if lowest <= version <= highest:
             return super()._bind(key, version) if key in BY_KEY else self._bind_quorum_api(key, version)
@@ -80,19 +80,19 @@ class EmulatingDispatcher(Dispatcher):
         bound.handle = partial(handle_for_brokers, bound.handle, reason)
         return bound
 
-    def _bind_quorum_api(self, key: int, version: int) -> Bound:
-        bound = Bound(KNOWN_APIS[key], version)
-        for wrapper in self._around:
+    def _bind_quorum_api(self, key: int, version: int) -> BoundApi:
+        bound = BoundApi(KNOWN_APIS[key], version)
+        for wrapper in self._wrappers:
             bound.handle = wrapper(bound)
         self._bound[key, version] = bound
         return bound
 
     @cached_property
-    def _unsupported_api_versions(self) -> Bound:
+    def _unsupported_api_versions(self) -> BoundApi:
         """Respond in version 0 with the range that the client can retry with (KIP-511)."""
         lowest, highest = self._accepted[API_VERSIONS]
         row = ApiVersion(api_key=API_VERSIONS, min_version=lowest, max_version=highest)
-        bound = Bound(BY_KEY[API_VERSIONS], 0)
+        bound = BoundApi(BY_KEY[API_VERSIONS], 0)
         bound.handle = lambda _ctx, _request: ApiVersionsResponse(
             error_code=ErrorCode.UNSUPPORTED_VERSION, api_keys=[row]
         )

@@ -22,7 +22,7 @@ from typing import NamedTuple
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
-EACH = 1 << 15  # higher than every API version
+ALL_VERSIONS = 1 << 15  # higher than every API version
 
 NONE = ErrorCode.NONE
 LOADING = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
@@ -36,9 +36,9 @@ NOT_LEADER = ErrorCode.NOT_LEADER_OR_FOLLOWER
 class Rule(NamedTuple):
     """Replace any of the `codes` with `replacement` in request versions lower than `below`."""
 
-    found: tuple[ErrorCode, ...]
-    told: ErrorCode
-    below: int = EACH
+    codes: tuple[ErrorCode, ...]
+    replacement: ErrorCode
+    below: int = ALL_VERSIONS
 
 
 def fenced(below: int) -> Rule:
@@ -78,7 +78,7 @@ RULES: Mapping[str, tuple[Rule, ...]] = {
     "Produce": (
         Rule((CONCURRENT,), ErrorCode.NOT_ENOUGH_REPLICAS, below=12),
         Rule((LOADING, UNAVAILABLE, NOT_COORDINATOR), ErrorCode.NOT_ENOUGH_REPLICAS),
-        fenced(below=EACH),
+        fenced(below=ALL_VERSIONS),
         abortable(below=11),
         Rule((STORAGE_ERROR,), NOT_LEADER, below=4),
     ),
@@ -115,7 +115,7 @@ RULES: Mapping[str, tuple[Rule, ...]] = {
     # Kafka's transaction coordinator throws on an unexpected code, and then never completes the transaction.
     "WriteTxnMarkers": (Rule((LOADING, UNAVAILABLE, NOT_COORDINATOR), NOT_LEADER),),
     "TxnOffsetCommit": (
-        fenced(below=EACH),
+        fenced(below=ALL_VERSIONS),
         abortable(below=4),
         unknown_group(below=6),
         stale_epoch(below=6),
@@ -126,7 +126,7 @@ RULES: Mapping[str, tuple[Rule, ...]] = {
 }
 
 
-def told(api: str, version: int, code: ErrorCode) -> ErrorCode:
+def client_code(api: str, version: int, code: ErrorCode) -> ErrorCode:
     """Return the code that the client receives in place of `code`. An API's rules apply in order."""
     if not code:
         return code
@@ -136,14 +136,14 @@ def told(api: str, version: int, code: ErrorCode) -> ErrorCode:
     return code
 
 
-def told_each(api: str, version: int, codes: ErrorCode | list[ErrorCode]) -> ErrorCode | list[ErrorCode]:
+def client_codes(api: str, version: int, codes: ErrorCode | list[ErrorCode]) -> ErrorCode | list[ErrorCode]:
     """Apply `client_code` to one code or to a list of codes."""
     if isinstance(codes, ErrorCode):
-        return told(api, version, codes)
-    return [told(api, version, code) if code else code for code in codes] if any(codes) else codes
+        return client_code(api, version, codes)
+    return [client_code(api, version, code) if code else code for code in codes] if any(codes) else codes
 
 
-def told_error(api: str, version: int, error: ApiError) -> ApiError:
+def client_error(api: str, version: int, error: ApiError) -> ApiError:
     """Return the error with its code mapped for the client, keeping the original message."""
-    code = told(api, version, error.code)
+    code = client_code(api, version, error.code)
     return error if code is error.code else ApiError(code, error.message or error.code.meaning)

@@ -15,11 +15,11 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from pykbroker.api.context import Context
-from pykbroker.api.error_codes import told
-from pykbroker.api.operations import AclOperation, Kind
-from pykbroker.api.partitions import FAILURES, LEADER_ERRORS, code_of, current_leader
-from pykbroker.core.fetch_sessions import Answers, SessionPartition
-from pykbroker.core.replication.nearest_replica import nearest_replica
+from pykbroker.api.error_codes import client_code
+from pykbroker.api.operations import AclOperation, ResourceType
+from pykbroker.api.partitions import LEADER_ERRORS, PARTITION_ERRORS, current_leader, error_code_of
+from pykbroker.core.fetch_sessions import PartitionResponses, SessionPartition
+from pykbroker.core.replication.nearest_replica import preferred_read_replica
 from pykbroker.errors import ApiError
 from pykbroker.log.epochs import NO_EPOCH
 from pykbroker.server.net.connection import SEND_ABOVE
@@ -43,13 +43,13 @@ from wire.messages.fetch import (
 FIRST_WITH_BATCHES = 4
 FIRST_WITH_ZSTD = 10
 FIRST_WITH_FOLLOWER_READS = 11
-MOST_IN_MEMORY = 2 * 1024 * 1024
-UNKNOWN = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID)
+MAX_IN_MEMORY_BYTES = 2 * 1024 * 1024
+UNKNOWN_TOPIC_ERRORS = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID)
 
 new_row = PartitionData.cls
 
 
-class Reading:
+class FetchPass:
     """The result of reading the partitions of a fetch once.
 
     Attributes:
@@ -61,51 +61,51 @@ class Reading:
         is_idle: The fetcher already knows the current state of every partition.
     """
 
-    __slots__ = ("answers", "at_once", "byte_count", "rests", "throttled_bytes", "watched")
+    __slots__ = ("byte_count", "is_idle", "respond_now", "responses", "throttled_bytes", "watched")
 
     def __init__(self) -> None:
-        self.answers: Answers = []
+        self.responses: PartitionResponses = []
         self.byte_count = 0
         self.throttled_bytes = 0
-        self.at_once = False
-        self.rests = True
+        self.respond_now = False
+        self.is_idle = True
         self.watched: list[tuple[Partition, int]] = []
 
 
-def read(
+def read_partitions(
     ctx: Context,
     request: FetchRequest,
     partitions: Sequence[SessionPartition],
     isolation: int,
-    fetch_pass: Reading,
-) -> Reading:
+    fetch_pass: FetchPass,
+) -> FetchPass:
     """Read the partitions in order and add them to `fetch_pass`. Once max_bytes is used up, the rest return only offsets."""
     aborted: Sequence[AbortedTransaction] | None = [] if isolation == READ_COMMITTED else None
     remaining_bytes = max(0, min(request.max_bytes, ctx.broker.fetches.max_bytes) - fetch_pass.byte_count)
-    responses = fetch_pass.answers
-    reads_from_followers = ctx.broker.replicas.rules.reads_nearest
-    may_read = None if isolation == READ_ALL else ctx.allowed_topics(AclOperation.READ)
+    responses = fetch_pass.responses
+    reads_from_followers = ctx.broker.replicas.rules.allows_follower_reads
+    may_read = None if isolation == READ_ALL else ctx.topic_authorizer(AclOperation.READ)
     for requested in partitions:
         try:
             if may_read is not None:
                 authorize_read(ctx, requested, may_read)
-            partition = find(ctx, requested)
-            if requested.is_told and is_unchanged(partition, requested, isolation):
-                fetch_pass.watched.append((partition, reached(partition, isolation)))
-                fetch_pass.rests = fetch_pass.rests and not partition.in_doubt
+            partition = find_partition(ctx, requested)
+            if requested.is_reported and is_unchanged(partition, requested, isolation):
+                fetch_pass.watched.append((partition, read_progress(partition, isolation)))
+                fetch_pass.is_idle = fetch_pass.is_idle and not partition.in_doubt
                 continue
-            fetch_pass.rests = False
+            fetch_pass.is_idle = False
             if (
                 reads_from_followers
                 and isolation != READ_ALL
                 and (row := preferred_replica_row(ctx, partition, requested, request))
             ):
-                fetch_pass.at_once = True
+                fetch_pass.respond_now = True
                 responses.append((requested, row))
                 continue
             if (
                 isolation == READ_ALL
-                and partition.sends_throttled
+                and partition.is_leader_throttled
                 and is_follower_throttled(ctx, partition, request)
             ):
                 # Return only the offsets, no records.
@@ -114,11 +114,13 @@ def read(
                 result = read_partition(
                     ctx, partition, requested, remaining_bytes, isolation, fetch_pass.byte_count
                 )
-        except FAILURES as error:
-            row = refused(ctx, requested, error)
+        except PARTITION_ERRORS as error:
+            row = error_row(ctx, requested, error)
             # A client can learn of a new topic before its leader does. For a consumer, that error waits for max_wait_ms.
             # A follower gets it at once and retries soon.
-            fetch_pass.at_once = fetch_pass.at_once or isolation == READ_ALL or row.error_code not in UNKNOWN
+            fetch_pass.respond_now = (
+                fetch_pass.respond_now or isolation == READ_ALL or row.error_code not in UNKNOWN_TOPIC_ERRORS
+            )
             responses.append((requested, row))
             continue
         records = result.records
@@ -140,17 +142,17 @@ def read(
         if records:
             remaining_bytes = max(0, remaining_bytes - len(records))
             fetch_pass.byte_count += len(records)
-            if isolation == READ_ALL and partition.sends_throttled:
+            if isolation == READ_ALL and partition.is_leader_throttled:
                 fetch_pass.throttled_bytes += len(records)
             if requested.fetch_offset < partition.log.segments[-1].base_offset:
-                fetch_pass.at_once = (
+                fetch_pass.respond_now = (
                     True  # A read stops at the end of a segment, so waiting would add nothing.
                 )
         elif result.diverging is not None:
             epoch, end_offset = result.diverging
             row.diverging_epoch = EpochEndOffset(epoch=epoch, end_offset=end_offset)
             row.aborted_transactions = None
-            fetch_pass.at_once = True
+            fetch_pass.respond_now = True
         elif (
             requested.fetch_offset < result.last_stable_offset
             and min(requested.max_bytes, remaining_bytes) > 0
@@ -158,24 +160,26 @@ def read(
             # The next batch did not fit. Kafka then returns no aborted transactions (ReplicaManager.readFromLog).
             row.aborted_transactions = None
             if fetch_pass.byte_count and partition.log.pool.is_crowded:
-                fetch_pass.at_once = True  # waiting would not make the batch fit
+                fetch_pass.respond_now = True  # waiting would not make the batch fit
         elif isolation == READ_ALL:
             if requested.sent_high_watermark < result.high_watermark:
                 # Send a new high watermark at once if consumers read from this follower, or if it may become the only
                 # replica and leader, when it could not work out the committed offset itself.
-                fetch_pass.at_once |= reads_from_followers or not partition.was_committed(
+                fetch_pass.respond_now |= reads_from_followers or not partition.covers_epoch_start(
                     requested.sent_high_watermark
                 )
             if 0 <= requested.sent_log_start_offset < result.log_start_offset:
-                fetch_pass.at_once = True  # DeleteRecords waits for all replicas
-        progress = result.high_watermark if isolation == READ_UNCOMMITTED else reached(partition, isolation)
+                fetch_pass.respond_now = True  # DeleteRecords waits for all replicas
+        progress = (
+            result.high_watermark if isolation == READ_UNCOMMITTED else read_progress(partition, isolation)
+        )
         fetch_pass.watched.append((partition, progress))
     return fetch_pass
 
 
-def reached(partition: Partition, isolation: int) -> int:
+def read_progress(partition: Partition, isolation: int) -> int:
     """Return a number that changes when this reader has new records or, for a follower, a new high watermark."""
-    upto = partition.readable_upto(isolation)
+    upto = partition.readable_end_offset(isolation)
     return upto + partition.high_watermark if isolation == READ_ALL else upto
 
 
@@ -185,7 +189,7 @@ def is_unchanged(partition: Partition, requested: SessionPartition, isolation: i
     This shortcut matters because a fetcher may have thousands of partitions and new records in only one.
     """
     return (
-        requested.fetch_offset == partition.readable_upto(isolation)
+        requested.fetch_offset == partition.readable_end_offset(isolation)
         and requested.sent_high_watermark == partition.high_watermark
         and requested.sent_log_start_offset == partition.log_start_offset
         and partition.is_leader
@@ -215,7 +219,7 @@ def read_partition(
         # and then repeat or skip records.
         if not partition.is_leader:
             raise ApiError(ErrorCode.OFFSET_NOT_AVAILABLE)
-        if isolation != READ_ALL and (partition.has_doubt() or partition.is_cut_off()):
+        if isolation != READ_ALL and (partition.is_leadership_in_doubt() or partition.is_isolated()):
             raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER, f"{partition} may have a newer leader.")
     if ctx.version < FIRST_WITH_ZSTD:
         if (
@@ -234,7 +238,7 @@ def read_partition(
     limit, epoch = min(requested.max_bytes, remaining_bytes), max(requested.last_fetched_epoch, NO_EPOCH)
     inline_bytes = max(0, SEND_ABOVE - byte_count)
     if partition.log.pool.is_crowded:
-        limit = inline_bytes = min(limit, max(0, MOST_IN_MEMORY - byte_count))
+        limit = inline_bytes = min(limit, max(0, MAX_IN_MEMORY_BYTES - byte_count))
     return partition.read(requested.fetch_offset, limit, isolation, min_one, epoch, inline_bytes)
 
 
@@ -245,7 +249,7 @@ def preferred_replica_row(
     if partition.followers is None or not request.rack_id:
         return None
     racks = {each.id: each.rack for each in ctx.broker.metadata.image.brokers.values()}
-    replica = nearest_replica(partition.followers, request.rack_id, requested.fetch_offset, racks)
+    replica = preferred_read_replica(partition.followers, request.rack_id, requested.fetch_offset, racks)
     if replica is None:
         return None
     epoch = requested.current_leader_epoch
@@ -272,12 +276,14 @@ def authorize_read(ctx: Context, requested: SessionPartition, may_read: Callable
     """Raise TOPIC_AUTHORIZATION_FAILED if the client may not read the topic, whether or not the topic exists."""
     name = requested.topic or ctx.broker.metadata.image.topic_names.get(requested.topic_id)
     if name is not None and not may_read(name):
-        if ctx.broker.rights is not None:
-            ctx.broker.rights.report_refusal(ctx.connection, "Fetch", AclOperation.READ, Kind.TOPIC, name)
+        if ctx.broker.client_authorizer is not None:
+            ctx.broker.client_authorizer.log_denial(
+                ctx.connection, "Fetch", AclOperation.READ, ResourceType.TOPIC, name
+            )
         raise ApiError(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
 
-def find(ctx: Context, requested: SessionPartition) -> Partition:
+def find_partition(ctx: Context, requested: SessionPartition) -> Partition:
     """Return the local partition, looked up by topic name or, from version 13 on, by topic ID.
 
     Raises:
@@ -301,15 +307,15 @@ def find(ctx: Context, requested: SessionPartition) -> Partition:
         raise ApiError(ErrorCode.INCONSISTENT_TOPIC_ID) from None
 
 
-def refused(ctx: Context, requested: SessionPartition, error: ApiError | OSError) -> PartitionData:
+def error_row(ctx: Context, requested: SessionPartition, error: ApiError | OSError) -> PartitionData:
     """Return the entry of a partition that could not be read."""
-    code = told("Fetch", ctx.version, code_of(error))
+    code = client_code("Fetch", ctx.version, error_code_of(error))
     row = PartitionData(
         partition_index=requested.index,
         error_code=int(code),
         high_watermark=-1,
         last_stable_offset=-1,
-        aborted_transactions=[] if code in UNKNOWN else None,
+        aborted_transactions=[] if code in UNKNOWN_TOPIC_ERRORS else None,
         records=b"",
     )
     if ctx.version >= 16 and code in LEADER_ERRORS:

@@ -6,18 +6,18 @@ from collections.abc import Callable, Iterable, Sequence, Sized
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from pykbroker.api.context import Context
-from pykbroker.api.operations import NOT_ASKED, group_operations
-from pykbroker.core.controller.duplicate_names import mentions
-from pykbroker.errors import ApiError, shortened
-from pykbroker.machine.turns import Turns
+from pykbroker.api.operations import OPERATIONS_OMITTED, group_operations
+from pykbroker.core.controller.duplicate_names import limit_duplicates
+from pykbroker.errors import ApiError, shorten
+from pykbroker.machine.time_slice import TimeSlice
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
-    from pykbroker.core.coordinator_machine import AnsweredCommand
+    from pykbroker.core.coordinator_machine import CommandWithResult
 
-FEW = 100  # a larger group is described in a worker thread
+MAX_INLINE_MEMBERS = 100  # a larger group is described in a worker thread
 
-Sees = Callable[[str], bool] | None
+TopicFilter = Callable[[str], bool] | None
 """Returns whether the client may describe a topic. None allows all topics."""
 
 
@@ -47,14 +47,14 @@ class RowType(Protocol[RowT_co]):
 
 
 def has_many_members(description: Description) -> bool:
-    return len(description.members) > FEW
+    return len(description.members) > MAX_INLINE_MEMBERS
 
 
 async def describe_groups(
     ctx: Context,
     request: DescribeRequest,
     group_type: str,
-    make_command: Callable[[str], AnsweredCommand[DescriptionT | None]],
+    make_command: Callable[[str], CommandWithResult[DescriptionT | None]],
     row_type: RowType[Row],
     row: Callable[[str, DescriptionT, int], Row],
     is_large: Callable[[DescriptionT], bool] = has_many_members,
@@ -67,11 +67,11 @@ async def describe_groups(
         row: Builds the entry from the group ID, its description and the authorized operations. It may raise ApiError.
         is_large: Returns whether the entry should be built in a worker thread.
     """
-    operations = group_operations(ctx) if request.include_authorized_operations else NOT_ASKED
+    operations = group_operations(ctx) if request.include_authorized_operations else OPERATIONS_OMITTED
     rows = []
-    turns = Turns(ctx.broker.clock)
-    for group_id in await ctx.compute(list, mentions(request.group_ids)):
-        await turns.others()
+    turns = TimeSlice(ctx.broker.clock)
+    for group_id in await ctx.maybe_offload(list, limit_duplicates(request.group_ids)):
+        await turns.yield_if_due()
         try:
             description = await fetch_description(ctx, group_id, group_type, make_command)
             if is_large(description):
@@ -79,7 +79,7 @@ async def describe_groups(
             else:
                 rows.append(row(group_id, description, operations))
         except ApiError as error:
-            rows.append(refused(row_type, group_id, error))
+            rows.append(error_row(row_type, group_id, error))
     return rows
 
 
@@ -87,7 +87,7 @@ async def fetch_description(
     ctx: Context,
     group_id: str,
     group_type: str,
-    make_command: Callable[[str], AnsweredCommand[DescriptionT | None]],
+    make_command: Callable[[str], CommandWithResult[DescriptionT | None]],
 ) -> DescriptionT:
     """Return the coordinator's description of the group, or raise ApiError."""
     if not group_id:
@@ -101,12 +101,12 @@ async def fetch_description(
     return description
 
 
-def check_topics(can_describe: Sees, topics: Iterable[str]) -> None:
+def authorize_topics(can_describe: TopicFilter, topics: Iterable[str]) -> None:
     """Raise TOPIC_AUTHORIZATION_FAILED, which hides the whole group, unless the client may describe all its topics."""
     if can_describe is not None and not all(map(can_describe, set(topics))):
         raise ApiError(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
 
-def refused(row_type: RowType[Row], group_id: str, error: ApiError) -> Row:
-    message = shortened(error.message or error.code.meaning)
+def error_row(row_type: RowType[Row], group_id: str, error: ApiError) -> Row:
+    message = shorten(error.message or error.code.meaning)
     return row_type(error_code=error.code, error_message=message, group_id=group_id)

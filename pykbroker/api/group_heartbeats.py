@@ -5,23 +5,23 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from pykbroker.core.groups.commands import PartitionsResult
+from pykbroker.core.groups.commands import GroupHeartbeatResult
 
 Response = TypeVar("Response")
 
 
-MANY = 1_000  # a response with this many topics takes about a millisecond
+MAX_INLINE_TOPICS = 1_000  # a response with this many topics takes about a millisecond
 
 
-def has_many_topics(result: PartitionsResult) -> bool:
-    return result.assignment is not None and len(result.assignment) > MANY
+def has_many_topics(result: GroupHeartbeatResult) -> bool:
+    return result.assignment is not None and len(result.assignment) > MAX_INLINE_TOPICS
 
 
 def heartbeat_response(
     response: Callable[..., Response],
     assignment: Callable[..., Any],
     row: Callable[..., Any],
-    result: PartitionsResult,
+    result: GroupHeartbeatResult,
 ) -> Response:
     """Build the response with the API's own response, Assignment and TopicPartitions types."""
     assigned = None

@@ -20,7 +20,7 @@ import trio
 
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.threads import Threads, WorkerThreads
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.time_slice import TimeSlice
 
 T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
@@ -30,10 +30,10 @@ Steps = Generator[None, None, T]
 MAX_THREADS = 8
 """Each thread can block the event loop for one GIL switch interval (process.SWITCH_INTERVAL_S)."""
 
-WORKED: ContextVar[Callable[[int], None] | None] = ContextVar("worked", default=None)
+ON_THREAD_CPU_TIME: ContextVar[Callable[[int], None] | None] = ContextVar("worked", default=None)
 """A callback that receives the nanoseconds of CPU time that worker threads spend on the current task's request."""
 
-FREED_AT_ONCE = 100  # list elements
+FREE_CHUNK_SIZE = 100  # list elements
 
 
 class RequestThreads:
@@ -45,7 +45,7 @@ class RequestThreads:
 
     async def run(self, work: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
         """Run `work` in a worker thread and return its result. `work` may read only data that does not change."""
-        on_cpu_time = WORKED.get()
+        on_cpu_time = ON_THREAD_CPU_TIME.get()
         if on_cpu_time is not None:
             return await self._threads.run(run_timed, on_cpu_time, work, *arguments, limiter=self._limiter)
         return await self._threads.run(work, *arguments, limiter=self._limiter)
@@ -74,44 +74,44 @@ def free(message: list[Any]) -> None:
     Freeing 200,000 entries at once would hold the GIL for 30 ms.
     """
     parts: list[list[Any]] = []
-    keep(message[0], parts)
+    collect_chunks(message[0], parts)
     message.clear()
     while parts:
         parts.pop()
 
 
-def keep(message: Any, parts: list[list[Any]]) -> None:
+def collect_chunks(message: Any, parts: list[list[Any]]) -> None:
     """Append slices of the message's long lists to `parts`, which keeps their elements alive."""
     for name in message.__slots__:
         value = getattr(message, name)
         if value.__class__ is not list:
             continue
-        if len(value) > FREED_AT_ONCE:
-            parts += [value[at : at + FREED_AT_ONCE] for at in range(0, len(value), FREED_AT_ONCE)]
+        if len(value) > FREE_CHUNK_SIZE:
+            parts += [value[at : at + FREE_CHUNK_SIZE] for at in range(0, len(value), FREE_CHUNK_SIZE)]
         else:
             for each in value:
                 if hasattr(each, "__slots__"):
-                    keep(each, parts)
+                    collect_chunks(each, parts)
 
 
-async def settled(response: Union[T, Coroutine[Any, Any, T]]) -> T:  # noqa: UP007 - see context.py
+async def maybe_await(response: Union[T, Coroutine[Any, Any, T]]) -> T:  # noqa: UP007 - see context.py
     """Return a handler's response, awaiting it if it is a coroutine."""
     return await response if isinstance(response, Coroutine) else response
 
 
-async def take_in_turns(clock: Clock, steps: Steps[T]) -> T:
+async def run_cooperatively(clock: Clock, steps: Steps[T]) -> T:
     """Run the steps and return their result, letting other tasks run after each millisecond."""
-    turns = Turns(clock)
+    turns = TimeSlice(clock)
     while True:
         try:
             next(steps)
         except StopIteration as end:
             result: T = end.value
             return result
-        await turns.others()
+        await turns.yield_if_due()
 
 
-def take_at_once(steps: Steps[T]) -> T:
+def run_inline(steps: Steps[T]) -> T:
     """Run the steps without yielding to the event loop, and return their result."""
     while True:
         try:

@@ -17,12 +17,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pykbroker.api.context import Context
-from pykbroker.api.fetch_reading import Reading, read, refused
-from pykbroker.api.partitions import FAILURES
+from pykbroker.api.fetch_reading import FetchPass, error_row, read_partitions
+from pykbroker.api.partitions import PARTITION_ERRORS
 from pykbroker.core.fetch_sessions import SessionPartition
 from pykbroker.errors import ApiError
 from pykbroker.log.old_message_formats import convert_down
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import READ_UNCOMMITTED, PartitionRead
 from wire.errors import ErrorCode
@@ -36,14 +36,14 @@ MAX_CONVERTED_BYTES = 1 << 20  # per partition; converted records stay in memory
 
 async def read_message_sets(
     ctx: Context, request: FetchRequest, partitions: Sequence[SessionPartition]
-) -> Reading:
+) -> FetchPass:
     """Read the partitions with `read_partitions`, which returns no records for these versions, and add the message sets."""
-    fetch_pass, turns = Reading(), Turns(ctx.broker.clock)
+    fetch_pass, turns = FetchPass(), TimeSlice(ctx.broker.clock)
     max_bytes = min(request.max_bytes, ctx.broker.fetches.max_bytes)
     for requested in partitions:
-        await turns.others()
-        read(ctx, request, [requested], READ_UNCOMMITTED, fetch_pass)
-        _, row = fetch_pass.answers[-1]
+        await turns.yield_if_due()
+        read_partitions(ctx, request, [requested], READ_UNCOMMITTED, fetch_pass)
+        _, row = fetch_pass.responses[-1]
         if row.error_code:
             continue
         partition, _ = fetch_pass.watched[-1]
@@ -52,13 +52,16 @@ async def read_message_sets(
             result = await read_message_set(
                 ctx, partition, requested.fetch_offset, limit, not fetch_pass.byte_count
             )
-        except FAILURES as error:
-            fetch_pass.answers[-1], fetch_pass.at_once = (requested, refused(ctx, requested, error)), True
+        except PARTITION_ERRORS as error:
+            fetch_pass.responses[-1], fetch_pass.respond_now = (
+                (requested, error_row(ctx, requested, error)),
+                True,
+            )
             continue
         row.records, row.high_watermark = result.records, result.high_watermark
         fetch_pass.byte_count += len(result.records)
         if result.records and requested.fetch_offset < partition.log.segments[-1].base_offset:
-            fetch_pass.at_once = True  # a read stops at the end of a segment
+            fetch_pass.respond_now = True  # a read stops at the end of a segment
     return fetch_pass
 
 
@@ -83,7 +86,7 @@ async def read_message_set(
             budget,
             READ_UNCOMMITTED,
             limit > 0 if is_hard_limit else min_one,
-            at_once=MAX_CONVERTED_BYTES,
+            max_in_memory=MAX_CONVERTED_BYTES,
         )
         if not result.records:
             return result

@@ -2,7 +2,8 @@
 
 Everything here relies on the field names in wire/messages, so no API needs code of its own. For example, a topic list
 is a field named in `TOPIC_LISTS`, and its entries have a topic name or ID and possibly a partition list. Authorization
-(gate.py) and fault injection (pykbroker.testing) use this to split a request, handle one part, and merge the responses.
+(authorization.py) and fault injection (pykbroker.testing) use this to split a request, handle one part, and merge the
+responses.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import copy
 from typing import Any, NamedTuple
 
-from pykbroker.api.operations import Kind
+from pykbroker.api.operations import ResourceType
 
 TOPIC_LISTS = frozenset({"topics", "topic_data", "topic_partitions", "v3_and_below_topics"})
 TOPIC_NAME_FIELDS = ("topic", "name", "topic_name")
@@ -25,27 +26,27 @@ TOPIC_RESOURCE = 2
 GROUP_KEY_TYPE, TRANSACTION_KEY_TYPE = 0, 1  # FindCoordinator key types
 CLUSTER_NAME = "kafka-cluster"  # the name of the cluster resource in ACLs
 
-NAMED = {
-    "topics": Kind.TOPIC,
-    "topic_data": Kind.TOPIC,
-    "topic_names": Kind.TOPIC,
-    "subscribed_topic_names": Kind.TOPIC,
-    "v3_and_below_topics": Kind.TOPIC,
-    "group_id": Kind.GROUP,
-    "groups": Kind.GROUP,
-    "groups_names": Kind.GROUP,
-    "group_ids": Kind.GROUP,
-    "transactional_id": Kind.TRANSACTIONAL_ID,
-    "transactional_ids": Kind.TRANSACTIONAL_ID,
-    "v3_and_below_transactional_id": Kind.TRANSACTIONAL_ID,
-    "transaction_states": Kind.TRANSACTIONAL_ID,
+RESOURCE_FIELDS = {
+    "topics": ResourceType.TOPIC,
+    "topic_data": ResourceType.TOPIC,
+    "topic_names": ResourceType.TOPIC,
+    "subscribed_topic_names": ResourceType.TOPIC,
+    "v3_and_below_topics": ResourceType.TOPIC,
+    "group_id": ResourceType.GROUP,
+    "groups": ResourceType.GROUP,
+    "groups_names": ResourceType.GROUP,
+    "group_ids": ResourceType.GROUP,
+    "transactional_id": ResourceType.TRANSACTIONAL_ID,
+    "transactional_ids": ResourceType.TRANSACTIONAL_ID,
+    "v3_and_below_transactional_id": ResourceType.TRANSACTIONAL_ID,
+    "transaction_states": ResourceType.TRANSACTIONAL_ID,
     "key": None,
     "coordinator_keys": None,
     "resources": None,
 }
 """The resource type of each field that holds one or more resources. None means that another field gives the type."""
 # By ConfigResource.Type. All other config resources are authorized as the cluster.
-CONFIG_RESOURCE_TYPES = {2: Kind.TOPIC, 32: Kind.GROUP}
+CONFIG_RESOURCE_TYPES = {2: ResourceType.TOPIC, 32: ResourceType.GROUP}
 
 
 class NamedPartition(NamedTuple):
@@ -55,11 +56,11 @@ class NamedPartition(NamedTuple):
     partition: int | None
 
 
-Names = Mapping[bytes, str]
+TopicNames = Mapping[bytes, str]
 """Topic names by topic ID, for the newer requests that have only IDs."""
 
 
-def places(request: Any, names: Names) -> Iterator[NamedPartition]:
+def named_partitions(request: Any, names: TopicNames) -> Iterator[NamedPartition]:
     """Yield the topics and partitions that a request names, in request order."""
     for row in topics_of(request):
         topic = topic_of(row, names)
@@ -76,7 +77,7 @@ def places(request: Any, names: Names) -> Iterator[NamedPartition]:
     for field in NESTED_TOPIC_LISTS:
         for row in getattr(request, field, None) or ():
             if hasattr(row, "topics"):
-                yield from places(row, names)
+                yield from named_partitions(row, names)
 
 
 def topics_of(request: Any) -> Iterator[Any]:
@@ -111,21 +112,21 @@ def coordinator_keys(request: Any, key_type: int) -> Iterator[str]:
         yield from filter(None, (request.key, *request.coordinator_keys))
 
 
-def first_of(request: Any, kind: Kind, names: Names) -> str:
+def first_resource_name(request: Any, kind: ResourceType, names: TopicNames) -> str:
     """Return the name of the request's first resource of this type, for a log line."""
-    if kind is Kind.TOPIC:
-        return next((each.topic for each in places(request, names)), "")
-    if kind is Kind.GROUP:
+    if kind is ResourceType.TOPIC:
+        return next((each.topic for each in named_partitions(request, names)), "")
+    if kind is ResourceType.GROUP:
         return next(groups(request), "")
-    return next(transactional_ids(request), "") if kind is Kind.TRANSACTIONAL_ID else CLUSTER_NAME
+    return next(transactional_ids(request), "") if kind is ResourceType.TRANSACTIONAL_ID else CLUSTER_NAME
 
 
-def topic_of(row: Any, names: Names) -> str:
+def topic_of(row: Any, names: TopicNames) -> str:
     """Return the name of a topic entry, or its topic ID in hex if the ID is unknown."""
     return known_name(row, names) or bytes(getattr(row, "topic_id", NO_ID)).hex()
 
 
-def known_name(row: Any, names: Names) -> str | None:
+def known_name(row: Any, names: TopicNames) -> str | None:
     """Return the name of a topic entry, or None if its topic ID is unknown."""
     for field in TOPIC_NAME_FIELDS:
         if getattr(row, field, None):
@@ -145,7 +146,9 @@ def index_of(row: Any) -> int:
     return int(next(getattr(row, field) for field in INDEX_FIELDS if field in row.__slots__))
 
 
-def split(request: Any, names: Names, selects: Callable[[NamedPartition], bool]) -> tuple[Any, Any | None]:
+def split(
+    request: Any, names: TopicNames, selects: Callable[[NamedPartition], bool]
+) -> tuple[Any, Any | None]:
     """Split a request into the selected partitions and the rest (None if nothing remains).
 
     A request without a top-level topic list cannot be split, and is selected as a whole.
@@ -168,23 +171,23 @@ def split(request: Any, names: Names, selects: Callable[[NamedPartition], bool])
                 if selects(NamedPartition(topic, index_of(each))) is is_selected
             ]
             if partitions:
-                rows.append(changed(row, list_field, partitions))
-    return changed(request, field, selected), changed(request, field, rest) if rest else None
+                rows.append(with_field(row, list_field, partitions))
+    return with_field(request, field, selected), with_field(request, field, rest) if rest else None
 
 
 NamePredicate = Callable[[str], bool]
 """A predicate on resource names."""
 
 
-def part(
-    request: Any, fields: Iterable[str], kind: Kind, names: Names, accepts: NamePredicate
+def split_by_resource(
+    request: Any, fields: Iterable[str], kind: ResourceType, names: TopicNames, accepts: NamePredicate
 ) -> tuple[Any | None, Any | None]:
     """Split a request by its resources of one type into the accepted and the rejected part. An empty part is None.
 
     `fields` are the `RESOURCE_FIELDS` of the request's version. A request that names a single resource is accepted or
     rejected as a whole.
     """
-    if kind is Kind.CLUSTER and "resources" not in fields:
+    if kind is ResourceType.CLUSTER and "resources" not in fields:
         return (request, None) if accepts(CLUSTER_NAME) else (None, request)
     for field in fields:
         value = getattr(request, field)
@@ -201,21 +204,29 @@ def part(
             if rejected_row is not None:
                 rejected.append(rejected_row)
         if rejected:
-            return changed(request, field, accepted) if accepted else None, changed(request, field, rejected)
+            return with_field(request, field, accepted) if accepted else None, with_field(
+                request, field, rejected
+            )
     return request, None
 
 
 def split_row(
-    request: Any, field: str, row: Any, kind: Kind, names: Names, accepts: NamePredicate
+    request: Any, field: str, row: Any, kind: ResourceType, names: TopicNames, accepts: NamePredicate
 ) -> tuple[Any | None, Any | None]:
     """Split one list entry like `split_by_resource`. A group entry may contain topics."""
     row_kind = resource_type_of(request, field, row)
     if row_kind is not kind:
-        return part(row, ("topics",), kind, names, accepts) if has_topics(kind, row) else (row, None)
+        return (
+            split_by_resource(row, ("topics",), kind, names, accepts)
+            if has_topics(kind, row)
+            else (row, None)
+        )
     return (row, None) if is_accepted(row_kind, row, names, accepts) else (None, row)
 
 
-def without(response: Any, fields: Iterable[str], kind: Kind, names: Names, is_visible: NamePredicate) -> Any:
+def filter_visible(
+    response: Any, fields: Iterable[str], kind: ResourceType, names: TopicNames, is_visible: NamePredicate
+) -> Any:
     """Return a copy of the response with only the visible resources of one type. `fields` are as for `split_by_resource`."""
     for field in fields:
         rows = []
@@ -223,45 +234,47 @@ def without(response: Any, fields: Iterable[str], kind: Kind, names: Names, is_v
             row_kind = resource_type_of(response, field, row)
             if row_kind is not kind:
                 rows.append(
-                    without(row, ("topics",), kind, names, is_visible) if has_topics(kind, row) else row
+                    filter_visible(row, ("topics",), kind, names, is_visible)
+                    if has_topics(kind, row)
+                    else row
                 )
             elif is_accepted(row_kind, row, names, is_visible):
                 rows.append(row)
-        response = changed(response, field, rows)
+        response = with_field(response, field, rows)
     return response
 
 
-def has_topics(kind: Kind, row: Any) -> bool:
-    return kind is Kind.TOPIC and hasattr(row, "topics")
+def has_topics(kind: ResourceType, row: Any) -> bool:
+    return kind is ResourceType.TOPIC and hasattr(row, "topics")
 
 
-def resource_type_of(struct: Any, field: str, row: Any) -> Kind:
-    kind = NAMED[field]
+def resource_type_of(struct: Any, field: str, row: Any) -> ResourceType:
+    kind = RESOURCE_FIELDS[field]
     if kind is not None:
         return kind
     if field == "resources":
-        return CONFIG_RESOURCE_TYPES.get(row.resource_type, Kind.CLUSTER)
-    return Kind.TRANSACTIONAL_ID if struct.key_type == TRANSACTION_KEY_TYPE else Kind.GROUP
+        return CONFIG_RESOURCE_TYPES.get(row.resource_type, ResourceType.CLUSTER)
+    return ResourceType.TRANSACTIONAL_ID if struct.key_type == TRANSACTION_KEY_TYPE else ResourceType.GROUP
 
 
-def is_accepted(kind: Kind, row: Any, names: Names, accepts: NamePredicate) -> bool:
+def is_accepted(kind: ResourceType, row: Any, names: TopicNames, accepts: NamePredicate) -> bool:
     """Apply the predicate to an entry's resource name.
 
     An unknown topic ID always passes: there is nothing to protect, and the handler reports it.
     """
     if isinstance(row, str):
         return accepts(row)
-    if kind is Kind.CLUSTER:
+    if kind is ResourceType.CLUSTER:
         return accepts(CLUSTER_NAME)
     if hasattr(row, "resource_name"):
         return accepts(row.resource_name)
-    if kind is Kind.TOPIC:
+    if kind is ResourceType.TOPIC:
         name = known_name(row, names)
         return name is None or accepts(name)
-    return accepts(row.group_id if kind is Kind.GROUP else row.transactional_id)
+    return accepts(row.group_id if kind is ResourceType.GROUP else row.transactional_id)
 
 
-def changed(struct: Any, field: str, value: Any) -> Any:
+def with_field(struct: Any, field: str, value: Any) -> Any:
     """Return a copy of the struct with one field replaced."""
     result = copy(struct)
     setattr(result, field, value)

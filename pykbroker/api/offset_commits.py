@@ -34,7 +34,7 @@ Codes = list[list[int]]
 """Error codes by topic and partition, in request order."""
 
 
-class OffsetCommitQuestion(NamedTuple):
+class ResolvedCommit(NamedTuple):
     """A commit request, checked against the cluster metadata.
 
     Attributes:
@@ -45,21 +45,21 @@ class OffsetCommitQuestion(NamedTuple):
 
     codes: Codes
     offsets: list[OffsetToCommit]
-    places: list[tuple[int, int]]
+    positions: list[tuple[int, int]]
 
-    def answered(self, result: CommitResult) -> Codes:
+    def apply_result(self, result: CommitResult) -> Codes:
         """Fill in the coordinator's result and return `codes`."""
-        results = [result] * len(self.places) if isinstance(result, ErrorCode) else result
-        for (i, j), code in zip(self.places, results, strict=True):
+        results = [result] * len(self.positions) if isinstance(result, ErrorCode) else result
+        for (i, j), code in zip(self.positions, results, strict=True):
             self.codes[i][j] = code
         return self.codes
 
 
-def resolve(ctx: Context, request: Request, by_id: bool) -> OffsetCommitQuestion:
+def resolve(ctx: Context, request: Request, by_id: bool) -> ResolvedCommit:
     """Look up the request's partitions, by topic ID if `by_id` and by name otherwise."""
     image = ctx.broker.metadata.image
     unknown = ErrorCode.UNKNOWN_TOPIC_ID if by_id else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-    commit = OffsetCommitQuestion([], [], [])
+    commit = ResolvedCommit([], [], [])
     topics: Topics = request.topics
     for i, topic in enumerate(topics):
         known = image.topic_by_id(topic.topic_id) if by_id else image.topics.get(topic.name)
@@ -75,7 +75,7 @@ def resolve(ctx: Context, request: Request, by_id: bool) -> OffsetCommitQuestion
                 row.append(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
                 continue
             row.append(ErrorCode.NONE)
-            commit.places.append((i, j))
+            commit.positions.append((i, j))
             commit.offsets.append(
                 OffsetToCommit(
                     known.name,
@@ -89,17 +89,17 @@ def resolve(ctx: Context, request: Request, by_id: bool) -> OffsetCommitQuestion
     return commit
 
 
-def refused(ctx: Context, request: Request, by_id: bool, code: ErrorCode) -> Codes:
+def failure_codes(ctx: Context, request: Request, by_id: bool, code: ErrorCode) -> Codes:
     """Return the codes for a request that failed as a whole.
 
     Unknown partitions keep their own error, except after an authorization failure, which must not reveal what exists.
     """
     if code in AUTHORIZATION_ERRORS:
         return [[code] * len(topic.partitions) for topic in request.topics]
-    return resolve(ctx, request, by_id).answered(code)
+    return resolve(ctx, request, by_id).apply_result(code)
 
 
-def rows(
+def build_topics(
     request: Request, codes: Codes, topic_row: Callable[..., Row], partition_row: Callable[..., object]
 ) -> list[Row]:
     """Build the response's topic list with the API's own topic and partition types."""

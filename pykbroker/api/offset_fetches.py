@@ -29,7 +29,7 @@ from wire.messages.offset_fetch import (
 
 VERSION = 8  # the first version with a list of groups; Kafka 3.0 and later
 PURPOSE = "offsets"
-LONGEST_S = 5.0
+FORWARD_TIMEOUT_S = 5.0
 
 
 async def fetch(ctx: Context, command: FetchOffsets) -> list[FetchedOffset]:
@@ -67,9 +67,11 @@ async def forward_to_coordinator(ctx: Context, command: FetchOffsets) -> list[Fe
         require_stable=command.requires_stable,
     )
     try:
-        with trio.fail_after(LONGEST_S):  # includes the wait for the shared connection
+        with trio.fail_after(FORWARD_TIMEOUT_S):  # includes the wait for the shared connection
             peer = broker.peers.shared(state.leader, PURPOSE)
-            response = await peer.ask(PeerRequest(OffsetFetchRequest, OffsetFetchResponse, VERSION), request)
+            response = await peer.request(
+                PeerRequest(OffsetFetchRequest, OffsetFetchResponse, VERSION), request
+            )
     except (OSError, trio.TooSlowError) as error:
         reason = f"The coordinator, broker {state.leader}, is unreachable: {error!r}"
         raise ApiError(ErrorCode.NOT_COORDINATOR, reason) from error

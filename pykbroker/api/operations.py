@@ -1,4 +1,4 @@
-"""The building blocks of the permissions in the API table (served_versions.py), which gate.py enforces.
+"""The building blocks of the permissions in the API table (api_table.py), which authorization.py enforces.
 
     READ.on(GROUP), READ.on(TOPIC)        OffsetCommit needs READ on the group and on each topic that it names
 
@@ -11,11 +11,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pykbroker.core.security.operations import MEANT
+from pykbroker.core.security.operations import SUPPORTED_OPERATIONS
 from pykbroker.core.security.operations import AclOperation as AclOperation
-from pykbroker.core.security.operations import Kind as Kind
-from pykbroker.core.security.operations import Need as Need
-from pykbroker.core.security.operations import bits as bits
+from pykbroker.core.security.operations import RequiredPermission as RequiredPermission
+from pykbroker.core.security.operations import ResourceType as ResourceType
+from pykbroker.core.security.operations import operation_bits as operation_bits
 from pykbroker.log.validate import header_of
 
 if TYPE_CHECKING:
@@ -27,42 +27,42 @@ if TYPE_CHECKING:
     from wire.messages.produce import ProduceRequest
 
 
-def by_follower(_ctx: Context, request: FetchRequest, _name: str) -> bool:
+def is_from_follower(_ctx: Context, request: FetchRequest, _name: str) -> bool:
     """Return whether a Fetch request claims to come from a follower."""
     return bool(request.replica_id >= 0 or request.replica_state.replica_id >= 0)
 
 
-def by_consumer(ctx: Context, request: FetchRequest, name: str) -> bool:
-    return not by_follower(ctx, request, name)
+def is_from_consumer(ctx: Context, request: FetchRequest, name: str) -> bool:
+    return not is_from_follower(ctx, request, name)
 
 
-def in_a_transaction(_ctx: Context, request: ProduceRequest, _name: str) -> bool:
+def is_transactional(_ctx: Context, request: ProduceRequest, _name: str) -> bool:
     """Return whether a Produce request has a transactional batch. Otherwise its transactional ID is irrelevant."""
     headers = (header_of(data.records) for topic in request.topic_data for data in topic.partition_data)
     return any(header is not None and header.is_transactional for header in headers)
 
 
-def makes_it(ctx: Context, request: MetadataRequest, name: str) -> bool:
+def would_auto_create(ctx: Context, request: MetadataRequest, name: str) -> bool:
     """Return whether a Metadata request would auto-create the topic."""
     creates = request.allow_auto_topic_creation and ctx.broker.config.boolean("auto.create.topics.enable")
     return creates and name not in ctx.broker.metadata.image.topics
 
 
-def without_transactions(_ctx: Context, request: InitProducerIdRequest, _name: str) -> bool:
+def is_idempotent_only(_ctx: Context, request: InitProducerIdRequest, _name: str) -> bool:
     """Return whether InitProducerId is for an idempotent producer, for which WRITE on any topic is enough (KIP-679)."""
     return request.transactional_id is None
 
 
-def by_broker(ctx: Context, _request: AddPartitionsToTxnRequest, _name: str) -> bool:
+def is_from_broker(ctx: Context, _request: AddPartitionsToTxnRequest, _name: str) -> bool:
     """Return whether AddPartitionsToTxn has a version that only brokers send (KIP-890)."""
     return ctx.version >= 4
 
 
 # Without an authorizer, every operation that the resource type supports is authorized, as in Kafka.
-TOPIC_OPERATIONS = bits(*MEANT[Kind.TOPIC])
-GROUP_OPERATIONS = bits(*MEANT[Kind.GROUP])
-CLUSTER_OPERATIONS = bits(*MEANT[Kind.CLUSTER])
-NOT_ASKED = -(2**31)
+TOPIC_OPERATIONS = operation_bits(*SUPPORTED_OPERATIONS[ResourceType.TOPIC])
+GROUP_OPERATIONS = operation_bits(*SUPPORTED_OPERATIONS[ResourceType.GROUP])
+CLUSTER_OPERATIONS = operation_bits(*SUPPORTED_OPERATIONS[ResourceType.CLUSTER])
+OPERATIONS_OMITTED = -(2**31)
 """The value of an authorized operations field that the client did not request."""
 
 

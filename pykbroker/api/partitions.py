@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import TypeVar
 
-from pykbroker.api.context import AtOnceOrLater, Context
-from pykbroker.api.long_requests import Steps, take_at_once, take_in_turns
+from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.long_requests import Steps, run_cooperatively, run_inline
 from pykbroker.core.controller.duplicate_names import distinct
 from pykbroker.errors import ApiError
 from pykbroker.partition_ids import TopicPartition
@@ -23,17 +23,17 @@ RequestPartition = TypeVar("RequestPartition")  # a partition entry of the reque
 Row = TypeVar("Row")  # a partition entry of the response
 Response = TypeVar("Response")
 
-FAILURES = (ApiError, OSError)
+PARTITION_ERRORS = (ApiError, OSError)
 LEADER_ERRORS = (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH)
 """With these errors, the response also names the current leader (KIP-951)."""
 
 
-def code_of(error: ApiError | OSError) -> ErrorCode:
+def error_code_of(error: ApiError | OSError) -> ErrorCode:
     """Return the error's code, which is KAFKA_STORAGE_ERROR for every OSError."""
     return error.code if isinstance(error, ApiError) else ErrorCode.KAFKA_STORAGE_ERROR
 
 
-def message_of(error: ApiError | OSError) -> str:
+def error_message_of(error: ApiError | OSError) -> str:
     """Return the error message for the client, without revealing file paths."""
     if isinstance(error, ApiError):
         return error.message or error.code.meaning
@@ -61,37 +61,39 @@ def build_rows(
     return topic_rows
 
 
-def serve_rows(
+def respond_per_partition(
     ctx: Context,
     topics: Iterable[Topic],
     partitions: Callable[[Topic], Iterable[RequestPartition]],
     row: Callable[[Topic, RequestPartition], Row],
     respond: Callable[[Rows[Topic, Row]], Response],
-) -> AtOnceOrLater[Response]:
+) -> MaybeAwaitable[Response]:
     """Return a handler's response with one entry per partition. `respond` builds it from the result of `build_rows`."""
-    return serve_steps(ctx, build_rows(topics, partitions, row), respond)
+    return respond_in_steps(ctx, build_rows(topics, partitions, row), respond)
 
 
-def serve_steps(ctx: Context, steps: Steps[T], respond: Callable[[T], Response]) -> AtOnceOrLater[Response]:
+def respond_in_steps(
+    ctx: Context, steps: Steps[T], respond: Callable[[T], Response]
+) -> MaybeAwaitable[Response]:
     """Run the steps and build the response from their result. For a large request, other tasks run in between."""
-    return _respond_to_large(ctx, steps, respond) if ctx.is_long else respond(take_at_once(steps))
+    return _respond_to_large(ctx, steps, respond) if ctx.is_large else respond(run_inline(steps))
 
 
 async def _respond_to_large(ctx: Context, steps: Steps[T], respond: Callable[[T], Response]) -> Response:
-    return await ctx.run_in_thread(respond, await take_in_turns(ctx.broker.clock, steps))
+    return await ctx.run_in_thread(respond, await run_cooperatively(ctx.broker.clock, steps))
 
 
-def refused_rows(
+def error_rows(
     topics: Iterable[Topic],
     partitions: Callable[[Topic], Iterable[RequestPartition]],
     error_row: Callable[[ApiError, Topic, RequestPartition], Row],
     error: ApiError,
 ) -> Rows[Topic, Row]:
     """Return the same error for every partition. `error_row` builds one partition's entry."""
-    return take_at_once(build_rows(topics, partitions, partial(error_row, error)))
+    return run_inline(build_rows(topics, partitions, partial(error_row, error)))
 
 
-def places_of(topics: Iterable[tuple[str, Iterable[int]]]) -> dict[TopicPartition, None]:
+def distinct_partitions(topics: Iterable[tuple[str, Iterable[int]]]) -> dict[TopicPartition, None]:
     """Return the distinct partitions of (topic, partition indexes) pairs, in order."""
     return distinct((topic, index) for topic, indexes in topics for index in indexes)
 
@@ -102,7 +104,7 @@ def by_topic(
     """Group the results by topic, as (partition index, error code, error message) tuples."""
     topics: dict[str, list[tuple[int, int, str | None]]] = {}
     for (topic, index), error in errors.items():
-        code_and_message = (0, None) if error is None else (int(error.code), message_of(error))
+        code_and_message = (0, None) if error is None else (int(error.code), error_message_of(error))
         topics.setdefault(topic, []).append((index, *code_and_message))
     yield from topics.items()
 

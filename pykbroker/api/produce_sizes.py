@@ -21,7 +21,7 @@ class LimitExceeded(Exception):
     """The bytes counted so far exceed the limit."""
 
 
-def bytes_beside_records(buffer: Buffer, at: int, end: int, version: int, limit: int) -> int:
+def size_without_records(buffer: Buffer, at: int, end: int, version: int, limit: int) -> int:
     """Return the size of the request body in `buffer[at:end]` without its records.
 
     Once the size exceeds `limit`, any larger number may be returned. The scan stops at malformed data, which the parser

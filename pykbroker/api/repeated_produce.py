@@ -24,7 +24,7 @@ from wire.errors import WireError
 from wire.runtime import uvarint, varint
 
 if TYPE_CHECKING:
-    from pykbroker.api.bound_apis import Bound
+    from pykbroker.api.bound_apis import BoundApi
     from pykbroker.api.context import Context
     from pykbroker.server.net.connection import Answer
     from wire.messages.produce import ProduceRequest, ProduceResponse
@@ -78,7 +78,7 @@ class RepeatedProduce:
 
     def __init__(
         self,
-        bound: Bound,
+        bound: BoundApi,
         client_id: str | None,
         request: ProduceRequest,
         key_and_version: int,
@@ -198,7 +198,7 @@ class RepeatedProduce:
 
 
 def make_template(
-    bound: Bound, client_id: str | None, buffer: Buffer, start: int, body_start: int, end: int
+    bound: BoundApi, client_id: str | None, buffer: Buffer, start: int, body_start: int, end: int
 ) -> RepeatedProduce | None:
     """Make a template from the valid Produce request in `buffer[start:end]`.
 

@@ -5,26 +5,26 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
-    from pykbroker.api.client_rights import ClientRights
+    from pykbroker.api.client_authorizer import ClientAuthorizer
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.core.telemetry.clients import ClientTelemetry
-    from pykbroker.log.log_dirs import LogDirs
+    from pykbroker.log.log_manager import LogManager
     from pykbroker.machine.clock import Clock
     from pykbroker.machine.world import World
     from pykbroker.registration import Registration
     from pykbroker.server.cluster.broker_stores import BrokerStore
     from pykbroker.server.cluster.metadata_cache import MetadataCache
-    from pykbroker.server.cluster.producer_ids import ProducerIds
+    from pykbroker.server.cluster.producer_ids import ProducerIdManager
     from pykbroker.server.controller.controller import Controller
     from pykbroker.server.coordinators.groups import GroupCoordinator
     from pykbroker.server.coordinators.transactions import TransactionCoordinator
     from pykbroker.server.net.connection import Connection
-    from pykbroker.server.partitions.fetches import Fetches
+    from pykbroker.server.partitions.fetch_manager import FetchManager
     from pykbroker.server.partitions.partition import Partition
-    from pykbroker.server.partitions.replicas import Replicas
+    from pykbroker.server.partitions.replica_manager import ReplicaManager
     from pykbroker.server.peers.connections import Peers
     from pykbroker.server.security.authorizer import Authorizer
-    from pykbroker.server.security.tokens import DelegationTokens
+    from pykbroker.server.security.tokens import DelegationTokenManager
     from pykbroker.server.sharing.services import ShareServices
     from pykbroker.server.upkeep.upkeep import Upkeep
     from zk.store import Store
@@ -55,9 +55,9 @@ class Services(Protocol):
     @property
     def authorizer(self) -> Authorizer | None: ...
     @property
-    def rights(self) -> ClientRights | None: ...
+    def client_authorizer(self) -> ClientAuthorizer | None: ...
     @property
-    def tokens(self) -> DelegationTokens | None: ...
+    def tokens(self) -> DelegationTokenManager | None: ...
 
     # Client telemetry (KIP-714), or None if it is disabled.
 
@@ -75,18 +75,18 @@ class Services(Protocol):
     @property
     def store(self) -> Store: ...
     @property
-    def znodes(self) -> BrokerStore: ...
+    def metadata_store(self) -> BrokerStore: ...
     @property
     def peers(self) -> Peers: ...
 
     # The partitions of this broker.
 
     @property
-    def replicas(self) -> Replicas: ...
+    def replicas(self) -> ReplicaManager: ...
     @property
-    def fetches(self) -> Fetches: ...
+    def fetches(self) -> FetchManager: ...
     @property
-    def log_dirs(self) -> LogDirs: ...
+    def log_dirs(self) -> LogManager: ...
     @property
     def upkeep(self) -> Upkeep: ...
 
@@ -99,10 +99,10 @@ class Services(Protocol):
     @property
     def transactions(self) -> TransactionCoordinator: ...
     @property
-    def producer_ids(self) -> ProducerIds: ...
+    def producer_ids(self) -> ProducerIdManager: ...
     def feature_level(self, feature: str) -> int: ...
 
     # Notifications from handlers.
 
-    def has_told_controller(self, client: Connection, correlation_id: int, controller_id: int) -> None: ...
+    def on_controller_reported(self, client: Connection, correlation_id: int, controller_id: int) -> None: ...
     def follower_caught_up(self, partition: Partition) -> None: ...

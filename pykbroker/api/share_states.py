@@ -11,14 +11,14 @@ from collections.abc import Callable
 from typing import Any
 
 from pykbroker.api.context import Context
-from pykbroker.api.sharing import check_served
+from pykbroker.api.sharing import check_share_groups_enabled
 from pykbroker.core.share_state.records import ShareKey
 from pykbroker.errors import ApiError
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.time_slice import TimeSlice
 from wire.errors import ErrorCode
 
 
-async def ask_each(
+async def submit_per_partition(
     ctx: Context,
     request: Any,
     command: Callable[[ShareKey, Any], Any],
@@ -34,19 +34,19 @@ async def ask_each(
         error_result: Creates a coordinator result from an error code.
         topic: The API's topic result type.
     """
-    check_served(ctx)
+    check_share_groups_enabled(ctx)
     coordinator = ctx.broker.sharing.coordinator
-    turns = Turns(ctx.broker.clock)
+    turns = TimeSlice(ctx.broker.clock)
     topics = []
     for each in request.topics:
         rows = []
         for partition in each.partitions:
-            await turns.others()
+            await turns.yield_if_due()
             key = ShareKey(request.group_id, bytes(each.topic_id), partition.partition)
             try:
                 if not key.group_id or key.partition < 0:
                     raise ApiError(ErrorCode.INVALID_REQUEST)
-                result = await coordinator.submit(key.text, command(key, partition))
+                result = await coordinator.submit(key.coordinator_key, command(key, partition))
             except ApiError as error:
                 result = error_result(error.code)
             rows.append(row(partition.partition, result))
@@ -54,18 +54,19 @@ async def ask_each(
     return topics
 
 
-def outcome(code: ErrorCode) -> dict[str, Any]:
+def error_fields(code: ErrorCode) -> dict[str, Any]:
     """Return the error fields of a partition entry, as keyword arguments."""
     return {"error_code": code, "error_message": code.meaning if code else None}
 
 
-def all_refused(request: Any, row: Any, topic: Any, error: ApiError) -> list[Any]:
+def error_topics(request: Any, row: Any, topic: Any, error: ApiError) -> list[Any]:
     """Return a topic list with the same error for every partition."""
     return [
         topic(
             topic_id=each.topic_id,
             partitions=[
-                row(partition=partition.partition, **outcome(error.code)) for partition in each.partitions
+                row(partition=partition.partition, **error_fields(error.code))
+                for partition in each.partitions
             ],
         )
         for each in request.topics

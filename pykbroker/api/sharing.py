@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 from pykbroker.api.context import Context
 from pykbroker.api.partitions import LEADER_ERRORS
-from pykbroker.core.sharing.acknowledgements import RENEW, Acknowledged
-from pykbroker.core.sharing.sessions import Sharer
+from pykbroker.core.sharing.acknowledgements import RENEW, AcknowledgementBatch
+from pykbroker.core.sharing.sessions import ShareSessionKey
 from pykbroker.errors import ApiError
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.partition_ids import TopicIdPartition
 from wire.errors import ErrorCode
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 TYPES_PER_YIELD = 10_000
 MAX_MEMBER_ID_LENGTH = 36
-OF_PARTITIONS = (
+PER_PARTITION_ERRORS = (
     *LEADER_ERRORS,
     ErrorCode.UNKNOWN_TOPIC_ID,
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
@@ -32,7 +32,7 @@ OF_PARTITIONS = (
 """The errors that are reported for each partition instead of for the whole request."""
 
 
-def check_served(ctx: Context) -> None:
+def check_share_groups_enabled(ctx: Context) -> None:
     """Raise UNSUPPORTED_VERSION unless share groups are enabled."""
     if not ctx.broker.feature_level("share.version"):
         raise ApiError(
@@ -49,29 +49,33 @@ def check_member_id(member_id: str | None) -> None:
         )
 
 
-def sharer(group_id: str | None, member_id: str | None) -> Sharer:
+def session_key(group_id: str | None, member_id: str | None) -> ShareSessionKey:
     """Validate the group ID and member ID, and return the key of the member's share session."""
     check_member_id(member_id)
     if group_id is None or member_id is None:
         raise ApiError(ErrorCode.INVALID_REQUEST, "The group ID must not be null.")
-    return Sharer(group_id, member_id)
+    return ShareSessionKey(group_id, member_id)
 
 
-def places_of(topics: Topics) -> list[TopicIdPartition]:
+def requested_partitions(topics: Topics) -> list[TopicIdPartition]:
     """Return the partitions that a request names."""
     return [(bytes(topic.topic_id), each.partition_index) for topic in topics for each in topic.partitions]
 
 
 async def acknowledge(
-    ctx: Context, member: Sharer, topics: Topics, is_renewal: bool, may_read: Callable[[str], bool] | None
+    ctx: Context,
+    member: ShareSessionKey,
+    topics: Topics,
+    is_renewal: bool,
+    may_read: Callable[[str], bool] | None,
 ) -> Mapping[TopicIdPartition, ErrorCode]:
     """Apply the request's acknowledgements, wait until they are durable, and return each partition's error code."""
     image = ctx.broker.metadata.image
     codes: dict[TopicIdPartition, ErrorCode] = {}
-    acknowledgements: dict[TopicIdPartition, list[Acknowledged]] = {}
+    acknowledgements: dict[TopicIdPartition, list[AcknowledgementBatch]] = {}
     # RENEW is valid only in a request that sets is_renew_ack.
     max_type = RENEW if is_renewal and ctx.version >= 2 else RENEW - 1
-    turns = Turns(ctx.broker.clock)
+    turns = TimeSlice(ctx.broker.clock)
     for topic in topics:
         topic_id = bytes(topic.topic_id)
         name = image.topic_names.get(topic_id)
@@ -92,13 +96,15 @@ async def acknowledge(
             else:
                 acknowledgements[partition] = rows
     return (
-        codes | await ctx.broker.sharing.leader.acknowledge(member, acknowledgements)
+        codes | await ctx.broker.sharing.manager.acknowledge(member, acknowledgements)
         if acknowledgements
         else codes
     )
 
 
-async def parse_acknowledgements(batches: Batches, max_type: int, turns: Turns) -> list[Acknowledged] | None:
+async def parse_acknowledgements(
+    batches: Batches, max_type: int, turns: TimeSlice
+) -> list[AcknowledgementBatch] | None:
     """Validate and convert acknowledgement batches. Return None if a range or an acknowledge type is invalid."""
     parsed = []
     previous_last = -1
@@ -107,10 +113,10 @@ async def parse_acknowledgements(batches: Batches, max_type: int, turns: Turns) 
         if last < first or first < previous_last or len(types) not in (1, last - first + 1):
             return None
         for at in range(0, len(types), TYPES_PER_YIELD):
-            await turns.others()
+            await turns.yield_if_due()
             chunk = types[at : at + TYPES_PER_YIELD]
             if min(chunk) < 0 or max(chunk) > max_type:
                 return None
-        parsed.append(Acknowledged(first, last, types))
+        parsed.append(AcknowledgementBatch(first, last, types))
         previous_last = last
     return parsed

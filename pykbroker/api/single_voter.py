@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from pykbroker.api.api_table import ALTER, CLUSTER, DESCRIBE, Api
 from pykbroker.api.context import Context
-from pykbroker.api.served_versions import ALTER, CLUSTER, DESCRIBE, Api
 from pykbroker.core.cluster.topics import CLUSTER_METADATA_TOPIC
 from pykbroker.errors import ApiError
-from pykbroker.server.cluster.broker_stores import OwnStore
+from pykbroker.server.cluster.broker_stores import InProcessStore
 from wire.errors import ErrorCode
 from wire.messages.add_raft_voter import AddRaftVoterRequest
 from wire.messages.describe_quorum import (
@@ -37,10 +37,10 @@ async def describe_quorum(ctx: Context, request: DescribeQuorumRequest) -> Descr
         len(topics) == len(topics[0].partitions if topics else ()) == 1
         and (topics[0].topic_name, topics[0].partitions[0].partition_index) == (CLUSTER_METADATA_TOPIC, 0)
     ):
-        return await ctx.compute(unknown_partitions, request)
+        return await ctx.maybe_offload(unknown_partitions, request)
     broker = ctx.broker
-    assert isinstance(broker.znodes, OwnStore)
-    end_offset = broker.znodes.database.tree.zxid + 1
+    assert isinstance(broker.metadata_store, InProcessStore)
+    end_offset = broker.metadata_store.database.tree.zxid + 1
     now_ms = broker.clock.now_ms()
     voter = ReplicaState(
         replica_id=broker.id,

@@ -18,16 +18,16 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, NamedTuple
 
-from pykbroker.api.context import AtOnceOrLater, Context
-from pykbroker.api.error_codes import told_error
-from pykbroker.api.long_requests import settled
+from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.error_codes import client_error
+from pykbroker.api.long_requests import maybe_await
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.coordinator_machine import Producer
 from pykbroker.core.transactions.commands import AddPartitions, VerifyPartitions
 from pykbroker.errors import ApiError
 from pykbroker.log.validate import header_of
 from pykbroker.partition_ids import TopicPartition
-from pykbroker.server.coordinators.transaction_checks import Awaited
+from pykbroker.server.coordinators.transaction_verification import PendingVerification
 from wire.errors import ErrorCode
 from wire.records.batch import BatchHeader
 
@@ -102,7 +102,7 @@ class Verification:
             ]
 
             def recheck() -> ApiError | None:
-                if all(guard.holds for guard in guards):
+                if all(guard.is_valid for guard in guards):
                     return None
                 message = "the transaction ended while the request was being processed"
                 error = produce_error(ctx, ErrorCode.CONCURRENT_TRANSACTIONS, message)
@@ -112,24 +112,24 @@ class Verification:
             yield recheck
 
 
-def verify(ctx: Context, request: ProduceRequest) -> AtOnceOrLater[Verification]:
+def verify(ctx: Context, request: ProduceRequest) -> MaybeAwaitable[Verification]:
     """Verify a request that has a transactional ID.
 
     The result holds only until the next checkpoint, so the caller must append at once or use `Verification.guard`.
     """
-    if ctx.is_long:
+    if ctx.is_large:
         return verify_large_request(ctx, request)
     return ask_coordinator(ctx, request, Verification(ctx.broker.metadata.image, request))
 
 
 async def verify_large_request(ctx: Context, request: ProduceRequest) -> Verification:
     verification = await ctx.run_in_thread(Verification, ctx.broker.metadata.image, request)
-    return await settled(ask_coordinator(ctx, request, verification))
+    return await maybe_await(ask_coordinator(ctx, request, verification))
 
 
 def ask_coordinator(
     ctx: Context, request: ProduceRequest, verification: Verification
-) -> AtOnceOrLater[Verification]:
+) -> MaybeAwaitable[Verification]:
     """Complete `verification`, asking the coordinator only about what the partitions' producer state cannot decide."""
     if len(verification.producers) > 1:
         message = "a transactional request must not contain batches of several producer IDs or epochs"
@@ -149,8 +149,8 @@ def ask_coordinator(
         command = VerifyPartitions(transactional_id, producer, partitions)
     else:
         return verification
-    result = ctx.broker.transactions.admit(command)
-    if isinstance(result, Awaited):
+    result = ctx.broker.transactions.verify(command)
+    if isinstance(result, PendingVerification):
         return wait_for_coordinator(ctx, verification, result)
     return apply_result(ctx, verification, result)
 
@@ -180,7 +180,9 @@ def check_producer_state(ctx: Context, verification: Verification) -> None:
             )
 
 
-async def wait_for_coordinator(ctx: Context, verification: Verification, pending: Awaited) -> Verification:
+async def wait_for_coordinator(
+    ctx: Context, verification: Verification, pending: PendingVerification
+) -> Verification:
     return apply_result(ctx, verification, await pending.wait())
 
 
@@ -197,4 +199,4 @@ def apply_result(
 
 def produce_error(ctx: Context, code: ErrorCode, message: str | None) -> ApiError:
     """Return the error in the form that clients of this Produce version understand."""
-    return told_error("Produce", ctx.version, ApiError(code, message))
+    return client_error("Produce", ctx.version, ApiError(code, message))

@@ -9,7 +9,7 @@ import trio
 
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.controller.duplicate_names import distinct
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.partition_ids import TopicPartition
 
 Item = TypeVar("Item")
@@ -28,16 +28,18 @@ class Topic(Protocol):
     def partitions(self) -> Sequence[int]: ...
 
 
-def pairs(topics: Iterable[Topic]) -> list[TopicPartition]:
+def topic_partitions(topics: Iterable[Topic]) -> list[TopicPartition]:
     """Return the distinct partitions of the topic entries, in order."""
     return list(distinct((topic.name, index) for topic in topics for index in topic.partitions))
 
 
-def unknown(image: ClusterImage, partitions: Iterable[TopicPartition]) -> set[TopicPartition]:
+def unknown_partitions(image: ClusterImage, partitions: Iterable[TopicPartition]) -> set[TopicPartition]:
     return {each for each in partitions if image.partition(*each) is None}
 
 
-async def together(turns: Turns, work: Callable[[Item], Awaitable[Row]], items: Sequence[Item]) -> list[Row]:
+async def map_concurrently(
+    turns: TimeSlice, work: Callable[[Item], Awaitable[Row]], items: Sequence[Item]
+) -> list[Row]:
     """Apply `work` to each item and return the results in order. Calls overlap, because they mostly wait for replication."""
     results: list[Any] = [None] * len(items)
 
@@ -45,7 +47,7 @@ async def together(turns: Turns, work: Callable[[Item], Awaitable[Row]], items: 
         results[index] = await work(items[index])
 
     for at in range(0, len(items), MAX_CONCURRENT):
-        await turns.others()
+        await turns.yield_if_due()
         async with trio.open_nursery() as nursery:
             for index in range(at, min(at + MAX_CONCURRENT, len(items))):
                 nursery.start_soon(run_one, index)

@@ -38,7 +38,7 @@ class WaitingAdminClients:
         self._has_clients = trio.Event()  # set when a client is added
         self._token = trio.lowlevel.current_trio_token()
 
-    def note(self, client: Connection, correlation_id: int, controller_id: int) -> None:
+    def record(self, client: Connection, correlation_id: int, controller_id: int) -> None:
         """Record the controller ID sent in response to a Metadata request without topics. Worker threads may call this."""
         self._reported[client] = ReportedController(correlation_id, controller_id)
         if trio.lowlevel.in_trio_run():

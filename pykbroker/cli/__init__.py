@@ -48,9 +48,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def dispatch(arguments: Sequence[str]) -> int:
-    from pykbroker.program_log import settle_process
+    from pykbroker.program_log import prepare_standard_streams
 
-    settle_process()
+    prepare_standard_streams()
     if arguments[:1] == ["container"]:
         from pykbroker.cli.container import arguments_of
 
@@ -73,9 +73,9 @@ def run_click(arguments: Sequence[str]) -> int:
         # Otherwise the interpreter would report the unflushed output at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
         if error.errno != errno.EPIPE:  # EPIPE is normal, as in `pykbroker settings | head`.
-            from pykbroker.program_log import tell
+            from pykbroker.program_log import print_line
 
-            tell(sys.stderr, f"pykbroker: cannot write to standard output: {error.strerror}")
+            print_line(sys.stderr, f"pykbroker: cannot write to standard output: {error.strerror}")
         return 1
     return exit_code
 

@@ -9,12 +9,12 @@ from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import Options, argument, flag, option, options
 from pykbroker.cli.tables import say, show
 from pykbroker.client.failure import Failed
-from pykbroker.core.security.operations import MEANT, AclOperation, Kind
-from pykbroker.text.words import counted
+from pykbroker.core.security.operations import SUPPORTED_OPERATIONS, AclOperation, ResourceType
+from pykbroker.text.words import pluralize
 
 if TYPE_CHECKING:
     from pykbroker.client.acl_requests import Acl
-    from pykbroker.core.security.acls import Pattern
+    from pykbroker.core.security.acls import ResourcePattern
 
 OPERATION_NAMES = ["all", *(each.name.lower().replace("_", "-") for each in AclOperation)]
 
@@ -32,18 +32,22 @@ class AclSelection(Options):
     of_cluster: bool = flag("The cluster resource.", "--cluster")
     prefix: bool = flag("Match the names as prefixes.")
 
-    def patterns(self) -> list[Pattern]:
+    def patterns(self) -> list[ResourcePattern]:
         from pykbroker.client.acl_requests import CLUSTER_NAME
-        from pykbroker.core.security.acls import LITERAL, PREFIXED, Pattern
+        from pykbroker.core.security.acls import LITERAL, PREFIXED, ResourcePattern
 
         names = {
-            Kind.TOPIC: self.topics,
-            Kind.GROUP: self.groups,
-            Kind.TRANSACTIONAL_ID: self.transactional_ids,
+            ResourceType.TOPIC: self.topics,
+            ResourceType.GROUP: self.groups,
+            ResourceType.TRANSACTIONAL_ID: self.transactional_ids,
         }
         pattern_type = PREFIXED if self.prefix else LITERAL
-        patterns = [Pattern(kind, name, pattern_type) for kind, of_kind in names.items() for name in of_kind]
-        return [*patterns, Pattern(Kind.CLUSTER, CLUSTER_NAME)] if self.of_cluster else patterns
+        patterns = [
+            ResourcePattern(kind, name, pattern_type) for kind, of_kind in names.items() for name in of_kind
+        ]
+        return (
+            [*patterns, ResourcePattern(ResourceType.CLUSTER, CLUSTER_NAME)] if self.of_cluster else patterns
+        )
 
 
 class NewAcl(AclSelection):
@@ -71,11 +75,11 @@ def list_acls(
 ) -> None:
     """List ACLs."""
     from pykbroker.client.acl_requests import acls_found
-    from pykbroker.core.security.acls import ANY, MATCH, Filter
+    from pykbroker.core.security.acls import ANY, MATCH, AclFilter
 
-    acl_filter = Filter(principal=None if user is None else principal_of(user))
+    acl_filter = AclFilter(principal=None if user is None else principal_of(user))
     if topic is not None:
-        acl_filter = acl_filter._replace(kind=Kind.TOPIC, name=topic, form=MATCH)
+        acl_filter = acl_filter._replace(resource_type=ResourceType.TOPIC, name=topic, pattern_type=MATCH)
     rows = [acl_row(each) for each in acls_found(cluster, acl_filter._replace(operation=ANY))]
     show(rows, output)
     if not rows and output == "table":
@@ -114,25 +118,25 @@ def remove(
     Give operations or resources to remove only the ACLs for these.
     """
     from pykbroker.client.acl_requests import OPERATIONS, acls_found, delete_acls
-    from pykbroker.core.security.acls import Filter
+    from pykbroker.core.security.acls import AclFilter
 
     principal, patterns = principal_of(selection.user), selection.patterns()
     codes = {OPERATIONS[word] for word in selection.operations}
     matching = [
         each
-        for each in acls_found(cluster, Filter(principal=principal))
+        for each in acls_found(cluster, AclFilter(principal=principal))
         if (not patterns or each.pattern in patterns) and (not codes or each.entry.operation in codes)
     ]
     if not matching:
         raise Failed(f"{principal} has no matching ACL; `pykbroker acl list` lists the ACLs")
     show([acl_row(each) for each in matching], "table")
-    confirm(f"This removes {counted(len(matching), 'ACL')}. Continue?", yes)
+    confirm(f"This removes {pluralize(len(matching), 'ACL')}. Continue?", yes)
     delete_acls(cluster, matching)
 
 
 def add_acls(cluster: Cluster, permission: str, rule: NewAcl) -> None:
     from pykbroker.client.acl_requests import OPERATIONS, PERMISSIONS, Acl, create_acls
-    from pykbroker.core.security.acls import EVERY_HOST, Entry
+    from pykbroker.core.security.acls import WILDCARD_HOST, AclEntry
     from pykbroker.core.security.quota_entities import is_address
 
     principal, operations, host = principal_of(rule.user), rule.operations, rule.host
@@ -141,7 +145,7 @@ def add_acls(cluster: Cluster, permission: str, rule: NewAcl) -> None:
         raise Failed(f"give an operation after {rule.user}: {', '.join(OPERATION_NAMES)}", exit_code=2)
     if not principal.removeprefix("User:").strip():
         raise Failed("give a user name, or '*' for all users", exit_code=2)
-    if host not in (None, EVERY_HOST) and not is_address(host):
+    if host not in (None, WILDCARD_HOST) and not is_address(host):
         raise Failed(
             f"{host!r} is not an IP address; brokers do not match host names, so the ACL would never apply",
             exit_code=2,
@@ -149,8 +153,8 @@ def add_acls(cluster: Cluster, permission: str, rule: NewAcl) -> None:
     if not patterns:
         raise Failed("give a resource: --topic, --group, --transactional-id or --cluster", exit_code=2)
     for pattern in patterns:
-        kind = Kind(pattern.kind)
-        known = ["all", *(each.name.lower().replace("_", "-") for each in MEANT[kind])]
+        kind = ResourceType(pattern.resource_type)
+        known = ["all", *(each.name.lower().replace("_", "-") for each in SUPPORTED_OPERATIONS[kind])]
         if invalid := [word for word in operations if word not in known]:
             resource = f"a {kind.name.lower().replace('_', ' ')}"
             raise Failed(
@@ -158,7 +162,7 @@ def add_acls(cluster: Cluster, permission: str, rule: NewAcl) -> None:
                 exit_code=2,
             )
     acls = [
-        Acl(pattern, Entry(principal, host or EVERY_HOST, OPERATIONS[word], PERMISSIONS[permission]))
+        Acl(pattern, AclEntry(principal, host or WILDCARD_HOST, OPERATIONS[word], PERMISSIONS[permission]))
         for pattern in patterns
         for word in operations
     ]
@@ -179,8 +183,8 @@ def acl_row(acl: Acl) -> dict[str, Any]:
         "user": entry.principal.removeprefix("User:"),
         "rule": word_for(PERMISSIONS, entry.permission),
         "operation": word_for(OPERATIONS, entry.operation),
-        "resource": word_for(KINDS, pattern.kind),
+        "resource": word_for(KINDS, pattern.resource_type),
         "name": pattern.name,
-        "match": word_for(FORMS, pattern.form),
+        "match": word_for(FORMS, pattern.pattern_type),
         "host": entry.host,
     }

@@ -13,7 +13,7 @@ import click
 
 from pykbroker.cli import typing_mistakes
 from pykbroker.cli.options import factories_of, parameters_of
-from pykbroker.text.paths import path_of
+from pykbroker.text.paths import parse_path
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -63,7 +63,7 @@ class ExpandedPath(click.ParamType):  # type: ignore[type-arg]  # not generic in
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         try:
-            return self._kind.convert(path_of(value), param, ctx)
+            return self._kind.convert(parse_path(value), param, ctx)
         except ValueError as error:
             self.fail(f"{value}: {error}", param, ctx)
 

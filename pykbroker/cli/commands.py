@@ -13,7 +13,7 @@ from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import argument, declarations, flag, option, options
 from pykbroker.cli.serve import EMULATE, READY_FD, ServeOptions, serve, with_emulation
 from pykbroker.program_log import LEVELS
-from pykbroker.text.words import same_name
+from pykbroker.text.words import match_name
 
 if TYPE_CHECKING:
     from pykbroker.config.setting import Setting
@@ -194,12 +194,12 @@ def recover(
 
     from pykbroker.cli.quorum_plan import plan_quorum
     from pykbroker.cli.recover import recover
-    from pykbroker.config.loading import Options, load
-    from pykbroker.machine.world import machine
+    from pykbroker.config.loading import NamedOptions, load
+    from pykbroker.machine.world import real_world
 
     program_log.configure("warning")
-    settings, paths, *_ = load(config, os.environ, sets, Options(None, data_dir, None, zookeeper))
-    report = trio.run(recover, paths, machine(), settings, plan_quorum(settings, paths))
+    settings, paths, *_ = load(config, os.environ, sets, NamedOptions(None, data_dir, None, zookeeper))
+    report = trio.run(recover, paths, real_world(), settings, plan_quorum(settings, paths))
     print("\n".join(report) or "There are no topics to recover.")
 
 
@@ -223,12 +223,12 @@ def copy_metadata(
 
     from pykbroker import program_log
     from pykbroker.cli.copy_metadata import copy
-    from pykbroker.config.loading import Options, load
-    from pykbroker.machine.world import machine
+    from pykbroker.config.loading import NamedOptions, load
+    from pykbroker.machine.world import real_world
 
     program_log.configure("warning")
-    settings = load(config, os.environ, sets, Options(None, None, None, None)).config
-    print(trio.run(copy, source, target, machine(), settings))
+    settings = load(config, os.environ, sets, NamedOptions(None, None, None, None)).config
+    print(trio.run(copy, source, target, real_world(), settings))
 
 
 @commands.command()
@@ -258,11 +258,11 @@ def settings(
         from pykbroker.cli.environment_file import print_file
 
         return print_file(show_passwords)
-    from pykbroker.config.broker import BROKER, PLUG_INS, base_setting
+    from pykbroker.config.broker import BROKER, PLUGIN_SETTINGS, base_setting
     from pykbroker.config.group import GROUP
     from pykbroker.config.topic import TOPIC
 
-    tables = {"broker": BROKER, "broker's plug-ins": PLUG_INS, "topic": TOPIC, "group": GROUP}
+    tables = {"broker": BROKER, "broker's plug-ins": PLUGIN_SETTINGS, "topic": TOPIC, "group": GROUP}
     if name is None:
         for kind, table in tables.items():
             print(f"# {kind}")
@@ -270,7 +270,7 @@ def settings(
                 default = "null" if setting.default is None else setting.default
                 print(f"{setting.name}  {setting.type}  {default!s}  {setting.handling}")
         return 0
-    name = same_name(name, [each for table in tables.values() for each in table]) or name
+    name = match_name(name, [each for table in tables.values() for each in table]) or name
     matches = [(kind, table[name]) for kind, table in tables.items() if name in table]
     base = base_setting(name)
     if not matches and base is not None:
@@ -278,7 +278,9 @@ def settings(
     for kind, setting in matches:
         print(describe_setting(kind, setting))
     if not matches:
-        closest = next((table.nearest(name) for table in tables.values() if table.nearest(name)), None)
+        closest = next(
+            (table.closest_name(name) for table in tables.values() if table.closest_name(name)), None
+        )
         hint = f"; did you mean {closest}?" if closest else ""
         print(f"pykbroker: {name} is not a Kafka setting{hint}", file=sys.stderr)
         return 1
@@ -288,21 +290,21 @@ def settings(
 def describe_setting(kind: str, setting: Setting) -> str:
     """Describe a setting in several lines."""
     from pykbroker.config.dynamic import STATIC_ONLY
-    from pykbroker.config.setting import REASONS, REFUSALS
-    from pykbroker.config.values import expected
+    from pykbroker.config.setting import IGNORE_REASONS, REFUSAL_REASONS
+    from pykbroker.config.values import describe_valid_values
 
     handling = setting.handling
     if handling == "ignored":
-        handling += f": it {REASONS[setting.why]}"
+        handling += f": it {IGNORE_REASONS[setting.reason]}"
     elif handling == "refused":
-        handling += f", unless it is Kafka's default: it {REFUSALS[setting.why]}"
+        handling += f", unless it is Kafka's default: it {REFUSAL_REASONS[setting.reason]}"
     default = "none" if setting.default is None else setting.default or "(empty)"
     if setting.kafka_default != setting.default:
         default += f" (Kafka: {'none' if setting.kafka_default is None else setting.kafka_default})"
     lines = [
         f"{setting.name}  ({kind})",
         f"  {setting.doc}",
-        f"  type         {setting.type}: {expected(setting.type, setting.rule)}",
+        f"  type         {setting.type}: {describe_valid_values(setting.type, setting.rule)}",
         f"  default      {default}",
         f"  update mode  {'read-only' if setting.name in STATIC_ONLY else setting.mode}",
         f"  status       {handling}",

@@ -111,9 +111,11 @@ def conformance(plan: SuitePlan = options(SuitePlan)) -> int:
     not run it against a production broker.
     """
     if None in map(find_spec, REQUIRED_PACKAGES):
-        from pykbroker.machine.installing import to_add_extra
+        from pykbroker.machine.install_commands import extra_install_command
 
-        raise Failed(f"the suite needs more packages: {to_add_extra('conformance')}", ExitCode.UNAVAILABLE)
+        raise Failed(
+            f"the suite needs more packages: {extra_install_command('conformance')}", ExitCode.UNAVAILABLE
+        )
     from pykbroker.cli import suite_run
 
     if plan.start is not None:  # With --start, the first argument is a case.

@@ -10,7 +10,7 @@ from pykbroker.cli.asking import brokers
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import flag, option
 from pykbroker.cli.readable_records import schema_registry, source_at
-from pykbroker.machine.this_process import awaited_end
+from pykbroker.machine.this_process import exit_code_queue
 
 if TYPE_CHECKING:
     from pykbroker.client.settings import ClientSettings
@@ -44,7 +44,7 @@ def console(
         clusters.look(lambda cluster: cluster.nodes())  # Fail early on a wrong address or credentials.
         answers = Answers(clusters, None, write, schemas=schemas)
         site = Entrance(lambda: answers, port, host, has_secrets=bool(connection[1].values))
-        with awaited_end() as exit_codes:
+        with exit_code_queue() as exit_codes:
             click.echo(f"The console is at {site.url}")
             with site:
                 return exit_codes.get()

@@ -18,7 +18,7 @@ from pykbroker.client.failure import Failed, note
 
 if TYPE_CHECKING:
     from pykbroker.client.record_receiver import Received
-    from pykbroker.registry.values.source import SchemaSource
+    from pykbroker.registry.values.client import RegistryClient
 
 
 @command(
@@ -102,7 +102,7 @@ def consume(
 
 
 def record_line(
-    received: Received, output: str, keys: bool, headers: bool, schemas: SchemaSource | None = None
+    received: Received, output: str, keys: bool, headers: bool, schemas: RegistryClient | None = None
 ) -> bytes:
     """Format one record. `schemas` decodes keys and values, except in the raw output."""
     topic, partition, offset, key, value, _ = received
@@ -113,7 +113,7 @@ def record_line(
 
         record = Record(offset, received.timestamp, key, value, shown_headers)
         decoded = decoded_fields(schemas, key, value, received.headers) if schemas else ""
-        return json_lines.line_of(topic, partition, record, received.is_append_time, decoded).encode()
+        return json_lines.to_json_line(topic, partition, record, received.is_append_time, decoded).encode()
     if output == "raw":
         prefixes = [key or b""] if keys else []
         if headers:

@@ -7,18 +7,18 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from pykbroker.cli.zookeeper import SNAPSHOT_EVERY, until_ended
-from pykbroker.log.log_dir_owner import formatted_for, read_meta_properties
+from pykbroker.log.log_dir import formatted_for, read_meta_properties
 from pykbroker.machine.announcing import SWITCH_INTERVAL_S
-from pykbroker.machine.this_process import awaited_end, raise_open_files_limit
-from pykbroker.machine.world import World, machine
+from pykbroker.machine.this_process import exit_code_queue, raise_open_files_limit
+from pykbroker.machine.world import World, real_world
 from pykbroker.process import run_loop
 from pykbroker.program_log import get_logger
-from pykbroker.protection import controller_network_of
+from pykbroker.security import create_controller_network
 from pykbroker.server.cluster.broker_stores import (
     check_configured_cluster_id,
     open_database,
-    opening,
-    refuse_quorum_member,
+    open_errors,
+    reject_quorum_member,
     serve_only_voter,
 )
 from pykbroker.server.cluster.voter import QuorumVoter, committed_cluster_id
@@ -46,12 +46,12 @@ def warn_about_broker_options(config: BrokerConfig, schema_registry: str | None)
 def run_controller(config: BrokerConfig, plan: QuorumPlan, paths: DataPaths, ready_fd: int | None) -> int:
     """Run until a signal arrives or the disk fails, and return the exit code. Raise StartError."""
     if plan.server_id is None:
-        with awaited_end() as exit_codes:
+        with exit_code_queue() as exit_codes:
             return exit_codes.get()
     raise_open_files_limit()
     sys.setswitchinterval(SWITCH_INTERVAL_S)
-    world = machine()
-    network = controller_network_of(config, plan, world)
+    world = real_world()
+    network = create_controller_network(config, plan, world)
     network.bind()
     if not plan.is_ensemble_member:
         return run_loop(_run_single, config, network, world, paths.store_dir, ready_fd)
@@ -67,8 +67,8 @@ async def _run_single(
     config: BrokerConfig, network: ControllerNetwork, world: World, directory: str, ready_fd: int | None
 ) -> int:
     """Serve the metadata as the only voter."""
-    with opening(directory):
-        refuse_quorum_member(world.files, directory)
+    with open_errors(directory):
+        reject_quorum_member(world.files, directory)
         database = open_database(directory, world, "always")
     database.snapshot_every = SNAPSHOT_EVERY
 

@@ -24,14 +24,14 @@ from pykbroker.errors import ConfigError, ExitCode, StartError
 from pykbroker.machine.files import Files, move_directory
 from pykbroker.machine.programs import is_running
 from pykbroker.machine.world import World
-from pykbroker.server.cluster.broker_stores import open_database, opening
-from pykbroker.text.words import counted
+from pykbroker.server.cluster.broker_stores import open_database, open_errors
+from pykbroker.text.words import pluralize
 from zk import snapshot as snapshots
 from zk.client import ClientStore, with_tls
 from zk.data import OPEN_ACL_UNSAFE, is_session
 from zk.ensemble.replica import CURRENT_EPOCH_FILE
 from zk.errors import NoAuth, NoNode, ZkError
-from zk.files import numbered
+from zk.files import files_by_zxid
 from zk.log_directory import MARKER_NAME
 from zk.operations import Create, Delete, SetData, Step
 from zk.sessions import is_embedded
@@ -78,7 +78,7 @@ async def copy(source: str, target: str, world: World, config: BrokerConfig) -> 
     topics = sum(
         path.startswith(f"{znodes.BROKER_TOPICS}/") and path.count("/") == 3 for path in snapshot.nodes
     )
-    summary = f"{counted(len(snapshot.nodes), 'znode')} with {counted(topics, 'topic')}"
+    summary = f"{pluralize(len(snapshot.nodes), 'znode')} with {pluralize(topics, 'topic')}"
     return f"Copied {summary} to {target}; {source} is unchanged"
 
 
@@ -113,18 +113,18 @@ async def _read_directory(directory: str, world: World, config: BrokerConfig) ->
             )
     names = [name for name, _ in files.listdir(data)]
     # Apache ZooKeeper leaves no marker. Only a copy has no log, and a copy has a single snapshot.
-    if not numbered(names, "log.") and (
-        files.exists(f"{store}/{MARKER_NAME}") or len(numbered(names, "snapshot.")) > 1
+    if not files_by_zxid(names, "log.") and (
+        files.exists(f"{store}/{MARKER_NAME}") or len(files_by_zxid(names, "snapshot.")) > 1
     ):
         raise _copy_error(
             directory,
             "its transaction log is in a separate dataLogDir, so it lacks the latest changes."
             " Start the server, and give its HOST:PORT",
         )
-    with opening(store):
+    with open_errors(store):
         # Opened as an ensemble member, the database closes no stale sessions, and so writes nothing.
         database = open_database(store, world, "always", is_member=True)
-    snapshot = database.picture()
+    snapshot = database.capture_snapshot()
     await database.close()
     brokers = [
         path.rpartition("/")[2]
@@ -173,9 +173,9 @@ async def _write_directory(directory: str, snapshot: Snapshot, world: World, con
 
 @asynccontextmanager
 async def _connected(servers: str, world: World, config: BrokerConfig) -> AsyncIterator[ClientStore]:
-    from pykbroker.server.cluster.ensemble_store import tls_of
+    from pykbroker.server.cluster.ensemble_store import client_tls_context
 
-    tls, connect = tls_of(config, world.files), world.network.connect
+    tls, connect = client_tls_context(config, world.files), world.network.connect
     try:
         client = ClientStore(
             servers,
@@ -189,7 +189,9 @@ async def _connected(servers: str, world: World, config: BrokerConfig) -> AsyncI
         with trio.move_on_after(CONNECT_TIMEOUT_S) as scope:
             await client.sync()
         if scope.cancelled_caught:
-            raise StartError(f"{servers}: cannot connect to any server ({client.trouble})", ExitCode.TEMPFAIL)
+            raise StartError(
+                f"{servers}: cannot connect to any server ({client.connect_error})", ExitCode.TEMPFAIL
+            )
         yield client
 
 
@@ -245,7 +247,7 @@ async def _write_servers(servers: str, snapshot: Snapshot, world: World, config:
             " Remove it with `zookeeper-security-migration.sh --zookeeper.acl=unsecure` from Apache Kafka 3.9",
         )
     async with _connected(servers, world, config) as client:
-        await client.make_chroot()
+        await client.create_chroot()
         top_level = {path.split("/")[1] for path in nodes}
         existing = {*(await client.children("/"))[0]}
         if znodes.COPY_BEGUN[1:] in existing and await client.exists(znodes.CLUSTER_ID) is None:

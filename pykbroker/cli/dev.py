@@ -14,12 +14,12 @@ from pykbroker.cli.options import option
 from pykbroker.cli.serve import EMULATE, READY_FD, with_emulation
 from pykbroker.errors import StartError
 from pykbroker.program_log import LEVELS
-from pykbroker.text.addresses import address_of
+from pykbroker.text.addresses import parse_host_port
 
 if TYPE_CHECKING:
     from pykbroker.cli.web_console.answers import Answers
     from pykbroker.testing.broker import Broker
-    from pykbroker.testing.further_brokers import FurtherBrokers
+    from pykbroker.testing.broker_pool import BrokerPool
 
 PORT = click.IntRange(0, 65535)
 HOST = "127.0.0.1"
@@ -27,7 +27,7 @@ HOST = "127.0.0.1"
 
 def validate_address(context: click.Context, option: click.Parameter, value: str | None) -> str | None:
     try:
-        address_of(value or "0", host=HOST)
+        parse_host_port(value or "0", host=HOST)
     except ValueError as error:
         raise click.BadParameter(f"{value}: {error}") from None
     return value
@@ -79,7 +79,7 @@ def dev(
     return run(plan, partial(open_console, console))
 
 
-def open_console(address: str | None, broker: Broker, pool: FurtherBrokers | None) -> str:
+def open_console(address: str | None, broker: Broker, pool: BrokerPool | None) -> str:
     """Open the console's port and return its URL. The console itself is imported at the first request."""
     from pykbroker.cli.web_console.entrance import PORT, Entrance
 
@@ -90,16 +90,16 @@ def open_console(address: str | None, broker: Broker, pool: FurtherBrokers | Non
 
         schemas = None
         if broker.has_schema_registry:
-            from pykbroker.registry.values.source import SchemaSource
+            from pykbroker.registry.values.client import RegistryClient
 
-            schemas = SchemaSource(broker.schema_registry_url, keeps_ids=False)
+            schemas = RegistryClient(broker.schema_registry_url, keeps_ids=False)
         clusters = Clusters(broker.bootstrap_servers)
         return Answers(clusters, broker.requests, may_write=True, further=pool, schemas=schemas)
 
     # The console shows what authenticated clients have sent, so it then requires a token.
     entrance = partial(Entrance, has_secrets=any(each.protocol != "PLAINTEXT" for each in broker.listeners))
     if address is not None:
-        host, port = address_of(address, host=HOST)
+        host, port = parse_host_port(address, host=HOST)
         return entrance(create_backend, port, host or HOST).url
     try:
         return entrance(create_backend, PORT).url

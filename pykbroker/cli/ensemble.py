@@ -17,9 +17,9 @@ from pykbroker.machine.network import ListeningSocket
 from pykbroker.machine.threads import Worker
 from pykbroker.machine.world import World
 from pykbroker.program_log import get_logger
-from pykbroker.server.cluster.broker_stores import open_database, opening
+from pykbroker.server.cluster.broker_stores import open_database, open_errors
 from pykbroker.server.net.binding import bind_option
-from pykbroker.text.addresses import bracketed
+from pykbroker.text.addresses import bracket_host
 from zk.ensemble.config import EnsembleConfig, ServerAddress, Timeouts
 from zk.ensemble.not_serving import reject_client
 from zk.ensemble.peer_log import describe
@@ -30,7 +30,7 @@ from zk.ensemble.term import PeerIo
 from zk.errors import StoreOpenError
 from zk.log_directory import with_log_directory
 from zk.server import Limits
-from zk.transport import Polled
+from zk.transport import PolledTransport
 
 logger = get_logger(__name__)
 
@@ -53,7 +53,7 @@ def open_replica(world: World, plan: ZooKeeperPlan) -> Replica:
     files = with_log_directory(world.files, plan.data_dir, plan.log_dir)
     open_files = partial(open_database, plan.data_dir, world, "always", log_directory=plan.log_dir)
     fix = "If a majority of the servers is running, move version-2 away, and this server copies their data"
-    with opening(plan.data_dir, fix):
+    with open_errors(plan.data_dir, fix):
         replica = Replica(files, open_files, SNAPSHOT_EVERY)
         if not world.files.exists(f"{plan.data_dir}/myid"):
             world.files.atomic_write(f"{plan.data_dir}/myid", f"{plan.server_id}\n".encode())
@@ -81,7 +81,7 @@ async def run_quorum_peer(
     sync_s = tick_s * plan.config.sync_limit
     timeouts = Timeouts(tick_s, tick_s * plan.config.init_limit, sync_s, silence_s=sync_s)
     own = servers[server_id]
-    host = bracketed(own.host)
+    host = bracket_host(own.host)
     if plan.config.listens_on_all_ips:
         host = "[::]" if ":" in own.host else "0.0.0.0"
     quorum_port = bind_option(world.network, f"server.{server_id}", f"{host}:{own.quorum_port}")
@@ -113,7 +113,7 @@ async def run_quorum_peer(
     }
     io = PeerIo(
         world.network.connect,
-        lambda stream: Polled(world.network.for_poller(stream), poller),
+        lambda stream: PolledTransport(world.network.to_transport(stream), poller),
         serve,
         worker.start,
     )

@@ -6,8 +6,8 @@ import os
 
 from pykbroker.config.broker import base_setting
 from pykbroker.config.loading import environ_layers, load, merge
+from pykbroker.config.property_lines import escaped_line
 from pykbroker.config.setting import HIDDEN
-from pykbroker.config.written_lines import meant
 
 
 def print_file(show_passwords: bool) -> int:
@@ -18,7 +18,7 @@ def print_file(show_passwords: bool) -> int:
         setting = base_setting(name)
         is_secret = setting is None or setting.sensitive  # an unknown setting may be a password
         value = HIDDEN if is_secret and values[name] and not show_passwords else values[name]
-        print(f"# {origins[name]}\n{meant(name, value, origins[name])}")
+        print(f"# {origins[name]}\n{escaped_line(name, value, origins[name])}")
     if skipped:
         print(f"# not settings: {', '.join(skipped)}")
     if not origins:

@@ -15,13 +15,13 @@ from pykbroker.cli.progress import Progress
 from pykbroker.cli.readable_records import decoded_fields, schema_registry, source_at
 from pykbroker.cli.tables import show
 from pykbroker.client.failure import Failed, note
-from pykbroker.text.words import counted
+from pykbroker.text.words import pluralize
 
 if TYPE_CHECKING:
     from pykbroker.cli.record_files.parquet_file import ParquetFile
     from pykbroker.cli.record_files.segment_files import SegmentFiles
     from pykbroker.client.record_reader import RecordReader
-    from pykbroker.registry.values.source import SchemaSource
+    from pykbroker.registry.values.client import RegistryClient
 
     ExportFile: TypeAlias = "JsonLinesFile | ParquetFile | SegmentFiles"
 
@@ -42,20 +42,22 @@ Ranges = Mapping[int, Range]
 class JsonLinesFile:
     """A JSON Lines export. With `schemas`, each line also has the decoded key and value."""
 
-    def __init__(self, file: IO[bytes], topic: str, schemas: SchemaSource | None) -> None:
+    def __init__(self, file: IO[bytes], topic: str, schemas: RegistryClient | None) -> None:
         self._file = file
         self._topic = topic
         self._schemas = schemas
 
     def take_more(self, reader: RecordReader) -> int:
-        from wire.records.json_lines import line_of
+        from wire.records.json_lines import to_json_line
 
         records = reader.more()
         if (schemas := self._schemas) is None:
-            lines = [line_of(self._topic, *each) for each in records]
+            lines = [to_json_line(self._topic, *each) for each in records]
         else:
             lines = [
-                line_of(self._topic, *each, decoded_fields(schemas, record.key, record.value, record.headers))
+                to_json_line(
+                    self._topic, *each, decoded_fields(schemas, record.key, record.value, record.headers)
+                )
                 for each in records
                 for record in [each.record]
             ]
@@ -139,7 +141,7 @@ def export(
             note(f"Interrupted: {topic} was not exported.")
             raise
         destination = f" to {paths.get(topic, target)}" if target != "-" else ""
-        note(f"{counted(count, 'record')} exported from {topic}{destination}")
+        note(f"{pluralize(count, 'record')} exported from {topic}{destination}")
 
 
 def plan_files(target: str, given: str | None, topics: Sequence[str]) -> tuple[str, dict[str, str]]:
@@ -205,7 +207,7 @@ def export_file(
     topic: str,
     partitions: Ranges,
     committed_only: bool,
-    schemas: SchemaSource | None,
+    schemas: RegistryClient | None,
 ) -> Iterator[ExportFile]:
     """Open the export of one topic. `path` is None for segments and for standard output."""
     from pykbroker.cli.record_files.whole_files import whole

@@ -10,7 +10,7 @@ from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import Options, argument, option, options
 
 if TYPE_CHECKING:
-    from pykbroker.testing.asking import Place
+    from pykbroker.testing.control_client import ControlTarget
 
 
 class Control(Options):
@@ -20,10 +20,10 @@ class Control(Options):
     broker: str | None = option("NAME", "An additional broker of that control port (docs/faults.md).")
 
     @property
-    def place(self) -> Place:
-        from pykbroker.testing.asking import Place, address
+    def target(self) -> ControlTarget:
+        from pykbroker.testing.control_client import ControlTarget, address
 
-        return Place(address(self.control), self.broker)
+        return ControlTarget(address(self.control), self.broker)
 
 
 @command_group("pykbroker fault add disk_full", "pykbroker fault clear", "pykbroker fault list", usual="list")
@@ -41,28 +41,28 @@ def add(
 
     docs/faults.md lists the kinds of faults. NAME=VALUE gives a fault's arguments and selects its requests.
     """
-    from pykbroker.testing.asking import ask, by_names
+    from pykbroker.testing.control_client import call_control_port, parse_pairs
 
     try:
-        given = by_names(details)
+        given = parse_pairs(details)
     except ValueError as error:
         raise click.UsageError(str(error)) from None
-    return ask(control.place, "POST", "/faults", given | {"kind": kind})
+    return call_control_port(control.target, "POST", "/faults", given | {"kind": kind})
 
 
 @fault.command("pykbroker fault list", "pykbroker fault list --control 9190", name="list")
 def list_(control: Control = options(Control)) -> int:
     """List active faults and their hit counts."""
-    from pykbroker.testing.asking import ask
+    from pykbroker.testing.control_client import call_control_port
 
-    return ask(
-        control.place, "GET", "/faults", if_none="There are no faults. `pykbroker fault add KIND` adds one."
+    return call_control_port(
+        control.target, "GET", "/faults", if_none="There are no faults. `pykbroker fault add KIND` adds one."
     )
 
 
 @fault.command("pykbroker fault clear", "pykbroker fault clear 7")
 def clear(number: str | None = argument("[ID]"), control: Control = options(Control)) -> int:
     """Remove one fault, or all faults."""
-    from pykbroker.testing.asking import ask
+    from pykbroker.testing.control_client import call_control_port
 
-    return ask(control.place, "DELETE", "/faults" if number is None else f"/faults/{number}")
+    return call_control_port(control.target, "DELETE", "/faults" if number is None else f"/faults/{number}")

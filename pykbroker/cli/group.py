@@ -10,7 +10,7 @@ from pykbroker.cli.lag import tell_of_losses
 from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.tables import say, show, show_json
 from pykbroker.client.failure import note, refusal
-from pykbroker.text.words import counted
+from pykbroker.text.words import pluralize
 
 if TYPE_CHECKING:
     from pykbroker.client.group_offsets import GroupProgress
@@ -60,7 +60,7 @@ def describe(
             documents.append(group_document(description, rows))
             continue
         assignor = f", assignor {description.assignor}" if description.assignor else ""
-        members = counted(len(description.members), "member")
+        members = pluralize(len(description.members), "member")
         say(
             f"{name}  ({description.state.lower()}, {members}{assignor}, coordinator {description.coordinator})"
         )

@@ -20,7 +20,7 @@ from pykbroker.cli.progress import Progress
 from pykbroker.cli.tables import show
 from pykbroker.client.failure import Failed, note
 from pykbroker.machine.clock import SystemClock
-from pykbroker.text.words import counted
+from pykbroker.text.words import pluralize
 
 if TYPE_CHECKING:
     from pykbroker.client.pieces import Piece
@@ -80,7 +80,7 @@ def import_records(
     if tails and not resume and not dry_run:
         if source != "-":
             next(read_source(source, topic), None)  # Report an unreadable file first.
-        count = counted(sum(each.end for each in tails.values()), "record")
+        count = pluralize(sum(each.end for each in tails.values()), "record")
         hint = "--resume writes only the missing records of this file, and --append writes all of them"
         raise Failed(f"topic {topic} already has {count}, and {DUPLICATE_WARNING}; {hint}")
 
@@ -137,7 +137,7 @@ def assign_partitions(
                 hint = (
                     f"run `pykbroker topic alter {topic} --partitions {chunk.partition + 1}`, or use --by-key"
                 )
-                existing = counted(partitions, "partition")
+                existing = pluralize(partitions, "partition")
                 raise MissingPartition(
                     f"the file has partition {chunk.partition}, and topic {topic} has {existing}; {hint}"
                 )
@@ -253,12 +253,12 @@ def write_chunks(
                     if imported is None
                     else "; --resume will not work, because the topic has other records too"
                 )
-            sent = counted(writer.written, "record")
+            sent = pluralize(writer.written, "record")
             note(f"The import is incomplete: {sent} written to {topic}{rest}.")
         raise
-    note(f"{counted(writer.written, 'record')} written to {topic}")
+    note(f"{pluralize(writer.written, 'record')} written to {topic}")
     if aborted:
-        note(f"{counted(aborted, 'record')} of aborted or open transactions skipped")
+        note(f"{pluralize(aborted, 'record')} of aborted or open transactions skipped")
     if has_new_offsets:
         note("The records have new offsets, so committed offsets from the original topic do not apply.")
     if writer.has_new_times:

@@ -12,7 +12,7 @@ from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, flag
 from pykbroker.cli.tables import say, show
 from pykbroker.client.failure import NotReached, note
-from pykbroker.text.words import counted
+from pykbroker.text.words import pluralize
 
 if TYPE_CHECKING:
     from pykbroker.client.group_offsets import GroupProgress
@@ -112,14 +112,14 @@ def print_lags(
         for topic, of_topic in by_topic(partitions).items():
             if uncommitted := [each for each in of_topic if each.lag and each.committed is None]:
                 count, them = (
-                    counted(len(uncommitted), "partition"),
+                    pluralize(len(uncommitted), "partition"),
                     "that partition" if len(uncommitted) == 1 else "those partitions",
                 )
                 warning = UNCOMMITTED_WARNING.format(count=count, topic=topic, them=them)
                 note(f"Group {group.name} {warning}")
     unknown = sum(each.lag is None for _, partitions in lags for each in partitions)
     if unknown:
-        note(f"The sums omit {counted(unknown, 'partition')} without a leader, whose lag is unknown.")
+        note(f"The sums omit {pluralize(unknown, 'partition')} without a leader, whose lag is unknown.")
     if not rows and output == "table":
         note("No group has committed offsets or assigned partitions.")
 
@@ -128,7 +128,7 @@ def tell_of_losses(group: str, lags: Iterable[int | None]) -> None:
     """Warn if a group's committed offsets are after the end offsets of partitions."""
     count = sum(each is not None and each < 0 for each in lags)
     if count:
-        problem = f"{counted(count, 'partition')} end{'s' * (count == 1)} before the committed offset of group {group}"
+        problem = f"{pluralize(count, 'partition')} end{'s' * (count == 1)} before the committed offset of group {group}"
         note(
             f"{problem}: records were lost. Its consumers will apply auto.offset.reset. `pykbroker group reset"
             f" {group} --to latest --execute` skips to new records, and `--to earliest` reads all remaining ones."

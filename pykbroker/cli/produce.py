@@ -11,7 +11,7 @@ from pykbroker.cli.options import argument, option, options
 from pykbroker.cli.progress import Progress
 from pykbroker.cli.schema_options import SchemaOptions
 from pykbroker.client.failure import Failed, note
-from pykbroker.text.words import counted
+from pykbroker.text.words import pluralize
 
 EACH = 1000
 """The number of records after which the producer handles its delivery reports."""
@@ -42,7 +42,7 @@ def produce(
     from pykbroker.client.record_sender import ANY_PARTITION, RecordSender
     from pykbroker.client.topic_lookup import topics_named
     from pykbroker.client.topic_requests import may_be_made
-    from pykbroker.machine.standard_streams import reading_meanwhile
+    from pykbroker.machine.standard_streams import stdin_reader
 
     if key is not None and key_separator is not None:
         raise Failed(
@@ -72,10 +72,10 @@ def produce(
         else:
             if sys.stdin.isatty():
                 note("Each line becomes a record. Press Ctrl-D to finish.")
-            for number, line in numbered(reading_meanwhile(sender.serve)):
+            for number, line in numbered(stdin_reader(sender.serve)):
                 if not line_format.skips(line):
                     sender.send(number, line_format.record(line, number), target)
                 if number % EACH == 0:
                     sender.serve()
                     progress.tell(f"{sender.written:,} records")
-    note(f"{counted(sender.written, 'record')} written to {topic}")
+    note(f"{pluralize(sender.written, 'record')} written to {topic}")

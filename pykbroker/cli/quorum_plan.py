@@ -8,10 +8,16 @@ from typing import TYPE_CHECKING
 
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.image_variables import is_a_container
-from pykbroker.config.kraft_quorum import INITIAL_CONTROLLERS_FILE, SERVERS, VOTERS, QuorumPlan, place_of
+from pykbroker.config.kraft_quorum import (
+    INITIAL_CONTROLLERS_FILE,
+    SERVERS,
+    VOTERS,
+    QuorumPlan,
+    plan_quorum_role,
+)
 from pykbroker.config.metadata_exposure import exposure_warnings
 from pykbroker.program_log import get_logger
-from pykbroker.text.addresses import bracketed
+from pykbroker.text.addresses import bracket_host
 
 if TYPE_CHECKING:
     from pykbroker.config.paths import DataPaths
@@ -26,7 +32,7 @@ def plan_metadata_ports(
     plan = plan_quorum(config, paths)
     listeners = () if plan is None else plan.listeners
     if plan is not None and zookeeper_listen is not None:
-        if zookeeper_listen in (f"{bracketed(each.host or '0.0.0.0')}:{each.port}" for each in listeners):
+        if zookeeper_listen in (f"{bracket_host(each.host or '0.0.0.0')}:{each.port}" for each in listeners):
             zookeeper_listen = None  # The controller listener serves that address, with its own security.
         elif plan.is_ensemble_member or not plan.is_broker:
             logger.warning(
@@ -51,7 +57,7 @@ def plan_quorum(config: BrokerConfig, paths: DataPaths) -> QuorumPlan | None:
         # run standalone.
         return _has_standalone_metadata(paths) if reaches is None else reaches
 
-    plan = place_of(config, is_a_container(os.environ), is_local)
+    plan = plan_quorum_role(config, is_a_container(os.environ), is_local)
     if plan is None:
         return None
     voters = ", ".join(map(str, plan.voters))

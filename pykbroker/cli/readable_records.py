@@ -10,7 +10,7 @@ from pykbroker.cli.terminal_text import OBEYED, on_one_line
 from pykbroker.client.failure import Failed
 
 if TYPE_CHECKING:
-    from pykbroker.registry.values.source import SchemaSource
+    from pykbroker.registry.values.client import RegistryClient
 
     Headers = Sequence[tuple[str, bytes | None]]
 
@@ -22,19 +22,19 @@ def schema_registry(help: str) -> Any:
     return option("--schema-registry URL", help, envvar=VARIABLE)
 
 
-def source_at(url: str | None) -> SchemaSource | None:
+def source_at(url: str | None) -> RegistryClient | None:
     """Return a client for the registry, or None without a URL."""
     if not url:
         return None
-    from pykbroker.registry.values.source import SchemaSource
+    from pykbroker.registry.values.client import RegistryClient
 
     try:
-        return SchemaSource(url)
+        return RegistryClient(url)
     except ValueError as error:
         raise Failed(f"--schema-registry: {error}", 2) from None
 
 
-def decoded_text(source: SchemaSource, part: str, data: bytes, headers: Headers) -> str | None:
+def decoded_text(source: RegistryClient, part: str, data: bytes, headers: Headers) -> str | None:
     """Return a key or a value as one line of JSON, or None if it has no schema.
 
     Data that cannot be decoded is shown as bytes, followed by the reason.
@@ -50,7 +50,7 @@ def decoded_text(source: SchemaSource, part: str, data: bytes, headers: Headers)
     return f"{text} (schema {result.schema_id}: {on_one_line(result.error)})" if result.error else text
 
 
-def decoded_fields(source: SchemaSource, key: bytes | None, value: bytes | None, headers: Headers) -> str:
+def decoded_fields(source: RegistryClient, key: bytes | None, value: bytes | None, headers: Headers) -> str:
     """Return the extra fields for a record's JSON line. The line keeps the bytes too, so that `import` can restore them."""
     from pykbroker.registry.values.exact_json import to_json
     from pykbroker.registry.values.serde import deserialize

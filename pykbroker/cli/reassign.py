@@ -13,7 +13,7 @@ from pykbroker.cli.replica_placement import spread_topics
 from pykbroker.cli.tables import say, show
 from pykbroker.client import Place
 from pykbroker.client.failure import Failed, note
-from pykbroker.text.words import list_of
+from pykbroker.text.words import parse_list
 
 
 @command_group("pykbroker reassign move orders --brokers 1,2,3", "pykbroker reassign list", usual="list")
@@ -111,7 +111,7 @@ def wait_for_reassignments(cluster: Cluster, moves: Mapping[Place, object]) -> N
 
 def numbers_of(option: str, text: str) -> list[int]:
     """Parse a list of broker IDs, such as 1,2,3."""
-    parts = list_of(text)
+    parts = parse_list(text)
     if not parts or not all(part.isascii() and part.isdigit() for part in parts):
         raise Failed(f"{option} {text}: give broker IDs, such as 1,2,3", exit_code=2)
     return sorted(set(map(int, parts)))

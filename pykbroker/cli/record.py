@@ -10,8 +10,8 @@ from pykbroker.cli.options import argument, option, options
 from pykbroker.cli.traffic.standing_between import Between, running_tap
 from pykbroker.client.failure import Failed
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.machine.this_process import awaited_end
-from pykbroker.text.words import counted
+from pykbroker.machine.this_process import exit_code_queue
+from pykbroker.text.words import pluralize
 
 MEGABYTE = 1_000_000
 MAX_BUFFERED_MEGABYTES = 256
@@ -47,7 +47,7 @@ def record(
         if capture is not None:
             read_file(capture, recorder, say_of_tap, budget)
         else:
-            with awaited_end() as exit_codes, running_tap(proxy_options, recorder, budget):
+            with exit_code_queue() as exit_codes, running_tap(proxy_options, recorder, budget):
                 exit_codes.get()
     except StartError:
         if not recorder.connections:
@@ -57,8 +57,8 @@ def record(
     finally:
         recorder.close()
         if os.path.exists(file):
-            requests = counted(recorder.requests, "request")
-            say_of_tap(f"Recorded {requests} from {counted(recorder.connections, 'connection')} in {file}")
+            requests = pluralize(recorder.requests, "request")
+            say_of_tap(f"Recorded {requests} from {pluralize(recorder.connections, 'connection')} in {file}")
 
 
 def create_private_file(path: str) -> BinaryIO:

@@ -84,7 +84,7 @@ def numbered(read: Callable[[int], bytes]) -> Iterator[tuple[int, bytes]]:
     while not lines.is_at_end:
         first_number = lines.count + 1
         try:
-            batch = lines.more()
+            batch = lines.read_lines()
         except ValueError as error:
             raise Failed(f"standard input: {error}") from None
         yield from enumerate(batch, first_number)

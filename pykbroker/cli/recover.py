@@ -1,6 +1,6 @@
 """`pykbroker recover`: rebuild lost metadata from the logs of a stopped broker.
 
-Startup does most metadata recovery by itself (server/znode_recovery/outdated_znodes.py). This command handles the rest:
+Startup does most metadata recovery by itself (server/znode_recovery/loss_detection.py). This command handles the rest:
 a corrupt metadata store, and logs that were renamed to `-stray` (log/log_names.py) because their topic was unknown. It
 works on the broker's embedded store or on the store that its cluster shares:
 
@@ -21,20 +21,20 @@ from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.kraft_quorum import QuorumPlan
 from pykbroker.config.paths import DataPaths
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.log.found_logs import FoundLog
-from pykbroker.log.log_dir_owner import read_meta_properties
-from pykbroker.log.log_dirs import LogDirs
+from pykbroker.log.log_dir import read_meta_properties
+from pykbroker.log.log_discovery import FoundLog
+from pykbroker.log.log_manager import LogManager
 from pykbroker.log.log_names import STRAY, marked_path
-from pykbroker.log.znodes_copy import noted_count
+from pykbroker.log.metadata_copy import read_count
 from pykbroker.machine.files import Files, move_directory
 from pykbroker.machine.world import World
-from pykbroker.protection import controller_network_of
+from pykbroker.security import create_controller_network
 from pykbroker.server.cluster import broker_registration
-from pykbroker.server.cluster.broker_stores import BrokerStore, open_database, open_store, opening
+from pykbroker.server.cluster.broker_stores import BrokerStore, open_database, open_errors, open_store
 from pykbroker.server.cluster.metadata_cache import MetadataCache
-from pykbroker.server.cluster.restore_progress import begin_if_older
-from pykbroker.server.znode_recovery.outdated_znodes import OutdatedZnodesCheck
-from pykbroker.server.znode_recovery.restored_topics import Outcome
+from pykbroker.server.cluster.recovery_progress import start_if_outdated
+from pykbroker.server.znode_recovery.loss_detection import MetadataRecovery
+from pykbroker.server.znode_recovery.restored_topics import TopicOutcome
 from zk.database import Database
 from zk.errors import CorruptStore
 
@@ -48,20 +48,20 @@ async def recover(
     controller = None
     if quorum is not None:  # The command connects to the voters as a broker does, and is no voter itself.
         config = BrokerConfig({**config.given, **quorum.settings})
-        controller = controller_network_of(config, quorum._replace(server_id=None, listeners=()), world)
+        controller = create_controller_network(config, quorum._replace(server_id=None, listeners=()), world)
     timeout = {"zookeeper.connection.timeout.ms": str(config.integer("zookeeper.session.timeout.ms"))}
     config = BrokerConfig({**timeout, **config.given})  # Unlike a broker, a command must not wait forever.
     broker_id, cluster_id = _read_owner(world.files, paths)
-    log_dirs = LogDirs.open(world.files, paths.log_dirs)
+    log_dirs = LogManager.open(world.files, paths.log_dirs)
     try:
-        recorded_count = noted_count(world.files, log_dirs.signed_paths)
-        on_open = partial(begin_if_older, recorded_count, cluster_id, broker_id)
+        recorded_count = read_count(world.files, log_dirs.owned_paths)
+        on_open = partial(start_if_outdated, recorded_count, cluster_id, broker_id)
         report = (
             []
             if config.text("zookeeper.connect")
             else await _replace_corrupt_store(paths.store_dir, world, on_open)
         )
-        store = open_store(broker_id, config, paths.store_dir, world, first=on_open, controller=controller)
+        store = open_store(broker_id, config, paths.store_dir, world, on_open=on_open, controller=controller)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(store.run, _on_session_lost)
             try:
@@ -96,7 +96,7 @@ async def _replace_corrupt_store(
     directory: str, world: World, on_open: Callable[[Database], None]
 ) -> list[str]:
     """Move a corrupt store aside, so that a new one can be created. Return the lines for the report."""
-    with opening(directory):
+    with open_errors(directory):
         try:
             await open_database(directory, world, "always", on_open).close()
         except CorruptStore as error:
@@ -110,17 +110,17 @@ async def _restore_topics(
     store: BrokerStore,
     broker_id: int,
     cluster_id: str,
-    log_dirs: LogDirs,
+    log_dirs: LogManager,
     world: World,
     config: BrokerConfig,
 ) -> list[str]:
     """Restore topics from their logs, and return a line for each."""
     session_timeout_ms = config.integer("zookeeper.session.timeout.ms")
-    recovery = OutdatedZnodesCheck(
+    recovery = MetadataRecovery(
         broker_id, store, log_dirs, MetadataCache(), world.threads, session_timeout_ms
     )
-    suspicion = await recovery.doubt()
-    await broker_registration.prepare(store.store, cluster_id, world.clock)
+    suspicion = await recovery.detect_loss()
+    await broker_registration.prepare_cluster(store.store, cluster_id, world.clock)
 
     def restore_names(logs: Iterable[FoundLog]) -> None:
         for log in logs:
@@ -131,19 +131,19 @@ async def _restore_topics(
                     )
                 move_directory(world.files, log.path, log.home)
 
-    outcomes = await recovery.speak(suspicion is not None and suspicion.is_own, restore_names)
-    return [f"{each.topic}: {_describe_outcome(each)}" for each in outcomes if each.logs or each.is_back]
+    outcomes = await recovery.report_logs(suspicion is not None and suspicion.detected_locally, restore_names)
+    return [f"{each.topic}: {_describe_outcome(each)}" for each in outcomes if each.logs or each.is_recovered]
 
 
-def _describe_outcome(outcome: Outcome) -> str:
-    if outcome.has_other:
+def _describe_outcome(outcome: TopicOutcome) -> str:
+    if outcome.is_name_taken:
         return f"another topic has this name, so {outcome.logs} logs were not restored; delete that topic and run this again"
-    if not outcome.is_back:
+    if not outcome.is_recovered:
         return "already exists"
     text = f"recovered {outcome.logs} of {outcome.partitions} partitions"
-    if outcome.settings:
+    if outcome.has_config:
         text += "; its settings were restored"
-    elif outcome.settings is False:
+    elif outcome.has_config is False:
         text += (
             "; its settings are lost, so nothing is deleted until you set retention.ms and retention.bytes"
         )

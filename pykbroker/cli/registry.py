@@ -52,9 +52,9 @@ def registry(
     """Run a schema registry until Ctrl-C. It stores its schemas in the cluster, in the topic _schemas."""
     from pykbroker.client.settings import read_client_settings
     from pykbroker.config.image_variables import is_a_container
-    from pykbroker.machine.announcing import say, tell_ready
-    from pykbroker.machine.this_process import awaited_end
-    from pykbroker.registry.http.logins import Logins
+    from pykbroker.machine.announcing import print_status, report_ready
+    from pykbroker.machine.this_process import exit_code_queue
+    from pykbroker.registry.http.basic_auth import BrokerAuthenticator
     from pykbroker.registry.settings import CommandLine, read_settings
 
     configure_process(log_level)
@@ -72,15 +72,17 @@ def registry(
     settings = read_settings(os.environ, command_line, in_container=is_a_container(os.environ))
     uses_sasl = client is not None and client.protocol.startswith("SASL")
     if uses_sasl and settings.authenticator is None and not settings.allows_anonymous:
-        settings = settings._replace(authenticator=Logins(settings.way.servers, settings.way.client))
+        settings = settings._replace(
+            authenticator=BrokerAuthenticator(settings.way.servers, settings.way.client)
+        )
     settings.log_notices()
-    with awaited_end() as exit_codes:
+    with exit_code_queue() as exit_codes:
         if (exit_code := wait_for_broker(settings, exit_codes)) is not None:
             return exit_code
         with settings.open() as running:
             running.start()
-            say(ready_line(running.urls))
-            tell_ready(ready_fd, running.url.partition("://")[2])
+            print_status(ready_line(running.urls))
+            report_ready(ready_fd, running.url.partition("://")[2])
             return exit_codes.get()
 
 
@@ -101,7 +103,7 @@ def wait_for_broker(settings: RegistrySettings, exit_codes: SimpleQueue[int]) ->
     reported: set[str] = set()
     while True:
         try:
-            settings.way.reach().close()
+            settings.way.connect().close()
             return None
         except NotReached as error:
             cause = error.__cause__

@@ -21,10 +21,10 @@ from threading import Event, Lock
 from typing import TYPE_CHECKING, Any
 
 from pykbroker.errors import ConfigError, ExitCode, StartError
-from pykbroker.machine.announcing import say
-from pykbroker.machine.own_thread import OwnThread
+from pykbroker.machine.announcing import print_status
+from pykbroker.machine.daemon_thread import DaemonThread
 from pykbroker.program_log import get_logger
-from pykbroker.text.addresses import address_of
+from pykbroker.text.addresses import parse_host_port
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
@@ -39,7 +39,7 @@ RESTART_DELAY_S = 0.5
 def parse_registry_address(address: str) -> tuple[str | None, int]:
     """Parse the option's [HOST:]PORT."""
     try:
-        host, port = address_of(address, host="")
+        host, port = parse_host_port(address, host="")
     except ValueError as error:
         raise ConfigError(OPTION, address, str(error)) from None
     return host or None, port
@@ -89,10 +89,10 @@ class RegistryProcess:
     def start(self) -> None:
         """Start the child and wait until it listens."""
         self._wait_until_listening(self._spawn())
-        OwnThread(target=self._supervise, name="schema registry supervisor").start()
+        DaemonThread(target=self._supervise, name="schema registry supervisor").start()
 
     def broker_is_ready(self) -> None:
-        say(ready_line(self._urls))
+        print_status(ready_line(self._urls))
         with self._lock:
             self._is_broker_ready = True
             self._send("\n")
@@ -162,13 +162,13 @@ def run_child() -> int:
     """The main function of the child process."""
     from pykbroker import program_log
     from pykbroker.config.broker import BrokerConfig
-    from pykbroker.machine.this_process import awaited_end
+    from pykbroker.machine.this_process import exit_code_queue
     from pykbroker.registry.settings.local_broker import settings_for_local_broker
 
-    program_log.settle_process()
+    program_log.prepare_standard_streams()
     # Unbuffered, because a thread that is blocked on a buffered stream aborts the interpreter's shutdown.
     stdin = FileIO(sys.stdin.fileno(), closefd=False)
-    with awaited_end() as exit_codes:
+    with exit_code_queue() as exit_codes:
         request = json.loads(stdin.readline())
         configure_process(request["log_level"])
         try:
@@ -176,7 +176,7 @@ def run_child() -> int:
             settings = settings_for_local_broker(broker, os.environ, request["host"], request["port"])
             registry = settings.open()
         except StartError as error:
-            say(json.dumps({"error": str(error), "exit_code": error.exit_code}))
+            print_status(json.dumps({"error": str(error), "exit_code": error.exit_code}))
             return error.exit_code
 
         def follow_parent() -> None:
@@ -187,8 +187,8 @@ def run_child() -> int:
 
         with registry:
             settings.log_notices()
-            say(json.dumps({"urls": registry.urls}))
-            OwnThread(target=follow_parent).start()
+            print_status(json.dumps({"urls": registry.urls}))
+            DaemonThread(target=follow_parent).start()
             return exit_codes.get()
 
 

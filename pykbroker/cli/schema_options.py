@@ -11,7 +11,7 @@ from pykbroker.cli.readable_records import VARIABLE, schema_registry, source_at
 from pykbroker.client.failure import Failed
 
 if TYPE_CHECKING:
-    from pykbroker.registry.values.source import SchemaSource
+    from pykbroker.registry.values.client import RegistryClient
 
 Serialize = Callable[[bytes], bytes]
 
@@ -60,7 +60,7 @@ class SchemaOptions(Options):
         return keys, self._serializer(source, topic, "value", self.value_schema, self.value_message)
 
     def _serializer(
-        self, source: SchemaSource, topic: str, part: str, path: str | None, message_type: str | None
+        self, source: RegistryClient, topic: str, part: str, path: str | None, message_type: str | None
     ) -> Serialize:
         from pykbroker.registry.values.schema_files import SchemaFiles
         from pykbroker.registry.values.serde import Serializer

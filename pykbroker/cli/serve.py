@@ -109,7 +109,7 @@ def serve(options: ServeOptions) -> int:
     program_log.configure(options.log_level)
     from pykbroker.config import loading
 
-    overrides = loading.Options(
+    overrides = loading.NamedOptions(
         options.listen, options.data_dir, options.broker_id, options.zookeeper, options.metrics
     )
     settings = loading.load(
@@ -117,7 +117,7 @@ def serve(options: ServeOptions) -> int:
     )
     settings.notes.log(program_log.get_logger("pykbroker.settings"))
     tell_of_loopback(settings.config.is_set("listeners"))
-    with loading.told_from(settings.origins):
+    with loading.report_origin(settings.origins):
         return run_node(settings.config, settings.paths, options)
 
 
@@ -163,12 +163,12 @@ def exit_code_of(command: Callable[[], int]) -> int:
         exit_code = INTERRUPTED
     except* StartError as group:
         from pykbroker.cli.terminal_text import on_one_line
-        from pykbroker.program_log import tell
+        from pykbroker.program_log import print_line
 
         error: BaseException = group
         while isinstance(error, BaseExceptionGroup):
             error = error.exceptions[0]
         assert isinstance(error, StartError)
-        tell(sys.stderr, f"pykbroker: {on_one_line(str(error))}")
+        print_line(sys.stderr, f"pykbroker: {on_one_line(str(error))}")
         exit_code = error.exit_code
     return exit_code

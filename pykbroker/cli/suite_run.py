@@ -22,10 +22,10 @@ from pykbroker.cli.tables import say_lines
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.failure import OTHER_ADDRESS, Failed
 from pykbroker.errors import ExitCode
-from pykbroker.machine.programs import quoted, words_of
-from pykbroker.text.addresses import address_of, host_and_port
+from pykbroker.machine.programs import quote_argument, split_command
+from pykbroker.text.addresses import format_address, parse_host_port
 from pykbroker.text.files import read_text
-from pykbroker.text.words import list_of
+from pykbroker.text.words import parse_list
 from wire.messages.metadata import MetadataRequest
 
 if TYPE_CHECKING:
@@ -53,10 +53,10 @@ def run(plan: SuitePlan) -> int:
     chosen = list(chosen_cases(plan, suite))
     require_libraries(plan.clients)
     if plan.start is not None:
-        name, broker = program_name(plan.start), f"--start {quoted(plan.start)}"
+        name, broker = program_name(plan.start), f"--start {quote_argument(plan.start)}"
     else:
         name = broker_address(plan)
-        plan.address, broker = name, quoted(name)
+        plan.address, broker = name, quote_argument(name)
     with TemporaryDirectory() as folder:
         files = {kind: path or os.path.join(folder, kind) for kind, path in plan.reports.items()}
         printed = [files[kind] for kind, path in plan.reports.items() if not path]
@@ -73,7 +73,7 @@ def run(plan: SuitePlan) -> int:
 
 def program_name(command: str) -> str:
     try:
-        words = words_of(command)
+        words = split_command(command)
     except ValueError as error:
         raise Failed(f"--start {command}: {error}", USAGE_ERROR) from None
     if not words:
@@ -104,10 +104,10 @@ def suite_folder() -> Path:
 def probe_broker(address: str, command_config: str | None) -> str:
     """Check that a broker responds, and return its HOST:PORT. A port alone refers to this machine."""
     try:
-        host, port = address_of(address, host="127.0.0.1")
+        host, port = parse_host_port(address, host="127.0.0.1")
     except ValueError as error:
         raise Failed(f"{address}: {error}", USAGE_ERROR) from None
-    full_address = host_and_port((host or "localhost", port))
+    full_address = format_address((host or "localhost", port))
     with Cluster.reach(full_address, command_config) as cluster:
         # Prefer an old version, where a broker has less to get wrong. The suite tests the others.
         for highest in 1, 13:
@@ -126,7 +126,7 @@ def chosen_cases(plan: SuitePlan, suite: Path) -> Iterator[str]:
     for case in named:
         yield case_path(case, suite)
     parts = areas(suite)
-    for area in list_of(plan.only or "", ", "):
+    for area in parse_list(plan.only or "", ", "):
         if area not in parts:
             raise Failed(f"--only {area}: the areas are {', '.join(parts)}", USAGE_ERROR)
         yield parts[area]
@@ -157,12 +157,14 @@ def areas(suite: Path) -> dict[str, str]:
 
 def require_libraries(clients: str | None) -> None:
     """Raise CommandError if a requested client library is missing or too old."""
-    names = [*LIBRARIES] if clients == "python" else list_of(clients or "", ", ")
+    names = [*LIBRARIES] if clients == "python" else parse_list(clients or "", ", ")
     needed = {pip: package for name in names for pip, package in LIBRARIES.get(name, {}).items()}
     if missing := [pip for pip, package in needed.items() if find_spec(package) is None]:
-        from pykbroker.machine.installing import to_add
+        from pykbroker.machine.install_commands import install_command
 
-        raise Failed(f"--clients {clients} needs more packages: {to_add(missing)}", ExitCode.UNAVAILABLE)
+        raise Failed(
+            f"--clients {clients} needs more packages: {install_command(missing)}", ExitCode.UNAVAILABLE
+        )
     if "confluent-kafka" in needed:
         from pykbroker.client.librdkafka import CONSUMER_PROTOCOL_SINCE, is_at_least, upgrade_hint
 

@@ -53,15 +53,16 @@ def dev(folder: str = argument("DIR"), names: tuple[str, ...] = argument("[NAME]
     each NAME, which is a host name or an IP address. A second run keeps the CA, so clients that trust it also trust the
     new certificates. Do not use them in production.
     """
-    from pykbroker.machine.dev_certificates import make
+    from pykbroker.machine.dev_certificates import create_certificates
 
     try:
-        paths = make(os.path.abspath(folder), names)
+        paths = create_certificates(os.path.abspath(folder), names)
     except ImportError:
-        from pykbroker.machine.installing import to_add_extra
+        from pykbroker.machine.install_commands import extra_install_command
 
         raise StartError(
-            f"creating certificates needs another package: {to_add_extra('auth')}", ExitCode.UNAVAILABLE
+            f"creating certificates needs another package: {extra_install_command('auth')}",
+            ExitCode.UNAVAILABLE,
         ) from None
     except ValueError as error:
         raise StartError(

@@ -9,7 +9,7 @@ from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.tables import cell, say, show, show_json
 from pykbroker.client.failure import Failed, require_success
-from pykbroker.text.words import counted
+from pykbroker.text.words import pluralize
 
 SETTINGS = option("--set NAME=VALUE", "Set a topic setting; may be repeated.")
 
@@ -66,7 +66,7 @@ def describe(
         show_json(documents)
         return
     for each in documents:
-        say(f"{each['name']}  ({counted(len(each['partitions']), 'partition')})")
+        say(f"{each['name']}  ({pluralize(len(each['partitions']), 'partition')})")
         show(each["partitions"], output, indent="  ")
         for setting, value in each["settings"].items():
             print(f"  {cell(setting)}={cell(value)}")
@@ -125,7 +125,7 @@ def alter(
     changes = dict(pairs("--set", sets)) | dict.fromkeys(unsets)
     if partitions is not None:
         if partitions <= len(metadata.partitions):
-            current = counted(len(metadata.partitions), "partition")
+            current = pluralize(len(metadata.partitions), "partition")
             raise Failed(
                 f"{name} has {current}, and that number can only increase; create a new topic for fewer"
             )
@@ -151,7 +151,7 @@ def delete(names: tuple[str, ...] = argument("NAME..."), yes: bool = YES, cluste
     metadata = topics_named(cluster, names)
     if not yes:
         first, end = bounds(cluster, metadata)
-        records = counted(sum(end.values()) - sum(first.values()), "record")
+        records = pluralize(sum(end.values()) - sum(first.values()), "record")
         confirm(f"This permanently deletes {', '.join(names)} with {records}. Continue?", yes)
     rows = delete_topics(cluster, [row.name or "" for row in metadata])
     for row in rows:

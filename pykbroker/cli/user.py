@@ -14,9 +14,9 @@ from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import argument, option
 from pykbroker.cli.tables import say, show_json
 from pykbroker.client.failure import note
-from pykbroker.core.security.scram_limits import LEAST_ITERATIONS, MECHANISM_IDS, MOST_ITERATIONS
+from pykbroker.core.security.scram_limits import MAX_ITERATIONS, MECHANISM_IDS, MIN_ITERATIONS
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.text.files import first_line
+from pykbroker.text.files import read_first_line
 
 MECHANISMS = option(
     "--mechanism", "The SASL mechanism; may be repeated. [all]", among=list(MECHANISM_IDS.values())
@@ -38,9 +38,9 @@ def add(
     iterations: int = option(
         "",
         "More iterations slow down both authentication and password guessing.",
-        usual=LEAST_ITERATIONS,
-        least=LEAST_ITERATIONS,
-        most=MOST_ITERATIONS,
+        usual=MIN_ITERATIONS,
+        least=MIN_ITERATIONS,
+        most=MAX_ITERATIONS,
     ),
     cluster: Cluster = CLUSTER,
 ) -> None:
@@ -84,7 +84,7 @@ def list_users(output: str = OUTPUT, cluster: Cluster = CLUSTER) -> None:
 def read_password(name: str, path: str | None) -> str:
     """Read the password from a file, or prompt for it."""
     if path is not None:
-        return first_line(path, "--password-file")
+        return read_first_line(path, "--password-file")
     if not sys.stdin.isatty():
         raise StartError(
             "standard input is not a terminal; give the password with --password-file FILE", ExitCode.USAGE

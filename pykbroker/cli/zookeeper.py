@@ -14,13 +14,13 @@ from typing import TYPE_CHECKING
 import trio
 
 from pykbroker.errors import ConfigError, ExitCode
-from pykbroker.machine.announcing import SWITCH_INTERVAL_S, reached_at, say, tell_ready
+from pykbroker.machine.announcing import SWITCH_INTERVAL_S, connect_address, print_status, report_ready
 from pykbroker.machine.network import ListeningSocket
 from pykbroker.machine.this_process import raise_open_files_limit
-from pykbroker.machine.world import machine
-from pykbroker.process import run_loop, settle_the_collector, stop_on_signals
+from pykbroker.machine.world import real_world
+from pykbroker.process import configure_gc, run_loop, stop_on_signals
 from pykbroker.program_log import get_logger
-from pykbroker.server.cluster.broker_stores import open_database, opening, serve_many
+from pykbroker.server.cluster.broker_stores import open_database, open_errors, serve_dedicated
 from pykbroker.server.net.binding import bind_option
 from zk.server import Limits
 
@@ -39,14 +39,14 @@ def run(plan: ZooKeeperPlan, tls: ssl.SSLContext | None, ready_fd: int | None) -
         logger.warning("%s", warning)
     raise_open_files_limit()
     sys.setswitchinterval(SWITCH_INTERVAL_S)
-    world, limits = machine(), limits_of(plan)
+    world, limits = real_world(), limits_of(plan)
     port = bind_option(world.network, plan.listen_source, plan.listen)
     if plan.server_id is not None:
         from pykbroker.cli.ensemble import run_quorum_peer
 
         return run_loop(run_quorum_peer, world, plan, port, limits, tls, ready_fd)
     fix = "Restore a backup, or move version-2 away and let the brokers recover their metadata (docs/operations.md)"
-    with opening(plan.data_dir, fix):
+    with open_errors(plan.data_dir, fix):
         database = open_database(plan.data_dir, world, "always", log_directory=plan.log_dir)
     database.snapshot_every = SNAPSHOT_EVERY
 
@@ -55,7 +55,7 @@ def run(plan: ZooKeeperPlan, tls: ssl.SSLContext | None, ready_fd: int | None) -
         return database.failure
 
     async def serve() -> int:
-        clients = partial(serve_many, database, port, world, limits, tls)
+        clients = partial(serve_dedicated, database, port, world, limits, tls)
         try:
             return await until_ended(
                 ("zookeeper is ready on", plan.data_dir), port, ready_fd, maintain, clients
@@ -146,11 +146,11 @@ async def until_ended(
         await nursery.start(stop_on_signals, stop)
         if background is not None:
             nursery.start_soon(background)
-        address = reached_at(port.host, port.port)
+        address = connect_address(port.host, port.port)
         status, directory = ready_line
-        say(f"pykbroker {status} {address}; data in {directory}")
-        tell_ready(ready_fd, address)
-        settle_the_collector()
+        print_status(f"pykbroker {status} {address}; data in {directory}")
+        report_ready(ready_fd, address)
+        configure_gc()
         logger.error("Stopping the %s because the disk failed: %s", role, await maintain())
         stop(ExitCode.IOERR)
     return exit_codes[0]

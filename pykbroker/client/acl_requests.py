@@ -7,8 +7,17 @@ from typing import Any, NamedTuple
 
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.failure import require_success
-from pykbroker.core.security.acls import ALL, ALLOW, DENY, LITERAL, PREFIXED, Entry, Filter, Pattern
-from pykbroker.core.security.operations import AclOperation, Kind
+from pykbroker.core.security.acls import (
+    ALL,
+    ALLOW,
+    DENY,
+    LITERAL,
+    PREFIXED,
+    AclEntry,
+    AclFilter,
+    ResourcePattern,
+)
+from pykbroker.core.security.operations import AclOperation, ResourceType
 from wire.messages.create_acls import AclCreation, CreateAclsRequest
 from wire.messages.delete_acls import DeleteAclsFilter, DeleteAclsRequest
 from wire.messages.describe_acls import DescribeAclsRequest
@@ -17,7 +26,7 @@ CLUSTER_NAME = "kafka-cluster"
 """The name of the only resource of type CLUSTER."""
 
 OPERATIONS = {"all": ALL, **{each.name.lower().replace("_", "-"): each.value for each in AclOperation}}
-KINDS = {each.name.lower().replace("_", "-"): each.value for each in Kind}
+KINDS = {each.name.lower().replace("_", "-"): each.value for each in ResourceType}
 FORMS = {"literal": LITERAL, "prefix": PREFIXED}
 PERMISSIONS = {"deny": DENY, "allow": ALLOW}
 """These map the words of the command line to Kafka's codes."""
@@ -46,18 +55,18 @@ FILTER_FIELDS = (
 class Acl(NamedTuple):
     """A resource pattern and an access control entry. Kafka counterpart: AclBinding."""
 
-    pattern: Pattern
-    entry: Entry
+    pattern: ResourcePattern
+    entry: AclEntry
 
 
-def acls_found(cluster: Cluster, acl_filter: Filter) -> list[Acl]:
+def acls_found(cluster: Cluster, acl_filter: AclFilter) -> list[Acl]:
     """Return the ACLs that match a filter, sorted by resource."""
     response = cluster.ask(DescribeAclsRequest(**fields(FILTER_FIELDS, acl_filter)))
     require_success(response, "cannot list ACLs")
     return sorted(
         Acl(
-            Pattern(row.resource_type, row.resource_name, row.pattern_type),
-            Entry(each.principal, each.host, each.operation, each.permission_type),
+            ResourcePattern(row.resource_type, row.resource_name, row.pattern_type),
+            AclEntry(each.principal, each.host, each.operation, each.permission_type),
         )
         for row in response.resources
         for each in row.acls

@@ -36,8 +36,8 @@ from pykbroker.client.failure import (
 from pykbroker.client.settings import ClientSettings, read_client_settings
 from pykbroker.errors import ConfigError
 from pykbroker.machine.clock import SystemClock
-from pykbroker.text.addresses import addresses_of, host_and_port
-from wire.client_side import Response
+from pykbroker.text.addresses import format_address, parse_addresses
+from wire.client_protocol import Response
 from wire.errors import ErrorCode, FrameError, WireError
 from wire.messages.api_versions import ApiVersionsRequest
 from wire.messages.find_coordinator import FindCoordinatorRequest
@@ -123,7 +123,7 @@ class Cluster:
             command_config = read_client_settings(command_config)
         cluster = cls(bootstrap_server, command_config, options, connect)
         try:
-            addresses = addresses_of(bootstrap_server, command_config.protocol)
+            addresses = parse_addresses(bootstrap_server, command_config.protocol)
         except ValueError as error:
             raise ConfigError("--bootstrap-server", bootstrap_server, str(error)) from None
         failure = None
@@ -148,7 +148,7 @@ class Cluster:
         version = negotiate_version(request._group, broker, versions)
         if version is None:
             raise Failed(
-                f"{host_and_port(address)}: this broker does not support {request._group.name.removesuffix('Request')}"
+                f"{format_address(address)}: this broker does not support {request._group.name.removesuffix('Request')}"
             )
         try:
             response = broker.connection.ask(version, request)
@@ -157,8 +157,8 @@ class Cluster:
         except (OSError, FrameError) as error:
             self._brokers.pop(address).connection.close()
             if address in self._responsive:
-                raise stopped_answering(error, host_and_port(address)) from error
-            raise no_answer(error, host_and_port(address), self.client.protocol, is_first=False) from error
+                raise stopped_answering(error, format_address(address)) from error
+            raise no_answer(error, format_address(address), self.client.protocol, is_first=False) from error
         except WireError as error:  # such as an integer that is out of range, or invalid Unicode
             raise Failed(f"cannot encode the request: {error}", exit_code=2) from None
         except BaseException:  # A signal arrived, and the response is still pending on this connection.
@@ -263,9 +263,11 @@ class Cluster:
                 node = next((node for node, each in self._addresses.items() if each == address), None)
                 if node is not None and address != self._bootstrap:
                     raise not_where_it_says(
-                        node, host_and_port(address), host_and_port(self._bootstrap), error
+                        node, format_address(address), format_address(self._bootstrap), error
                     ) from error
-                raise no_answer(error, host_and_port(address), self.client.protocol, is_first=True) from error
+                raise no_answer(
+                    error, format_address(address), self.client.protocol, is_first=True
+                ) from error
             versions = {row.api_key: (row.min_version, row.max_version) for row in response.api_keys}
             broker = self._brokers[address] = ConnectedBroker(connection, versions)
         return broker

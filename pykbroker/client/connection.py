@@ -11,16 +11,16 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn, cast
 
 from pykbroker.machine.clock import SystemClock
-from pykbroker.text.words import list_of
-from wire.client_side import ClientSide, Response
+from pykbroker.text.words import parse_list
+from wire.client_protocol import ClientProtocol, Response
 from wire.errors import FrameError, WireError
 
 if TYPE_CHECKING:
     from ssl import SSLContext, SSLSocket
 
     from pykbroker.client.settings import ClientSettings
-    from pykbroker.core.security.client_logins import ClientLogin
-    from pykbroker.server.peers.own_login import OwnLogin
+    from pykbroker.core.security.sasl_clients import SaslClient
+    from pykbroker.server.peers.sasl_credentials import SaslCredentials
     from wire.typed import TypedRequest
 
 CONNECT_TIMEOUT_S = 10.0
@@ -51,7 +51,7 @@ class BrokerConnection:
 
     def __init__(self, stream: socket.socket, options: Habits) -> None:
         self._stream = stream
-        self._side = ClientSide(options.client_id, options.largest_answer)
+        self._side = ClientProtocol(options.client_id, options.largest_answer)
         self._clock = SystemClock()
         self._used_ms = self._clock.monotonic_ms()
 
@@ -65,10 +65,10 @@ class BrokerConnection:
         api: Any = request._group
         self._used_ms = self._clock.monotonic_ms()
         self._stream.settimeout(timeout_s)
-        self._stream.sendall(self._side.ask(api, version, request))
+        self._stream.sendall(self._side.encode_request(api, version, request))
         try:
             while data := self._stream.recv(READ_BYTES):
-                if (response := self._side.hear(data, api.response, version)) is not None:
+                if (response := self._side.receive_response(data, api.response, version)) is not None:
                     return cast(Response, response)
         except FrameError:
             raise
@@ -130,15 +130,15 @@ def tls_context(settings: ClientSettings) -> SSLContext:
 
 def check_cipher_suite(stream: SSLSocket, settings: ClientSettings) -> None:
     """Enforce `ssl.cipher.suites` for TLS 1.3, whose suites Python before 3.15 cannot restrict."""
-    allowed = list_of(settings.values.get("ssl.cipher.suites", ""))
+    allowed = parse_list(settings.values.get("ssl.cipher.suites", ""))
     suite, version, _ = stream.cipher() or ("", "", 0)
     if allowed and version == "TLSv1.3" and suite not in allowed:
         raise NoResponse(f"the broker chose the cipher suite {suite}, which is not in ssl.cipher.suites")
 
 
-def authenticate(connection: BrokerConnection, credentials: OwnLogin) -> None:
+def authenticate(connection: BrokerConnection, credentials: SaslCredentials) -> None:
     """Perform the SASL handshake and exchange. Raise AuthenticationFailed or another OSError."""
-    from pykbroker.core.security.client_logins import Unproven
+    from pykbroker.core.security.sasl_clients import ServerVerificationError
     from wire.messages.sasl_authenticate import SaslAuthenticateRequest
     from wire.messages.sasl_handshake import SaslHandshakeRequest
 
@@ -148,25 +148,25 @@ def authenticate(connection: BrokerConnection, credentials: OwnLogin) -> None:
         fail_authentication(
             f"the broker does not offer {credentials.mechanism}; it offers {', '.join(offered.mechanisms) or 'no mechanism'}"
         )
-    created = credentials.begin()
+    created = credentials.create_client()
     client = wait_for_token(created) if isinstance(created, Awaitable) else created
-    message: bytes | None = client.first()
+    message: bytes | None = client.initial_response()
     while message is not None:
         request = SaslAuthenticateRequest(auth_bytes=message)
         response = connection.ask(1, request)
         if response.error_code:
             fail_authentication(response.error_message or f"error {response.error_code}")
         try:
-            message = client.answer(bytes(response.auth_bytes))
-        except Unproven as error:
+            message = client.evaluate_challenge(bytes(response.auth_bytes))
+        except ServerVerificationError as error:
             fail_authentication(str(error))
 
 
-def wait_for_token(pending: Awaitable[ClientLogin]) -> ClientLogin:
+def wait_for_token(pending: Awaitable[SaslClient]) -> SaslClient:
     """Wait for a SASL client that has to fetch a token first."""
     import trio  # Only OAUTHBEARER needs it.
 
-    async def main() -> ClientLogin:
+    async def main() -> SaslClient:
         return await pending
 
     return trio.run(main)

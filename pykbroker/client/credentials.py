@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.failure import Failed
-from pykbroker.core.security.scram import salt_of, salted_password
+from pykbroker.core.security.scram import make_salt, salted_password
 from pykbroker.core.security.scram_limits import MECHANISM_IDS
 from pykbroker.errors import ExitCode
 from pykbroker.machine.clock import SystemClock
@@ -33,7 +33,7 @@ def add_password(
     """Create or replace a user's credentials for these mechanisms, or for all if none is given."""
     rows = []
     for mechanism in mechanisms or MECHANISM_CODES:
-        salt = salt_of(SystemClock().random_bytes(SALT_BYTES))
+        salt = make_salt(SystemClock().random_bytes(SALT_BYTES))
         salted = salted_password(mechanism, password, salt, iterations)
         rows.append(
             ScramCredentialUpsertion(

@@ -112,9 +112,9 @@ def known_cause(error: Exception) -> str | None:
     if isinstance(error, socket.gaierror):
         return f"the host name does not resolve; {OTHER_ADDRESS}"
     if isinstance(error, ssl.SSLCertVerificationError):
-        from pykbroker.machine.refused_certificates import refusal
+        from pykbroker.machine.certificate_errors import describe_rejection
 
-        return f"{refusal(error)} (give client settings with --command-config FILE)"
+        return f"{describe_rejection(error)} (give client settings with --command-config FILE)"
     if isinstance(error, FrameError) and error.first.startswith(TLS_ALERT):
         return f"this port uses TLS; {command_config_hint('SSL')}, or SASL_SSL if it requires authentication"
     if isinstance(error, FrameError) and error.first == b"HTTP":

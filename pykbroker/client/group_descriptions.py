@@ -24,7 +24,7 @@ from pykbroker.client.group_requests import (
     was_told,
 )
 from pykbroker.errors import ApiError
-from pykbroker.text.words import nearest
+from pykbroker.text.words import closest_name
 from wire.errors import WireError
 from wire.messages.consumer_group_describe import ConsumerGroupDescribeRequest
 from wire.messages.delete_groups import DeleteGroupsRequest
@@ -152,7 +152,7 @@ def parse_group(row: Any, node: int, protocol: GroupType) -> Group:
 
 
 def unknown_group_error(cluster: Cluster, name: str) -> Missing:
-    closest = nearest(name, [group.name for group in all_groups(cluster)])
+    closest = closest_name(name, [group.name for group in all_groups(cluster)])
     hint = f"did you mean {closest}?" if closest else "`pykbroker group list` lists the groups"
     return Missing(f"group {name} does not exist; {hint}")
 

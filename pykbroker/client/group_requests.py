@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from pykbroker.client import Place
 from pykbroker.client.cluster import Cluster, Versions, attempts
 from pykbroker.client.failure import refusal, require_success
-from wire.client_side import Response
+from wire.client_protocol import Response
 from wire.errors import ErrorCode
 from wire.schema import has_error
 

@@ -15,7 +15,7 @@ from pykbroker.client.cluster import Cluster
 from pykbroker.client.failure import Failed, note, refusal
 from pykbroker.client.setting_names import for_library
 from pykbroker.client.settings import CHECKS_CERTIFICATE, CHECKS_HOST, JAAS
-from pykbroker.config.jaas import PLAIN_MODULE, SCRAM_MODULE, options_of
+from pykbroker.config.jaas import PLAIN_MODULE, SCRAM_MODULE, module_options
 
 if TYPE_CHECKING:
     from pykbroker.client.settings import ClientSettings
@@ -41,10 +41,10 @@ def is_at_least(release: tuple[int, int]) -> bool:
 
 def upgrade_hint(feature: str, release: tuple[int, int]) -> str:
     """Say which release of confluent-kafka a feature needs, and how to install it."""
-    from pykbroker.machine.installing import to_add
+    from pykbroker.machine.install_commands import install_command
 
     needed = f"{release[0]}.{release[1]}"
-    fix = to_add([f"confluent-kafka>={needed}"])
+    fix = install_command([f"confluent-kafka>={needed}"])
     return f"{feature} needs confluent-kafka {needed} or later, and {libversion()[0]} is installed: {fix}"
 
 
@@ -110,7 +110,7 @@ def security_settings(client: ClientSettings) -> dict[str, Any]:
         options: Mapping[str, str] = {}
         if JAAS in client.values:
             module = PLAIN_MODULE if client.mechanism == "PLAIN" else SCRAM_MODULE
-            options = options_of(client.values[JAAS], JAAS, module)
+            options = module_options(client.values[JAAS], JAAS, module)
         if options.get("tokenauth") == "true":
             raise Failed(
                 "delegation tokens work for administrative commands, but not for producing or consuming"
@@ -124,8 +124,8 @@ def tls_settings(client: ClientSettings) -> dict[str, Any]:
     """Convert key stores of any type to PEM. Our own client has already validated them."""
     from pykbroker.machine.cipher_suites import openssl_name
     from pykbroker.machine.files import DiskFiles
-    from pykbroker.machine.keystores import pem_of
-    from pykbroker.server.net.tls_settings import identity_in, trusted_in
+    from pykbroker.machine.keystores import to_pem
+    from pykbroker.server.net.tls_settings import read_key_store, read_trust_store
 
     settings, files = client.as_of_a_listener(), DiskFiles()
     converted: dict[str, Any] = {
@@ -134,9 +134,9 @@ def tls_settings(client: ClientSettings) -> dict[str, Any]:
     }
     if suites := settings.listing("ssl.cipher.suites"):
         converted["ssl.cipher.suites"] = ":".join(map(openssl_name, suites))
-    if (trusted := trusted_in(settings, files)) is not None:
-        converted["ssl.ca.pem"] = "".join(map(pem_of, trusted))
-    if (identity := identity_in(settings, files)) is not None:
+    if (trusted := read_trust_store(settings, files)) is not None:
+        converted["ssl.ca.pem"] = "".join(map(to_pem, trusted))
+    if (identity := read_key_store(settings, files)) is not None:
         converted |= {"ssl.key.pem": identity.key, "ssl.certificate.pem": identity.certificates}
         if key_password := settings.text("ssl.key.password"):
             converted["ssl.key.password"] = key_password
@@ -147,10 +147,10 @@ def fetch_token(client: ClientSettings) -> tuple[str, float]:
     """Fetch an OAuth token and return it with its expiry time in seconds. Raise ConfigError or OSError."""
     import trio
 
-    from pykbroker.machine.world import machine
-    from pykbroker.server.peers.own_tokens import own_tokens
+    from pykbroker.machine.world import real_world
+    from pykbroker.server.peers.oauth_tokens import create_token_cache
 
-    token, expiry_ms = trio.run(own_tokens(client.as_of_a_listener(), machine()).current)
+    token, expiry_ms = trio.run(create_token_cache(client.as_of_a_listener(), real_world()).current)
     return token, expiry_ms / 1000
 
 

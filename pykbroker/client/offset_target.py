@@ -12,7 +12,7 @@ from pykbroker.client.cluster import Cluster
 from pykbroker.client.failure import Failed, note
 from pykbroker.client.topic_lookup import EARLIEST, LATEST, offsets_at
 from pykbroker.machine.clock import SystemClock
-from pykbroker.text.times import EXAMPLE, AmbiguousTime, time_of
+from pykbroker.text.times import EXAMPLE, AmbiguousTime, parse_time
 
 if TYPE_CHECKING:
     from wire.messages.metadata import MetadataResponseTopic
@@ -54,7 +54,7 @@ def target_from(text: str, option: str, expected: str = POSITIONS) -> Target:
     if re.fullmatch("offset:[0-9]{1,18}", text):
         return Target(offset=int(text.removeprefix("offset:")))
     try:
-        time = time_of(text, SystemClock().now_ms())
+        time = parse_time(text, SystemClock().now_ms())
     except AmbiguousTime as error:
         raise Failed(f"{option} {text}: {error}", exit_code=2) from None
     except ValueError:

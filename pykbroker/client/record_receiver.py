@@ -37,7 +37,7 @@ from pykbroker.client.librdkafka import (
 )
 from pykbroker.machine.clock import SystemClock
 from pykbroker.machine.standard_streams import has_reader
-from pykbroker.text.java_patterns import compiled
+from pykbroker.text.java_patterns import compile_pattern
 from wire.messages.api_versions import ApiVersionsRequest
 from wire.messages.describe_groups import DescribeGroupsRequest
 
@@ -124,7 +124,7 @@ class Wanted:
         self._with_internal = with_internal
         try:
             # Kafka's older scripts accepted a comma-separated list.
-            self._pattern = compiled(re.sub(r",(?![^{]*\})", "|", pattern))
+            self._pattern = compile_pattern(re.sub(r",(?![^{]*\})", "|", pattern))
         except ValueError as error:
             raise Failed(f"--include {pattern}: {error}", exit_code=2) from None
 

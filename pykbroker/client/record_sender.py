@@ -19,7 +19,7 @@ from pykbroker.client.cluster import Cluster
 from pykbroker.client.failure import Failed, note
 from pykbroker.client.librdkafka import Outage, failure_of, made, settings_for_library, upgrade_hint
 from pykbroker.machine.clock import SystemClock
-from pykbroker.text.words import counted
+from pykbroker.text.words import pluralize
 
 DEFAULT_SETTINGS = {
     "partitioner": "murmur2_random",  # Partition keys as Java's producer does.
@@ -191,7 +191,7 @@ class RecordSender:
                 self._abort()
                 raise
             if self.refused:
-                raise Failed(f"{counted(self.refused, 'record')} not written, and {self.written} written")
+                raise Failed(f"{pluralize(self.refused, 'record')} not written, and {self.written} written")
         else:
             self._abort()
 
@@ -208,7 +208,7 @@ class RecordSender:
         self._producer.purge()
         if self.written or lost:
             rest = f", and {lost} not written" if lost else ""
-            note(f"Stopped: {counted(self.written, 'record')} written to {self._topic}{rest}")
+            note(f"Stopped: {pluralize(self.written, 'record')} written to {self._topic}{rest}")
 
 
 def batch_bytes(cluster: Cluster, topic: str) -> int:

@@ -22,13 +22,13 @@ from pykbroker.client.setting_names import ENTRANCE, KNOWN, for_library, kafkas_
 from pykbroker.config.listeners import PROTOCOLS
 from pykbroker.errors import ConfigError, ExitCode, StartError
 from pykbroker.text.files import read_text
-from pykbroker.text.paths import path_of
-from pykbroker.text.words import nearest, unquoted
+from pykbroker.text.paths import parse_path
+from pykbroker.text.words import closest_name, strip_quotes
 
 if TYPE_CHECKING:
     from pykbroker.config.listener_settings import ListenerSettings
     from pykbroker.machine.clock import Clock
-    from pykbroker.server.peers.own_login import OwnLogin
+    from pykbroker.server.peers.sasl_credentials import SaslCredentials
 
 FILE_SETTINGS = {
     "ssl.certificate.location": "ssl.keystore.certificate.chain",
@@ -57,7 +57,7 @@ class ClientSettings:
         for name, value in values.items():
             known = kafkas_name(name)
             if VARIABLE.fullmatch(name) or not SECRET_NAME.search(known or name):
-                value = unquoted(value)
+                value = strip_quotes(value)
             if known is not None and known.endswith(".location"):
                 value = parse_path_setting(name, value)
             if known is not None:
@@ -88,21 +88,21 @@ class ClientSettings:
         """Return the bootstrap servers from the option, these settings, the environment or the default, in that order."""
         return option or self.values.get(ADDRESS) or os.environ.get(ADDRESS_VARIABLE) or DEFAULT_ADDRESS
 
-    def login(self, clock: Clock) -> OwnLogin | None:
+    def login(self, clock: Clock) -> SaslCredentials | None:
         """Return the SASL credentials, or None if the protocol does not use SASL."""
         if not self.protocol.startswith("SASL"):
             return None
-        from pykbroker.server.peers.own_login import login_of, own_login
+        from pykbroker.server.peers.sasl_credentials import credentials_from_jaas, password_credentials
 
         if self.mechanism == "OAUTHBEARER":
-            from pykbroker.machine.world import machine
-            from pykbroker.server.peers.own_tokens import token_login
+            from pykbroker.machine.world import real_world
+            from pykbroker.server.peers.oauth_tokens import oauth_credentials
 
-            return token_login(self.as_of_a_listener(), machine())
+            return oauth_credentials(self.as_of_a_listener(), real_world())
         user, password = self.values.get("sasl.username"), self.values.get("sasl.password")
         if user and password and JAAS not in self.values:
-            return login_of(self.mechanism, user, password, clock)
-        return own_login(self.values.get(JAAS), JAAS, self.mechanism, clock)
+            return password_credentials(self.mechanism, user, password, clock)
+        return credentials_from_jaas(self.values.get(JAAS), JAAS, self.mechanism, clock)
 
     def as_of_a_listener(self) -> ListenerSettings:
         """Return these settings in the form that the broker's TLS and SASL code reads."""
@@ -124,7 +124,7 @@ def read_client_settings(path: str | None, overrides: Mapping[str, str] = {}) ->
             raise StartError(f"--command-config {path}: {error}", ExitCode.CONFIG) from None
     settings = ClientSettings({**from_file, **overrides})
     for name in settings.unknown:
-        closest = nearest(name.lower().replace("_", "."), sorted(KNOWN))
+        closest = closest_name(name.lower().replace("_", "."), sorted(KNOWN))
         hint = f"; did you mean {closest}?" if closest else ""
         where = f"--command-config {path}" if name in from_file else "--command-property"
         note(f"{where}: ignoring {name[:100]}, which is not a Kafka client setting{hint}")
@@ -137,7 +137,7 @@ def read_client_settings(path: str | None, overrides: Mapping[str, str] = {}) ->
 
 def parse_path_setting(name: str, value: str) -> str:
     try:
-        return path_of(value)
+        return parse_path(value)
     except ValueError as error:
         raise ConfigError(name, value, str(error)) from None
 

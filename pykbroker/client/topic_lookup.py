@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from pykbroker.client import Place
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.failure import Missing, refusal
-from pykbroker.text.words import nearest
+from pykbroker.text.words import closest_name
 from wire.errors import ErrorCode
 from wire.messages.describe_topic_partitions import (
     Cursor,
@@ -76,7 +76,7 @@ def topics_told(cluster: Cluster, names: Iterable[str]) -> dict[str, MetadataRes
 def no_topic(cluster: Cluster, name: str) -> Missing:
     from pykbroker.core.cluster.topics import invalid_topic_name
 
-    closest = nearest(name, [topic.name or "" for topic in all_topics(cluster)])
+    closest = closest_name(name, [topic.name or "" for topic in all_topics(cluster)])
     if not closest and (reason := invalid_topic_name(name)):
         return Missing(reason)
     listing = "`pykbroker topic list` lists the topics, and `pykbroker topic create` creates one"

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.config.values import parse
 from pykbroker.errors import ConfigError
-from pykbroker.text.words import list_of
+from pykbroker.text.words import parse_list
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
@@ -32,7 +32,7 @@ class AuthorizerSettings(NamedTuple):
     is_open: bool
 
 
-def authorizer_of(config: BrokerConfig) -> AuthorizerSettings | None:
+def authorizer_settings(config: BrokerConfig) -> AuthorizerSettings | None:
     """Return the authorizer's settings, or None if no authorizer is configured. Raise ConfigError if they are invalid."""
     text = config.raw(ALLOW_EVERYONE) or "false"
     try:
@@ -47,7 +47,7 @@ def authorizer_of(config: BrokerConfig) -> AuthorizerSettings | None:
         raise ConfigError(CLASS, name, fix)
     given = config.raw(SUPER_USERS) or ""
     # A certificate's distinguished name contains commas and spaces, but not directly before "User:".
-    super_users = frozenset(list_of(re.sub(r"[,\s]+(?=User:)", ";", given), ";"))
+    super_users = frozenset(parse_list(re.sub(r"[,\s]+(?=User:)", ";", given), ";"))
     for principal in super_users:
         if not all(principal.partition(":")):
             fix = f"{principal!r} is not TYPE:NAME; give for example User:admin;User:broker"

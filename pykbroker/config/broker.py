@@ -16,9 +16,9 @@ from itertools import dropwhile
 from typing import TYPE_CHECKING
 
 from pykbroker.config.behavior import NATIVE
-from pykbroker.config.described import Described, Source, Synonym
+from pykbroker.config.config_entry import ConfigEntry, ConfigSource, ConfigSynonym
 from pykbroker.config.setting import READ_ONLY, Setting, Table
-from pykbroker.config.tables import authorization, cluster, groups, log, network, plug_ins, sasl, tls
+from pykbroker.config.tables import authorization, cluster, groups, log, network, plugins, sasl, tls
 from pykbroker.config.values import TypedValues, Value, render
 
 if TYPE_CHECKING:
@@ -29,10 +29,10 @@ if TYPE_CHECKING:
 LISTENER_PREFIX = "listener.name."
 BROKER = Table(network.ROWS, log.ROWS, groups.ROWS, cluster.ROWS, authorization.ROWS, sasl.ROWS, tls.ROWS)
 """Every broker setting of Kafka 3.9.2 and 4.4.0."""
-PLUG_INS = Table(plug_ins.ROWS)
+PLUGIN_SETTINGS = Table(plugins.ROWS)
 """The additional settings that Kafka's built-in plugins read."""
 
-FAMILIES = (
+SYNONYM_GROUPS = (
     ("log.retention.ms", "log.retention.minutes", "log.retention.hours"),
     ("log.roll.ms", "log.roll.hours"),
     ("log.roll.jitter.ms", "log.roll.jitter.hours"),
@@ -79,8 +79,8 @@ class BrokerConfig(TypedValues):
         self.default_dynamic: Mapping[str, str] = dict(default_dynamic)
         self.broker_dynamic: Mapping[str, str] = dict(broker_dynamic)
         self._values: dict[str, Value] = {}
-        self._rows: dict[str, Described] = {}
-        self.topic_rows: dict[str, Described] = {}
+        self._rows: dict[str, ConfigEntry] = {}
+        self.topic_rows: dict[str, ConfigEntry] = {}
         """The cache of `describe_topic` for settings that a topic does not override."""
         self.release: Release | None = None
         self.behavior = NATIVE
@@ -94,20 +94,20 @@ class BrokerConfig(TypedValues):
 
     def is_set(self, name: str) -> bool:
         """Return whether the setting was given explicitly, even if with its default value."""
-        return self.source(name) is not Source.DEFAULT
+        return self.source(name) is not ConfigSource.DEFAULT
 
     def value(self, name: str) -> str | None:
         """Return the value as DescribeConfigs formats it, but without hiding secrets, or None if there is none."""
         return render(self.parsed(name))
 
-    def source(self, name: str) -> Source:
+    def source(self, name: str) -> ConfigSource:
         return self._find(name)[1]
 
     def integer_or_none(self, name: str) -> int | None:
         """Return an integer setting that may have no value, such as log.flush.interval.ms."""
         return None if self.parsed(name) is None else self.integer(name)
 
-    def family_ms(self, name: str) -> int | None:
+    def duration_ms(self, name: str) -> int | None:
         """Return a duration in milliseconds from the first of its synonyms that has a value, such as log.retention.hours."""
         for member in _synonym_group(name):
             value = self.parsed(member)
@@ -130,21 +130,21 @@ class BrokerConfig(TypedValues):
         """Return the text that was given under exactly this name, known or not, or None if it was not given."""
         return next((values[name] for values, _ in self._sources() if name in values), None)
 
-    def _find(self, name: str) -> tuple[str | None, Source]:
+    def _find(self, name: str) -> tuple[str | None, ConfigSource]:
         """Return the effective text and its source. Raise KeyError for an unknown name."""
         for values, source in self._sources():
             if name in values:
                 return values[name], source
-        return self._default(name), Source.DEFAULT
+        return self._default(name), ConfigSource.DEFAULT
 
     def _default(self, name: str) -> str | None:
         return self.behavior.defaults.get(name, BROKER[name].default)
 
-    def _sources(self) -> tuple[tuple[Mapping[str, str], Source], ...]:
+    def _sources(self) -> tuple[tuple[Mapping[str, str], ConfigSource], ...]:
         return (
-            (self.broker_dynamic, Source.DYNAMIC_BROKER),
-            (self.default_dynamic, Source.DYNAMIC_DEFAULT_BROKER),
-            (self.given, Source.STATIC_BROKER),
+            (self.broker_dynamic, ConfigSource.DYNAMIC_BROKER),
+            (self.default_dynamic, ConfigSource.DYNAMIC_DEFAULT_BROKER),
+            (self.given, ConfigSource.STATIC_BROKER),
         )
 
     # --- change ------------------------------------------------------------------------------------------------
@@ -161,7 +161,7 @@ class BrokerConfig(TypedValues):
 
     # --- description -------------------------------------------------------------------------------------------
 
-    def describe(self, names: Iterable[str] | None = None) -> list[Described]:
+    def describe(self, names: Iterable[str] | None = None) -> list[ConfigEntry]:
         """Return the DescribeConfigs entries of all known settings and of the unknown ones that were given.
 
         If `names` is not empty, return only the entries with those names.
@@ -171,7 +171,7 @@ class BrokerConfig(TypedValues):
             self._describe(name) for name in self._described_names() if not requested or name in requested
         ]
 
-    def describe_default(self, names: Iterable[str] | None = None) -> list[Described]:
+    def describe_default(self, names: Iterable[str] | None = None) -> list[ConfigEntry]:
         """Return the entries of the broker resource with the empty name: the cluster-wide dynamic settings."""
         requested = set(names or ())
         only_default = BrokerConfig(_EMPTY, self.default_dynamic)
@@ -181,7 +181,9 @@ class BrokerConfig(TypedValues):
             if not requested or name in requested
         ]
         return [
-            row._replace(synonyms=tuple(s for s in row.synonyms if s.source is Source.DYNAMIC_DEFAULT_BROKER))
+            row._replace(
+                synonyms=tuple(s for s in row.synonyms if s.source is ConfigSource.DYNAMIC_DEFAULT_BROKER)
+            )
             for row in rows
         ]
 
@@ -192,18 +194,18 @@ class BrokerConfig(TypedValues):
                 yield name
         yield from sorted(name for name in given if name not in BROKER)
 
-    def _describe(self, name: str) -> Described:
+    def _describe(self, name: str) -> ConfigEntry:
         """Return a cached entry. Building all entries takes milliseconds."""
         row = self._rows.get(name)
         if row is None:
             row = self._rows[name] = self._build_entry(name)
         return row
 
-    def _build_entry(self, name: str) -> Described:
+    def _build_entry(self, name: str) -> ConfigEntry:
         setting = BROKER.get(name)
         if setting is None:
             return self._describe_unknown(name)
-        return Described(
+        return ConfigEntry(
             name=name,
             value=None if setting.sensitive else self.value(name),
             source=self.source(name),
@@ -214,22 +216,22 @@ class BrokerConfig(TypedValues):
             doc=setting.doc,
         )
 
-    def _describe_unknown(self, name: str) -> Described:
+    def _describe_unknown(self, name: str) -> ConfigEntry:
         """Describe a name that is not in the table.
 
         Like Kafka, hide the value of an unknown name, which may be a secret. A listener-prefixed setting has the type
         of its base setting, whose values follow it as synonyms.
         """
         source, setting = self.source(name), base_setting(name)
-        if setting is None or name in PLUG_INS:
-            return Described(name, None, source, (Synonym(name, None, source),), True, True, 0, None)
+        if setting is None or name in PLUGIN_SETTINGS:
+            return ConfigEntry(name, None, source, (ConfigSynonym(name, None, source),), True, True, 0, None)
         value = self._visible_value(setting, self.raw(name) or "")
-        synonyms = Synonym(name, value, source), *self.synonyms(setting.name)
-        return Described(
+        synonyms = ConfigSynonym(name, value, source), *self.synonyms(setting.name)
+        return ConfigEntry(
             name, value, source, synonyms, True, setting.sensitive, setting.type_code, setting.doc
         )
 
-    def synonyms(self, name: str) -> tuple[Synonym, ...]:
+    def synonyms(self, name: str) -> tuple[ConfigSynonym, ...]:
         """Return the values that `name` and its synonyms have, in order of precedence with the defaults last.
 
         Like Kafka's ConfigHelper.configSynonyms, omit everything before the first entry for `name` itself, even if that
@@ -237,7 +239,7 @@ class BrokerConfig(TypedValues):
         """
         group = _synonym_group(name)
         found = [
-            Synonym(member, self._visible_value(BROKER[member], values[member]), source)
+            ConfigSynonym(member, self._visible_value(BROKER[member], values[member]), source)
             for values, source in self._sources()
             for member in group
             if member in values
@@ -245,7 +247,9 @@ class BrokerConfig(TypedValues):
         for member in group:
             default = self._default(member)
             if default is not None:
-                found.append(Synonym(member, self._visible_value(BROKER[member], default), Source.DEFAULT))
+                found.append(
+                    ConfigSynonym(member, self._visible_value(BROKER[member], default), ConfigSource.DEFAULT)
+                )
         return tuple(dropwhile(lambda synonym: synonym.name != name, found))
 
     def _visible_value(self, setting: Setting, text: str) -> str | None:
@@ -256,8 +260,8 @@ def base_setting(name: str) -> Setting | None:
     """Return the definition of a setting, also for the form listener.name.LISTENER.[MECHANISM.]NAME."""
     if name in BROKER:
         return BROKER[name]
-    if name in PLUG_INS:
-        return PLUG_INS[name]
+    if name in PLUGIN_SETTINGS:
+        return PLUGIN_SETTINGS[name]
     if name.startswith(LISTENER_PREFIX):
         rest = name[len(LISTENER_PREFIX) :]
         while "." in rest:
@@ -268,7 +272,7 @@ def base_setting(name: str) -> Setting | None:
 
 
 def _synonym_group(name: str) -> tuple[str, ...]:
-    for group in FAMILIES:
+    for group in SYNONYM_GROUPS:
         if name in group:
             return group if name != "log.flush.scheduler.interval.ms" else (name,)
     return (name,)

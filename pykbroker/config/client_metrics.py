@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from pykbroker.config.described import Described, Source, Synonym
-from pykbroker.config.overrides import described_names, invalid
+from pykbroker.config.config_entry import ConfigEntry, ConfigSource, ConfigSynonym
+from pykbroker.config.overrides import described_names, invalid_config
 from pykbroker.config.setting import Table
 from pykbroker.config.tables import client_metrics
 from pykbroker.errors import ApiError
@@ -24,28 +24,28 @@ MATCH_ATTRIBUTES = (
     "client_source_port",
 )
 """The client attributes that a `match` pattern can select by."""
-LONGEST_PATTERN = 1000
+MAX_PATTERN_CHARS = 1000
 
 
 def describe_client_metrics(
     overrides: Mapping[str, str], names: Iterable[str] | None = None
-) -> list[Described]:
+) -> list[ConfigEntry]:
     """Return a subscription's DescribeConfigs entries: all of them, or those in `names` if that is not empty."""
     return [_describe(overrides, name) for name in described_names(CLIENT_METRICS, overrides, names)]
 
 
-def _describe(overrides: Mapping[str, str], name: str) -> Described:
+def _describe(overrides: Mapping[str, str], name: str) -> ConfigEntry:
     """Describe one setting. As in Kafka, the default is not among the synonyms."""
     setting = CLIENT_METRICS[name]
-    value, source = setting.default or "", Source.DEFAULT
-    synonyms: tuple[Synonym, ...] = ()
+    value, source = setting.default or "", ConfigSource.DEFAULT
+    synonyms: tuple[ConfigSynonym, ...] = ()
     if name in overrides:
-        value, source = overrides[name], Source.CLIENT_METRICS
-        synonyms = (Synonym(name, value, source),)
-    return Described(name, value, source, synonyms, False, False, setting.type_code, setting.doc)
+        value, source = overrides[name], ConfigSource.CLIENT_METRICS
+        synonyms = (ConfigSynonym(name, value, source),)
+    return ConfigEntry(name, value, source, synonyms, False, False, setting.type_code, setting.doc)
 
 
-def patterns_of(match: str) -> Iterator[tuple[str, str]]:
+def parse_match(match: str) -> Iterator[tuple[str, str]]:
     """Yield the attribute and the pattern of each entry of `match`."""
     for row in filter(None, map(str.strip, match.split(","))):
         attribute, _, pattern = row.partition("=")
@@ -67,15 +67,15 @@ def check_client_metrics(configs: Mapping[str, str]) -> None:
         except ValueError as error:
             raise ApiError(
                 ErrorCode.INVALID_REQUEST,
-                f"Invalid value {setting.shown(value)} for configuration {name}: {error}",
+                f"Invalid value {setting.redact(value)} for configuration {name}: {error}",
             ) from None
-    for attribute, pattern in patterns_of(configs.get("match", "")):
+    for attribute, pattern in parse_match(configs.get("match", "")):
         if attribute not in MATCH_ATTRIBUTES or not pattern:
-            raise invalid(
+            raise invalid_config(
                 f"Illegal client matching pattern: {attribute}={pattern}; give NAME=PATTERN, where NAME is one of"
                 f" {', '.join(MATCH_ATTRIBUTES)}"
             )
-        if len(pattern) > LONGEST_PATTERN:
-            raise invalid(
-                f"A client matching pattern has {len(pattern)} characters; the limit is {LONGEST_PATTERN}"
+        if len(pattern) > MAX_PATTERN_CHARS:
+            raise invalid_config(
+                f"A client matching pattern has {len(pattern)} characters; the limit is {MAX_PATTERN_CHARS}"
             )

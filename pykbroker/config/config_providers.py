@@ -18,7 +18,7 @@ from collections.abc import Callable, Mapping
 from pykbroker.config.file_view import HOST_FILES, FileView
 from pykbroker.errors import ConfigError
 from pykbroker.text.paths import is_within
-from pykbroker.text.words import list_of
+from pykbroker.text.words import parse_list
 
 PROVIDERS = "config.providers"
 PACKAGE = "org.apache.kafka.common.config.provider."
@@ -28,12 +28,12 @@ Provider = Callable[[str, str], str | None]
 """Return the value for a path and a key, or None if there is none. May raise StartError or ValueError."""
 
 
-def resolved(
+def resolve_placeholders(
     values: Mapping[str, str], environ: Mapping[str, str], files: FileView = HOST_FILES
 ) -> dict[str, str]:
     """Return the settings with their placeholders replaced, or raise ConfigError or StartError."""
     providers = {
-        name: build_provider(name, values, environ, files) for name in list_of(values.get(PROVIDERS, ""))
+        name: build_provider(name, values, environ, files) for name in parse_list(values.get(PROVIDERS, ""))
     }
     return {
         name: value if name.startswith(PROVIDERS) or "${" not in value else substitute(name, value, providers)
@@ -52,7 +52,7 @@ def build_provider(
 
     def allowed_path(path: str) -> str:
         real, allowed = files.real_path(path), parameter("allowed.paths")
-        if allowed and not any(is_within(real, files.real_path(each)) for each in list_of(allowed)):
+        if allowed and not any(is_within(real, files.real_path(each)) for each in parse_list(allowed)):
             raise ValueError(f"{path} is not among {PROVIDERS}.{name}.param.allowed.paths")
         return real
 
@@ -65,9 +65,9 @@ def build_provider(
         return files.read_text(allowed_path(os.path.join(path, key)), f"${{{name}:...}}")
 
     def from_environment(_path: str, key: str) -> str | None:
-        from pykbroker.text.java_patterns import compiled
+        from pykbroker.text.java_patterns import compile_pattern
 
-        allowed = compiled(parameter("allowlist.pattern") or ".*")
+        allowed = compile_pattern(parameter("allowlist.pattern") or ".*")
         return environ.get(key) if allowed.fullmatch(key) else None
 
     built_in: dict[str, Provider] = {

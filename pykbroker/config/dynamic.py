@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from pykbroker.config.broker import BrokerConfig, base_setting
-from pykbroker.config.loading import check_one, check_together
+from pykbroker.config.loading import validate_config, validate_setting
 from pykbroker.errors import ConfigError
 
 # Kafka can change these at runtime. Here they need a restart, so AlterConfigs must not report success.
@@ -37,12 +37,12 @@ def is_dynamic(name: str) -> bool:
     return setting is None or (setting.dynamic and name not in STATIC_ONLY)
 
 
-def in_force(
-    static: BrokerConfig, own: Mapping[str, str], everyones: Mapping[str, str]
+def apply_dynamic(
+    static: BrokerConfig, per_broker: Mapping[str, str], cluster_wide: Mapping[str, str]
 ) -> tuple[BrokerConfig, list[ConfigError]]:
     """Apply the per-broker and cluster-wide dynamic settings. Return the result, and an error for each skipped value."""
-    stored = [DynamicValue(True, *each) for each in own.items()] + [
-        DynamicValue(False, *each) for each in everyones.items()
+    stored = [DynamicValue(True, *each) for each in per_broker.items()] + [
+        DynamicValue(False, *each) for each in cluster_wide.items()
     ]
     problems: list[ConfigError] = []
     valid = []
@@ -55,7 +55,7 @@ def in_force(
     config = with_stored(static, valid)
     try:
         if valid:
-            check_together(config)
+            validate_config(config)
     except ConfigError:
         config = with_stored(static, consistent_values(static, valid, problems))
     return config, problems
@@ -64,11 +64,11 @@ def in_force(
 def validate_value(stored: DynamicValue) -> None:
     if not is_dynamic(stored.name):
         setting = base_setting(stored.name)
-        value = stored.value if setting is None else setting.shown(stored.value)
+        value = stored.value if setting is None else setting.redact(stored.value)
         raise ConfigError(
             stored.name, value, "it cannot be changed dynamically; set it statically and restart"
         )
-    check_one(stored.name, stored.value, None)
+    validate_setting(stored.name, stored.value, None)
 
 
 def consistent_values(
@@ -78,7 +78,7 @@ def consistent_values(
     consistent: list[DynamicValue] = []
     for each in stored:
         try:
-            check_together(with_stored(static, [*consistent, each]))
+            validate_config(with_stored(static, [*consistent, each]))
             consistent.append(each)
         except ConfigError as error:
             problems.append(ConfigError(each.name, each.value, f"it conflicts with other settings: {error}"))

@@ -18,10 +18,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pykbroker.config import image_variables, key_store_variables, login_variables
+from pykbroker.config import image_variables, key_store_variables, sasl_variables
 from pykbroker.config.broker import BROKER, base_setting
 from pykbroker.config.file_view import HOST_FILES, FileView
-from pykbroker.config.written_lines import Line, copied
+from pykbroker.config.property_lines import PropertyLine, verbatim_line
 
 SKIPPED = {
     # The JVM and Kafka's start scripts
@@ -71,7 +71,7 @@ def server_properties(
     files: FileView = HOST_FILES,
     from_file: Mapping[str, str] = {},
     from_sets: Mapping[str, str] = {},
-) -> tuple[list[Line], list[str]]:
+) -> tuple[list[PropertyLine], list[str]]:
     """Return the lines of the server.properties and the names of the skipped variables, or raise StartError.
 
     `from_file` and `from_sets` are the settings of --config and --set, on which the meaning of some variables depends.
@@ -80,12 +80,12 @@ def server_properties(
     image_variables.reject_commands(variables)
     direct, skipped = _direct_settings(variables)
     configured = {**from_file, **{line.name: line.text for line in direct}, **from_sets}
-    secrets = key_store_variables.of_secrets(variables, files)
+    secrets = key_store_variables.secrets_settings(variables, files)
     lines = [
         *image_variables.derived_settings(variables),
-        *key_store_variables.of_bitnami(variables, files),
-        *login_variables.lines_of(variables, configured, files),
-        *(direct + secrets if key_store_variables.come_last(variables) else secrets + direct),
+        *key_store_variables.bitnami_settings(variables, files),
+        *sasl_variables.sasl_settings(variables, configured, files),
+        *(direct + secrets if key_store_variables.secrets_take_precedence(variables) else secrets + direct),
     ]
     return [line._replace(variable=sources.get(line.variable, line.variable)) for line in lines], skipped
 
@@ -112,7 +112,7 @@ def _read_file_variables(
     return variables, sources
 
 
-def _direct_settings(variables: Mapping[str, str]) -> tuple[list[Line], list[str]]:
+def _direct_settings(variables: Mapping[str, str]) -> tuple[list[PropertyLine], list[str]]:
     """Return the settings that variables name directly, and the names of the skipped variables."""
     mixed_case = {name.lower(): name for name in BROKER if not name.islower()}
     lines, skipped = [], []
@@ -122,7 +122,7 @@ def _direct_settings(variables: Mapping[str, str]) -> tuple[list[Line], list[str
             if name is None:
                 skipped.append(variable)
             else:
-                lines.append(copied(mixed_case.get(name, name), variables[variable], variable))
+                lines.append(verbatim_line(mixed_case.get(name, name), variables[variable], variable))
     return lines, skipped
 
 
@@ -130,8 +130,8 @@ def _has_own_reader(variable: str) -> bool:
     """Return whether another module translates this variable, so that its name is not a setting's name."""
     return (
         variable in image_variables.VARIABLES
-        or variable in login_variables.TAKEN
-        or key_store_variables.is_taken(variable)
+        or variable in sasl_variables.VARIABLES
+        or key_store_variables.is_tls_variable(variable)
     )
 
 

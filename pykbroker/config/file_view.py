@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from pykbroker.text.paths import path_of
+from pykbroker.text.paths import parse_path
 
 
 class FileView:
@@ -22,7 +22,7 @@ class FileView:
 
     def read_bytes(self, path: str) -> bytes:
         """Return the content of a file, or raise OSError or ValueError."""
-        with open(path_of(path), "rb") as file:
+        with open(parse_path(path), "rb") as file:
             return file.read()
 
     def read_text(self, path: str, named_by: str, code_page: str | None = None) -> str:

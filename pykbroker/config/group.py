@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from pykbroker.config.broker import BROKER, BrokerConfig
-from pykbroker.config.described import Described, Source, Synonym
-from pykbroker.config.overrides import described_names, invalid, parsed_override, without_nulls
+from pykbroker.config.config_entry import ConfigEntry, ConfigSource, ConfigSynonym
+from pykbroker.config.overrides import described_names, invalid_config, parse_override, reject_nulls
 from pykbroker.config.setting import Table
 from pykbroker.config.tables import per_group
 from pykbroker.config.values import render
 
-GROUP = Table(per_group.ROWS).with_rows_of(
-    BROKER, {name: f"group.{name}" for name in per_group.LIKE_BROKERS.split()}
+GROUP = Table(per_group.ROWS).with_synonyms(
+    BROKER, {name: f"group.{name}" for name in per_group.INHERITED.split()}
 )
 """Every group setting of Kafka 4.4.0."""
 
@@ -28,53 +28,55 @@ def broker_setting(name: str) -> str | None:
 
 def describe_group(
     broker: BrokerConfig, overrides: Mapping[str, str], names: Iterable[str] | None = None
-) -> list[Described]:
+) -> list[ConfigEntry]:
     """Return a group's DescribeConfigs entries: all of them, or those in `names` if that is not empty."""
     return [_describe(broker, overrides, name) for name in described_names(GROUP, overrides, names)]
 
 
-def _describe(broker: BrokerConfig, overrides: Mapping[str, str], name: str) -> Described:
+def _describe(broker: BrokerConfig, overrides: Mapping[str, str], name: str) -> ConfigEntry:
     """Describe one setting. As in Kafka 4.4.0, the group default is a synonym only if there is no broker setting."""
     setting, synonym = GROUP[name], broker_setting(name)
     if synonym is not None:
         value, synonyms = broker.value(synonym) or "", broker.synonyms(synonym)
     else:
         value = render(setting.parse(setting.default or "")) or ""
-        synonyms = (Synonym(name, value, Source.DEFAULT),)
+        synonyms = (ConfigSynonym(name, value, ConfigSource.DEFAULT),)
     if name in overrides:
         value = setting.canonical(overrides[name])
-        synonyms = (Synonym(name, value, Source.GROUP), *synonyms)
-    return Described(name, value, synonyms[0].source, synonyms, False, False, setting.type_code, setting.doc)
+        synonyms = (ConfigSynonym(name, value, ConfigSource.GROUP), *synonyms)
+    return ConfigEntry(
+        name, value, synonyms[0].source, synonyms, False, False, setting.type_code, setting.doc
+    )
 
 
-def checked_group_overrides(broker: BrokerConfig, configs: Mapping[str, str | None]) -> dict[str, str]:
+def validate_group_overrides(broker: BrokerConfig, configs: Mapping[str, str | None]) -> dict[str, str]:
     """Validate a group's overrides and return them for storage.
 
     Raises:
         ApiError: INVALID_CONFIG for an unknown name, a null, an invalid value, or a value outside the broker's limits,
             such as group.consumer.min.session.timeout.ms.
     """
-    overrides = without_nulls("group", configs)
+    overrides = reject_nulls("group", configs)
     for name, value in overrides.items():
         _check_override(broker, name, value)
     for kind in ("consumer", "share", "streams"):
         session = _integer(broker, overrides, f"{kind}.session.timeout.ms")
         heartbeat = _integer(broker, overrides, f"{kind}.heartbeat.interval.ms")
         if heartbeat >= session:
-            raise invalid(
+            raise invalid_config(
                 f"{kind}.heartbeat.interval.ms ({heartbeat}) must be below {kind}.session.timeout.ms ({session})"
             )
     return overrides
 
 
 def _check_override(broker: BrokerConfig, name: str, value: str) -> None:
-    parsed = parsed_override("group", GROUP, name, value)
+    parsed = parse_override("group", GROUP, name, value)
     kind, _, rest = name.replace(".num.", ".").partition(".")
     min_name, max_name = f"group.{kind}.min.{rest}", f"group.{kind}.max.{rest}"
     if min_name in BROKER and isinstance(parsed, int) and parsed < broker.integer(min_name):
-        raise invalid(f"{name} ({parsed}) is below {min_name} ({broker.integer(min_name)})")
+        raise invalid_config(f"{name} ({parsed}) is below {min_name} ({broker.integer(min_name)})")
     if max_name in BROKER and isinstance(parsed, int) and parsed > broker.integer(max_name):
-        raise invalid(f"{name} ({parsed}) is above {max_name} ({broker.integer(max_name)})")
+        raise invalid_config(f"{name} ({parsed}) is above {max_name} ({broker.integer(max_name)})")
 
 
 def _integer(broker: BrokerConfig, overrides: Mapping[str, str], name: str) -> int:

@@ -21,9 +21,9 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from pykbroker.config.listeners import ListenerAddress, parse_listeners
-from pykbroker.config.written_lines import Line, meant
+from pykbroker.config.property_lines import PropertyLine, escaped_line
 from pykbroker.errors import ConfigError
-from pykbroker.text.words import unquoted
+from pykbroker.text.words import strip_quotes
 
 CLUSTER_IDS = ("CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID")
 INITIAL_CONTROLLERS = ("KAFKA_INITIAL_CONTROLLERS", "KAFKA_CFG_INITIAL_CONTROLLERS")
@@ -69,21 +69,21 @@ LOOPBACK = ("localhost", "127.0.0.1", "::1")
 DEFAULT_PORT = "9092"
 
 
-def derived_settings(variables: Mapping[str, str]) -> list[Line]:
+def derived_settings(variables: Mapping[str, str]) -> list[PropertyLine]:
     """Return the settings that follow from `VARIABLES` and KAFKA_PORT, or raise ConfigError."""
 
     def value(variable: str) -> str:
-        return unquoted(variables.get(variable, ""))  # `docker run --env-file` keeps quotes.
+        return strip_quotes(variables.get(variable, ""))  # `docker run --env-file` keeps quotes.
 
     lines = []
     port = value("KAFKA_PORT")
     if port.isdecimal():
-        lines.append(meant("listeners", f"PLAINTEXT://:{port}", "KAFKA_PORT"))
+        lines.append(escaped_line("listeners", f"PLAINTEXT://:{port}", "KAFKA_PORT"))
     host = value("KAFKA_ADVERTISED_HOST_NAME")
     if host:
         port = value("KAFKA_ADVERTISED_PORT") or (port if port.isdecimal() else DEFAULT_PORT)
         lines.append(
-            meant("advertised.listeners", f"PLAINTEXT://{host}:{port}", "KAFKA_ADVERTISED_HOST_NAME")
+            escaped_line("advertised.listeners", f"PLAINTEXT://{host}:{port}", "KAFKA_ADVERTISED_HOST_NAME")
         )
     if value("KAFKA_CREATE_TOPICS"):
         separators = re.escape(value("KAFKA_CREATE_TOPICS_SEPARATOR"))
@@ -92,11 +92,13 @@ def derived_settings(variables: Mapping[str, str]) -> list[Line]:
             if ":" not in topic:
                 fix = f"{topic!r} is not NAME:PARTITIONS:REPLICAS, such as orders:3:1"
                 raise ConfigError("KAFKA_CREATE_TOPICS", ",".join(topics), fix)
-        lines.append(meant("pykbroker.create.topics", ",".join(topics), "KAFKA_CREATE_TOPICS"))
+        lines.append(escaped_line("pykbroker.create.topics", ",".join(topics), "KAFKA_CREATE_TOPICS"))
     lines += [
-        meant("controller.quorum.voters", value(name), name) for name in INITIAL_CONTROLLERS if value(name)
+        escaped_line("controller.quorum.voters", value(name), name)
+        for name in INITIAL_CONTROLLERS
+        if value(name)
     ]
-    lines += [meant("pykbroker.cluster.id", value(name), name) for name in CLUSTER_IDS if value(name)]
+    lines += [escaped_line("pykbroker.cluster.id", value(name), name) for name in CLUSTER_IDS if value(name)]
     return lines
 
 
@@ -111,7 +113,7 @@ def reject_commands(variables: Mapping[str, str]) -> None:
 
 def image_defaults(
     values: Mapping[str, str], origins: Mapping[str, str], environ: Mapping[str, str]
-) -> list[Line]:
+) -> list[PropertyLine]:
     """Return the images' defaults for listeners and log.dirs.
 
     `values` are the settings read from `environ`, and `origins` names the variable that each came from.
@@ -122,10 +124,12 @@ def image_defaults(
     with suppress(ConfigError):  # The validation of advertised.listeners reports this later.
         listeners = default_listeners(values.get(advertised), in_container)
         if listeners is not None:
-            lines.append(meant("listeners", listeners, origins.get(advertised, "a container's default")))
+            lines.append(
+                escaped_line("listeners", listeners, origins.get(advertised, "a container's default"))
+            )
     volume = next(filter(os.path.isdir, VOLUMES), None) if in_container else None
     if volume is not None:
-        lines.append(meant("log.dirs", VOLUMES[volume], f"the volume {volume}"))
+        lines.append(escaped_line("log.dirs", VOLUMES[volume], f"the volume {volume}"))
     return lines
 
 

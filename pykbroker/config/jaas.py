@@ -25,7 +25,7 @@ PLAIN_MODULE = "org.apache.kafka.common.security.plain.PlainLoginModule"
 SCRAM_MODULE = "org.apache.kafka.common.security.scram.ScramLoginModule"
 OAUTH_MODULE = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"
 
-UNREAD = "\0"
+UNUSABLE_FILE_MARK = "\0"
 """The separator in a placeholder for an unusable JAAS file: it precedes the path and then the reason.
 
 The error is deferred until a listener needs the configuration.
@@ -72,7 +72,7 @@ def parse_options(text: str) -> dict[str, str]:
     return options
 
 
-def quoted(text: str) -> str:
+def quote_value(text: str) -> str:
     """Quote and escape an option value."""
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
@@ -172,21 +172,21 @@ def _unescaped(found: re.Match[str]) -> str:
     return chr(int(symbol, 8)) if symbol[0] in "01234567" else CONTROL_ESCAPES.get(symbol, symbol)
 
 
-def unread_file(text: str) -> tuple[str, str] | None:
+def unusable_file(text: str) -> tuple[str, str] | None:
     """Return the path and the reason if `text` is the placeholder for an unusable JAAS file."""
-    if not text.startswith(UNREAD):
+    if not text.startswith(UNUSABLE_FILE_MARK):
         return None
-    _, path, reason = text.split(UNREAD)
+    _, path, reason = text.split(UNUSABLE_FILE_MARK)
     return path, reason
 
 
 def login_options(settings: ListenerSettings, module: str) -> dict[str, str]:
     """Return a login module's options from a listener's effective JAAS configuration, or raise ConfigError."""
     name = "sasl.jaas.config"
-    return options_of(settings.text(name), settings.name(name), module)
+    return module_options(settings.text(name), settings.name(name), module)
 
 
-def options_of(text: str | None, setting: str, module: str) -> dict[str, str]:
+def module_options(text: str | None, setting: str, module: str) -> dict[str, str]:
     """Return a login module's options, which are empty if the configuration does not list the module.
 
     Raises:
@@ -194,7 +194,7 @@ def options_of(text: str | None, setting: str, module: str) -> dict[str, str]:
     """
     if text is None or not text.strip():
         return {}
-    if (missing := unread_file(text)) is not None:
+    if (missing := unusable_file(text)) is not None:
         path, reason = missing
         fix = f"{reason}; SASL needs this JAAS file, so provide it or correct the JVM option"
         raise ConfigError("java.security.auth.login.config", path, fix)

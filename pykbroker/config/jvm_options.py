@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from pykbroker.config.file_view import FileView
-from pykbroker.text.words import unquoted
+from pykbroker.text.words import strip_quotes
 
 JAAS_PROPERTY = "java.security.auth.login.config"
 _PROPERTY = re.compile(r"""(?<![^\s"'])-D([^\s="']+)(?:=("[^"]*"|'[^']*'|[^\s"']*))?""")
@@ -15,15 +15,15 @@ def system_properties(options: str) -> dict[str, str]:
     """Return the properties that the options set. As in Java, the last value of a name wins."""
     # A second "=" before a JAAS file tells Java to read no other file.
     options = options.replace(f"{JAAS_PROPERTY}==", f"{JAAS_PROPERTY}=")
-    return {name: unquoted(value) for name, value in _PROPERTY.findall(options)}
+    return {name: strip_quotes(value) for name, value in _PROPERTY.findall(options)}
 
 
 def jaas_sections(path: str, files: FileView) -> list[str] | None:
     """Return the names of the sections in a JAAS file, or None if it cannot be read."""
     from pykbroker.config.jaas import parse_sections
-    from wire.saved_text import text_of
+    from wire.text_encoding import decode_text
 
     try:
-        return [*parse_sections(text_of(files.read_bytes(path), "latin-1"))]
+        return [*parse_sections(decode_text(files.read_bytes(path), "latin-1"))]
     except (OSError, ValueError):
         return None

@@ -8,8 +8,8 @@ from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.file_view import HOST_FILES, FileView
 from pykbroker.config.jvm_options import JAAS_PROPERTY, jaas_sections, system_properties
 from pykbroker.config.listener_settings import ListenerSettings
-from pykbroker.config.loading import controller_listeners_of, listeners_of
-from pykbroker.config.login_variables import JAVA_OPTIONS
+from pykbroker.config.loading import broker_listeners, get_controller_listeners
+from pykbroker.config.sasl_variables import JAVA_OPTIONS
 from pykbroker.errors import ConfigError
 
 _SECURITY_PREFIXES = (
@@ -46,7 +46,7 @@ def check_jvm_options(config: BrokerConfig, environ: Mapping[str, str], files: F
 
 
 def _tls_fix(name: str, config: BrokerConfig) -> str | None:
-    listeners = *listeners_of(config), *controller_listeners_of(config)
+    listeners = *broker_listeners(config), *get_controller_listeners(config)
     secured = [ListenerSettings(config, each.name) for each in listeners if each.protocol.endswith("SSL")]
     if name == "javax.net.ssl.trustStore":
         for settings in secured:

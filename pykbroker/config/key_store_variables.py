@@ -15,12 +15,12 @@ import re
 from collections.abc import Mapping
 
 from pykbroker.config.file_view import HOST_FILES, FileView
-from pykbroker.config.written_lines import Line, copied, meant
+from pykbroker.config.property_lines import PropertyLine, escaped_line, verbatim_line
 from pykbroker.errors import ConfigError
-from pykbroker.text.words import unquoted
+from pykbroker.text.words import strip_quotes
 
-SECRETS = "/etc/kafka/secrets"
-OF_SECRETS = {
+SECRETS_DIR = "/etc/kafka/secrets"
+SECRET_VARIABLES = {
     "KAFKA_SSL_KEYSTORE_FILENAME": "ssl.keystore.location",
     "KAFKA_SSL_KEYSTORE_CREDENTIALS": "ssl.keystore.password",
     "KAFKA_SSL_TRUSTSTORE_FILENAME": "ssl.truststore.location",
@@ -28,7 +28,7 @@ OF_SECRETS = {
     "KAFKA_SSL_KEY_CREDENTIALS": "ssl.key.password",
 }
 
-BITNAMI = (
+BITNAMI_PREFIXES = (
     "KAFKA_CFG_",
     "KAFKA_TLS_",
     "KAFKA_ZOOKEEPER_PROTOCOL",
@@ -47,7 +47,7 @@ BITNAMI_VARIABLES = {
     "KAFKA_ZOOKEEPER_TLS_TYPE": ("zookeeper.ssl.keystore.type", "zookeeper.ssl.truststore.type"),
 }
 ZOOKEEPER = "KAFKA_ZOOKEEPER_PROTOCOL"
-TAKEN = {
+VARIABLES = {
     *BITNAMI_VARIABLES,
     ZOOKEEPER,
     "KAFKA_ZOOKEEPER_PASSWORD",
@@ -65,7 +65,7 @@ MOUNTED_STORES = {
     "zookeeper.truststore.jks": "zookeeper.ssl.truststore.location",
     "zookeeper.truststore.pem": "zookeeper.ssl.truststore.location",
 }
-PLACES = (
+CERTIFICATE_DIRS = (
     "/opt/bitnami/kafka/config/certs",
     "/bitnami/kafka/config/certs",
     "/opt/bitnami/kafka/conf/certs",
@@ -76,8 +76,8 @@ PLACES = (
 STORE_SUFFIXES = "LOCATION", "KEY", "CERTIFICATE_CHAIN", "CERTIFICATES"
 
 
-def is_taken(variable: str) -> bool:
-    return variable in TAKEN or variable in OF_SECRETS or is_client_auth(variable)
+def is_tls_variable(variable: str) -> bool:
+    return variable in VARIABLES or variable in SECRET_VARIABLES or is_client_auth(variable)
 
 
 def is_client_auth(variable: str) -> bool:
@@ -97,66 +97,66 @@ def has_tls(variables: Mapping[str, str]) -> bool:
     return any(protocols.get(name, name).endswith("SSL") for name in names)
 
 
-def come_last(variables: Mapping[str, str]) -> bool:
+def secrets_take_precedence(variables: Mapping[str, str]) -> bool:
     """Return whether the files in /etc/kafka/secrets override variables such as KAFKA_SSL_KEYSTORE_LOCATION."""
     return "SSL://" in variables.get("KAFKA_ADVERTISED_LISTENERS", "")
 
 
-def of_secrets(variables: Mapping[str, str], files: FileView = HOST_FILES) -> list[Line]:
+def secrets_settings(variables: Mapping[str, str], files: FileView = HOST_FILES) -> list[PropertyLine]:
     """Return the settings for the files in /etc/kafka/secrets. As in the images, they count only with a TLS listener."""
-    if OF_SECRETS.keys().isdisjoint(variables) or not has_tls(variables):
+    if SECRET_VARIABLES.keys().isdisjoint(variables) or not has_tls(variables):
         return []
 
-    requests_certificates = unquoted(variables.get("KAFKA_SSL_CLIENT_AUTH", "none")) != "none"
+    requests_certificates = strip_quotes(variables.get("KAFKA_SSL_CLIENT_AUTH", "none")) != "none"
     lines = []
-    for variable, name in OF_SECRETS.items():
-        file = unquoted(variables.get(variable, ""))
-        path = os.path.join(SECRETS, file)
+    for variable, name in SECRET_VARIABLES.items():
+        file = strip_quotes(variables.get(variable, ""))
+        path = os.path.join(SECRETS_DIR, file)
         is_optional = "TRUSTSTORE" in variable and not requests_certificates
         if not file or (is_optional and not files.exists(path)):
             continue
         if not files.exists(path):
             raise ConfigError(variable, file, f"{path} does not exist; mount the file there, or set {name}")
         if name.endswith(".location"):
-            lines.append(meant(name, path, variable))
+            lines.append(escaped_line(name, path, variable))
         else:
-            lines.append(copied(name, files.read_text(path, variable).strip(), variable))
+            lines.append(verbatim_line(name, files.read_text(path, variable).strip(), variable))
     return lines
 
 
-def of_bitnami(variables: Mapping[str, str], files: FileView = HOST_FILES) -> list[Line]:
+def bitnami_settings(variables: Mapping[str, str], files: FileView = HOST_FILES) -> list[PropertyLine]:
     """Return the TLS settings of Bitnami's image, if any of its variables is set."""
-    if not any(variable.startswith(BITNAMI) for variable in variables):
+    if not any(variable.startswith(BITNAMI_PREFIXES) for variable in variables):
         return []
     lines = mounted_stores(variables, files)
     for variable, names in BITNAMI_VARIABLES.items():
         if variables.get(variable):
-            lines += [copied(name, variables[variable], variable) for name in names]
+            lines += [verbatim_line(name, variables[variable], variable) for name in names]
     for variable in sorted(filter(is_client_auth, variables)):
         listener = variable[len(TLS) : -len(CLIENT_AUTH)].rstrip("_").lower()
         if variables[variable]:
             name = f"listener.name.{listener}.ssl.client.auth" if listener else "ssl.client.auth"
-            lines.append(copied(name, variables[variable], variable))
+            lines.append(verbatim_line(name, variables[variable], variable))
     lines += zookeeper_settings(variables)
     has_truststore = any(
         line.name == "ssl.truststore.location" for line in lines
     ) or "TRUSTSTORE" in configured_stores(variables)
     if has_truststore and has_tls(variables) and "KAFKA_TLS_CLIENT_AUTH" not in variables:
-        lines.append(meant("ssl.client.auth", "required", "the default of Bitnami's image"))
+        lines.append(escaped_line("ssl.client.auth", "required", "the default of Bitnami's image"))
     return lines
 
 
-def zookeeper_settings(variables: Mapping[str, str]) -> list[Line]:
+def zookeeper_settings(variables: Mapping[str, str]) -> list[PropertyLine]:
     """Return the settings for the connection to ZooKeeper, or raise ConfigError if they ask for SASL."""
     protocol = variables.get(ZOOKEEPER, "")
     if "SASL" in protocol and (
         variables.get("KAFKA_CFG_ZOOKEEPER_CONNECT") or variables.get("KAFKA_ZOOKEEPER_CONNECT")
     ):
         raise ConfigError(ZOOKEEPER, protocol, "SASL to ZooKeeper is not supported; give PLAINTEXT or SSL")
-    lines = [meant("zookeeper.ssl.client.enable", "true", ZOOKEEPER)] if protocol == "SSL" else []
+    lines = [escaped_line("zookeeper.ssl.client.enable", "true", ZOOKEEPER)] if protocol == "SSL" else []
     verify = "KAFKA_ZOOKEEPER_TLS_VERIFY_HOSTNAME"
     if variables.get(verify, "true").lower() in ("false", "no", "0"):
-        lines.append(meant("zookeeper.ssl.endpoint.identification.algorithm", "", verify))
+        lines.append(escaped_line("zookeeper.ssl.endpoint.identification.algorithm", "", verify))
     return lines
 
 
@@ -167,14 +167,16 @@ def configured_stores(variables: Mapping[str, str]) -> set[str]:
     return {each for each in stores for part in STORE_SUFFIXES if f"KAFKA_SSL_{each}_{part}" in names}
 
 
-def mounted_stores(variables: Mapping[str, str], files: FileView) -> list[Line]:
+def mounted_stores(variables: Mapping[str, str], files: FileView) -> list[PropertyLine]:
     """Return the settings for the stores at Bitnami's default paths, except for stores that a variable configures."""
     lines = []
     for file, name in MOUNTED_STORES.items():
-        path = next(filter(files.is_file, (os.path.join(directory, file) for directory in PLACES)), None)
+        path = next(
+            filter(files.is_file, (os.path.join(directory, file) for directory in CERTIFICATE_DIRS)), None
+        )
         store = "KEYSTORE" if "keystore" in file else "TRUSTSTORE"
         if path is None or (file.startswith("kafka.") and store in configured_stores(variables)):
             continue
         value = path if name.endswith("location") else files.read_text(path, file).strip()
-        lines.append(meant(name, value, path))
+        lines.append(escaped_line(name, value, path))
     return lines

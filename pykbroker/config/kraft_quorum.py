@@ -13,10 +13,10 @@ from typing import NamedTuple
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.image_variables import LOOPBACK
 from pykbroker.config.listeners import ListenerAddress, parse_listeners
-from pykbroker.config.loading import controller_listeners_of, controller_names, controller_protocol
+from pykbroker.config.loading import controller_names, controller_protocol, get_controller_listeners
 from pykbroker.errors import ConfigError
-from pykbroker.text.addresses import address_of, bracketed
-from pykbroker.text.words import list_of
+from pykbroker.text.addresses import bracket_host, parse_host_port
+from pykbroker.text.words import parse_list
 
 VOTERS = "controller.quorum.voters"
 SERVERS = "controller.quorum.bootstrap.servers"
@@ -41,7 +41,7 @@ class Voter(NamedTuple):
     port: int
 
     def __str__(self) -> str:
-        return f"{bracketed(self.host)}:{self.port}"
+        return f"{bracket_host(self.host)}:{self.port}"
 
 
 class QuorumPlan(NamedTuple):
@@ -71,14 +71,14 @@ class QuorumPlan(NamedTuple):
         return self.server_id is not None and len(self.voters) > 1
 
 
-def place_of(
+def plan_quorum_role(
     config: BrokerConfig, in_a_container: bool = False, is_local: IsLocal = lambda bound, host: None
 ) -> QuorumPlan | None:
     """Return the node's plan, or None if it has no part in a quorum. Raise ConfigError if the settings contradict."""
     if config.text("zookeeper.connect"):
         return None
     roles = config.listing("process.roles")
-    listeners = controller_listeners_of(config)
+    listeners = get_controller_listeners(config)
     if config.listing(VOTERS):
         voters, own = _static_voters(config, roles)
     else:
@@ -111,14 +111,14 @@ def place_of(
 def parse_voters(setting: str, text: str) -> tuple[Voter, ...]:
     """Parse a list of ID@HOST:PORT, each with an optional :DIRECTORY_ID, and sort it by ID. Raise ConfigError."""
     voters = []
-    for entry in list_of(text):
+    for entry in parse_list(text):
         node_id, at, address = entry.partition("@")
         if address.rpartition("]")[2].count(":") == 2:
             address = address.rpartition(":")[0]
         try:
             if not at or not node_id.isdecimal():
                 raise ValueError
-            voters.append(Voter(int(node_id), *address_of(address)))
+            voters.append(Voter(int(node_id), *parse_host_port(address)))
         except ValueError:
             raise ConfigError(
                 setting, text, f"{entry!r} is not ID@HOST:PORT, such as 0@kafka-0:9093"
@@ -155,7 +155,9 @@ def _bootstrap_voters(
     text = config.value(SERVERS) or ""
     try:
         # Kafka allows a listener name before each address.
-        found = [Voter(None, *address_of(each.rpartition("://")[2])) for each in list_of(text, ",; \t")]
+        found = [
+            Voter(None, *parse_host_port(each.rpartition("://")[2])) for each in parse_list(text, ",; \t")
+        ]
         voters = tuple(sorted({_sort_key(each): each for each in found}.values(), key=_sort_key))
         own = [] if roles == ["broker"] else _find_own(config, voters, listeners, is_local)
     except ValueError as error:

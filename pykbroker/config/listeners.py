@@ -10,8 +10,8 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from pykbroker.errors import ConfigError
-from pykbroker.text.addresses import bracketed, split_address
-from pykbroker.text.words import list_of
+from pykbroker.text.addresses import bracket_host, split_address
+from pykbroker.text.words import parse_list
 
 PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 
@@ -28,12 +28,12 @@ class ListenerAddress(NamedTuple):
     protocol: str = "PLAINTEXT"
 
     def __str__(self) -> str:
-        return f"{self.name}://{bracketed(self.host)}:{self.port}"
+        return f"{self.name}://{bracket_host(self.host)}:{self.port}"
 
 
 def parse_listeners(setting: str, text: str) -> tuple[ListenerAddress, ...]:
     """Parse a comma-separated list of listeners, or raise ConfigError."""
-    found = tuple(_parse_listener(setting, text, part) for part in list_of(text))
+    found = tuple(_parse_listener(setting, text, part) for part in parse_list(text))
     if not found:
         raise ConfigError(
             setting, text, "no listener; give NAME://HOST:PORT, such as PLAINTEXT://127.0.0.1:9092"
@@ -61,7 +61,7 @@ def _parse_listener(setting: str, text: str, part: str) -> ListenerAddress:
 def parse_protocol_map(setting: str, text: str) -> dict[str, str]:
     """Return the security protocol of each listener name, or raise ConfigError."""
     found: dict[str, str] = {}
-    for part in list_of(text):
+    for part in parse_list(text):
         name, colon, protocol = (piece.strip() for piece in part.rpartition(":"))
         if not colon or not name or protocol.upper() not in PROTOCOLS:
             fix = f"{part!r} is not NAME:PROTOCOL; protocols are {', '.join(PROTOCOLS)}"
@@ -70,6 +70,6 @@ def parse_protocol_map(setting: str, text: str) -> dict[str, str]:
     return found
 
 
-def protocol_of(name: str, protocols: dict[str, str]) -> str | None:
+def security_protocol(name: str, protocols: dict[str, str]) -> str | None:
     """Return a listener's security protocol, or None if it is not defined."""
     return protocols.get(name) or (name if name in PROTOCOLS else None)

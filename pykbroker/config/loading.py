@@ -17,21 +17,25 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.config import paths as data_paths
-from pykbroker.config.authorizer import authorizer_of, missing_authorizer_warnings
+from pykbroker.config.authorizer import authorizer_settings, missing_authorizer_warnings
 from pykbroker.config.broker import BROKER, LISTENER_PREFIX, BrokerConfig, base_setting
-from pykbroker.config.described import Source
+from pykbroker.config.config_entry import ConfigSource
 from pykbroker.config.file_view import HOST_FILES, FileView
-from pykbroker.config.given import by_kafkas_names, is_provided, value_of
-from pykbroker.config.listeners import ListenerAddress, parse_listeners, parse_protocol_map, protocol_of
+from pykbroker.config.listeners import ListenerAddress, parse_listeners, parse_protocol_map, security_protocol
+from pykbroker.config.normalization import has_placeholder, normalize_value, with_canonical_names
 from pykbroker.config.paths import DataPaths
-from pykbroker.config.refused_settings import refuse, refuse_protection, served_listeners
-from pykbroker.config.start_notes import Notes, collect
+from pykbroker.config.refused_settings import (
+    parse_broker_listeners,
+    reject_unsupported,
+    reject_unsupported_security,
+)
+from pykbroker.config.startup_notes import StartupNotes, collect_notes
 from pykbroker.errors import ConfigError, ExitCode, StartError
 from pykbroker.text.addresses import split_address
-from pykbroker.text.words import list_of
+from pykbroker.text.words import parse_list
 
 if TYPE_CHECKING:
-    from pykbroker.config.written_lines import Line
+    from pykbroker.config.property_lines import PropertyLine
 
 MOUNTED_FILES = "/mnt/shared/config/server.properties", "/bitnami/kafka/config/server.properties"
 """The files that Apache's and Bitnami's images read by default. With Bitnami's, KAFKA_* variables are ignored."""
@@ -40,7 +44,7 @@ _SECURITY_WORDS = ("ssl.", "sasl.", "listener.name", "password.encoder.")
 _ALIASES = (("broker.id", "node.id"), ("log.dirs", "log.dir"))
 
 
-class Options(NamedTuple):
+class NamedOptions(NamedTuple):
     """The named options of `pykbroker serve`. An option that was not given is None."""
 
     listen: str | None = None
@@ -55,7 +59,7 @@ class LoadedSettings(NamedTuple):
 
     config: BrokerConfig
     paths: DataPaths
-    notes: Notes
+    notes: StartupNotes
     origins: Mapping[str, str]
 
 
@@ -70,7 +74,7 @@ def load(
     file: str | None = None,
     environ: Mapping[str, str] | None = None,
     sets: Sequence[str] = (),
-    options: Options | None = None,
+    options: NamedOptions | None = None,
     files: FileView = HOST_FILES,
 ) -> LoadedSettings:
     """Load and validate the settings, or raise ConfigError or StartError.
@@ -80,7 +84,7 @@ def load(
         sets: The arguments of --set, each NAME=VALUE.
         files: The file system from which to read `file` and the files that settings name.
     """
-    options = options or Options()
+    options = options or NamedOptions()
     warnings: list[str] = []
     if file is None and environ is not None:
         file = next(filter(files.is_file, MOUNTED_FILES), None)
@@ -95,22 +99,22 @@ def load(
     )
     layers = [fallbacks, from_file, from_environ, from_sets, options_layer(options)]
     merged = merge(layers)
-    with told_from(merged.origins):
+    with report_origin(merged.origins):
         values = merged.values
         if values.get("config.providers"):
-            from pykbroker.config.config_providers import resolved  # Rarely needed.
+            from pykbroker.config.config_providers import resolve_placeholders  # Rarely needed.
 
-            values = resolved(values, environ or {}, files)
-        for name in [name for name, value in merged.values.items() if is_provided(value)]:
+            values = resolve_placeholders(values, environ or {}, files)
+        for name in [name for name, value in merged.values.items() if has_placeholder(value)]:
             origin = merged.origins.get(name, name)
-            values[name] = value_of(name, values[name], origin, is_filled=True)
+            values[name] = normalize_value(name, values[name], origin, is_resolved=True)
         if any(name.startswith(LISTENER_PREFIX) for name in values):
-            from pykbroker.config.listener_places import place  # Rarely needed.
+            from pykbroker.config.listener_prefixes import resolve_listener_prefixes  # Rarely needed.
 
-            values = place(values, merged.origins)
-        config = checked(values, merged.origins)
-        controllers = controller_listeners_of(config)
-        notes = collect(values, merged.origins, skipped, [each.name for each in controllers])
+            values = resolve_listener_prefixes(values, merged.origins)
+        config = validate_settings(values, merged.origins)
+        controllers = get_controller_listeners(config)
+        notes = collect_notes(values, merged.origins, skipped, [each.name for each in controllers])
         warnings += [*notes.warnings, *missing_authorizer_warnings(values)]
         if options.listen is not None:
             warnings += check_replaced_listeners(merge(layers[:-1]), options.listen, config)
@@ -133,10 +137,10 @@ def file_layer(path: str | None, files: FileView = HOST_FILES) -> Layer:
 
     text = files.read_text(path, "--config", "latin-1")  # Java reads properties files as Latin-1.
     try:
-        given = by_kafkas_names(parse_properties(text))
+        given = with_canonical_names(parse_properties(text))
     except ValueError as error:
         raise StartError(f"--config {path}: {error}", ExitCode.CONFIG) from None
-    values = {name: value_of(name, value, path) for name, value in given.items()}
+    values = {name: normalize_value(name, value, path) for name, value in given.items()}
     return Layer(values, dict.fromkeys(values, path))
 
 
@@ -151,7 +155,7 @@ def environ_layers(
         return Layer({}, {}), Layer({}, {}), []
     from pykbroker.config import image_variables  # Not needed without such variables.
     from pykbroker.config.environ import server_properties
-    from pykbroker.config.login_variables import JAAS_FILES
+    from pykbroker.config.sasl_variables import JAAS_FILES
 
     lines, skipped = server_properties(environ, files, from_file, from_sets)
     found = lines_layer(lines)
@@ -171,11 +175,13 @@ def has_jvm_properties(environ: Mapping[str, str]) -> bool:
     return any(name.endswith(_JVM_SUFFIXES) and "-D" in environ[name] for name in environ)
 
 
-def lines_layer(lines: Iterable[Line]) -> Layer:
-    from pykbroker.config.written_lines import read
+def lines_layer(lines: Iterable[PropertyLine]) -> Layer:
+    from pykbroker.config.property_lines import parse_lines
 
-    values, variables = read(lines)
-    return Layer({name: value_of(name, text, variables[name]) for name, text in values.items()}, variables)
+    values, variables = parse_lines(lines)
+    return Layer(
+        {name: normalize_value(name, text, variables[name]) for name, text in values.items()}, variables
+    )
 
 
 def sets_layer(sets: Iterable[str]) -> Layer:
@@ -185,18 +191,20 @@ def sets_layer(sets: Iterable[str]) -> Layer:
         if not equals or not name.strip():
             raise ConfigError("--set", text, "not name=value; give for example --set num.partitions=3")
         given[name.strip()] = value
-    values = {name: value_of(name, value, "--set") for name, value in by_kafkas_names(given).items()}
+    values = {
+        name: normalize_value(name, value, "--set") for name, value in with_canonical_names(given).items()
+    }
     return Layer(values, dict.fromkeys(values, "--set"))
 
 
-def options_layer(options: Options) -> Layer:
+def options_layer(options: NamedOptions) -> Layer:
     """Translate the named options into settings."""
     listen, data_dir = options.listen, options.data_dir
     if data_dir == "":
         raise ConfigError("--data-dir", "", "empty; give a directory")
     given = {
-        "listeners": ("--listen", None if listen is None else str(listener_of(listen))),
-        "log.dirs": ("--data-dir", data_dir and data_paths.of_data_dir(data_dir).log_dirs[0]),
+        "listeners": ("--listen", None if listen is None else str(parse_listen_option(listen))),
+        "log.dirs": ("--data-dir", data_dir and data_paths.from_data_dir(data_dir).log_dirs[0]),
         "broker.id": ("--broker-id", options.broker_id),
         "zookeeper.connect": ("--zookeeper", options.zookeeper),
         "pykbroker.metrics.listen": ("--metrics", options.metrics),
@@ -205,7 +213,7 @@ def options_layer(options: Options) -> Layer:
     return Layer(values, {name: given[name][0] for name in values})
 
 
-def listener_of(listen: str) -> ListenerAddress:
+def parse_listen_option(listen: str) -> ListenerAddress:
     """Parse `--listen [NAME://]HOST:PORT`, or raise ConfigError."""
     name, colons, rest = listen.partition("://")
     address = split_address(rest if colons else listen)
@@ -262,13 +270,13 @@ def _unify_broker_id(values: dict[str, str]) -> None:
 # --- checks ------------------------------------------------------------------------------------------------------
 
 
-def checked(values: Mapping[str, str], origins: Mapping[str, str]) -> BrokerConfig:
+def validate_settings(values: Mapping[str, str], origins: Mapping[str, str]) -> BrokerConfig:
     """Validate the settings and build the config, or raise ConfigError."""
-    refuse_protection(values, origins)
+    reject_unsupported_security(values, origins)
     for name, value in values.items():
-        check_one(name, value, origins.get(name), values)
+        validate_setting(name, value, origins.get(name), values)
     config = BrokerConfig(values)
-    check_together(config)
+    validate_config(config)
     return config
 
 
@@ -289,7 +297,7 @@ def check_replaced_listeners(earlier: Layer, listen: str, config: BrokerConfig) 
     Raises:
         ConfigError: All client listeners were secured, and --listen names no protocol, so it would remove their security.
     """
-    text, name = earlier.values.get("listeners", ""), listener_of(listen).name
+    text, name = earlier.values.get("listeners", ""), parse_listen_option(listen).name
     try:
         replaced = parse_listeners("listeners", text) if text else ()
     except ConfigError:  # It is not used, so it need not be valid.
@@ -313,21 +321,21 @@ def check_replaced_listeners(earlier: Layer, listen: str, config: BrokerConfig) 
     return [f"--listen {listen} replaces {given}"] if is_bound or (secured and name not in secured) else []
 
 
-def check_one(name: str, value: str, origin: str | None, given: Container[str] = ()) -> None:
+def validate_setting(name: str, value: str, origin: str | None, given: Container[str] = ()) -> None:
     """Raise ConfigError if a value is invalid or unsupported. `given` holds the names of all given settings."""
-    with told_from({} if origin is None else {name: origin}):
-        refuse(name, value, given)
+    with report_origin({} if origin is None else {name: origin}):
+        reject_unsupported(name, value, given)
         setting = base_setting(name)
         if setting is None or (not value.strip() and setting.default in (None, "")):
             return
         try:
             setting.parse(value)
         except ValueError as error:
-            raise ConfigError(name, setting.shown(value), str(error)) from None
+            raise ConfigError(name, setting.redact(value), str(error)) from None
 
 
 @contextmanager
-def told_from(origins: Mapping[str, str]) -> Iterator[None]:
+def report_origin(origins: Mapping[str, str]) -> Iterator[None]:
     """Add the setting's origin to a ConfigError, unless it is the command line."""
     try:
         yield
@@ -338,10 +346,10 @@ def told_from(origins: Mapping[str, str]) -> Iterator[None]:
         raise ConfigError(error.setting, error.value, f"{error.fix} (from {origin})") from None
 
 
-def check_together(config: BrokerConfig) -> None:
+def validate_config(config: BrokerConfig) -> None:
     """Validate the constraints between settings, or raise ConfigError."""
-    listeners = listeners_of(config)
-    advertised = advertised_of(config)
+    listeners = broker_listeners(config)
+    advertised = advertised_listeners(config)
     names = {listener.name for listener in listeners}
     for listener in advertised or ():
         if listener.name not in names:
@@ -351,7 +359,7 @@ def check_together(config: BrokerConfig) -> None:
             fix = "clients cannot connect to a wildcard address; give a host, or none for this machine's name"
             raise ConfigError("advertised.listeners", config.value("advertised.listeners"), fix)
     inter_broker = config.text("inter.broker.listener.name")
-    if inter_broker and inter_broker.upper() not in names and not is_a_controller_alone(config):
+    if inter_broker and inter_broker.upper() not in names and not is_controller_only(config):
         fix = f"not among listeners ({', '.join(sorted(names))}); give one of them"
         raise ConfigError("inter.broker.listener.name", inter_broker, fix)
     for name in ("log.retention.ms", "log.retention.minutes", "log.retention.hours"):
@@ -373,7 +381,7 @@ def check_together(config: BrokerConfig) -> None:
         )
     queued = config.integer("queued.max.request.bytes")
     max_request = config.integer("socket.request.max.bytes")
-    if 0 < queued < max_request and config.source("queued.max.request.bytes") is not Source.DEFAULT:
+    if 0 < queued < max_request and config.source("queued.max.request.bytes") is not ConfigSource.DEFAULT:
         raise ConfigError(
             "queued.max.request.bytes",
             queued,
@@ -381,7 +389,7 @@ def check_together(config: BrokerConfig) -> None:
         )
     check_cluster_id(config)
     check_reachable(config)
-    authorizer_of(config)
+    authorizer_settings(config)
     if not config.number("log.cleaner.io.max.bytes.per.second") > 0:
         name = "log.cleaner.io.max.bytes.per.second"
         raise ConfigError(name, config.value(name), "compaction would never end; give more than 0")
@@ -421,37 +429,37 @@ def _check_order(config: BrokerConfig, min_name: str, max_name: str) -> None:
 # --- derived values
 
 
-def listeners_of(config: BrokerConfig) -> tuple[ListenerAddress, ...]:
+def broker_listeners(config: BrokerConfig) -> tuple[ListenerAddress, ...]:
     """Return the listeners for clients and brokers, without the controller listeners. Raise ConfigError."""
-    if is_a_controller_alone(config):
+    if is_controller_only(config):
         return ()
-    return served_listeners(
+    return parse_broker_listeners(
         config.value("listeners") or "",
         config.value("listener.security.protocol.map") or "",
         controller_names(config),
     )
 
 
-def protocol_on(config: BrokerConfig, listener: str) -> str:
+def listener_protocol(config: BrokerConfig, listener: str) -> str:
     """Return the security.protocol that a client needs on a listener."""
-    return next((each.protocol for each in listeners_of(config) if each.name == listener), "PLAINTEXT")
+    return next((each.protocol for each in broker_listeners(config) if each.name == listener), "PLAINTEXT")
 
 
-def advertised_of(config: BrokerConfig) -> tuple[ListenerAddress, ...] | None:
+def advertised_listeners(config: BrokerConfig) -> tuple[ListenerAddress, ...] | None:
     """Return the advertised listeners, or None if they are not set and each client gets the address that it connected to."""
     text = config.value("advertised.listeners")
-    if not text or is_a_controller_alone(config):
+    if not text or is_controller_only(config):
         return None
     protocols = config.value("listener.security.protocol.map") or ""
-    return served_listeners(text, protocols, controller_names(config), "advertised.listeners")
+    return parse_broker_listeners(text, protocols, controller_names(config), "advertised.listeners")
 
 
-def is_a_controller_alone(config: BrokerConfig) -> bool:
+def is_controller_only(config: BrokerConfig) -> bool:
     """Return whether the node is only a controller. Such a node may still be given the brokers' settings."""
     return config.listing("process.roles") == ["controller"]
 
 
-def controller_listeners_of(config: BrokerConfig) -> tuple[ListenerAddress, ...]:
+def get_controller_listeners(config: BrokerConfig) -> tuple[ListenerAddress, ...]:
     """Return the controller listeners in `listeners`, each with its security protocol. Raise ConfigError."""
     names = controller_names(config)
     listeners = parse_listeners("listeners", config.value("listeners") or "")
@@ -465,7 +473,9 @@ def controller_listeners_of(config: BrokerConfig) -> tuple[ListenerAddress, ...]
 def controller_protocol(config: BrokerConfig, listener: str) -> str:
     """Return the security protocol of a controller listener, which is PLAINTEXT unless the settings name another."""
     setting = "listener.security.protocol.map"
-    return protocol_of(listener, parse_protocol_map(setting, config.value(setting) or "")) or "PLAINTEXT"
+    return (
+        security_protocol(listener, parse_protocol_map(setting, config.value(setting) or "")) or "PLAINTEXT"
+    )
 
 
 def controller_names(config: BrokerConfig) -> set[str]:
@@ -477,7 +487,7 @@ def connection_overrides(config: BrokerConfig) -> dict[str, int]:
     """Parse max.connections.per.ip.overrides into a limit per host, or raise ConfigError."""
     name = "max.connections.per.ip.overrides"
     found: dict[str, int] = {}
-    for part in list_of(config.text(name) or ""):
+    for part in parse_list(config.text(name) or ""):
         host, _, count = part.rpartition(":")
         if not host or not (count.isascii() and count.isdigit()):
             raise ConfigError(
@@ -487,10 +497,10 @@ def connection_overrides(config: BrokerConfig) -> dict[str, int]:
     return found
 
 
-def resolve_data_paths(config: BrokerConfig, options: Options) -> DataPaths:
+def resolve_data_paths(config: BrokerConfig, options: NamedOptions) -> DataPaths:
     if options.data_dir is not None:
-        return data_paths.of_data_dir(options.data_dir)
+        return data_paths.from_data_dir(options.data_dir)
     for name in ("log.dirs", "log.dir"):
         if config.is_set(name):
-            return data_paths.of_log_dirs(name, config.listing(name))
-    return data_paths.of_data_dir("pykbroker-data")
+            return data_paths.from_log_dirs(name, config.listing(name))
+    return data_paths.from_data_dir("pykbroker-data")

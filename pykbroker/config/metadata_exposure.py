@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from pykbroker.config.authorizer import authorizer_of
+from pykbroker.config.authorizer import authorizer_settings
 from pykbroker.config.broker import LISTENER_PREFIX, BrokerConfig
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.listeners import ListenerAddress
-from pykbroker.config.loading import listeners_of
+from pykbroker.config.loading import broker_listeners
 
 EXPOSED = "can read and change all cluster metadata, including SCRAM credentials and ACLs"
 
@@ -37,10 +37,10 @@ def exposure_warnings(
 
 
 def asks_for_security(config: BrokerConfig, controller_listeners: Sequence[ListenerAddress] = ()) -> bool:
-    listeners = *listeners_of(config), *controller_listeners
+    listeners = *broker_listeners(config), *controller_listeners
     prefixes = tuple(f"{LISTENER_PREFIX}{each.name.lower()}." for each in controller_listeners)
     return (
-        authorizer_of(config) is not None
+        authorizer_settings(config) is not None
         or config.is_set("sasl.mechanism.controller.protocol")
         or any(each.protocol != "PLAINTEXT" for each in listeners)
         or any(name.startswith(prefixes) and (".ssl." in name or ".sasl." in name) for name in config.given)
@@ -50,5 +50,5 @@ def asks_for_security(config: BrokerConfig, controller_listeners: Sequence[Liste
 def _accepts_anonymous(config: BrokerConfig, listener: ListenerAddress) -> bool:
     if ListenerSettings(config, listener.name).text("ssl.client.auth") == "required":
         return False
-    authorizer = authorizer_of(config)
+    authorizer = authorizer_settings(config)
     return authorizer is None or authorizer.is_open or "User:ANONYMOUS" in authorizer.super_users

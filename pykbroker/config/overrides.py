@@ -20,25 +20,27 @@ def described_names(table: Table, overrides: Mapping[str, str], names: Iterable[
     ]
 
 
-def without_nulls(kind: str, configs: Mapping[str, str | None]) -> dict[str, str]:
+def reject_nulls(kind: str, configs: Mapping[str, str | None]) -> dict[str, str]:
     """Reject null values. `kind` is "topic" or "group"."""
     nulls = [name for name, value in configs.items() if value is None]
     if nulls:
-        raise invalid(f"Null value not supported for {kind} configs: " + ",".join(nulls))
+        raise invalid_config(f"Null value not supported for {kind} configs: " + ",".join(nulls))
     return {name: value for name, value in configs.items() if value is not None}
 
 
-def parsed_override(kind: str, table: Table, name: str, value: str) -> Value:
+def parse_override(kind: str, table: Table, name: str, value: str) -> Value:
     """Parse a value, rejecting unknown names and invalid values."""
     setting = table.get(name)
     if setting is None:
-        near = table.nearest(name)
-        raise invalid(f"Unknown {kind} config name: {name}" + (f" (nearest: {near})" if near else ""))
+        near = table.closest_name(name)
+        raise invalid_config(f"Unknown {kind} config name: {name}" + (f" (nearest: {near})" if near else ""))
     try:
         return setting.parse(value)
     except ValueError as error:
-        raise invalid(f"Invalid value {setting.shown(value)} for configuration {name}: {error}") from None
+        raise invalid_config(
+            f"Invalid value {setting.redact(value)} for configuration {name}: {error}"
+        ) from None
 
 
-def invalid(message: str) -> ApiError:
+def invalid_config(message: str) -> ApiError:
     return ApiError(ErrorCode.INVALID_CONFIG, message)

@@ -11,7 +11,7 @@ import os
 from typing import NamedTuple
 
 from pykbroker.errors import ConfigError
-from pykbroker.text.paths import is_within, path_of
+from pykbroker.text.paths import is_within, parse_path
 
 
 class DataPaths(NamedTuple):
@@ -21,16 +21,16 @@ class DataPaths(NamedTuple):
     store_dir: str
 
 
-def of_data_dir(data_dir: str) -> DataPaths:
+def from_data_dir(data_dir: str) -> DataPaths:
     """Return the layout for --data-dir, or raise ConfigError."""
     try:
-        root = os.path.abspath(path_of(data_dir))
+        root = os.path.abspath(parse_path(data_dir))
     except ValueError as error:
         raise ConfigError("--data-dir", data_dir, str(error)) from None
     return DataPaths((os.path.join(root, "log"),), os.path.join(root, "zk"))
 
 
-def of_log_dirs(setting: str, log_dirs: list[str]) -> DataPaths:
+def from_log_dirs(setting: str, log_dirs: list[str]) -> DataPaths:
     """Return the layout for log.dirs or log.dir, or raise ConfigError."""
     text = ",".join(log_dirs)
     if not log_dirs or not all(log_dirs):

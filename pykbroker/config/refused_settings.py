@@ -9,19 +9,19 @@ from __future__ import annotations
 
 from collections.abc import Container, Mapping
 
-from pykbroker.config import kafkas_classes
+from pykbroker.config import builtin_classes
 from pykbroker.config.broker import base_setting
-from pykbroker.config.listeners import ListenerAddress, parse_listeners, parse_protocol_map, protocol_of
-from pykbroker.config.setting import REFUSALS
+from pykbroker.config.listeners import ListenerAddress, parse_listeners, parse_protocol_map, security_protocol
+from pykbroker.config.setting import REFUSAL_REASONS
 from pykbroker.errors import ConfigError
-from pykbroker.text.words import nearest
+from pykbroker.text.words import closest_name
 
 ACCESS_SETTINGS = ("authorizer.class.name", "listener.security.protocol.map", "ssl.client.auth")
 """The settings whose misspelling would leave the broker open."""
 FOREIGN_PREFIXES = ("rsm.config.", "rlmm.config.", "config.providers.", "confluent.", "metrics.context.")
 """The prefixes of settings that belong to plugins and other distributions."""
 
-OF_CONNECTIONS = (
+CONNECTION_SETTINGS = (
     "max.connections",
     "max.connection.creation.rate",
     "connections.max.reauth.ms",
@@ -39,16 +39,16 @@ def closest_access_setting(name: str) -> str | None:
         return None
     words = {each.replace(".", ""): each for each in ACCESS_SETTINGS}
     letters = "".join(filter(str.isalnum, name.lower()))
-    found = next((each for each in words if each in letters), None) or nearest(letters, words, 0.85)
+    found = next((each for each in words if each in letters), None) or closest_name(letters, words, 0.85)
     return None if found is None else words[found]
 
 
 def is_read_per_listener(name: str) -> bool:
     """Return whether a listener can have its own value of this setting (listener_settings.py)."""
-    return name.startswith(("ssl.", "sasl.")) or name in OF_CONNECTIONS
+    return name.startswith(("ssl.", "sasl.")) or name in CONNECTION_SETTINGS
 
 
-def refuse(name: str, value: str, given: Container[str]) -> None:
+def reject_unsupported(name: str, value: str, given: Container[str]) -> None:
     """Raise ConfigError if the setting must not have this value. `given` holds the names of all given settings."""
     setting = base_setting(name)
     if setting is None:
@@ -61,38 +61,43 @@ def refuse(name: str, value: str, given: Container[str]) -> None:
                 name, value, f"unknown setting, so access would not be restricted; write {correct}"
             )
         return
-    why = refusal(name, value)
+    why = refusal_reason(name, value)
     if why is not None:
-        supported = kafkas_classes.SERVED.get(setting.name, ())
+        supported = builtin_classes.SUPPORTED_CLASSES.get(setting.name, ())
         fix = f"remove it, or give {supported[0]}" if supported else "remove it"
-        raise ConfigError(name, setting.shown(value), f"it {REFUSALS[why]}; {fix}")
+        raise ConfigError(name, setting.redact(value), f"it {REFUSAL_REASONS[why]}; {fix}")
 
 
-def refuse_protection(values: Mapping[str, str], origins: Mapping[str, str]) -> None:
+def reject_unsupported_security(values: Mapping[str, str], origins: Mapping[str, str]) -> None:
     """Raise one ConfigError that names all unsupported security settings, because they usually come in groups."""
-    names = [name for name, value in values.items() if refusal(name, value) == "security"]
+    names = [name for name, value in values.items() if refusal_reason(name, value) == "security"]
     if len(names) > 1:
         sources = [origins.get(name, "") for name in names]
         first, *others = [
             variable if variable.startswith("KAFKA_") else name
             for name, variable in zip(names, sources, strict=True)
         ]
-        fix = f"{first} {REFUSALS['security']}; remove it, and for the same reason {', '.join(others)}"
+        fix = f"{first} {REFUSAL_REASONS['security']}; remove it, and for the same reason {', '.join(others)}"
         setting = base_setting(names[0])
         value = values[names[0]]
-        raise ConfigError(names[0], value if setting is None else setting.shown(value), fix)
+        raise ConfigError(names[0], value if setting is None else setting.redact(value), fix)
 
 
-def refusal(name: str, value: str) -> str | None:
+def refusal_reason(name: str, value: str) -> str | None:
     """Return the key in `REFUSAL_REASONS` that applies to this value, or None if it is allowed."""
     setting = base_setting(name)
     if setting is None or setting.handling != "refused":
         return None
-    harmless = "", setting.default, setting.kafka_default, *kafkas_classes.SERVED.get(setting.name, ())
-    return None if value.strip() in harmless else setting.why
+    harmless = (
+        "",
+        setting.default,
+        setting.kafka_default,
+        *builtin_classes.SUPPORTED_CLASSES.get(setting.name, ()),
+    )
+    return None if value.strip() in harmless else setting.reason
 
 
-def served_listeners(
+def parse_broker_listeners(
     listeners: str, protocol_map: str, controller_names: Container[str], setting: str = "listeners"
 ) -> tuple[ListenerAddress, ...]:
     """Parse `listeners` or `advertised.listeners`, omitting controller listeners and adding each protocol.
@@ -104,7 +109,7 @@ def served_listeners(
     for listener in parse_listeners(setting, listeners):
         if listener.name in controller_names:
             continue
-        protocol = protocol_of(listener.name, protocols)
+        protocol = security_protocol(listener.name, protocols)
         if protocol is None:
             fix = f"no protocol for {listener.name}; add {listener.name}:PLAINTEXT to listener.security.protocol.map"
             raise ConfigError(setting, listeners, fix)

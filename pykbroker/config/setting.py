@@ -24,9 +24,9 @@ from typing import NamedTuple
 
 from pykbroker.config import values
 from pykbroker.config.values import Value
-from pykbroker.text.words import nearest
+from pykbroker.text.words import closest_name
 
-REASONS = {
+IGNORE_REASONS = {
     "runtime": "tunes threads, buffers or metrics of Kafka's JVM process that pykbroker does not have",
     "combined": "schedules work that pykbroker does as part of another task",
     "timer": "schedules a periodic check, and pykbroker uses a timer for each deadline instead",
@@ -42,7 +42,7 @@ REASONS = {
     "format": "selects a format or version, and pykbroker offers no choice there",
 }
 
-REFUSALS = {
+REFUSAL_REASONS = {
     "tiered": "requires tiered storage, which is not supported",
     "security": "requires a security feature that is not supported",
     "class": "names a Java class, which pykbroker cannot load",
@@ -71,7 +71,7 @@ class Setting(NamedTuple):
     rule: str
     mode: str
     handling: str
-    why: str
+    reason: str
     internal: bool
     doc: str
 
@@ -84,7 +84,7 @@ class Setting(NamedTuple):
         """Whether the value is a secret that must never be shown."""
         return self.type == "password"
 
-    def shown(self, value: str) -> str:
+    def redact(self, value: str) -> str:
         """Return the value for an error message or a log line, or a placeholder if it is a secret."""
         return HIDDEN if self.sensitive else value
 
@@ -97,7 +97,7 @@ class Setting(NamedTuple):
         try:
             value = values.parse(self.type, text)
         except ValueError as error:
-            raise ValueError(f"{error}; give {values.expected(self.type, self.rule)}") from None
+            raise ValueError(f"{error}; give {values.describe_valid_values(self.type, self.rule)}") from None
         values.check(self.rule, value)
         return value
 
@@ -140,7 +140,7 @@ class Table:
     def rows(self) -> Iterator[Setting]:
         return (self[name] for name in self._entries)
 
-    def with_rows_of(self, broker: Table, synonyms: Mapping[str, str]) -> Table:
+    def with_synonyms(self, broker: Table, synonyms: Mapping[str, str]) -> Table:
         """Return this table extended with copies of broker settings, for a topic or group.
 
         `synonyms` maps each new name to its broker setting. A name that already has a row here keeps it.
@@ -153,9 +153,9 @@ class Table:
                 rows += [f"{name} |{typed}|{rule}| dynamic{'*' * mode.count('*')} |{handling}", doc]
         return Table(*self.texts, "\n".join(rows))
 
-    def nearest(self, name: str) -> str | None:
+    def closest_name(self, name: str) -> str | None:
         """Return the known name that is most similar to `name`, if any, for a hint."""
-        return nearest(name, self._entries, 0.7)
+        return closest_name(name, self._entries, 0.7)
 
 
 def _parse_entry(row: str, doc: str) -> Setting:
@@ -172,7 +172,7 @@ def _parse_entry(row: str, doc: str) -> Setting:
         rule=rule,
         mode=mode.rstrip("*"),
         handling=handling,
-        why=why,
+        reason=why,
         internal=mode.endswith("*"),
         doc=doc.strip(),
     )

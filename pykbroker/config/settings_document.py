@@ -7,17 +7,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pykbroker.config.broker import BROKER, PLUG_INS
+from pykbroker.config.broker import BROKER, PLUGIN_SETTINGS
 from pykbroker.config.client_metrics import CLIENT_METRICS
 from pykbroker.config.dynamic import is_dynamic
 from pykbroker.config.group import GROUP
-from pykbroker.config.setting import READ_ONLY, REASONS, REFUSALS, Setting, Table
+from pykbroker.config.setting import IGNORE_REASONS, READ_ONLY, REFUSAL_REASONS, Setting, Table
 from pykbroker.config.topic import SYNONYMS, TOPIC
-from pykbroker.config.values import describe
+from pykbroker.config.values import describe_rule
 
 _KINDS = {
     "Broker": BROKER,
-    "Plugin": PLUG_INS,
+    "Plugin": PLUGIN_SETTINGS,
     "Topic": TOPIC,
     "Group": GROUP,
     "Client metrics": CLIENT_METRICS,
@@ -56,10 +56,10 @@ def page() -> str:
 def _lines() -> Iterator[str]:
     yield _INTRODUCTION
     yield "- **used**: The setting takes effect."
-    yield from (f"- **ignored: {word}**: It {reason}." for word, reason in REASONS.items())
+    yield from (f"- **ignored: {word}**: It {reason}." for word, reason in IGNORE_REASONS.items())
     yield from (
         f"- **refused: {word}**: Any value but Kafka's default is an error, because it {reason}."
-        for word, reason in REFUSALS.items()
+        for word, reason in REFUSAL_REASONS.items()
     )
     yield "\n## Defaults that differ from Kafka's\n"
     yield "| setting | pykbroker | Kafka |\n|---|---|---|"
@@ -86,8 +86,8 @@ def _sections(table: Table, text: str) -> Iterator[str]:
 
 
 def _row(setting: Setting) -> str:
-    valid_values = setting.type + (f", {describe(setting.rule)}" if setting.rule else "")
-    status = f"{setting.handling}: {setting.why}" if setting.why else setting.handling
+    valid_values = setting.type + (f", {describe_rule(setting.rule)}" if setting.rule else "")
+    status = f"{setting.handling}: {setting.reason}" if setting.reason else setting.handling
     synonym = SYNONYMS.get(setting.name) if setting.mode == "dynamic" else None
     doc = setting.doc + (f" Broker setting: {synonym}." if synonym else "")
     mode = setting.mode if setting.mode == "dynamic" or is_dynamic(setting.name) else READ_ONLY

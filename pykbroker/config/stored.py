@@ -13,11 +13,15 @@ from pykbroker.program_log import get_logger
 
 logger = get_logger(__name__)
 
-KEEPS_ALL: Mapping[str, str] = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
+RETAIN_FOREVER: Mapping[str, str] = {
+    "cleanup.policy": "delete",
+    "retention.ms": "-1",
+    "retention.bytes": "-1",
+}
 """The settings with which a topic never deletes a record."""
 
 
-def readable(entity: str, table: Table, config: Mapping[str, str]) -> dict[str, str]:
+def drop_invalid_values(entity: str, table: Table, config: Mapping[str, str]) -> dict[str, str]:
     """Return the config without its invalid values, and log an error for each. Unknown names are kept.
 
     An invalid retention limit becomes unlimited, and an invalid cleanup policy disables all deletion.
@@ -33,7 +37,7 @@ def readable(entity: str, table: Table, config: Mapping[str, str]) -> dict[str, 
         except ValueError as error:
             logger.error("Ignoring the stored setting %s=%s of %s: %s", name, value, entity, error)
             if name == "cleanup.policy":
-                fallbacks |= KEEPS_ALL
-            elif name in KEEPS_ALL:
-                fallbacks[name] = KEEPS_ALL[name]
+                fallbacks |= RETAIN_FOREVER
+            elif name in RETAIN_FOREVER:
+                fallbacks[name] = RETAIN_FOREVER[name]
     return kept | fallbacks

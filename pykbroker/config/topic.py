@@ -11,8 +11,8 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from pykbroker.config.broker import BROKER, BrokerConfig
-from pykbroker.config.described import Described, Source, Synonym
-from pykbroker.config.overrides import described_names, invalid, parsed_override, without_nulls
+from pykbroker.config.config_entry import ConfigEntry, ConfigSource, ConfigSynonym
+from pykbroker.config.overrides import described_names, invalid_config, parse_override, reject_nulls
 from pykbroker.config.setting import Table
 from pykbroker.config.tables import topic
 from pykbroker.config.topic_settings import TopicSettings
@@ -56,10 +56,10 @@ SYNONYMS = {
 }
 """The broker setting that provides each topic setting's default. Other topic settings have none."""
 
-TOPIC = Table(topic.ROWS).with_rows_of(BROKER, SYNONYMS)
+TOPIC = Table(topic.ROWS).with_synonyms(BROKER, SYNONYMS)
 """Every topic setting of Kafka 3.9.2 and 4.4.0."""
 
-FOR_ALL_TOPICS = {"validate_all_records": "pykbroker.validate.all.records"}
+BROKER_WIDE_FIELDS = {"validate_all_records": "pykbroker.validate.all.records"}
 """The fields of TopicSettings that topics cannot override, with their broker settings."""
 
 _WITH_UNIT_SYNONYMS = {"retention.ms", "segment.ms", "segment.jitter.ms", "flush.ms"}
@@ -74,7 +74,7 @@ def topic_value(broker: BrokerConfig, overrides: Mapping[str, str], name: str) -
     if synonym is None:
         return None if setting.default is None else setting.parse(setting.default)
     if name in _WITH_UNIT_SYNONYMS:
-        value = broker.family_ms(synonym)
+        value = broker.duration_ms(synonym)
         return value if value is not None else setting.parse(setting.default or "")
     return broker.parsed(synonym)
 
@@ -83,7 +83,7 @@ def resolve(broker: BrokerConfig, overrides: Mapping[str, str]) -> TopicSettings
     """Return the effective settings of a topic with these overrides."""
     values: dict[str, Any] = {}
     for field in TopicSettings.__dataclass_fields__:
-        broker_name = FOR_ALL_TOPICS.get(field)
+        broker_name = BROKER_WIDE_FIELDS.get(field)
         if broker_name is None:
             value = topic_value(broker, overrides, field.replace("_", "."))
         else:
@@ -112,7 +112,7 @@ def _legacy_timestamp_limits(broker: BrokerConfig, overrides: Mapping[str, str])
 
 def describe_topic(
     broker: BrokerConfig, overrides: Mapping[str, str], names: Iterable[str] | None = None
-) -> list[Described]:
+) -> list[ConfigEntry]:
     """Return a topic's DescribeConfigs entries: all of them, or those in `names` if that is not empty."""
     known = broker.behavior.topic_settings
     return [
@@ -122,7 +122,7 @@ def describe_topic(
     ]
 
 
-def _describe(broker: BrokerConfig, overrides: Mapping[str, str], name: str) -> Described:
+def _describe(broker: BrokerConfig, overrides: Mapping[str, str], name: str) -> ConfigEntry:
     if name in overrides:
         return _build_entry(broker, overrides, name)
     row = broker.topic_rows.get(name)
@@ -131,16 +131,16 @@ def _describe(broker: BrokerConfig, overrides: Mapping[str, str], name: str) -> 
     return row
 
 
-def _build_entry(broker: BrokerConfig, overrides: Mapping[str, str], name: str) -> Described:
+def _build_entry(broker: BrokerConfig, overrides: Mapping[str, str], name: str) -> ConfigEntry:
     setting = TOPIC[name]
     value = render(topic_value(broker, overrides, name))
     synonyms = broker.synonyms(SYNONYMS[name]) if name in SYNONYMS else ()
     if name in overrides:
-        synonyms = (Synonym(name, value, Source.TOPIC), *synonyms)
-    return Described(
+        synonyms = (ConfigSynonym(name, value, ConfigSource.TOPIC), *synonyms)
+    return ConfigEntry(
         name=name,
         value=value,
-        source=synonyms[0].source if synonyms else Source.DEFAULT,
+        source=synonyms[0].source if synonyms else ConfigSource.DEFAULT,
         synonyms=synonyms,
         read_only=False,
         sensitive=setting.sensitive,
@@ -152,29 +152,29 @@ def _build_entry(broker: BrokerConfig, overrides: Mapping[str, str], name: str) 
 # --- validation for CreateTopics and AlterConfigs
 
 
-def checked_overrides(broker: BrokerConfig, configs: Mapping[str, str | None]) -> dict[str, str]:
+def validate_topic_overrides(broker: BrokerConfig, configs: Mapping[str, str | None]) -> dict[str, str]:
     """Validate a topic's overrides and return them for storage.
 
     Raises:
         ApiError: INVALID_CONFIG for an unknown name, a null, an invalid value, or values that contradict each other.
     """
-    overrides = without_nulls("topic", configs)
+    overrides = reject_nulls("topic", configs)
     known = broker.behavior.topic_settings
     for name, value in overrides.items():
         check_override(name, value)
         if known is not None and name not in known and not TOPIC[name].internal:
-            raise invalid(f"Unknown topic config name: {name} ({broker.release} does not have it)")
+            raise invalid_config(f"Unknown topic config name: {name} ({broker.release} does not have it)")
     min_lag = topic_value(broker, overrides, "min.compaction.lag.ms")
     max_lag = topic_value(broker, overrides, "max.compaction.lag.ms")
     assert isinstance(min_lag, int)
     assert isinstance(max_lag, int)
     if min_lag > max_lag:
-        raise invalid(f"min.compaction.lag.ms ({min_lag}) is above max.compaction.lag.ms ({max_lag})")
+        raise invalid_config(f"min.compaction.lag.ms ({min_lag}) is above max.compaction.lag.ms ({max_lag})")
     return overrides
 
 
 def check_override(name: str, value: str) -> None:
     """Validate one override, or raise ApiError with INVALID_CONFIG."""
-    parsed = parsed_override("topic", TOPIC, name, value)
+    parsed = parse_override("topic", TOPIC, name, value)
     if name == "remote.storage.enable" and parsed:
-        raise invalid("remote.storage.enable=true: this broker has no tiered storage")
+        raise invalid_config("remote.storage.enable=true: this broker has no tiered storage")

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 NEVER = (1 << 63) - 1  # Long.MAX_VALUE, which means no limit.
-ANY_SIZE = (1 << 31) - 9  # The size of the largest Java array.
+MAX_JAVA_ARRAY_BYTES = (1 << 31) - 9  # The size of the largest Java array.
 
 CREATE_TIME = "CreateTime"
 LOG_APPEND_TIME = "LogAppendTime"
@@ -25,7 +25,9 @@ class TopicSettings:
     segment_index_bytes: int = 10 * 1024 * 1024
     index_interval_bytes: int = 4096
     max_message_bytes: int = 1024 * 1024 + 12  # The limit for a whole batch.
-    max_decompressed_message_bytes: int = ANY_SIZE  # The limit for one record in a compressed batch.
+    max_decompressed_message_bytes: int = (
+        MAX_JAVA_ARRAY_BYTES  # The limit for one record in a compressed batch.
+    )
     message_timestamp_type: str = CREATE_TIME
     message_timestamp_before_max_ms: int = NEVER
     message_timestamp_after_max_ms: int = 60 * 60 * 1000  # KIP-1030; unlimited before Kafka 4.
@@ -57,7 +59,7 @@ class TopicSettings:
         return "compact" in self.cleanup_policy
 
     @property
-    def largest_batch_bytes(self) -> int:
+    def max_batch_bytes(self) -> int:
         """The maximum size of a batch, which must also fit in a segment."""
         return min(self.max_message_bytes, self.segment_bytes)
 

@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from pykbroker.config.between_brokers import between_brokers
 from pykbroker.config.broker import LISTENER_PREFIX, BrokerConfig, base_setting
-from pykbroker.config.jaas import unread_file
+from pykbroker.config.inter_broker import inter_broker_listener
+from pykbroker.config.jaas import unusable_file
 from pykbroker.config.loading import (
+    broker_listeners,
     controller_names,
     controller_protocol,
-    is_a_controller_alone,
-    listeners_of,
+    is_controller_only,
 )
 from pykbroker.config.refused_settings import is_read_per_listener
 
@@ -40,10 +40,10 @@ def unenforced_settings(config: BrokerConfig, values: Mapping[str, str]) -> Iter
     protocols = _protocols(config)
     for name, value in sorted(values.items()):
         # A JAAS file that has no section for brokers is reported elsewhere.
-        if value.strip() in ("", "none") or unread_file(value) is not None:
+        if value.strip() in ("", "none") or unusable_file(value) is not None:
             continue
         if name.startswith(LISTENER_PREFIX):
-            reason = _listener_reason(name, protocols, is_a_controller_alone(config))
+            reason = _listener_reason(name, protocols, is_controller_only(config))
         else:
             reason = _global_reason(name, config, protocols)
         if reason is not None:
@@ -55,7 +55,7 @@ def _protocols(config: BrokerConfig) -> dict[str, str]:
     protocols = {name.lower(): controller_protocol(config, name) for name in controller_names(config)}
     if address := config.text("pykbroker.metrics.listen"):
         protocols[METRICS] = "SSL" if address.startswith("SSL://") else "PLAINTEXT"
-    return protocols | {each.name.lower(): each.protocol for each in listeners_of(config)}
+    return protocols | {each.name.lower(): each.protocol for each in broker_listeners(config)}
 
 
 def _listener_reason(name: str, protocols: Mapping[str, str], has_no_broker: bool) -> str | None:
@@ -102,6 +102,6 @@ def _global_reason(name: str, config: BrokerConfig, protocols: Mapping[str, str]
     if name == "password.encoder.secret":
         return "passwords that are set dynamically are stored unencrypted in the metadata, as in KRaft"
     if name == "control.plane.listener.name":
-        listener, protocol = between_brokers(config)
+        listener, protocol = inter_broker_listener(config)
         return f"controller requests use the inter-broker listener {listener} ({protocol})"
     return None

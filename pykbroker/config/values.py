@@ -17,7 +17,7 @@ Numbers follow Java: `1_000` is invalid, and each integer type has a fixed width
 
 from __future__ import annotations
 
-from pykbroker.text.words import yes_or_no
+from pykbroker.text.words import parse_bool
 
 Value = bool | int | float | str | list[str] | None
 
@@ -87,7 +87,7 @@ def parse(kind: str, text: str) -> Value:
     if kind in _WIDTH_BITS:
         return _parse_integer(text, _WIDTH_BITS[kind])
     if kind == "boolean":
-        return yes_or_no(text)
+        return parse_bool(text)
     if kind == "double":
         try:
             if text.strip("+-.0123456789eE"):  # float() also accepts 1_0, inf and nan.
@@ -173,7 +173,7 @@ def check(rule: str, value: Value) -> None:
         low, high, extra = bounds
         inside = isinstance(value, int | float) and low <= value <= high
         if not inside and (extra is None or value != extra):
-            raise ValueError(f"out of range; give {describe(rule)}")
+            raise ValueError(f"out of range; give {describe_rule(rule)}")
     else:
         _check_words(rule, value)
 
@@ -182,14 +182,14 @@ def _check_words(rule: str, value: Value) -> None:
     words = [word.strip() for word in rule.partition(" of ")[2].split(",")]
     if rule.startswith("any case of "):
         if str(value).lower() not in words:
-            raise ValueError(f"unknown value; give {describe(rule)}")
+            raise ValueError(f"unknown value; give {describe_rule(rule)}")
     elif rule.startswith("one of "):
         if value not in words:
-            raise ValueError(f"unknown value; give {describe(rule)}")
+            raise ValueError(f"unknown value; give {describe_rule(rule)}")
     elif rule.startswith("any of "):
         assert isinstance(value, list)
         if unknown := [part for part in value if part not in words]:
-            raise ValueError(f"unknown value {unknown[0]!r}; give {describe(rule)}")
+            raise ValueError(f"unknown value {unknown[0]!r}; give {describe_rule(rule)}")
         if len(set(value)) != len(value):
             raise ValueError("duplicate value; give each once")
     elif rule == "not empty":
@@ -206,7 +206,7 @@ def _check_words(rule: str, value: Value) -> None:
             raise ValueError("unknown value; give latest, earliest or by_duration:PnDTnHnMn.nS")
 
 
-def describe(rule: str) -> str:
+def describe_rule(rule: str) -> str:
     """Describe a rule in words, for error messages and the docs."""
     if rule.startswith(">="):
         return f"{rule[2:]} or more"
@@ -219,10 +219,10 @@ def describe(rule: str) -> str:
     return rule.replace("any case of", "one of")
 
 
-def expected(kind: str, rule: str) -> str:
+def describe_valid_values(kind: str, rule: str) -> str:
     """Describe the valid values of a type and rule, for error messages."""
     if rule:
-        return describe(rule)
+        return describe_rule(rule)
     if kind in _WIDTH_BITS:
         return "a whole number"
     return {"boolean": "true or false", "double": "a number such as 0.5"}.get(kind, "a string")

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from pykbroker.config.file_view import HOST_FILES, FileView
 from pykbroker.config.properties import parse_properties
 from pykbroker.errors import ConfigError
-from pykbroker.text.words import list_of
+from pykbroker.text.words import parse_list
 
 DEFAULT_CLIENT_PORT = 2181
 MAX_SERVER_ID = 125  # Session IDs begin with the server's ID, and 126 marks the sessions of embedded stores.
@@ -160,7 +160,7 @@ def _parse(properties: Mapping[str, Property]) -> ZooCfg:
     def timeout(name: str) -> int | None:
         return None if values.get(name) == "-1" else number(name, 1)
 
-    words = frozenset(list_of(values.get(WHITELIST, "*")))
+    words = frozenset(parse_list(values.get(WHITELIST, "*")))
     return ZooCfg(
         data_dir=values.get("dataDir") or None,
         log_dir=values.get("dataLogDir") or None,

@@ -10,7 +10,7 @@ from pykbroker.config import zoo_cfg, zookeeper_variables
 from pykbroker.config.image_variables import is_a_container
 from pykbroker.config.zoo_cfg import WILDCARD_HOSTS, ZooCfg
 from pykbroker.errors import ConfigError
-from pykbroker.text.addresses import bracketed, split_address
+from pykbroker.text.addresses import bracket_host, split_address
 from zk.sessions import session_timeout_range
 
 DEFAULT_DATA_DIR = "./pykbroker-data/zk"
@@ -71,7 +71,7 @@ def plan_zookeeper(file: str | None, environ: Mapping[str, str], options: ZooKee
             name in ("clientPort", "dynamicConfigFile") or name.startswith("server.") for name in from_file
         )
         host = host or ("0.0.0.0" if is_port_in_file or replaces_image else "127.0.0.1")
-        listen = f"{bracketed(host)}:{zoo_cfg.DEFAULT_CLIENT_PORT if port is None else port}"
+        listen = f"{bracket_host(host)}:{zoo_cfg.DEFAULT_CLIENT_PORT if port is None else port}"
         if in_container and not replaces_image and (config.client_host, port) == (None, None):
             warnings.append(
                 "Only programs in this container can connect; --listen 0.0.0.0:2181 accepts others"

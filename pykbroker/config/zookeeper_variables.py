@@ -21,7 +21,7 @@ from pykbroker.config.file_view import HOST_FILES, FileView
 from pykbroker.config.jvm_options import JAAS_PROPERTY, jaas_sections, system_properties
 from pykbroker.config.zoo_cfg import SUPPORTED, Property, normalized
 from pykbroker.errors import ConfigError
-from pykbroker.text.words import list_of, unquoted
+from pykbroker.text.words import parse_list, strip_quotes
 
 _PREFIX = re.compile(r"ZOO_CFG_(?!EXTRA$)|ZOO_|ZOOKEEPER_")
 _JVM_OPTIONS = re.compile(
@@ -72,7 +72,7 @@ def environment_properties(environ: Mapping[str, str], files: FileView = HOST_FI
     properties = {}
     # ZOO_CFG_* override the other variables, as in the images.
     for variable in sorted(filter(is_zookeeper_variable, environ), key=lambda each: ("_CFG_" in each, each)):
-        value = unquoted(environ[variable])
+        value = strip_quotes(environ[variable])
         if value and not value.startswith("tcp://") and not _INJECTED.search(variable):
             for name, text in _translate(variable, value, files):
                 properties[name] = Property(text, variable)
@@ -88,7 +88,7 @@ def _translate(variable: str, value: str, files: FileView) -> Iterator[tuple[str
     if is_jvm_options:
         yield from _jvm_properties(value, files)
     elif name == "cfgExtra" or (name == "servers" and "=" in value):
-        for line in list_of(value, " \t"):
+        for line in parse_list(value, " \t"):
             key, _, text = line.partition("=")
             yield key, text
     elif variable == "ZOOKEEPER_PORT" or (name == "servers" and re.fullmatch(r"[\w.-]+:\d+(/.*)?", value)):

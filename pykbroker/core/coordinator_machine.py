@@ -45,10 +45,10 @@ Record = TypeVar("Record")
 Result = TypeVar("Result", covariant=True)
 
 
-class AnsweredCommand(Protocol[Result]):
+class CommandWithResult(Protocol[Result]):
     """A command with a result. Its one method declares the result's type, for the type checker only."""
 
-    def answered_with(self) -> Result: ...
+    def result_type(self) -> Result: ...
 
 
 class ImageChanged(NamedTuple):
@@ -124,7 +124,7 @@ class Decision(Generic[Record]):
         log_messages: Lines for the broker's log, such as the reason for a rebalance.
     """
 
-    __slots__ = ("batches", "effects", "notes", "records", "replies", "timers")
+    __slots__ = ("batches", "effects", "log_messages", "records", "replies", "timers")
 
     def __init__(self) -> None:
         self.records: list[Record] = []
@@ -132,7 +132,7 @@ class Decision(Generic[Record]):
         self.replies: list[Reply] = []
         self.effects: list[Any] = []
         self.timers: list[Timer] = []
-        self.notes: list[str] = []
+        self.log_messages: list[str] = []
 
     def reply(self, ticket: Ticket[TicketResult] | None, result: TicketResult) -> None:
         """Reply to a ticket. Internal commands, such as those of timers, have none."""
@@ -142,21 +142,21 @@ class Decision(Generic[Record]):
     def cancel(self, key: Hashable) -> None:
         self.timers.append(Timer(key, 0, None))
 
-    def counts_more_than(self, limit: int) -> bool:
+    def is_larger_than(self, limit: int) -> bool:
         count = len(self.records)
         for batch in self.batches:
             if isinstance(batch, TransactionBatch):
                 count += len(batch.records)
         return count > limit or len(self.timers) > limit
 
-    def portions(self, max_size: int) -> Iterator[Decision[Record]]:
+    def split(self, max_size: int) -> Iterator[Decision[Record]]:
         """Split the decision into parts of at most `max_size` records or timers. Replies and effects come last."""
         for at in range(0, len(self.records), max_size):
             part: Decision[Record] = Decision()
             part.records = self.records[at : at + max_size]
             yield part
         for batch in self.batches:
-            for batch_part in parts_of(batch, max_size):
+            for batch_part in split_batch(batch, max_size):
                 part = Decision()
                 part.batches.append(batch_part)
                 yield part
@@ -165,11 +165,11 @@ class Decision(Generic[Record]):
             part.timers = self.timers[at : at + max_size]
             yield part
         last: Decision[Record] = Decision()
-        last.replies, last.effects, last.notes = self.replies, self.effects, self.notes
+        last.replies, last.effects, last.log_messages = self.replies, self.effects, self.log_messages
         yield last
 
 
-def parts_of(
+def split_batch(
     batch: TransactionBatch[Record] | Marker, max_size: int
 ) -> Iterator[TransactionBatch[Record] | Marker]:
     if isinstance(batch, Marker):
@@ -179,7 +179,7 @@ def parts_of(
         yield TransactionBatch(batch.producer, batch.records[at : at + max_size])
 
 
-class Machine(Protocol[CommandIn, Record]):
+class StateMachine(Protocol[CommandIn, Record]):
     """The interface that a shard (server/coordinators/shard.py) needs from a state machine.
 
     Attributes:
@@ -187,12 +187,12 @@ class Machine(Protocol[CommandIn, Record]):
             the earlier ones.
     """
 
-    replaces: bool
+    last_record_wins: bool
 
     def decide(self, command: CommandIn, now_ms: int, ticket: Ticket | None = None) -> Decision[Record]:
         """Decide a command. The caller must apply the decision before it passes the next command."""
 
-    def only_reads(self, command: CommandIn) -> bool:
+    def is_read_only(self, command: CommandIn) -> bool:
         """Return whether the command never writes, so that it can run while the log rejects appends."""
 
     def apply(self, record: Record, producer: Producer | None = None) -> None:
@@ -201,7 +201,7 @@ class Machine(Protocol[CommandIn, Record]):
     def apply_marker(self, producer: Producer, committed: bool) -> None:
         """Commit or abort the producer's pending records."""
 
-    def loaded(self, now_ms: int) -> Decision[Record]:
+    def on_loaded(self, now_ms: int) -> Decision[Record]:
         """Return the timers and effects that a new coordinator has to start after replay."""
 
     def parked(self) -> Iterable[Ticket]:
@@ -217,13 +217,13 @@ class Machine(Protocol[CommandIn, Record]):
 S = TypeVar("S", bound=Hashable)
 
 
-class IllegalMove(Exception):
+class IllegalTransition(Exception):
     """A state transition that the table does not allow, which is a bug. The state is unchanged."""
 
     def __init__(self, what: str, old: object, new: object) -> None:
         super().__init__(f"{what}: illegal state transition from {old} to {new}")
 
 
-def check_move(transitions: Mapping[S, frozenset[S]], what: str, old: S, new: S) -> None:
+def check_transition(transitions: Mapping[S, frozenset[S]], what: str, old: S, new: S) -> None:
     if new not in transitions[old]:
-        raise IllegalMove(what, old, new)
+        raise IllegalTransition(what, old, new)

@@ -55,7 +55,7 @@ class SessionPartition:
         "current_leader_epoch",
         "fetch_offset",
         "index",
-        "is_told",
+        "is_reported",
         "key",
         "last_fetched_epoch",
         "log_start_offset",
@@ -73,33 +73,33 @@ class SessionPartition:
         self.key = key
         self.sent_high_watermark = -1
         self.sent_log_start_offset = -1
-        self.ask(entry)
+        self.update_request(entry)
 
-    def ask(self, entry: FetchPartition) -> None:
+    def update_request(self, entry: FetchPartition) -> None:
         self.fetch_offset: int = entry.fetch_offset
         self.max_bytes: int = entry.partition_max_bytes
         self.current_leader_epoch: int = entry.current_leader_epoch
         self.last_fetched_epoch: int = entry.last_fetched_epoch
         self.log_start_offset: int = entry.log_start_offset  # Only followers send it.
-        self.is_told = False
+        self.is_reported = False
 
-    def ask_like(self, other: SessionPartition) -> None:
+    def update_request_from(self, other: SessionPartition) -> None:
         self.fetch_offset = other.fetch_offset
         self.max_bytes = other.max_bytes
         self.current_leader_epoch = other.current_leader_epoch
         self.last_fetched_epoch = other.last_fetched_epoch
         self.log_start_offset = other.log_start_offset
-        self.is_told = False
+        self.is_reported = False
 
-    def take_answer(self, response: PartitionData) -> bool:
+    def update_response(self, response: PartitionData) -> bool:
         """Record the partition's response, and return whether it must be sent."""
         if response.error_code:
             # Reset the high watermark, so that the partition is sent again once the error clears.
             self.sent_high_watermark = -1
             self.sent_log_start_offset = response.log_start_offset
-            self.is_told = False
+            self.is_reported = False
             return True
-        self.is_told = True
+        self.is_reported = True
         has_changed = (
             self.sent_high_watermark != response.high_watermark
             or self.sent_log_start_offset != response.log_start_offset
@@ -137,7 +137,7 @@ class FetchSession:
         self.epoch = 1
 
     @property
-    def worth(self) -> tuple[bool, int, int]:
+    def priority(self) -> tuple[bool, int, int]:
         """The eviction order: the session with the lowest value is evicted first."""
         return self.privileged, len(self.partitions), self.id
 
@@ -170,11 +170,11 @@ class FetchPlan:
         self.error = error
 
 
-Answers = list[tuple[SessionPartition, "PartitionData"]]
+PartitionResponses = list[tuple[SessionPartition, "PartitionData"]]
 """Each partition with its response, in the order of the plan."""
 
 
-class FetchSessions:
+class FetchSessionCache:
     """The fetch session cache of one broker.
 
     All sessions together hold at most MAX_CACHED_PARTITIONS. A fetcher that would exceed this gets no session.
@@ -237,7 +237,7 @@ class FetchSessions:
             if cached is None:
                 partitions[key] = entry
             else:
-                cached.ask_like(entry)
+                cached.update_request_from(entry)
         for forgotten in request.forgotten_topics_data or ():
             name = forgotten.topic_id if session.uses_topic_ids else forgotten.topic
             for index in forgotten.partitions:
@@ -252,8 +252,8 @@ class FetchSessions:
         return FetchPlan(list(partitions.values()), session=session)
 
     def finish(
-        self, plan: FetchPlan, responses: Answers, uses_topic_ids: bool, now_ms: int
-    ) -> tuple[ErrorCode, int, Answers]:
+        self, plan: FetchPlan, responses: PartitionResponses, uses_topic_ids: bool, now_ms: int
+    ) -> tuple[ErrorCode, int, PartitionResponses]:
         """Return the top-level error, the session ID and the partitions that the response must include."""
         if plan.error:
             return plan.error, NO_SESSION, []
@@ -264,18 +264,18 @@ class FetchSessions:
             return ErrorCode.NONE, self._create(plan, responses, uses_topic_ids, now_ms), responses
         if session.epoch != plan.expected_epoch:
             return ErrorCode.INVALID_FETCH_SESSION_EPOCH, session.id, []
-        sent: Answers = []
+        sent: PartitionResponses = []
         partitions = session.partitions
         for pair in responses:
             partition, response = pair
-            if partition.take_answer(response):
+            if partition.update_response(response):
                 sent.append(pair)
                 if response.records and partitions.pop(partition.key, None) is not None:
                     # Move it to the end, so that a small max_bytes does not starve the other partitions.
                     partitions[partition.key] = partition
         return ErrorCode.NONE, session.id, sent
 
-    def hold_back(self, plan: FetchPlan) -> tuple[ErrorCode, int, Answers]:
+    def finish_throttled(self, plan: FetchPlan) -> tuple[ErrorCode, int, PartitionResponses]:
         """Like `finish`, but for a throttled fetch, which gets an empty response and no new session."""
         session = plan.session
         if session is None:
@@ -283,7 +283,9 @@ class FetchSessions:
         is_stale = session.epoch != plan.expected_epoch
         return ErrorCode.INVALID_FETCH_SESSION_EPOCH if is_stale else ErrorCode.NONE, session.id, []
 
-    def _create(self, plan: FetchPlan, responses: Answers, uses_topic_ids: bool, now_ms: int) -> int:
+    def _create(
+        self, plan: FetchPlan, responses: PartitionResponses, uses_topic_ids: bool, now_ms: int
+    ) -> int:
         count = len(responses)
         if count > MAX_CACHED_PARTITIONS:
             return NO_SESSION
@@ -314,8 +316,8 @@ class FetchSessions:
         if now_ms - least_recently_used.last_used_ms > EVICTION_MS:
             victim = least_recently_used
         else:
-            victim = min(self._evictable(privileged, now_ms), key=lambda each: each.worth, default=None)
-            if victim is not None and priority < victim.worth:
+            victim = min(self._evictable(privileged, now_ms), key=lambda each: each.priority, default=None)
+            if victim is not None and priority < victim.priority:
                 victim = None
         if victim is None:
             return False
@@ -344,7 +346,7 @@ def next_epoch(epoch: int) -> int:
     return 1 if epoch >= MAX_EPOCH else epoch + 1
 
 
-def partitions_of(request: FetchRequest, uses_topic_ids: bool) -> dict[SessionKey, SessionPartition]:
+def requested_partitions(request: FetchRequest, uses_topic_ids: bool) -> dict[SessionKey, SessionPartition]:
     """Return the request's partitions. If one is listed twice, the last entry wins."""
     partitions: dict[SessionKey, SessionPartition] = {}
     for topic in request.topics:

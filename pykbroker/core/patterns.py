@@ -14,11 +14,11 @@ import re
 from collections.abc import Generator, Iterable
 
 from pykbroker.text import java_patterns as java
-from pykbroker.text.bounded_match import Steps
-from pykbroker.text.character_sets import Ranges, has
+from pykbroker.text.bounded_match import Program
+from pykbroker.text.character_sets import Ranges, contains
 
-MOST_REPETITIONS = 1000  # The same limit as in RE2.
-MOST_KNOWN = 20_000  # The total over all cached states, which takes a few megabytes.
+MAX_REPETITIONS = 1000  # The same limit as in RE2.
+MAX_CACHED_STEPS = 20_000  # The total over all cached states, which takes a few megabytes.
 NAMED_CLASS = re.compile(r"\[:\^?[a-z]+:\]")
 GROUP_NAME = re.compile(r"(\\.)|\(\?P?<\w+>", re.DOTALL)
 
@@ -51,8 +51,8 @@ class Pattern:
             raise ValueError("POSIX character classes such as [:alpha:] are not supported")
         # Remove group names: Java has other rules for them, and captures are not needed.
         tree = java.parse(GROUP_NAME.sub(lambda found: found[1] or "(", expression))
-        self._steps = Steps()
-        first = self._steps.begin_of(plain(tree.node), 0)
+        self._steps = Program()
+        first = self._steps.compile(simplify(tree.node), 0)
         self._initial = PatternState(frozenset((first,)), True)
         self._states: dict[frozenset[int], PatternState] = {}
         self._cached_steps = 0
@@ -71,7 +71,7 @@ class Pattern:
         return state.is_match
 
     def _add_transition(self, state: PatternState, character: str) -> PatternState:
-        if self._cached_steps >= MOST_KNOWN:
+        if self._cached_steps >= MAX_CACHED_STEPS:
             self._cached_steps = 0
             self._states.clear()
             self._initial = PatternState(self._initial.steps, True)
@@ -79,11 +79,11 @@ class Pattern:
             reached = self._epsilon_closure(state.steps, state.is_initial, False)
             found = (self._steps[each] for each in reached)
             state.edges = [
-                (step.what.ranges, step.after) for step in found if isinstance(step.what, java.Chars)
+                (step.node.ranges, step.after) for step in found if isinstance(step.node, java.Chars)
             ]
             self._cached_steps += len(state.edges)
         steps = frozenset(
-            each for ranges, after in state.edges if has(ranges, ord(character)) for each in after
+            each for ranges, after in state.edges if contains(ranges, ord(character)) for each in after
         )
         self._cached_steps += 1 + len(steps)
         next_state = state.transitions[character] = self._states.setdefault(steps, PatternState(steps))
@@ -96,7 +96,7 @@ class Pattern:
         while stack:
             number = stack.pop()
             what, after, *_ = self._steps[number]
-            is_blocked = isinstance(what, java.End) and not (at_begin if what.is_begin else at_end)
+            is_blocked = isinstance(what, java.Anchor) and not (at_begin if what.is_begin else at_end)
             if number in reached or is_blocked:
                 continue
             reached.add(number)
@@ -105,21 +105,21 @@ class Pattern:
         return reached
 
 
-def plain(node: java.Node) -> java.Node:
+def simplify(node: java.Node) -> java.Node:
     """Simplify the syntax tree for matching names. Raise ValueError for constructs that need backtracking."""
     match node:
         case java.LAST_LINE_END | java.EACH_LINE_END:  # `$`. A name has only one line.
             return java.END
         case java.EACH_LINE:
             return java.BEGIN
-        case java.Chars() | java.End():
+        case java.Chars() | java.Anchor():
             return node
         case java.CapturingGroup():
-            return plain(node.node)
-        case java.Series() | java.Choice():
-            return node._replace(nodes=tuple(map(plain, node.nodes)))
-        case java.Repeat(how="" | "?"):
-            if max(node.least, node.most or 0) > MOST_REPETITIONS:
-                raise ValueError(f"a repetition count exceeds {MOST_REPETITIONS}")
-            return node._replace(node=plain(node.node))
+            return simplify(node.node)
+        case java.Concatenation() | java.Alternation():
+            return node._replace(nodes=tuple(map(simplify, node.nodes)))
+        case java.Repeat(mode="" | "?"):
+            if max(node.min_count, node.max_count or 0) > MAX_REPETITIONS:
+                raise ValueError(f"a repetition count exceeds {MAX_REPETITIONS}")
+            return node._replace(node=simplify(node.node))
     raise ValueError("lookaround, backreferences, atomic groups and possessive quantifiers are not supported")

@@ -9,7 +9,7 @@ from wire.errors import WireError
 INT16 = struct.Struct(">h")
 
 
-def prefix(data: bytes) -> int:
+def read_prefix(data: bytes) -> int:
     """Return the int16 at the start of `data`. Raise WireError if `data` is too short."""
     if len(data) < INT16.size:
         raise WireError(f"the data is too short for a version prefix: {len(data)} bytes")

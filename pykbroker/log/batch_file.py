@@ -17,7 +17,7 @@ from itertools import count
 from pykbroker.machine.files import Buffer, Files
 from wire.records.batch import PREFIX_SIZE, BatchHeader
 
-LARGE = 8 * 1024 * 1024
+LARGE_BATCH_BYTES = 8 * 1024 * 1024
 """Writing this much takes a few milliseconds. A lower threshold would create too many segments."""
 TEMPORARY_SUFFIX = ".tmp"
 _numbers = count()
@@ -32,7 +32,7 @@ class BatchFile(tuple[BatchHeader, int, list[Buffer]]):
     """
 
     directory = ""
-    found: Sequence[tuple[int, BatchHeader]] = ()
+    batches: Sequence[tuple[int, BatchHeader]] = ()
     # the arguments of an OSError; the error itself would keep the batch in memory
     _failure: tuple[object, ...] = ()
     _path = ""

@@ -20,13 +20,13 @@ from contextlib import suppress
 
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.errors import StartError
-from pykbroker.log.checkpoints import PARTITION_METADATA, is_copy, is_topic, read_topic_id
+from pykbroker.log.checkpoints import PARTITION_METADATA, is_copy, matches_topic_id, read_topic_id
 from pykbroker.log.epochs import EPOCH_FILE
 from pykbroker.log.file_pool import FilePool
 from pykbroker.log.log import Log
-from pykbroker.log.log_dir_owner import LOCK, LogDir, log_path
+from pykbroker.log.log_dir import LOCK, LogDir, log_path
 from pykbroker.log.log_names import DELETE, STRAY, marked_path, parse_log_name
-from pykbroker.log.move_copy import Move
+from pykbroker.log.move_copy import LogMove
 from pykbroker.log.segment import INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, offset_name
 from pykbroker.machine.files import Files, move_directory
 from pykbroker.partition_ids import TopicPartition
@@ -35,8 +35,8 @@ from pykbroker.program_log import get_logger
 logger = get_logger(__name__)
 
 FIRST_SEGMENT = offset_name(0) + LOG_SUFFIX
-MOST_PREFERRED = 10_000
-FRESH = {  # the files of a log that was never written to
+MAX_PREFERRED_DIRS = 10_000
+EMPTY_LOG_FILES = {  # the files of a log that was never written to
     FIRST_SEGMENT,
     offset_name(0) + INDEX_SUFFIX,
     offset_name(0) + TIME_INDEX_SUFFIX,
@@ -62,12 +62,12 @@ class BrokerLogs:
         self.pool = pool
         self.dirs = dirs
         self.logs: dict[TopicPartition, Log] = {}
-        self.resting: dict[TopicPartition, list[LogDir]] = {}
-        self.unopened: dict[TopicPartition, OSError] = {}
-        self.doubtful: set[TopicPartition] = set()
-        self.moves: dict[TopicPartition, Move] = {}
+        self.deferred: dict[TopicPartition, list[LogDir]] = {}
+        self.offline: dict[TopicPartition, OSError] = {}
+        self.suspect: set[TopicPartition] = set()
+        self.moves: dict[TopicPartition, LogMove] = {}
         self._preferred: dict[TopicPartition, LogDir] = {}
-        self.doomed: list[str] = []
+        self.pending_deletion: list[str] = []
         self.cordoned: frozenset[str] = frozenset()
 
     # Opening and creating
@@ -80,13 +80,13 @@ class BrokerLogs:
         log = self.logs.get(key)
         return log is not None and log.log_end_offset == 0
 
-    def wake(self, key: TopicPartition, settings: TopicSettings, now_ms: int) -> Log:
+    def open_deferred(self, key: TopicPartition, settings: TopicSettings, now_ms: int) -> Log:
         """Open a deferred log, and recover it after an unclean shutdown. If this raises OSError, the log is offline."""
-        locations = self.resting.pop(key)
+        locations = self.deferred.pop(key)
         try:
             return self._open_log(key, locations, settings, now_ms, locations[0].clean)
         except OSError as error:
-            self.unopened[key] = error
+            self.offline[key] = error
             raise
 
     def _open_log(
@@ -120,10 +120,10 @@ class BrokerLogs:
             raise OSError(errno.EINVAL, str(error), path) from None
         except Exception as error:  # an unforeseen kind of corruption
             raise OSError(errno.EIO, f"{type(error).__name__}: {error}", path) from error
-        # Every truncation also caps these checkpoints (offsets_file.py), so a shorter log has lost records.
+        # Every truncation also caps these checkpoints (offset_checkpoints.py), so a shorter log has lost records.
         checkpointed = max(points.get(key, 0), directory.checkpoints.high_watermarks.offsets.get(key, 0))
-        if log.log_end_offset < checkpointed or (directory.is_in_place and is_copy(self.files, path)):
-            self.doubtful.add(key)
+        if log.log_end_offset < checkpointed or (directory.is_original and is_copy(self.files, path)):
+            self.suspect.add(key)
         log.cleaned_upto = directory.checkpoints.cleaned_upto.offsets.get(key, 0)
         directory.logs[key] = self.logs[key] = log
         return log
@@ -166,14 +166,14 @@ class BrokerLogs:
     ) -> Log:
         """Create a log in the directory that has the fewest logs, or reopen it if it is offline."""
         key = topic, partition
-        if key in self.unopened:
+        if key in self.offline:
             locations = self._locations(key)
             if locations:
                 return self._reopen(key, locations, settings, now_ms)
-            if not all(map(self.is_there, self.dirs)):
-                raise self.unopened[key]  # the log may be in a directory that will return
-            del self.unopened[key]  # the log was removed by hand
-        self.resting.pop(key, None)
+            if not all(map(self.is_present, self.dirs)):
+                raise self.offline[key]  # the log may be in a directory that will return
+            del self.offline[key]  # the log was removed by hand
+        self.deferred.pop(key, None)
         locations = self._locations(key)
         if locations:
             for directory in locations:
@@ -181,7 +181,7 @@ class BrokerLogs:
             locations = self._locations(key)
         preferred = self._preferred.pop(key, None)
         candidates = locations[:1] or self._dirs_for_new_log(key, preferred)
-        self.bound(key, 0)  # any checkpoint entries belong to an earlier log
+        self.cap_checkpoints(key, 0)  # any checkpoint entries belong to an earlier log
         for directory in candidates[:-1]:
             try:
                 return self._create_in(directory, key, topic_id, settings, now_ms)
@@ -209,7 +209,7 @@ class BrokerLogs:
 
     def _dirs_for_new_log(self, key: TopicPartition, preferred: LogDir | None) -> list[LogDir]:
         """Return the log directories that can take a new log, the best one first. Raise OSError if there is none."""
-        available = [each for each in self.dirs if self.is_there(each)]
+        available = [each for each in self.dirs if self.is_present(each)]
         if not available:
             raise OSError(errno.ENOENT, f"{self.dirs[0].path} was moved or unmounted", self.dirs[0].path)
         available = [
@@ -222,16 +222,16 @@ class BrokerLogs:
         chosen = [each for each in available if each.path not in self.cordoned] or available
         return sorted(chosen, key=lambda directory: (directory is not preferred, len(directory.logs)))
 
-    def is_there(self, directory: LogDir) -> bool:
+    def is_present(self, directory: LogDir) -> bool:
         """Return False if the directory was moved or unmounted. On its return, it would hide logs created at its path."""
         return not directory.is_missing and self.files.exists(f"{directory.path}/{LOCK}")
 
-    def prefer(self, key: TopicPartition, directory: LogDir) -> None:
+    def set_preferred_dir(self, key: TopicPartition, directory: LogDir) -> None:
         """Record the directory for a log that does not exist yet. Beyond the limit, the oldest preference is dropped."""
         if parse_log_name("{}-{}".format(*key)):
             self._preferred.pop(key, None)
             self._preferred[key] = directory
-            if len(self._preferred) > MOST_PREFERRED:
+            if len(self._preferred) > MAX_PREFERRED_DIRS:
                 del self._preferred[next(iter(self._preferred))]
 
     def _locations(self, key: TopicPartition) -> list[LogDir]:
@@ -257,18 +257,18 @@ class BrokerLogs:
     ) -> Log:
         # The last attempt may have left the files in any state.
         log = self._open_log(key, locations, settings, now_ms, clean=False)
-        del self.unopened[key]
+        del self.offline[key]
         return log
 
     def close_failed(self, key: TopicPartition, error: OSError) -> None:
         """Close a log and mark it offline, so that `create` recovers it."""
         self._forget(key)
-        self.unopened[key] = error
+        self.offline[key] = error
 
     def _set_aside_earlier_topic(self, path: str, topic_id: bytes | None) -> None:
         """Set aside the leftover log of a deleted topic with this name, so that the new topic starts empty."""
         stored_id = read_topic_id(self.files, path)
-        if topic_id is not None and stored_id is not None and not is_topic(stored_id, topic_id):
+        if topic_id is not None and stored_id is not None and not matches_topic_id(stored_id, topic_id):
             stray_path = self._stray_path(path, stored_id)
             move_directory(self.files, path, stray_path)
             logger.warning(
@@ -286,7 +286,7 @@ class BrokerLogs:
 
     # Deleting and setting aside
 
-    def doom(self, path: str, unique: bytes) -> None:
+    def schedule_deletion(self, path: str, unique: bytes) -> None:
         """Rename a log's directory to -delete, so that `purge` or the next startup removes it."""
         deleted_path = marked_path(path, unique, DELETE)
         try:
@@ -296,12 +296,12 @@ class BrokerLogs:
                 raise
             self._remove_tree(path)  # `move_directory` would first copy the files that are to be deleted
         else:
-            self.doomed.append(deleted_path)
+            self.pending_deletion.append(deleted_path)
 
     def delete(self, topic: str, partition: int, unique: bytes) -> None:
         """Close a log and schedule its deletion. `unique` are 16 random bytes for the directory's new name."""
         for path in self._forget((topic, partition)):
-            self.doom(path, unique)
+            self.schedule_deletion(path, unique)
 
     def set_aside(self, topic: str, partition: int, unique: bytes) -> list[tuple[str, str]]:
         """Close a log and rename it to -stray, using the random bytes `unique`. Return the (old, new) paths."""
@@ -312,13 +312,13 @@ class BrokerLogs:
 
     def is_unused(self, key: TopicPartition) -> bool:
         """Return whether a log that is not open was never written to. An unreadable log counts as used."""
-        return all(self.holds_nothing(log_path(directory, key)) for directory in self._locations(key))
+        return all(self.is_empty_log(log_path(directory, key)) for directory in self._locations(key))
 
-    def holds_nothing(self, path: str) -> bool:
+    def is_empty_log(self, path: str) -> bool:
         """Return whether `path`, whatever its name, is the directory of a log that was never written to."""
         try:
             names = {name.removesuffix(".tmp") for name, _ in self.files.listdir(path)}
-            return names <= FRESH and (
+            return names <= EMPTY_LOG_FILES and (
                 FIRST_SEGMENT not in names or not self.files.size(f"{path}/{FIRST_SEGMENT}")
             )
         except OSError:
@@ -330,8 +330,8 @@ class BrokerLogs:
 
     def _forget(self, key: TopicPartition) -> list[str]:
         """Stop tracking a log and close it. Return its path, or several if it has duplicates."""
-        self.resting.pop(key, None)
-        self.unopened.pop(key, None)
+        self.deferred.pop(key, None)
+        self.offline.pop(key, None)
         log = self.logs.pop(key, None)
         if log is None:
             return [log_path(directory, key) for directory in self._locations(key)]
@@ -343,7 +343,7 @@ class BrokerLogs:
     @property
     def has_deleted(self) -> bool:
         """Whether `purge` has anything to remove."""
-        return bool(self.doomed)
+        return bool(self.pending_deletion)
 
     def purge(self, between: Callable[[], None] = lambda: None) -> int:
         """Remove the directories of deleted logs, and return their number. This may run in a worker thread.
@@ -355,16 +355,16 @@ class BrokerLogs:
         """
         count = 0
         failed: list[tuple[str, OSError]] = []
-        while self.doomed:
+        while self.pending_deletion:
             between()
-            path = self.doomed.pop()
+            path = self.pending_deletion.pop()
             try:
                 self._remove_tree(path)
                 count += 1
             except OSError as error:
                 if self.files.exists(path):  # otherwise it was removed by hand
                     failed.append((path, error))
-        self.doomed += [path for path, _ in failed]
+        self.pending_deletion += [path for path, _ in failed]
         if failed:
             raise failed[0][1]
         return count
@@ -380,20 +380,20 @@ class BrokerLogs:
 
     # Checkpoint entries
 
-    def note_cut(self, log: Log) -> None:
+    def checkpoint_truncation(self, log: Log) -> None:
         """Cap the log's checkpoints at its new end offset. Call this after every truncation, before the next append.
 
         Raises:
             OSError: The log then rejects appends until it is reopened, because recovery would trust unflushed records.
         """
-        with log.cutting():
-            self.bound((log.topic, log.partition), log.log_end_offset)
+        with log.truncating():
+            self.cap_checkpoints((log.topic, log.partition), log.log_end_offset)
 
-    def bound(self, key: TopicPartition, most: int) -> None:
+    def cap_checkpoints(self, key: TopicPartition, max_offset: int) -> None:
         """Lower the log's entries in all checkpoints to at most `max_offset`, and forget that it was recovered."""
         for directory in self.dirs:
             directory.recovered.pop(key, None)
-            directory.checkpoints.bound(key, most)
+            directory.checkpoints.cap(key, max_offset)
 
     def high_watermark(self, key: TopicPartition) -> int:
         """Return the checkpointed high watermark, or 0 if there is none."""

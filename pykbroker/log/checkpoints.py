@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from pykbroker.machine.files import Files, replace_whole
+from pykbroker.machine.files import Files, replace_atomically
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.uuids import format_uuid, parse_uuid
 
@@ -20,9 +20,9 @@ RECOVERED = "recovered-offset-checkpoint"  # pykbroker only
 CLEAN_SHUTDOWN = ".kafka_cleanshutdown"
 META_PROPERTIES = "meta.properties"
 PARTITION_METADATA = "partition.metadata"
-PLACE = "place"
+IDENTITY_KEY = "place"
 
-DAMAGED_BITS = 12
+MAX_CORRUPT_BITS = 12
 """The most bits in which a corrupted topic ID may differ: two characters of its text. Random IDs do so once in 10^22."""
 
 
@@ -76,7 +76,7 @@ def format_meta_properties(broker_id: int, cluster_id: str) -> bytes:
 
 def format_partition_metadata(topic_id: bytes, identity: str = "") -> bytes:
     """Return partition.metadata. `identity` is the file's own `Files.identity`, which no copy shares. Kafka ignores it."""
-    extra = f"\n{PLACE}: {identity}" if identity else ""
+    extra = f"\n{IDENTITY_KEY}: {identity}" if identity else ""
     return f"version: 0\ntopic_id: {format_uuid(topic_id)}{extra}".encode()
 
 
@@ -100,13 +100,13 @@ def is_copy(files: Files, directory: str) -> bool:
     """Return whether a log's partition.metadata is a copy of the file that the broker wrote."""
     path = f"{directory}/{PARTITION_METADATA}"
     try:
-        _, has_identity, identity = files.read(path).decode("latin-1").partition(f"\n{PLACE}: ")
+        _, has_identity, identity = files.read(path).decode("latin-1").partition(f"\n{IDENTITY_KEY}: ")
     except FileNotFoundError:
         return False
     return bool(has_identity) and identity != files.identity(path)
 
 
-def is_topic(stored_id: bytes | None, topic_id: bytes) -> bool:
+def matches_topic_id(stored_id: bytes | None, topic_id: bytes) -> bool:
     """Return whether the ID from partition.metadata may be `topic_id`. A missing or corrupt one (None) proves nothing.
 
     IDs are random, so two of them differ in about half of their 128 bits. One that differs in only a few is the same
@@ -115,13 +115,15 @@ def is_topic(stored_id: bytes | None, topic_id: bytes) -> bool:
     if stored_id is None:
         return True
     differing = int.from_bytes(stored_id, "big") ^ int.from_bytes(topic_id, "big")
-    return differing.bit_count() <= DAMAGED_BITS
+    return differing.bit_count() <= MAX_CORRUPT_BITS
 
 
 def write_topic_id(files: Files, directory: str, topic_id: bytes, *, durable: bool = False) -> None:
     """Replace a log's partition.metadata."""
     path = f"{directory}/{PARTITION_METADATA}"
-    replace_whole(files, path, lambda new: format_partition_metadata(topic_id, files.identity(new)), durable)
+    replace_atomically(
+        files, path, lambda new: format_partition_metadata(topic_id, files.identity(new)), durable
+    )
 
 
 def format_clean_shutdown(broker_epoch: int) -> bytes:

@@ -35,23 +35,23 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from pykbroker.config.topic_settings import TopicSettings
-from pykbroker.log.index import MAX_RELATIVE
+from pykbroker.log.index import MAX_RELATIVE_OFFSET
 from wire.records.batch import DELETE_HORIZON_BIT, BatchHeader, Buffer
 from wire.records.parsing import RawRecord, RawRecords
-from wire.records.record import unpack_records
+from wire.records.record import decompress_records
 from wire.records.retain import empty_batch, retain_records
 
-MOST_SEGMENTS = 50
+MAX_MERGED_SEGMENTS = 50
 """The most segments that are merged into one. The event loop renames three files of each without yielding."""
 
-KEY_COST = 150
+KEY_OVERHEAD_BYTES = 150
 """The bytes that a map entry takes in addition to its key, as measured in docs/decisions/0007-compaction.md."""
 
-PARTS = 256
+SHARDS = 256
 """The number of dicts in an offset map."""
 
 
-class Uncleanable(Exception):
+class UncleanableError(Exception):
     """The log cannot be compacted, and stays as it is."""
 
 
@@ -61,11 +61,11 @@ class SealedSegment(NamedTuple):
     base_offset: int
     size: int  # bytes
     next_base: int  # the base offset of the next segment
-    newest_ms: int  # the largest timestamp, or -1
-    first_ms: int  # the max_timestamp of the first batch, or -1
+    max_timestamp: int  # the largest timestamp, or -1
+    first_timestamp: int  # the max_timestamp of the first batch, or -1
 
 
-class Due(NamedTuple):
+class CompactionPlan(NamedTuple):
     """The range that a pass would clean, and whether it is due. `first_uncleanable` is a segment's base offset."""
 
     first_dirty: int
@@ -79,13 +79,13 @@ def first_dirty_offset(checkpointed: int, log_start: int, log_end: int) -> int:
     return checkpointed if log_start <= checkpointed <= log_end else log_start
 
 
-def look(
+def plan_compaction(
     sources: Sequence[SealedSegment],
     first_dirty: int,
     stable_offset: int,
     settings: TopicSettings,
     now_ms: int,
-) -> Due:
+) -> CompactionPlan:
     """Decide whether a log is due for compaction (Kafka: LogCleanerManager.cleanableOffsets).
 
     `sources` are all segments but the active one, and `stable_offset` is the last stable offset.
@@ -94,22 +94,22 @@ def look(
     cleanable: list[SealedSegment] = []
     youngest_ms = now_ms - settings.min_compaction_lag_ms
     for source in dirty:
-        too_young = settings.min_compaction_lag_ms > 0 and source.newest_ms > youngest_ms
+        too_young = settings.min_compaction_lag_ms > 0 and source.max_timestamp > youngest_ms
         if source.next_base > stable_offset or too_young:
             break
         cleanable.append(source)
     if not cleanable:
-        return Due(first_dirty, first_dirty, 0.0, False)
+        return CompactionPlan(first_dirty, first_dirty, 0.0, False)
     clean_bytes = sum(source.size for source in sources if source.next_base <= first_dirty)
     dirty_bytes = sum(source.size for source in cleanable)
     ratio = dirty_bytes / (clean_bytes + dirty_bytes) if dirty_bytes else 0.0
     overdue_ms = now_ms - settings.max_compaction_lag_ms
-    overdue = any(0 < source.first_ms < overdue_ms for source in dirty)
+    overdue = any(0 < source.first_timestamp < overdue_ms for source in dirty)
     is_due = dirty_bytes > 0 and (overdue or ratio > settings.min_cleanable_dirty_ratio)
-    return Due(first_dirty, cleanable[-1].next_base, ratio, is_due)
+    return CompactionPlan(first_dirty, cleanable[-1].next_base, ratio, is_due)
 
 
-class Room(NamedTuple):
+class SegmentGroup(NamedTuple):
     """The size so far of a new segment that merges several source segments."""
 
     first_base: int
@@ -117,13 +117,13 @@ class Room(NamedTuple):
     size: int  # bytes
     index_size: int  # bytes in the larger of its two indexes
 
-    def has(self, following: SealedSegment, index_size: int, settings: TopicSettings) -> bool:
+    def can_add(self, following: SealedSegment, index_size: int, settings: TopicSettings) -> bool:
         """Return whether the segment `following` and its index fit too, even if all its records are kept."""
         return (
             self.size + following.size <= settings.segment_bytes
             and self.index_size + index_size <= settings.segment_index_bytes
-            and self.sources < MOST_SEGMENTS
-            and following.next_base - 1 - self.first_base <= MAX_RELATIVE
+            and self.sources < MAX_MERGED_SEGMENTS
+            and following.next_base - 1 - self.first_base <= MAX_RELATIVE_OFFSET
         )
 
 
@@ -135,7 +135,7 @@ class OffsetMap:
     """
 
     def __init__(self, first_dirty: int, budget: int) -> None:
-        self.parts: list[dict[bytes, int]] = [{} for _ in range(PARTS)]
+        self.shards: list[dict[bytes, int]] = [{} for _ in range(SHARDS)]
         self.end_offset = first_dirty  # the map covers all offsets below this
         self._first_dirty = first_dirty
         self._bytes_left = budget
@@ -145,33 +145,33 @@ class OffsetMap:
         return self._bytes_left < 0
 
     def __len__(self) -> int:
-        return sum(map(len, self.parts))
+        return sum(map(len, self.shards))
 
-    def take(self, batch: Buffer, header: BatchHeader) -> None:
+    def add_batch(self, batch: Buffer, header: BatchHeader) -> None:
         """Add the keys of a batch that was not aborted. Raise InvalidRecord or CorruptBatch if it is malformed."""
-        parts = self.parts
+        parts = self.shards
         cost = 0
-        for _, _, _, _, offset, key, _ in RawRecords(unpack_records(batch, header), header):
+        for _, _, _, _, offset, key, _ in RawRecords(decompress_records(batch, header), header):
             if key is not None and offset >= self._first_dirty:
-                part = parts[hash(key) % PARTS]
+                part = parts[hash(key) % SHARDS]
                 if key not in part:
-                    cost += KEY_COST + len(key)
+                    cost += KEY_OVERHEAD_BYTES + len(key)
                 part[key] = offset
         self._bytes_left -= cost
-        self.pass_by(header)
+        self.skip_batch(header)
 
-    def pass_by(self, header: BatchHeader) -> None:
+    def skip_batch(self, header: BatchHeader) -> None:
         """Advance past a batch whose keys do not count: a marker or an aborted batch."""
         self.end_offset = max(self.end_offset, header.next_offset)
 
     def free(self) -> None:
         """Free the memory one shard at a time."""
-        while self.parts:
-            self.parts.pop()
+        while self.shards:
+            self.shards.pop()
 
 
 @dataclass(frozen=True, slots=True)
-class Pass:
+class BatchFilter:
     """The rules and the state with which a pass filters batches.
 
     Attributes:
@@ -182,7 +182,7 @@ class Pass:
         all_in_sync: Every replica has the records that the pass covers.
     """
 
-    parts: Sequence[Mapping[bytes, int]]
+    shards: Sequence[Mapping[bytes, int]]
     end_offset: int
     last_offsets: Mapping[int, int]
     epochs: Mapping[int, int]
@@ -190,7 +190,7 @@ class Pass:
     delete_retention_ms: int
     all_in_sync: bool
 
-    def copy(self, batch: Buffer, header: BatchHeader, is_void: bool = False) -> Buffer | None:
+    def retain(self, batch: Buffer, header: BatchHeader, is_discardable: bool = False) -> Buffer | None:
         """Return what remains of a batch: the same object if everything does, and None if nothing does.
 
         `is_discardable` is the result of `CleanedTransactions.on_batch`. Raise InvalidRecord or CorruptBatch if the
@@ -201,10 +201,10 @@ class Pass:
         if not header.count:
             return batch if self._is_last_of_producer(header) else None
         if header.is_control:
-            return self._filter_marker(batch, header) if is_void else batch
-        if is_void:
+            return self._filter_marker(batch, header) if is_discardable else batch
+        if is_discardable:
             return empty_batch(header) if self._is_last_of_producer(header) else None
-        data = unpack_records(batch, header)
+        data = decompress_records(batch, header)
         kept, has_tombstones = self._retained_records(data, header)
         if not kept:
             return empty_batch(header) if self._is_last_of_producer(header) else None
@@ -218,7 +218,7 @@ class Pass:
     def _filter_marker(self, batch: Buffer, header: BatchHeader) -> Buffer | None:
         """Set the delete horizon of a marker that has no batches left, or remove it once that has passed."""
         if not header.attributes & DELETE_HORIZON_BIT:
-            data = unpack_records(batch, header)
+            data = decompress_records(batch, header)
             kept = list(RawRecords(data, header))
             return retain_records(header, data, kept, self.now_ms + self.delete_retention_ms)
         if not self._is_expired(header):
@@ -232,7 +232,7 @@ class Pass:
 
     def _retained_records(self, data: bytes, header: BatchHeader) -> tuple[list[RawRecord], bool]:
         """Return the records to keep, and whether they include a tombstone."""
-        parts = self.parts
+        parts = self.shards
         drop_tombstones = self._is_expired(header)
         kept: list[RawRecord] = []
         has_tombstones = False
@@ -240,7 +240,7 @@ class Pass:
             _, _, _, _, offset, key, is_tombstone = record
             if key is None or (is_tombstone and drop_tombstones):
                 continue
-            if parts[hash(key) % PARTS].get(key, -1) > offset:
+            if parts[hash(key) % SHARDS].get(key, -1) > offset:
                 continue
             kept.append(record)
             has_tombstones = has_tombstones or is_tombstone

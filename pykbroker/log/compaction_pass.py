@@ -21,26 +21,26 @@ from typing import NamedTuple
 from pykbroker.config.topic_settings import NEVER, TopicSettings
 from pykbroker.log import segment_swap
 from pykbroker.log.compaction import (
-    Due,
+    BatchFilter,
+    CompactionPlan,
     OffsetMap,
-    Pass,
-    Room,
     SealedSegment,
-    Uncleanable,
+    SegmentGroup,
+    UncleanableError,
     first_dirty_offset,
-    look,
+    plan_compaction,
 )
-from pykbroker.log.compaction_transactions import Decided
+from pykbroker.log.compaction_transactions import CleanedTransactions
 from pykbroker.log.file_pool import FilePool
 from pykbroker.log.index import OFFSET_ENTRY_SIZE, TIME_ENTRY_SIZE
 from pykbroker.log.log import Log
-from pykbroker.log.recovery import scan
+from pykbroker.log.recovery import scan_batches
 from pykbroker.log.segment import (
     INDEX_SUFFIX,
     LOG_SUFFIX,
     TIME_INDEX_SUFFIX,
     TXN_INDEX_SUFFIX,
-    Segment,
+    LogSegment,
     SegmentLimits,
     offset_name,
 )
@@ -53,13 +53,13 @@ Pace = Callable[[int], None]
 """Called periodically with the bytes read or written since the last call. It may sleep, or raise to abort the pass."""
 
 
-def look_at(log: Log, stable_offset: int, settings: TopicSettings, now_ms: int) -> Due:
+def plan_for_log(log: Log, stable_offset: int, settings: TopicSettings, now_ms: int) -> CompactionPlan:
     """Decide whether `log` is due for compaction."""
     first_dirty = first_dirty_offset(log.cleaned_upto, log.log_start_offset, log.log_end_offset)
-    return look(sources_of(log, settings), first_dirty, stable_offset, settings, now_ms)
+    return plan_compaction(sealed_segments(log, settings), first_dirty, stable_offset, settings, now_ms)
 
 
-def sources_of(log: Log, settings: TopicSettings) -> list[SealedSegment]:
+def sealed_segments(log: Log, settings: TopicSettings) -> list[SealedSegment]:
     """Describe all segments but the active one. Timestamps are read only if the compaction lag settings need them."""
     needs_largest = settings.min_compaction_lag_ms > 0
     needs_first = settings.max_compaction_lag_ms < NEVER
@@ -91,7 +91,7 @@ class CompactionJob:
     def __init__(
         self,
         log: Log,
-        due: Due,
+        plan: CompactionPlan,
         settings: TopicSettings,
         budget: int,
         now_ms: int,
@@ -99,26 +99,28 @@ class CompactionJob:
         all_in_sync: bool = True,
     ) -> None:
         """Prepare a pass with `budget` bytes for the offset map. The log must be flushed up to `plan.first_uncleanable`."""
-        log.settle()
+        log.finish_swap()
         self._files = log.pool.files
         self._directory = log.path
         self._sources = [
-            each for each in sources_of(log, settings) if each.next_base <= due.first_uncleanable
+            each for each in sealed_segments(log, settings) if each.next_base <= plan.first_uncleanable
         ]
         self._settings = settings
         producers = log.producers.entries.items()
         self._last_offsets = {key: entry.batches[-1].last_offset for key, entry in producers if entry.batches}
         self._epochs = {key: entry.epoch for key, entry in producers if not entry.batches}
         # A transaction with records in these segments may have its abort marker in a later one.
-        self._transactions = Decided(entry for segment in log.segments for entry in segment.aborted)
-        self.cuts = log.cuts
+        self._transactions = CleanedTransactions(
+            entry for segment in log.segments for entry in segment.aborted
+        )
+        self.truncations = log.truncations
         self._now_ms = now_ms
         self._all_in_sync = all_in_sync
         self._pace = pace
         self._unpaced = 0
-        self._map = OffsetMap(due.first_dirty, budget)
-        self._first_dirty = due.first_dirty
-        self._batch_filter: Pass | None = None
+        self._map = OffsetMap(plan.first_dirty, budget)
+        self._first_dirty = plan.first_dirty
+        self._batch_filter: BatchFilter | None = None
         self._remaining: deque[SealedSegment] = deque()  # not copied yet
         self.keys = 0  # distinct keys in the map
         self.bytes_read = self.bytes_written = 0
@@ -127,7 +129,7 @@ class CompactionJob:
     def end_offset(self) -> int:
         return self._map.end_offset
 
-    def read_keys(self) -> None:
+    def build_offset_map(self) -> None:
         """Fill the offset map from the dirty part. Raise UncleanableError if a batch is corrupt."""
         for source in self._sources:
             if source.next_base <= self._first_dirty:
@@ -137,11 +139,11 @@ class CompactionJob:
                     continue
                 if self._map.is_full:
                     return
-                if header.is_control or self._transactions.aborted_with(header):
-                    self._map.pass_by(header)
+                if header.is_control or self._transactions.aborted_transaction_of(header):
+                    self._map.skip_batch(header)
                     continue
                 try:
-                    self._map.take(batch, header)
+                    self._map.add_batch(batch, header)
                 except (InvalidRecord, CorruptBatch) as error:
                     raise _unreadable(header, error) from None
             self._map.end_offset = max(self._map.end_offset, source.next_base)
@@ -156,20 +158,20 @@ class CompactionJob:
         remaining = self._remaining
         while remaining:
             source = remaining.popleft()
-            saved = self._transactions.place()
+            saved = self._transactions.save()
             unchanged_bytes = self._unchanged_prefix(source)
-            group = Room(source.base_offset, 1, source.size, self._index_size(source))
+            group = SegmentGroup(source.base_offset, 1, source.size, self._index_size(source))
             if unchanged_bytes == source.size and not (remaining and self._fits(group, remaining[0])):
                 continue
-            self._transactions.go_back(saved)
+            self._transactions.restore(saved)
             return self._write(source, unchanged_bytes)
         return None
 
-    def _begin(self) -> Pass:
+    def _begin(self) -> BatchFilter:
         self.keys = len(self._map)
         self._remaining.extend(source for source in self._sources if source.base_offset < self.end_offset)
-        return Pass(
-            self._map.parts,
+        return BatchFilter(
+            self._map.shards,
             self.end_offset,
             self._last_offsets,
             self._epochs,
@@ -178,8 +180,8 @@ class CompactionJob:
             self._all_in_sync,
         )
 
-    def _fits(self, group: Room, following: SealedSegment) -> bool:
-        return group.has(following, self._index_size(following), self._settings)
+    def _fits(self, group: SegmentGroup, following: SealedSegment) -> bool:
+        return group.can_add(following, self._index_size(following), self._settings)
 
     def _index_size(self, source: SealedSegment) -> int:
         prefix = self._prefix(source)
@@ -195,7 +197,7 @@ class CompactionJob:
         """Return the length of the segment's prefix that stays unchanged if the segment is not merged with another."""
         position = 0
         for header, batch in self._batches(source):
-            is_void = self._transactions.take(header)
+            is_void = self._transactions.on_batch(header)
             # an empty last batch is kept
             is_empty_last = not header.count and position + len(batch) == source.size
             if not is_empty_last and self._filter(batch, header, is_void) is not batch:
@@ -209,7 +211,7 @@ class CompactionJob:
         segment_swap.discard(self._files, prefix)
         settings = self._settings
         limits = SegmentLimits(settings.index_interval_bytes, settings.segment_index_bytes)
-        new = Segment(
+        new = LogSegment(
             FilePool(self._files),
             self._directory,
             source.base_offset,
@@ -240,7 +242,7 @@ class CompactionJob:
         new.retire()
         return NewSegment(bases, new.size)
 
-    def _copy(self, source: SealedSegment, new: Segment, unchanged_bytes: int = 0) -> BatchHeader | None:
+    def _copy(self, source: SealedSegment, new: LogSegment, unchanged_bytes: int = 0) -> BatchHeader | None:
         """Copy what remains of `source`. If its last batch is removed, return that batch's header.
 
         The first `unchanged_bytes` are already known to stay.
@@ -248,19 +250,23 @@ class CompactionJob:
         position = 0
         dropped_last = None
         for header, batch in self._batches(source):
-            is_void = self._transactions.take(header)
+            is_void = self._transactions.on_batch(header)
             kept = (
                 batch if position < unchanged_bytes and header.count else self._filter(batch, header, is_void)
             )
             position += len(batch)
-            if header.is_control and not is_void and (entry := self._transactions.aborted_with(header)):
+            if (
+                header.is_control
+                and not is_void
+                and (entry := self._transactions.aborted_transaction_of(header))
+            ):
                 new.aborted.append([entry])
             dropped_last = header if kept is None else None
             if kept is not None:
                 self._append(new, kept, header)
         return dropped_last
 
-    def _append(self, new: Segment, kept: Buffer, header: BatchHeader) -> None:
+    def _append(self, new: LogSegment, kept: Buffer, header: BatchHeader) -> None:
         new.append([kept], len(kept), header.last_offset, read_header(kept).max_timestamp)
         self.bytes_written += len(kept)
         self._count_io(len(kept))
@@ -268,7 +274,7 @@ class CompactionJob:
     def _filter(self, batch: memoryview, header: BatchHeader, is_void: bool) -> Buffer | None:
         assert self._batch_filter is not None
         try:
-            return self._batch_filter.copy(batch, header, is_void)
+            return self._batch_filter.retain(batch, header, is_void)
         except (InvalidRecord, CorruptBatch) as error:
             raise _unreadable(header, error) from None
 
@@ -282,12 +288,12 @@ class CompactionJob:
             finally:
                 file.close()
 
-    def take_in(self, log: Log, new: NewSegment) -> list[str] | None:
+    def swap_in(self, log: Log, new: NewSegment) -> list[str] | None:
         """Swap a segment from `write_next` into the log, and return the paths of the files to delete.
 
         Return None if its sources are no longer in the log. The pass must then end.
         """
-        return log.replace_segments(new.bases, new.size, self.cuts)
+        return log.replace_segments(new.bases, new.size, self.truncations)
 
     def discard(self, new: NewSegment) -> None:
         """Delete a new segment that was not swapped in."""
@@ -308,7 +314,7 @@ class CompactionJob:
         file = self._files.open(self._prefix(source) + LOG_SUFFIX, write=False)
         done = 0
         try:
-            for position, header, batch in scan(file, 0, source.size, verify=True):
+            for position, header, batch in scan_batches(file, 0, source.size, verify=True):
                 yield header, batch
                 done = position + len(batch)
                 self.bytes_read += len(batch)
@@ -316,7 +322,7 @@ class CompactionJob:
         finally:
             file.close()
         if done != source.size:
-            raise Uncleanable(f"no valid batch at byte {done} of segment {source.base_offset}")
+            raise UncleanableError(f"no valid batch at byte {done} of segment {source.base_offset}")
 
     def _count_io(self, count: int) -> None:
         self._unpaced += count
@@ -325,10 +331,10 @@ class CompactionJob:
             self._unpaced = 0
 
 
-def _group_of(new: Segment, bases: Sequence[int]) -> Room:
-    index_size = max(len(new.index) * OFFSET_ENTRY_SIZE, len(new.times) * TIME_ENTRY_SIZE)
-    return Room(new.base_offset, len(bases), new.size, index_size)
+def _group_of(new: LogSegment, bases: Sequence[int]) -> SegmentGroup:
+    index_size = max(len(new.index) * OFFSET_ENTRY_SIZE, len(new.time_index) * TIME_ENTRY_SIZE)
+    return SegmentGroup(new.base_offset, len(bases), new.size, index_size)
 
 
-def _unreadable(header: BatchHeader, error: Exception) -> Uncleanable:
-    return Uncleanable(f"the batch at offset {header.base_offset} cannot be read: {error}")
+def _unreadable(header: BatchHeader, error: Exception) -> UncleanableError:
+    return UncleanableError(f"the batch at offset {header.base_offset} cannot be read: {error}")

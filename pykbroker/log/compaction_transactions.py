@@ -18,7 +18,7 @@ from wire.records.batch import BatchHeader
 _marker_offset = attrgetter("last_offset")
 
 
-class Decided:
+class CleanedTransactions:
     """The transactions of one log. `aborted` are all entries of its transaction indexes."""
 
     def __init__(self, aborted: Iterable[AbortedTransaction]) -> None:
@@ -27,7 +27,7 @@ class Decided:
             self._aborted.setdefault(entry.producer_id, []).append(entry)
         self._ongoing: set[int] = set()  # producers with a batch since their last marker
 
-    def aborted_with(self, header: BatchHeader) -> AbortedTransaction | None:
+    def aborted_transaction_of(self, header: BatchHeader) -> AbortedTransaction | None:
         """Return the aborted transaction that a batch or marker belongs to, if any."""
         entries = self._aborted.get(header.producer_id)
         if entries is None or not header.is_transactional:
@@ -39,7 +39,7 @@ class Decided:
             else None
         )
 
-    def take(self, header: BatchHeader) -> bool:
+    def on_batch(self, header: BatchHeader) -> bool:
         """Process the log's next batch. Return whether it is discardable: aborted, or a marker without any batches."""
         if not header.is_transactional:
             return False
@@ -48,11 +48,11 @@ class Decided:
             self._ongoing.discard(header.producer_id)
             return not is_needed
         self._ongoing.add(header.producer_id)
-        return self.aborted_with(header) is not None
+        return self.aborted_transaction_of(header) is not None
 
-    def place(self) -> frozenset[int]:
+    def save(self) -> frozenset[int]:
         """Return the current state, for `restore`."""
         return frozenset(self._ongoing)
 
-    def go_back(self, saved: frozenset[int]) -> None:
+    def restore(self, saved: frozenset[int]) -> None:
         self._ongoing = set(saved)

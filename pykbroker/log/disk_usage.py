@@ -10,24 +10,24 @@ from collections.abc import Container, Mapping
 from typing import NamedTuple
 
 from pykbroker.log.log import Log
-from pykbroker.log.log_dir_owner import LogDir, log_path
-from pykbroker.log.log_dirs import LogDirs
-from pykbroker.log.move_copy import Move
+from pykbroker.log.log_dir import LogDir, log_path
+from pykbroker.log.log_manager import LogManager
+from pykbroker.log.move_copy import LogMove
 from pykbroker.log.segment import LOG_SUFFIX
 from pykbroker.machine.files import Files
 from pykbroker.partition_ids import TopicPartition
 
 
-class Survey(NamedTuple):
+class LogDirSnapshot(NamedTuple):
     """The logs of one directory at one moment. `deferred` and `moves` cover all directories."""
 
     directory: LogDir
     logs: Mapping[TopicPartition, Log]
-    resting: Mapping[TopicPartition, list[LogDir]]
-    moves: Mapping[TopicPartition, Move]
+    deferred: Mapping[TopicPartition, list[LogDir]]
+    moves: Mapping[TopicPartition, LogMove]
 
 
-class Measured(NamedTuple):
+class LogDirUsage(NamedTuple):
     """The usage of one log directory.
 
     Attributes:
@@ -38,19 +38,21 @@ class Measured(NamedTuple):
 
     path: str
     sizes: Mapping[TopicPartition, int] = {}
-    coming: Mapping[TopicPartition, tuple[int, int]] = {}
+    future_logs: Mapping[TopicPartition, tuple[int, int]] = {}
     total_bytes: int = -1
     usable_bytes: int = -1
     error: OSError | None = None
 
 
-def survey(dirs: LogDirs) -> list[Survey]:
-    resting = dict(dirs.resting)
+def snapshot_log_dirs(dirs: LogManager) -> list[LogDirSnapshot]:
+    resting = dict(dirs.deferred)
     moves = dict(dirs.moves)
-    return [Survey(directory, dict(directory.logs), resting, moves) for directory in dirs.dirs]
+    return [LogDirSnapshot(directory, dict(directory.logs), resting, moves) for directory in dirs.dirs]
 
 
-def measure(files: Files, snapshot: Survey, partitions: Container[TopicPartition] | None) -> Measured:
+def measure(
+    files: Files, snapshot: LogDirSnapshot, partitions: Container[TopicPartition] | None
+) -> LogDirUsage:
     """Measure the logs in `partitions`, or all logs if it is None. This may run in a worker thread."""
     directory = snapshot.directory
     try:
@@ -60,17 +62,17 @@ def measure(files: Files, snapshot: Survey, partitions: Container[TopicPartition
             for key, log in snapshot.logs.items()
             if partitions is None or key in partitions
         }
-        for key, locations in snapshot.resting.items():
+        for key, locations in snapshot.deferred.items():
             if locations[0] is directory and (partitions is None or key in partitions):
                 sizes[key] = size_on_disk(files, log_path(directory, key))
     except OSError as error:
-        return Measured(directory.path, error=error)
+        return LogDirUsage(directory.path, error=error)
     future_logs = {
-        key: (move.copy.size_bytes, move.lag)
+        key: (move.future_log.size_bytes, move.lag)
         for key, move in snapshot.moves.items()
-        if move.to is directory and (partitions is None or key in partitions)
+        if move.destination is directory and (partitions is None or key in partitions)
     }
-    return Measured(directory.path, sizes, future_logs, total, usable)
+    return LogDirUsage(directory.path, sizes, future_logs, total, usable)
 
 
 def size_on_disk(files: Files, path: str) -> int:

@@ -31,23 +31,27 @@ class EpochEnd(NamedTuple):
 UNDEFINED = EpochEnd(NO_EPOCH, -1)
 
 
-def parts(found: EpochEnd, last_fetched_epoch: int, offset: int) -> bool:
+def diverges(leader_end: EpochEnd, last_fetched_epoch: int, offset: int) -> bool:
     """Return whether a log that ends at `offset` in `last_fetched_epoch` diverges from the leader's.
 
     `leader_end` is the leader's `end_offset` for that epoch.
     """
-    return found.epoch < last_fetched_epoch or found.end_offset < offset
+    return leader_end.epoch < last_fetched_epoch or leader_end.end_offset < offset
 
 
-def common_end(own: EpochEnd, leaders: EpochEnd) -> int:
+def common_end(own: EpochEnd, leader_end: EpochEnd) -> int:
     """Return the offset up to which a follower's log can match the leader's.
 
     `leader_end` is the leader's response, and `own` is the follower's `end_offset` for the epoch in that response.
     """
-    return min(leaders.end_offset, own.end_offset) if own.epoch == leaders.epoch else max(own.end_offset, 0)
+    return (
+        min(leader_end.end_offset, own.end_offset)
+        if own.epoch == leader_end.epoch
+        else max(own.end_offset, 0)
+    )
 
 
-class LeaderEpochs:
+class LeaderEpochCache:
     """The (epoch, start offset) pairs of one log, both ascending. Kafka counterpart: LeaderEpochFileCache."""
 
     __slots__ = ("_files", "_path", "epochs", "latest", "starts", "unsaved", "unsynced")
@@ -85,7 +89,7 @@ class LeaderEpochs:
         if self._assign(epoch, start):
             self.unsaved = True
 
-    def note(self, epoch: int, start: int) -> None:
+    def assign_if_later(self, epoch: int, start: int) -> None:
         """Add the epoch of a recovered or replicated batch if it is later than all known ones. The caller calls `save`."""
         if epoch > self.latest and epoch >= 0 and self._assign(epoch, start):
             self.unsaved = True

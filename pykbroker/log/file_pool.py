@@ -17,20 +17,20 @@ from typing import Protocol
 from pykbroker.machine.files import File, Files
 
 DEFAULT_LIMIT = 512
-PINNED_BY_A_FLUSH = 6  # typically
-MOST_LOADED_BYTES = 128 * 1024 * 1024
+FILES_PER_FLUSH = 6  # typically
+MAX_INDEX_MEMORY_BYTES = 128 * 1024 * 1024
 """The memory for the indexes of sealed segments. One segment needs at most 5 MiB, for 1 GiB of small batches."""
-FEWEST_LOADED_BYTES = 128 * 1024
+MIN_SEGMENT_CHARGE_BYTES = 128 * 1024
 """The least that a segment is charged, because its aborted transactions stay in memory as long as its indexes."""
 
 
 class HoldsIndexes(Protocol):
     """A segment whose indexes the pool can evict from memory."""
 
-    def forget_indexes(self) -> None: ...
+    def evict_indexes(self) -> None: ...
 
 
-class Handle:
+class FileHandle:
     """A file that is opened on demand."""
 
     __slots__ = ("_pins", "_pool", "closing", "file", "path", "retired", "used")
@@ -47,7 +47,7 @@ class Handle:
     def open(self, *, create: bool = False) -> File:
         """Return the open file, for immediate use only. Keep the handle, not the file."""
         if self.file is None:
-            self.file = self._pool.make_room_and_open(self, create)
+            self.file = self._pool.evict_and_open(self, create)
             self.used = False  # a single use earns no second chance
         else:
             self.used = True
@@ -91,15 +91,15 @@ class FilePool:
         self.files = files
         self.limit = limit
         self.pinned = 0  # the number of pinned handles
-        self.most_loaded_bytes = MOST_LOADED_BYTES
-        self._open: OrderedDict[Handle, None] = OrderedDict()
+        self.max_index_bytes = MAX_INDEX_MEMORY_BYTES
+        self._open: OrderedDict[FileHandle, None] = OrderedDict()
         self._loaded: OrderedDict[HoldsIndexes, int] = OrderedDict()  # the index bytes of each segment
         self._loaded_bytes = 0
 
     @classmethod
-    def of_process(cls, files: Files, most_files: int) -> FilePool:
+    def of_process(cls, files: Files, max_open_files: int) -> FilePool:
         """Return the pool for all logs of a process. It gets half of the descriptors that connections cannot take."""
-        return cls(files, most_files // 8)
+        return cls(files, max_open_files // 8)
 
     @property
     def is_crowded(self) -> bool:
@@ -107,11 +107,11 @@ class FilePool:
         return 2 * self.pinned >= self.limit
 
     @property
-    def most_flushes(self) -> int:
+    def max_flushes(self) -> int:
         """The number of flushes that may run at the same time."""
-        return max(1, self.limit // 2 // PINNED_BY_A_FLUSH)
+        return max(1, self.limit // 2 // FILES_PER_FLUSH)
 
-    def make_room_and_open(self, handle: Handle, create: bool) -> File:
+    def evict_and_open(self, handle: FileHandle, create: bool) -> File:
         if handle.retired:
             raise OSError(errno.ESTALE, "the log is closed", handle.path)
         while len(self._open) >= self.limit and self._close_one():
@@ -120,21 +120,21 @@ class FilePool:
         self._open[handle] = None
         return file
 
-    def forget(self, handle: Handle) -> None:
+    def forget(self, handle: FileHandle) -> None:
         self._open.pop(handle, None)
 
-    def note_loaded(self, segment: HoldsIndexes, size: int) -> None:
+    def track_indexes(self, segment: HoldsIndexes, size: int) -> None:
         """Record that a segment has `size` bytes of indexes in memory, and evict the oldest ones if over the limit."""
-        self.forget_loaded(segment)
-        size = max(size, FEWEST_LOADED_BYTES)
-        while self._loaded and self._loaded_bytes + size > self.most_loaded_bytes:
+        self.untrack_indexes(segment)
+        size = max(size, MIN_SEGMENT_CHARGE_BYTES)
+        while self._loaded and self._loaded_bytes + size > self.max_index_bytes:
             oldest = next(iter(self._loaded))
-            self.forget_loaded(oldest)
-            oldest.forget_indexes()
+            self.untrack_indexes(oldest)
+            oldest.evict_indexes()
         self._loaded[segment] = size
         self._loaded_bytes += size
 
-    def forget_loaded(self, segment: HoldsIndexes) -> None:
+    def untrack_indexes(self, segment: HoldsIndexes) -> None:
         self._loaded_bytes -= self._loaded.pop(segment, 0)
 
     def close(self) -> None:

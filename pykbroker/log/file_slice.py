@@ -9,7 +9,7 @@ from __future__ import annotations
 import errno
 from collections.abc import Callable
 
-from pykbroker.log.file_pool import Handle
+from pykbroker.log.file_pool import FileHandle
 
 
 class FileSlice:
@@ -18,15 +18,15 @@ class FileSlice:
     `report_failure` is called with an error that prevented sending them.
     """
 
-    __slots__ = ("_file", "_handle", "_length", "_position", "next_offset", "tell_failure")
+    __slots__ = ("_file", "_handle", "_length", "_position", "next_offset", "report_failure")
 
-    def __init__(self, handle: Handle, position: int, length: int, next_offset: int) -> None:
+    def __init__(self, handle: FileHandle, position: int, length: int, next_offset: int) -> None:
         self._file = handle.pin()
         self._handle = handle
         self._position = position
         self._length = length
         self.next_offset = next_offset
-        self.tell_failure: Callable[[OSError], object] = lambda error: None
+        self.report_failure: Callable[[OSError], object] = lambda error: None
 
     def __del__(self) -> None:
         if hasattr(self, "_handle"):  # otherwise the file could not be opened
@@ -52,10 +52,10 @@ class FileSlice:
     def after(self, count: int) -> FileSlice:
         """Return the slice without its first `count` bytes."""
         rest = FileSlice(self._handle, self._position + count, self._length - count, self.next_offset)
-        rest.tell_failure = self.tell_failure
+        rest.report_failure = self.report_failure
         return rest
 
-    def place(self) -> tuple[int, int] | None:
+    def file_position(self) -> tuple[int, int] | None:
         """Return the file descriptor and position for sendfile, or None if this is not an operating system file."""
         fd = self._file.fileno()
         return None if fd < 0 else (fd, self._position)

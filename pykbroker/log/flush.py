@@ -27,16 +27,16 @@ from typing import Any
 
 from pykbroker.log.checkpoints import PARTITION_METADATA
 from pykbroker.log.epochs import EPOCH_FILE
-from pykbroker.log.file_pool import FilePool, Handle
-from pykbroker.log.index import AbortedIndex
+from pykbroker.log.file_pool import FileHandle, FilePool
+from pykbroker.log.index import TransactionIndex
 from pykbroker.log.log_state import LogState
 from pykbroker.log.producers import SNAPSHOT_SUFFIX
 from pykbroker.log.recovery import first_unflushed
-from pykbroker.log.segment import INDEX_SUFFIX, TIME_INDEX_SUFFIX, Segment, offset_name
+from pykbroker.log.segment import INDEX_SUFFIX, TIME_INDEX_SUFFIX, LogSegment, offset_name
 from pykbroker.machine.files import OUT_OF_DESCRIPTORS, File, Files
 
-SEGMENTS_AT_ONCE = 16  # per job, because `begin_flush` opens their files on the log's thread
-CLOSED_AT_ONCE = 512  # logs; closing 3,000 freshly written ones takes 20-50% less time than with 64
+MAX_SEGMENTS_PER_FLUSH = 16  # per job, because `begin_flush` opens their files on the log's thread
+CLOSE_BATCH_SIZE = 512  # logs; closing 3,000 freshly written ones takes 20-50% less time than with 64
 
 
 class FlushJob:
@@ -45,34 +45,34 @@ class FlushJob:
     __slots__ = (
         "_files",
         "aborted",
-        "cuts",
         "directory",
         "done",
+        "end_offset",
         "error",
         "handles",
         "snapshots",
         "temporary",
-        "upto",
+        "truncations",
     )
 
-    def __init__(self, files: Files, directory: str | None, upto: int, cuts: int) -> None:
+    def __init__(self, files: Files, directory: str | None, end_offset: int, truncations: int) -> None:
         self._files = files
         self.directory = directory  # None if no file was created, removed or renamed
-        self.handles: list[tuple[Handle, File]] = []
-        self.temporary: list[Handle] = []  # created for this job
-        self.upto = upto  # the recovery point if the job succeeds
-        self.cuts = cuts  # the log's counter when the job was created
+        self.handles: list[tuple[FileHandle, File]] = []
+        self.temporary: list[FileHandle] = []  # created for this job
+        self.end_offset = end_offset  # the recovery point if the job succeeds
+        self.truncations = truncations  # the log's counter when the job was created
         self.snapshots: list[int] = []
-        self.aborted: list[AbortedIndex] = []  # the transaction indexes that the job covers
+        self.aborted: list[TransactionIndex] = []  # the transaction indexes that the job covers
         self.done = False
         self.error: OSError | None = None
 
-    def pin(self, handle: Handle) -> None:
+    def pin(self, handle: FileHandle) -> None:
         self.handles.append((handle, handle.pin()))
 
     def pin_path(self, pool: FilePool, path: str) -> None:
         """Add an auxiliary file to the job. A missing one is ignored, because the log can rebuild or do without it."""
-        handle = Handle(pool, path)
+        handle = FileHandle(pool, path)
         self.temporary.append(handle)
         with suppress(FileNotFoundError):
             self.pin(handle)
@@ -119,7 +119,7 @@ class FlushedLog(LogState):
         flush this always raises OSError (invariant 3).
         """
         if self.failure is not None:
-            raise self._refusal(self.failure)
+            raise self._offline_error(self.failure)
         if self._abandoned:  # another topic's log may have this path by now
             raise OSError(errno.ESTALE, "the log is closed", self.path)
         if self.recovery_point >= self.log_end_offset and not self._directory_changed:
@@ -127,9 +127,9 @@ class FlushedLog(LogState):
         self.epochs.save()
         directory = self.path if self._directory_changed or self.epochs.unsynced else None
         first = first_unflushed(self._bases, self.recovery_point)
-        stop = first + SEGMENTS_AT_ONCE
+        stop = first + MAX_SEGMENTS_PER_FLUSH
         upto = self._bases[stop] if stop < len(self._bases) else self.log_end_offset
-        job = FlushJob(self.pool.files, directory, upto, self.cuts)
+        job = FlushJob(self.pool.files, directory, upto, self.truncations)
         job.snapshots = [offset for offset in self._unsynced_snapshots if offset <= upto]
         try:
             self._collect(job, self.segments[first:stop])
@@ -142,7 +142,7 @@ class FlushedLog(LogState):
             each.unsynced = False
         return job
 
-    def _collect(self, job: FlushJob, segments: list[Segment]) -> None:
+    def _collect(self, job: FlushJob, segments: list[LogSegment]) -> None:
         """Add the segments' files and the snapshots to `job`, but not the active indexes, which recovery rebuilds."""
         for segment in segments:
             job.pin(segment.handle)
@@ -160,7 +160,7 @@ class FlushedLog(LogState):
             job.pin_path(self.pool, f"{self.path}/{offset_name(offset)}{SNAPSHOT_SUFFIX}")
         if self.epochs.unsynced:
             job.pin_path(self.pool, f"{self.path}/{EPOCH_FILE}")
-        if job.upto and not self._is_id_durable:
+        if job.end_offset and not self._is_id_durable:
             job.pin_path(self.pool, f"{self.path}/{PARTITION_METADATA}")
             self._is_id_durable = True
 
@@ -168,10 +168,10 @@ class FlushedLog(LogState):
         """Apply a job's result. After a failed fsync the disk's contents are unknown, so the log rejects appends."""
         job.release()
         if job.done:
-            if job.cuts == self.cuts:  # otherwise these offsets may hold other records by now
-                self.recovery_point = max(self.recovery_point, job.upto)
+            if job.truncations == self.truncations:  # otherwise these offsets may hold other records by now
+                self.recovery_point = max(self.recovery_point, job.end_offset)
             if not self._abandoned:  # another topic's log may have this path by now
-                self._ends.forget_upto(self.recovery_point)
+                self._ends.remove_upto(self.recovery_point)
         else:
             self._directory_changed = self.epochs.unsynced = True
             self._is_id_durable = False
@@ -271,13 +271,13 @@ RunAll = Callable[[Sequence[FlushJob]], None]
 """Runs flush jobs, in any order or in parallel, and returns when all have ended. Errors are left in `FlushJob.error`."""
 
 
-def run_one_by_one(jobs: Sequence[FlushJob]) -> None:
+def run_sequentially(jobs: Sequence[FlushJob]) -> None:
     for job in jobs:
         with suppress(OSError):  # the error is stored in the job
             job.run()
 
 
-def run_side_by_side(for_each: ForEach, jobs: Sequence[FlushJob]) -> None:
+def run_in_parallel(for_each: ForEach, jobs: Sequence[FlushJob]) -> None:
     """Sync the files of all jobs in parallel, which takes a tenth of the time. With `for_each` bound, this is a `RunAll`."""
     for_each(_sync_file, [(job, file) for job in jobs for _, file in job.handles])
     for_each(_finish_job, jobs)
@@ -320,7 +320,7 @@ def close_logs(logs: Iterable[FlushedLog], run_all: RunAll) -> list[OSError]:
         except OSError as error:
             log.failure = error
             failures.append(error)
-        if len(closing) >= CLOSED_AT_ONCE or log.pool.pinned >= log.pool.limit:
+        if len(closing) >= CLOSE_BATCH_SIZE or log.pool.pinned >= log.pool.limit:
             finish()
     finish()
     return failures

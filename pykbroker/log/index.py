@@ -37,8 +37,8 @@ OFFSET_ENTRY_SIZE = 8
 TIME_ENTRY = Struct(">qi")
 TIME_ENTRY_SIZE = TIME_ENTRY.size  # 12
 ABORTED_ENTRY = Struct(">hqqqq")
-MAX_RELATIVE = (1 << 31) - 1
-SWAP = sys.byteorder == "little"
+MAX_RELATIVE_OFFSET = (1 << 31) - 1
+NEEDS_BYTESWAP = sys.byteorder == "little"
 
 
 class OffsetIndex:
@@ -59,7 +59,7 @@ class OffsetIndex:
         if used > len(data):
             return None
         columns = array("i", bytes(data[:used]))
-        if SWAP:
+        if NEEDS_BYTESWAP:
             columns.byteswap()
         index = cls()
         index.offsets, index.positions = columns[0::2], columns[1::2]
@@ -71,7 +71,7 @@ class OffsetIndex:
         """Return the entries from index `start` on in the file format."""
         columns = array("i", bytes((len(self.offsets) - start) * OFFSET_ENTRY_SIZE))
         columns[0::2], columns[1::2] = self.offsets[start:], self.positions[start:]
-        if SWAP:
+        if NEEDS_BYTESWAP:
             columns.byteswap()
         return columns.tobytes()
 
@@ -170,7 +170,7 @@ class AbortedTransaction(NamedTuple):
     last_stable_offset: int
 
 
-class AbortedIndex:
+class TransactionIndex:
     """The aborted transactions of one segment: loaded at first use, cached until `evict`, and written by `save`.
 
     Until a flush, the file may lack the latest entries. Recovery rebuilds those from the batches after the recovery
@@ -217,7 +217,7 @@ class AbortedIndex:
         """Remove all entries, before recovery rebuilds them."""
         self._entries, self._added, self._saved = [], [], False
 
-    def forget(self) -> None:
+    def evict(self) -> None:
         """Drop the entries from memory if they are saved. A week's log can have millions."""
         if self._saved:
             self._entries = None

@@ -13,54 +13,57 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from pykbroker.log.index import OFFSET_ENTRY_SIZE, OffsetIndex
-from pykbroker.log.producers import ProducerState
-from pykbroker.log.segment import INDEX_SUFFIX, BatchPosition, Segment
+from pykbroker.log.producers import ProducerStateManager
+from pykbroker.log.segment import INDEX_SUFFIX, BatchPosition, LogSegment
 from pykbroker.machine.files import Files
 from wire.records.batch import HEADER_SIZE, BatchHeader, read_header
 
-LOOKED_AT = 50
-MOST_SEGMENTS = 20
-SMALL_BYTES = 32 * 1024  # a segment up to this size is scanned from its start
-ENTRIES = (8, LOOKED_AT)  # how many index entries to go back: enough for small batches, then for any
+MAX_BATCHES = 50
+MAX_SEGMENTS = 20
+SMALL_SEGMENT_BYTES = 32 * 1024  # a segment up to this size is scanned from its start
+LOOKBACK_ENTRIES = (
+    8,
+    MAX_BATCHES,
+)  # how many index entries to go back: enough for small batches, then for any
 
 
-def recall(files: Files, segments: Sequence[Segment], state: ProducerState) -> None:
+def restore_last_batches(files: Files, segments: Sequence[LogSegment], state: ProducerStateManager) -> None:
     """Add the recent batches to `state`, which comes from a snapshot. `segments` are those of its log, ascending."""
     if not state.entries:
         return
-    before = [each for each in segments if each.size and each.base_offset < state.map_end]
+    before = [each for each in segments if each.size and each.base_offset < state.map_end_offset]
     recent: list[BatchHeader] = []
-    for segment in reversed(before[-MOST_SEGMENTS:]):
+    for segment in reversed(before[-MAX_SEGMENTS:]):
         headers: list[BatchHeader] = []
         with suppress(OSError):  # the state then has only what the snapshot had
             headers = last_headers(files, segment)
         recent[:0] = headers
-        if not headers or len(recent) >= LOOKED_AT:
+        if not headers or len(recent) >= MAX_BATCHES:
             break
-    state.recall([header for header in recent if header.next_offset <= state.map_end])
+    state.restore_batches([header for header in recent if header.next_offset <= state.map_end_offset])
 
 
-def last_headers(files: Files, segment: Segment) -> list[BatchHeader]:
+def last_headers(files: Files, segment: LogSegment) -> list[BatchHeader]:
     """Return the headers of a segment's last batches."""
-    positions: deque[BatchPosition] = deque(maxlen=LOOKED_AT)
+    positions: deque[BatchPosition] = deque(maxlen=MAX_BATCHES)
     for start in _scan_starts(files, segment):
-        positions = deque(segment.walk(start), maxlen=LOOKED_AT)
-        if len(positions) == LOOKED_AT:
+        positions = deque(segment.scan_headers(start), maxlen=MAX_BATCHES)
+        if len(positions) == MAX_BATCHES:
             break
     file = segment.handle.open()
     return [read_header(file.pread(HEADER_SIZE, batch.position), 0) for batch in positions]
 
 
-def _scan_starts(files: Files, segment: Segment) -> list[int]:
+def _scan_starts(files: Files, segment: LogSegment) -> list[int]:
     """Return the positions from which to try scanning, the latest first.
 
     This reads only the end of the offset index, which has 2 MB for a 1 GB segment.
     """
-    if segment.size <= SMALL_BYTES:
+    if segment.size <= SMALL_SEGMENT_BYTES:
         return [0]
     path = segment.prefix + INDEX_SUFFIX
     size = files.size(path) // OFFSET_ENTRY_SIZE * OFFSET_ENTRY_SIZE
-    tail = min(size, LOOKED_AT * OFFSET_ENTRY_SIZE)
+    tail = min(size, MAX_BATCHES * OFFSET_ENTRY_SIZE)
     file = files.open(path, write=False)
     try:
         index = OffsetIndex.decode(file.pread(tail, size - tail))
@@ -68,4 +71,4 @@ def _scan_starts(files: Files, segment: Segment) -> list[int]:
         file.close()
     if not index:
         return []  # Kafka crashed, and left preallocated space after the entries
-    return [index.positions[-count] if count <= len(index) else 0 for count in ENTRIES]
+    return [index.positions[-count] if count <= len(index) else 0 for count in LOOKBACK_ENTRIES]

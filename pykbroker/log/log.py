@@ -28,30 +28,35 @@ from typing import NamedTuple
 
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.errors import ApiError
-from pykbroker.log.batch_file import LARGE, BatchFile
-from pykbroker.log.checkpoints import is_topic, read_topic_id, write_topic_id
+from pykbroker.log.batch_file import LARGE_BATCH_BYTES, BatchFile
+from pykbroker.log.checkpoints import matches_topic_id, read_topic_id, write_topic_id
 from pykbroker.log.file_pool import FilePool
 from pykbroker.log.file_slice import FileSlice
-from pykbroker.log.index import MAX_RELATIVE
-from pykbroker.log.producers import AppendedBatch
-from pykbroker.log.recovery import Loader
-from pykbroker.log.segment import Segment, SegmentLimits
+from pykbroker.log.index import MAX_RELATIVE_OFFSET
+from pykbroker.log.producers import BatchMetadata
+from pykbroker.log.recovery import LogLoader
+from pykbroker.log.segment import LogSegment, SegmentLimits
 from pykbroker.log.segmented_log import SegmentedLog
-from pykbroker.log.timestamp_search import Search, TimestampOffset, first_record_at, latest_record
+from pykbroker.log.timestamp_search import (
+    TimestampOffset,
+    TimestampSearch,
+    first_record_at,
+    max_timestamp_record,
+)
 from pykbroker.log.validate import (
     CLIENT,
     AppendOrigin,
-    Checked,
-    check,
-    check_run,
+    ValidatedBatch,
     header_of,
+    validate_batch,
+    validate_follower_batches,
 )
 from pykbroker.machine.files import Buffer, Files
 from wire.errors import ErrorCode
 from wire.records.batch import NO_TIMESTAMP, PREFIX, PREFIX_SIZE, BatchHeader
 
 
-class Appended(NamedTuple):
+class LogAppendInfo(NamedTuple):
     """The result of an append."""
 
     base_offset: int
@@ -95,7 +100,9 @@ class Log(SegmentedLog):
         """
         is_new = files.mkdir(path)
         pool = FilePool(files) if pool is None else pool
-        loader = Loader(pool, path, SegmentLimits.of(settings), now_ms, settings.is_compacted, pace, is_new)
+        loader = LogLoader(
+            pool, path, SegmentLimits.of(settings), now_ms, settings.is_compacted, pace, is_new
+        )
         loaded = loader.load(recovery_point=recovery_point, log_start_offset=log_start_offset, clean=clean)
         return cls(pool, path, topic, partition, settings, loaded)
 
@@ -107,9 +114,9 @@ class Log(SegmentedLog):
         leader_epoch: int,
         now_ms: int,
         origin: AppendOrigin = CLIENT,
-        checked: Checked | None = None,
+        checked: ValidatedBatch | None = None,
         header: BatchHeader | None = None,
-    ) -> Appended:
+    ) -> LogAppendInfo:
         """Append one batch as the leader, and assign its offsets, its leader epoch and, if configured, the append time.
 
         Args:
@@ -125,7 +132,9 @@ class Log(SegmentedLog):
                 return self._append_file(checked, records, leader_epoch, now_ms)
             header, size, tail = checked
         else:
-            header, size, tail = check(records, header or header_of(records), self.rules, origin, now_ms)
+            header, size, tail = validate_batch(
+                records, header or header_of(records), self.rules, origin, now_ms
+            )
         has_producer = header.producer_id >= 0
         if has_producer and origin is CLIENT:
             earlier = self.producers.check(header)
@@ -140,20 +149,22 @@ class Log(SegmentedLog):
         prefix = PREFIX.pack(base_offset, header.batch_length, leader_epoch)
         segment.append([prefix, *tail], size, last_offset, max_timestamp)
         if has_producer:
-            self.producers.take_in(header, base_offset, records, now_ms)
+            self.producers.update(header, base_offset, records, now_ms)
             if self.producers.aborted:
                 self._index_aborted(segment)
         self._set_end_offset(last_offset + 1)
         log_append_time = max_timestamp if self.rules.log_append_time else NO_TIMESTAMP
-        return _new_tuple(Appended, (base_offset, last_offset, log_append_time, self.log_start_offset, False))
+        return _new_tuple(
+            LogAppendInfo, (base_offset, last_offset, log_append_time, self.log_start_offset, False)
+        )
 
-    def check_long(self, records: Buffer, header: BatchHeader | None, now_ms: int) -> Checked:
+    def validate_in_thread(self, records: Buffer, header: BatchHeader | None, now_ms: int) -> ValidatedBatch:
         """Validate a client's batch in a worker thread, and write it to a file if it is large. Raise ApiError if invalid."""
-        checked = check(records, header, self.rules, CLIENT, now_ms)
+        checked = validate_batch(records, header, self.rules, CLIENT, now_ms)
         _, size, _ = checked
-        return checked if size < LARGE else BatchFile(checked).write(self.pool.files, self.path)
+        return checked if size < LARGE_BATCH_BYTES else BatchFile(checked).write(self.pool.files, self.path)
 
-    def _append_file(self, file: BatchFile, records: Buffer, leader_epoch: int, now_ms: int) -> Appended:
+    def _append_file(self, file: BatchFile, records: Buffer, leader_epoch: int, now_ms: int) -> LogAppendInfo:
         """Like `append`, for a client's batch that was already written to a file."""
         header = file.header
         if header.producer_id >= 0 and (earlier := self.producers.check(header)) is not None:
@@ -166,15 +177,15 @@ class Log(SegmentedLog):
         time = header.max_timestamp if self.rules.log_append_time else NO_TIMESTAMP
         return appended._replace(log_append_time_ms=time)
 
-    def _duplicate_result(self, earlier: AppendedBatch) -> Appended:
+    def _duplicate_result(self, earlier: BatchMetadata) -> LogAppendInfo:
         first = earlier.last_offset - earlier.offset_delta
-        return Appended(first, earlier.last_offset, earlier.timestamp, self.log_start_offset, True)
+        return LogAppendInfo(first, earlier.last_offset, earlier.timestamp, self.log_start_offset, True)
 
     def _set_end_offset(self, next_offset: int) -> None:
         self.log_end_offset = next_offset
-        self.producers.map_end = next_offset
+        self.producers.map_end_offset = next_offset
 
-    def _index_aborted(self, segment: Segment) -> None:
+    def _index_aborted(self, segment: LogSegment) -> None:
         """Move newly aborted transactions from the producer state to the segment's transaction index."""
         if self.producers.aborted:
             segment.aborted.append(self.producers.aborted)
@@ -193,7 +204,7 @@ class Log(SegmentedLog):
 
     def append_as_follower(
         self, records: Buffer, now_ms: int, file: BatchFile | None = None
-    ) -> Appended | None:
+    ) -> LogAppendInfo | None:
         """Append batches with the offsets and epochs that the leader assigned. Ignore an incomplete last batch.
 
         `file` is the result of `write_large_batches`, if the caller has just written them. Return None if there is no
@@ -207,21 +218,21 @@ class Log(SegmentedLog):
             and file.directory == self.path
             and file.header.base_offset >= self.log_end_offset
         ):
-            return self._append_batches(records, file.found, now_ms, file)
-        batches = check_run(records, self.log_end_offset)
+            return self._append_batches(records, file.batches, now_ms, file)
+        batches = validate_follower_batches(records, self.log_end_offset)
         return self._append_batches(records, batches, now_ms) if batches else None
 
-    def write_run(self, records: Buffer, next_offset: int) -> BatchFile | None:
+    def write_large_batches(self, records: Buffer, next_offset: int) -> BatchFile | None:
         """Validate and write, in a worker thread, batches that a follower will append at `next_offset`.
 
         Return None if they are invalid. `append_as_follower` then raises the error.
         """
         with suppress(ApiError):
-            if batches := check_run(records, next_offset):
+            if batches := validate_follower_batches(records, next_offset):
                 (_, first), (last_position, last) = batches[0], batches[-1]
                 size = last_position + last.size
                 file = BatchFile((first, size, [memoryview(records)[PREFIX_SIZE:size]]))
-                file.found = batches
+                file.batches = batches
                 return file.write(self.pool.files, self.path)
         return None
 
@@ -231,7 +242,7 @@ class Log(SegmentedLog):
         batches: Sequence[tuple[int, BatchHeader]],
         now_ms: int,
         file: BatchFile | None = None,
-    ) -> Appended:
+    ) -> LogAppendInfo:
         (_, first), (last_position, last) = batches[0], batches[-1]
         size = last_position + last.size
         max_timestamp = max(header.max_timestamp for _, header in batches)
@@ -239,14 +250,14 @@ class Log(SegmentedLog):
         if file is not None and segment.size:
             segment = self._roll_for(first.base_offset, last.last_offset, now_ms)
         for _, header in batches:
-            self.epochs.note(header.partition_leader_epoch, header.base_offset)
+            self.epochs.assign_if_later(header.partition_leader_epoch, header.base_offset)
         try:
             self.epochs.save()
             if file is None:
                 segment.append([memoryview(records)[:size]], size, last.last_offset, max_timestamp)
             else:
                 prefix = PREFIX.pack(first.base_offset, first.batch_length, first.partition_leader_epoch)
-                segment.begin_with(file.path(), prefix, size, last.last_offset, max_timestamp)
+                segment.adopt_file(file.path(), prefix, size, last.last_offset, max_timestamp)
                 self._directory_changed = True
         except OSError:
             # Otherwise the follower would claim to have records in these epochs. If the disk is full, the next `save`
@@ -259,54 +270,54 @@ class Log(SegmentedLog):
             self.producers.replay(header, memoryview(records)[position : position + header.size], now_ms)
         self._index_aborted(segment)
         self._set_end_offset(last.next_offset)
-        return Appended(first.base_offset, last.last_offset, NO_TIMESTAMP, self.log_start_offset, False)
+        return LogAppendInfo(first.base_offset, last.last_offset, NO_TIMESTAMP, self.log_start_offset, False)
 
     # Rolling
 
     def _segment_for(
         self, size: int, base_offset: int, last_offset: int, max_timestamp: int, now_ms: int
-    ) -> Segment:
+    ) -> LogSegment:
         """Return the segment for the next `size` bytes, rolling first if the active one is full or too old."""
         active = self._active
         if self.failure is not None:
-            raise self._refusal(self.failure)
+            raise self._offline_error(self.failure)
         if (
             active.size + size > self.rules.segment_bytes
-            or not 0 <= last_offset - active.base_offset <= MAX_RELATIVE
+            or not 0 <= last_offset - active.base_offset <= MAX_RELATIVE_OFFSET
             or active.indexes_full
         ):
             return self._roll_for(base_offset, last_offset, now_ms)
-        if active.size and not 0 <= max_timestamp <= self._young_upto:
+        if active.size and not 0 <= max_timestamp <= self._no_roll_upto:
             first = active.first_timestamp()
             age = max_timestamp - first if first >= 0 <= max_timestamp else now_ms - active.created_ms
             if age > self._roll_after_ms:
                 return self._roll_for(base_offset, last_offset, now_ms)
-            self._young_upto = NO_TIMESTAMP if first < 0 else first + self._roll_after_ms
+            self._no_roll_upto = NO_TIMESTAMP if first < 0 else first + self._roll_after_ms
         return active
 
-    def _roll_for(self, base_offset: int, last_offset: int, now_ms: int) -> Segment:
+    def _roll_for(self, base_offset: int, last_offset: int, now_ms: int) -> LogSegment:
         """Roll a new segment for these offsets.
 
         It starts at the log end offset even if the leader's compaction left a gap before `base_offset`, because the
         write may fail and the next leader may have records in that gap. Only a gap that is too wide for the index stays
         between the segments.
         """
-        fits_index = last_offset - self.log_end_offset <= MAX_RELATIVE
+        fits_index = last_offset - self.log_end_offset <= MAX_RELATIVE_OFFSET
         return self.roll(self.log_end_offset if fits_index else base_offset, now_ms)
 
     # Reading
 
     def read(self, offset: int, max_bytes: int, upto_offset: int, min_one: bool = True) -> bytes:
         """Like `read_or_slice`, but always read the batches into memory."""
-        return bytes(self.read_or_point(offset, max_bytes, upto_offset, min_one))
+        return bytes(self.read_or_slice(offset, max_bytes, upto_offset, min_one))
 
-    def read_or_point(
+    def read_or_slice(
         self,
         offset: int,
         max_bytes: int,
         upto_offset: int,
         min_one: bool = True,
-        at_once: int | None = None,
+        max_in_memory: int | None = None,
     ) -> bytes | FileSlice:
         """Return complete batches from the one that contains `offset` on, or b"" if there are none.
 
@@ -337,13 +348,13 @@ class Log(SegmentedLog):
                 end_offset = self._bases[index]
             elif upto < log_end:
                 end = self._position_of(segment, upto)
-            data = segment.read(offset, max_bytes, end, end_offset, min_one, at_once)
+            data = segment.read(offset, max_bytes, end, end_offset, min_one, max_in_memory)
             if data is not None:
                 return data
         return b""
 
     @staticmethod
-    def _position_of(segment: Segment, offset: int) -> int:
+    def _position_of(segment: LogSegment, offset: int) -> int:
         batch = segment.locate(offset)
         return segment.size if batch is None else batch.position
 
@@ -353,16 +364,18 @@ class Log(SegmentedLog):
 
     # Timestamp and offset lookups
 
-    def search_timestamp(self, timestamp: int) -> Search:
+    def search_timestamp(self, timestamp: int) -> TimestampSearch:
         """Start a search for the first record with a timestamp of at least `timestamp` (ms)."""
         start = self.log_start_offset
         segments = self.segments[bisect_right(self._bases, start) - 1 :]
-        return Search(first_record_at(segments, timestamp, start))
+        return TimestampSearch(first_record_at(segments, timestamp, start))
 
-    def search_max_timestamp(self) -> Search:
+    def search_max_timestamp(self) -> TimestampSearch:
         """Start a search for the first record with the largest timestamp (KIP-734)."""
         start = self.log_start_offset
-        return Search(latest_record(self.segments[max(bisect_right(self._bases, start) - 1, 0) :], start))
+        return TimestampSearch(
+            max_timestamp_record(self.segments[max(bisect_right(self._bases, start) - 1, 0) :], start)
+        )
 
     def earliest(self) -> TimestampOffset:
         """Return the log start offset and its leader epoch."""
@@ -391,7 +404,7 @@ class Log(SegmentedLog):
 
     def belongs_to(self, topic_id: bytes) -> bool:
         """Return False if partition.metadata names another topic."""
-        return is_topic(self.topic_id, topic_id)
+        return matches_topic_id(self.topic_id, topic_id)
 
     def set_topic_id(self, topic_id: bytes) -> None:
         """Write the topic ID to partition.metadata."""

@@ -16,7 +16,7 @@ import zlib
 
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.log.file_pool import FilePool
-from pykbroker.log.recovery import RecoveredLog
+from pykbroker.log.recovery import LoadedLog
 from pykbroker.log.segment import SegmentLimits
 from pykbroker.log.segment_swap import SegmentSwap
 from pykbroker.log.validate import ValidationRules
@@ -33,7 +33,7 @@ class LogState:
         topic: str,
         partition: int,
         settings: TopicSettings,
-        loaded: RecoveredLog,
+        loaded: LoadedLog,
     ) -> None:
         """Use `Log.open` to create a log."""
         # Identity
@@ -54,16 +54,16 @@ class LogState:
 
         # Truncation, deletion and compaction (segmented_log.py)
         self.truncated_bytes = loaded.truncated_bytes  # by recovery, when the log was opened
-        self.cuts = 0  # the number of truncations since then
+        self.truncations = 0  # the number of truncations since then
         self.cleaned_upto = 0  # compaction has processed all offsets below this
         # Files that have left the log. The caller that takes this list deletes them, or else the next startup does.
-        self.aside: list[str] = []
-        self._exchange: SegmentSwap | None = None  # an unfinished replacement of compacted segments
+        self.files_to_delete: list[str] = []
+        self._pending_swap: SegmentSwap | None = None  # an unfinished replacement of compacted segments
 
         # Durability (flush.py)
         self.recovery_point = loaded.recovery_point  # all offsets below this are flushed
         self._ends = loaded.ends
-        self._directory_changed = loaded.changed  # the directory needs an fsync
+        self._directory_changed = loaded.needs_sync  # the directory needs an fsync
         # partition.metadata is synced with the first records, because the topic ID of an empty log does not matter.
         self._is_id_durable = loaded.recovery_point > 0
         self._snapshots = loaded.snapshots  # the offsets of the producer snapshots, ascending
@@ -72,7 +72,9 @@ class LogState:
 
         # Failure
         self.failure: OSError | None = None  # of a flush or a truncation
-        self.is_half_cut = False  # a truncation failed, so the disk has lost nothing that it had accepted
+        self.truncation_failed = (
+            False  # a truncation failed, so the disk has lost nothing that it had accepted
+        )
         self._abandoned = False  # the files are closed, and another log may have this path
 
         # Set by `update_settings`
@@ -80,7 +82,7 @@ class LogState:
         self.rules: ValidationRules
         self._limits: SegmentLimits
         self._roll_after_ms: int  # the age at which the active segment is rolled
-        self._young_upto: int  # timestamps from 0 up to this are known not to cause a roll
+        self._no_roll_upto: int  # timestamps from 0 up to this are known not to cause a roll
         self.update_settings(settings)
 
     def update_settings(self, settings: TopicSettings) -> None:
@@ -93,7 +95,7 @@ class LogState:
 
     def _set_roll_time(self) -> None:
         """Compute segment.ms minus a jitter, which is derived from the segment's name and so needs no randomness."""
-        self._young_upto = NO_TIMESTAMP
+        self._no_roll_upto = NO_TIMESTAMP
         jitter = self.settings.segment_jitter_ms
         self._roll_after_ms = self.settings.segment_ms
         if self.settings.is_compacted:  # the active segment cannot be compacted
@@ -102,5 +104,5 @@ class LogState:
             name = f"{self.topic}-{self.partition}-{self._active.base_offset}"
             self._roll_after_ms -= zlib.crc32(name.encode()) % min(jitter, self._roll_after_ms + 1)
 
-    def _refusal(self, failure: OSError) -> OSError:
+    def _offline_error(self, failure: OSError) -> OSError:
         return OSError(errno.EIO, f"the log is offline after an earlier disk error: {failure}", self.path)

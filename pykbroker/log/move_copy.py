@@ -10,20 +10,20 @@ from __future__ import annotations
 
 import errno
 
-from pykbroker.log.batch_file import LARGE, BatchFile
+from pykbroker.log.batch_file import LARGE_BATCH_BYTES, BatchFile
 from pykbroker.log.checkpoints import write_topic_id
 from pykbroker.log.file_pool import FilePool
 from pykbroker.log.file_slice import FileSlice
 from pykbroker.log.log import Log
-from pykbroker.log.log_dir_owner import LogDir
+from pykbroker.log.log_dir import LogDir
 from pykbroker.log.log_names import FUTURE, marked_path
 from pykbroker.machine.files import Files
 from wire.records.batch import HEADER_SIZE, read_header
 
-PIECE = 1024 * 1024  # bytes per step, which take about 2 ms
+CHUNK_BYTES = 1024 * 1024  # bytes per step, which take about 2 ms
 
 
-class Move:
+class LogMove:
     """The move of `log` to the log directory `destination`.
 
     Attributes:
@@ -34,60 +34,62 @@ class Move:
     """
 
     def __init__(
-        self, files: Files, pool: FilePool, log: Log, to: LogDir, unique: bytes, now_ms: int
+        self, files: Files, pool: FilePool, log: Log, destination: LogDir, unique: bytes, now_ms: int
     ) -> None:
         """Create the future log. `unique` are 16 random bytes for its name."""
         self._files = files
         self.log = log
-        self.to = to
-        path = marked_path(f"{to.path}/{log.topic}-{log.partition}", unique, FUTURE)
-        self.copy = Log.open(files, path, log.topic, log.partition, log.settings, now_ms, pool=pool)
+        self.destination = destination
+        path = marked_path(f"{destination.path}/{log.topic}-{log.partition}", unique, FUTURE)
+        self.future_log = Log.open(files, path, log.topic, log.partition, log.settings, now_ms, pool=pool)
         if log.topic_id is not None:
-            self.copy.set_topic_id(log.topic_id)
-        self.log_is_at: str | None = None
+            self.future_log.set_topic_id(log.topic_id)
+        self.renamed_path: str | None = None
         self._truncations = -1
-        self.large: FileSlice | None = None
+        self.large_batch: FileSlice | None = None
         self._written: tuple[bytes, BatchFile | None] = b"", None
 
-    def make_known(self) -> None:
+    def sync_topic_id(self) -> None:
         """Make the future log's topic ID durable before it gets any records. This waits for the disk.
 
         If its name was shortened, only the ID identifies it, and after a power failure it may be the only copy left.
         """
         if self.log.topic_id is not None:
-            write_topic_id(self._files, self.copy.path, self.log.topic_id, durable=True)
+            write_topic_id(self._files, self.future_log.path, self.log.topic_id, durable=True)
 
     @property
     def lag(self) -> int:
         """The number of offsets that the future log still lacks."""
-        return max(0, self.log.log_end_offset - self.copy.log_end_offset)
+        return max(0, self.log.log_end_offset - self.future_log.log_end_offset)
 
     def step(self, now_ms: int) -> int:
         """Copy the next chunk and return its size, or 0 if the future log has caught up.
 
         If this sets `large_batch`, `write_large_batch` and `append_large_batch` must follow.
         """
-        log, future_log = self.log, self.copy
-        must_restart = log.cuts != self._truncations or future_log.log_end_offset < log.log_start_offset
+        log, future_log = self.log, self.future_log
+        must_restart = (
+            log.truncations != self._truncations or future_log.log_end_offset < log.log_start_offset
+        )
         offset = log.log_start_offset if must_restart else future_log.log_end_offset
-        records = log.read_or_point(offset, PIECE, log.log_end_offset, at_once=LARGE)
+        records = log.read_or_slice(offset, CHUNK_BYTES, log.log_end_offset, max_in_memory=LARGE_BATCH_BYTES)
         if must_restart:
             first = records.read(HEADER_SIZE) if isinstance(records, FileSlice) else records
-            future_log.restart_at(read_header(first).base_offset if first else offset)
-            self._truncations = log.cuts
+            future_log.truncate_fully_and_start_at(read_header(first).base_offset if first else offset)
+            self._truncations = log.truncations
         if isinstance(records, FileSlice):
-            self.large = records
+            self.large_batch = records
         elif records:
             future_log.append_as_follower(records, now_ms)
         elif self.lag:
             raise OSError(errno.EIO, f"no batch at offset {offset}", log.path)
         return len(records)
 
-    def write(self) -> None:
+    def write_large_batch(self) -> None:
         """Read the large batch and write it to a temporary file of the future log. This may run in a worker thread."""
-        records = bytes(self.large or b"")
-        self._written = records, self.copy.write_run(records, self.copy.log_end_offset)
+        records = bytes(self.large_batch or b"")
+        self._written = records, self.future_log.write_large_batches(records, self.future_log.log_end_offset)
 
-    def take_in(self, now_ms: int) -> None:
-        (records, file), self._written, self.large = self._written, (b"", None), None
-        self.copy.append_as_follower(records, now_ms, file)
+    def append_large_batch(self, now_ms: int) -> None:
+        (records, file), self._written, self.large_batch = self._written, (b"", None), None
+        self.future_log.append_as_follower(records, now_ms, file)

@@ -20,60 +20,62 @@ from contextlib import ExitStack
 
 from pykbroker.log.checkpoints import read_topic_id
 from pykbroker.log.log import Log
-from pykbroker.log.log_dir_owner import LogDir, log_path, start_errors
-from pykbroker.log.log_dirs import LogDirs
+from pykbroker.log.log_dir import LogDir, log_path, start_errors
+from pykbroker.log.log_manager import LogManager
 from pykbroker.log.log_names import DELETE, NAME_MAX, marked_path
-from pykbroker.log.move_copy import Move
-from pykbroker.machine.files import move_directory, waiting_for_others
+from pykbroker.log.move_copy import LogMove
+from pykbroker.machine.files import move_directory, wait_for_busy_files
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
 
 logger = get_logger(__name__)
 
-COPY = re.compile(r"(?P<topic>.*)-(?P<partition>\d{1,10})\.[0-9a-f]+-future")
+FUTURE_NAME = re.compile(r"(?P<topic>.*)-(?P<partition>\d{1,10})\.[0-9a-f]+-future")
 
 
-class Nameless(OSError):
+class RollbackPendingError(OSError):
     """The reason why a log rejects appends until `roll_back` has succeeded."""
 
 
-def begin(dirs: LogDirs, log: Log, to: LogDir, unique: bytes, now_ms: int) -> Move:
+def begin(dirs: LogManager, log: Log, destination: LogDir, unique: bytes, now_ms: int) -> LogMove:
     """Start a move. `unique` are 16 random bytes for the future log's name."""
-    if not dirs.is_there(to):
-        raise OSError(errno.ENOENT, "the log directory was moved or unmounted", to.path)
-    move = dirs.moves[log.topic, log.partition] = Move(dirs.files, dirs.pool, log, to, unique, now_ms)
+    if not dirs.is_present(destination):
+        raise OSError(errno.ENOENT, "the log directory was moved or unmounted", destination.path)
+    move = dirs.moves[log.topic, log.partition] = LogMove(
+        dirs.files, dirs.pool, log, destination, unique, now_ms
+    )
     return move
 
 
-def interrupt(dirs: LogDirs, move: Move) -> None:
+def interrupt(dirs: LogManager, move: LogMove) -> None:
     """Stop a move at shutdown. The next startup resumes it."""
     dirs.moves.pop((move.log.topic, move.log.partition), None)
-    move.copy.abandon()
+    move.future_log.abandon()
 
 
-def give_up(dirs: LogDirs, move: Move) -> None:
+def cancel(dirs: LogManager, move: LogMove) -> None:
     """Cancel a move, and delete the future log unless the current log has lost its name."""
     interrupt(dirs, move)
-    if move.log_is_at is None:
-        dirs.doomed.append(move.copy.path)
+    if move.renamed_path is None:
+        dirs.pending_deletion.append(move.future_log.path)
 
 
-def replace(dirs: LogDirs, move: Move, unique: bytes, now_ms: int) -> Log:
+def replace(dirs: LogManager, move: LogMove, unique: bytes, now_ms: int) -> Log:
     """Replace the current log with the future log, which must have caught up. Return it, reopened under its final name.
 
     Raises:
         OSError: The current log stays in use, once `roll_back` has succeeded.
     """
-    old, future_log, to = move.log, move.copy, move.to
+    old, future_log, to = move.log, move.future_log, move.destination
     key = old.topic, old.partition
-    future_log.advance_start(old.log_start_offset)
+    future_log.increment_log_start_offset(old.log_start_offset)
     future_log.end_close(future_log.begin_close())  # not synced: the recovery point says how much is durable
-    dirs.bound(key, future_log.recovery_point)
+    dirs.cap_checkpoints(key, future_log.recovery_point)
     path, renamed_path = log_path(to, key), marked_path(old.path, unique, DELETE)
     move_directory(dirs.files, old.path, renamed_path)
     with ExitStack() as undo:
-        move.log_is_at = renamed_path
-        undo.callback(take_back, dirs, move)
+        move.renamed_path = renamed_path
+        undo.callback(roll_back, dirs, move)
         dirs.files.rename(future_log.path, path)
         new = Log.open(
             dirs.files,
@@ -87,50 +89,52 @@ def replace(dirs: LogDirs, move: Move, unique: bytes, now_ms: int) -> Log:
             clean=True,
         )
         undo.pop_all()
-    move.log_is_at = None
-    new.cuts = old.cuts  # for requests that wait for its records, it is the same log
+    move.renamed_path = None
+    new.truncations = old.truncations  # for requests that wait for its records, it is the same log
     del dirs.moves[key]
     old.abandon()
     for directory in dirs.dirs:
         directory.logs.pop(key, None)
-    dirs.doomed.append(renamed_path)
+    dirs.pending_deletion.append(renamed_path)
     to.logs[key] = dirs.logs[key] = new
     return new
 
 
-def take_back(dirs: LogDirs, move: Move) -> None:
+def roll_back(dirs: LogManager, move: LogMove) -> None:
     """Give both logs their former names back after a failed switch.
 
     As long as the disk refuses, a startup would delete the current log. So the future log must stay, and the current
     log must reject appends, which the future log would lack.
     """
     old = move.log
-    assert move.log_is_at is not None
+    assert move.renamed_path is not None
     try:
-        if not dirs.files.exists(move.copy.path):
-            dirs.files.rename(log_path(move.to, (old.topic, old.partition)), move.copy.path)
-        dirs.files.rename(move.log_is_at, old.path)
+        if not dirs.files.exists(move.future_log.path):
+            dirs.files.rename(log_path(move.destination, (old.topic, old.partition)), move.future_log.path)
+        dirs.files.rename(move.renamed_path, old.path)
     except OSError as error:
         if old.failure is None:
-            old.failure = Nameless(error.errno, f"cannot restore the log's name: {error.strerror}", old.path)
+            old.failure = RollbackPendingError(
+                error.errno, f"cannot restore the log's name: {error.strerror}", old.path
+            )
             logger.error(
                 "Rejecting appends until a failed log directory move is rolled back: %s", old.failure
             )
     else:
-        move.log_is_at = None
-        if isinstance(old.failure, Nameless):
+        move.renamed_path = None
+        if isinstance(old.failure, RollbackPendingError):
             old.failure = None
 
 
-def resume(dirs: LogDirs, name_of: Callable[[bytes], str | None]) -> dict[TopicPartition, LogDir]:
+def resume(dirs: LogManager, name_of: Callable[[bytes], str | None]) -> dict[TopicPartition, LogDir]:
     """Return the destination of each move that the last run left unfinished. Call this after `LogManager.load`.
 
     `name_of` returns a topic's name by ID. A future log whose topic is unknown is left alone, unless it is empty.
     """
     unfinished: dict[TopicPartition, LogDir] = {}
     for to in dirs.dirs:
-        for name in to.copies:
-            path, match = f"{to.path}/{name}", COPY.fullmatch(name)
+        for name in to.future_logs:
+            path, match = f"{to.path}/{name}", FUTURE_NAME.fullmatch(name)
             if match is None:
                 continue
             topic: str | None = match["topic"]
@@ -139,17 +143,17 @@ def resume(dirs: LogDirs, name_of: Callable[[bytes], str | None]) -> dict[TopicP
                     topic_id = read_topic_id(dirs.files, path)
                 topic = None if topic_id is None else name_of(topic_id)
             if topic is None:
-                if dirs.holds_nothing(path):  # the last run ended before it wrote the topic ID
-                    dirs.doomed.append(path)
+                if dirs.is_empty_log(path):  # the last run ended before it wrote the topic ID
+                    dirs.pending_deletion.append(path)
                 continue
             key = topic, int(match["partition"])
-            if key in dirs.resting:
-                dirs.doomed.append(path)
+            if key in dirs.deferred:
+                dirs.pending_deletion.append(path)
                 unfinished[key] = to
                 continue
             # Startup must fail if this does, or the partition would get a new, empty log.
-            with start_errors(to.path), waiting_for_others():
+            with start_errors(to.path), wait_for_busy_files():
                 dirs.files.rename(path, log_path(to, key))
-            dirs.resting[key] = [to]
-        to.copies.clear()
+            dirs.deferred[key] = [to]
+        to.future_logs.clear()
     return unfinished

@@ -16,7 +16,7 @@ from wire.records.convert import batch_to_messages, messages_to_batch
 from wire.records.legacy import UnsupportedCodec, message_bounds, read_messages, verify_crc
 
 # One read stops after the batch that reaches this many records. Each takes 2-4 us, for which the consumer waits.
-MOST_RECORDS = 10_000
+MAX_CONVERTED_RECORDS = 10_000
 
 
 def convert_up(records: Buffer, max_message_bytes: int) -> bytes:
@@ -69,7 +69,7 @@ def convert_down(records: Buffer, magic: int, from_offset: int, budget: int) -> 
             pieces.append(piece)
             size += len(piece)
             count += header.count
-            if size >= budget or count >= MOST_RECORDS:
+            if size >= budget or count >= MAX_CONVERTED_RECORDS:
                 break
     return pieces, next_offset
 

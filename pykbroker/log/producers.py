@@ -36,8 +36,8 @@ from wire.records.batch import (
 from wire.records.markers import read_marker
 from wire.records.record import read_records
 
-REMEMBERED_BATCHES = 5
-STILL_REMEMBERED = slice(1 - REMEMBERED_BATCHES, None)  # the batches that stay when a new one is added
+RETAINED_BATCHES = 5
+STILL_RETAINED = slice(1 - RETAINED_BATCHES, None)  # the batches that stay when a new one is added
 SNAPSHOT_SUFFIX = ".snapshot"
 SNAPSHOT_HEAD = Struct(">hIi")
 SNAPSHOT_ENTRY = Struct(">qhiqiqiq")
@@ -46,7 +46,7 @@ FEW_PRODUCERS = 1000
 # log bytes between snapshots, which keeps their cost at a few percent of the appends
 BYTES_PER_PRODUCER = 1000
 # how long a client may retry a batch; Kafka's give up after two minutes (delivery.timeout.ms)
-REPEATED_MS = 600_000
+RETRY_GRACE_MS = 600_000
 CRC_FROM = 6  # the start of the checksummed part of a snapshot
 
 
@@ -54,7 +54,7 @@ class CorruptSnapshot(Exception):
     """A snapshot file is unusable. The state can still be rebuilt from an older one or from the log."""
 
 
-class AppendedBatch(NamedTuple):
+class BatchMetadata(NamedTuple):
     """One of a producer's most recent batches."""
 
     first_sequence: int
@@ -71,7 +71,7 @@ class AppendedBatch(NamedTuple):
 _new_tuple = tuple.__new__  # saves a function call compared with the NamedTuple constructor
 
 
-class ProducerEntry:
+class ProducerStateEntry:
     """The state of one producer ID."""
 
     __slots__ = (
@@ -85,14 +85,14 @@ class ProducerEntry:
 
     def __init__(self, epoch: int = NO_PRODUCER_EPOCH) -> None:
         self.epoch = epoch
-        self.batches: tuple[AppendedBatch, ...] = ()  # a deque would take 600 bytes more
+        self.batches: tuple[BatchMetadata, ...] = ()  # a deque would take 600 bytes more
         self.last_timestamp = -1  # ms; the timestamp of its last record
         self.written_ms = -1  # the broker's time of that append; -1 if it was before startup
         self.coordinator_epoch = -1
         self.txn_first_offset = -1
 
 
-class ProducerState:
+class ProducerStateManager:
     """The producers of one partition, and their transactions.
 
     Attributes:
@@ -103,19 +103,19 @@ class ProducerState:
         aborted: Newly aborted transactions. The caller adds them to the transaction index and clears this list.
     """
 
-    __slots__ = ("aborted", "ended", "entries", "map_end", "open")
+    __slots__ = ("aborted", "entries", "map_end_offset", "ongoing", "unreplicated")
 
-    def __init__(self, map_end: int = 0) -> None:
-        self.entries: dict[int, ProducerEntry] = {}
-        self.map_end = map_end
-        self.open: dict[int, int] = {}
-        self.ended: dict[int, int] = {}
+    def __init__(self, map_end_offset: int = 0) -> None:
+        self.entries: dict[int, ProducerStateEntry] = {}
+        self.map_end_offset = map_end_offset
+        self.ongoing: dict[int, int] = {}
+        self.unreplicated: dict[int, int] = {}
         self.aborted: list[AbortedTransaction] = []
 
     def __len__(self) -> int:
         return len(self.entries)
 
-    def check(self, header: BatchHeader) -> AppendedBatch | None:
+    def check(self, header: BatchHeader) -> BatchMetadata | None:
         """Validate a client's batch. Return the earlier batch if it is a duplicate, and None if it is new.
 
         An unknown producer ID, whose records were deleted or whose state expired, may start at any sequence number.
@@ -161,7 +161,7 @@ class ProducerState:
             )
 
     def check_marker(
-        self, producer_id: int, producer_epoch: int, coordinator_epoch: int, raises_epoch: bool
+        self, producer_id: int, producer_epoch: int, coordinator_epoch: int, bumps_epoch: bool
     ) -> None:
         """Check that a coordinator may write a marker for this producer.
 
@@ -178,7 +178,7 @@ class ProducerState:
         entry = self.entries.get(producer_id)
         if entry is None:
             return
-        if producer_epoch < entry.epoch + (raises_epoch and entry.txn_first_offset >= 0):
+        if producer_epoch < entry.epoch + (bumps_epoch and entry.txn_first_offset >= 0):
             raise ApiError(
                 ErrorCode.INVALID_PRODUCER_EPOCH,
                 f"the marker has epoch {producer_epoch}, but producer {producer_id} is at epoch {entry.epoch}",
@@ -189,7 +189,7 @@ class ProducerState:
                 f"coordinator epoch {coordinator_epoch} is fenced: epoch {entry.coordinator_epoch} has written a marker",
             )
 
-    def take_in(self, header: BatchHeader, base_offset: int, batch: Buffer, now_ms: int) -> None:
+    def update(self, header: BatchHeader, base_offset: int, batch: Buffer, now_ms: int) -> None:
         """Apply a producer's batch that was appended at `base_offset`.
 
         `batch` is read only if it is a marker. `now_ms` is the time of the append, or -1 during a replay.
@@ -202,37 +202,37 @@ class ProducerState:
             return
         sequence, delta, timestamp = header.base_sequence, header.last_offset_delta, header.max_timestamp
         last = sequence + delta & 0x7FFF_FFFF if sequence >= 0 else NO_SEQUENCE
-        appended = _new_tuple(AppendedBatch, (sequence, last, base_offset + delta, delta, timestamp))
-        entry.batches = entry.batches[STILL_REMEMBERED] + (appended,)
+        appended = _new_tuple(BatchMetadata, (sequence, last, base_offset + delta, delta, timestamp))
+        entry.batches = entry.batches[STILL_RETAINED] + (appended,)
         entry.last_timestamp = timestamp
         if attributes & TRANSACTIONAL_BIT and entry.txn_first_offset < 0:
             entry.txn_first_offset = base_offset
-            self.open[base_offset] = header.producer_id
+            self.ongoing[base_offset] = header.producer_id
 
-    def recall(self, headers: Iterable[BatchHeader]) -> None:
+    def restore_batches(self, headers: Iterable[BatchHeader]) -> None:
         """Restore the recent batches that a snapshot omits, from the `headers` before `map_end_offset`, in log order."""
-        earlier = ProducerState()
+        earlier = ProducerStateManager()
         for header in headers:
             if header.producer_id in self.entries and not header.attributes & CONTROL_BIT:
-                earlier.take_in(header, header.base_offset, b"", -1)
+                earlier.update(header, header.base_offset, b"", -1)
         for producer_id, replayed in earlier.entries.items():
             entry = self.entries[producer_id]
             if entry.batches and replayed.epoch == entry.epoch:
                 first_offset = entry.batches[0].first_offset
                 before = [each for each in replayed.batches if each.last_offset < first_offset]
-                entry.batches = (*before, *entry.batches)[-REMEMBERED_BATCHES:]
+                entry.batches = (*before, *entry.batches)[-RETAINED_BATCHES:]
 
     def replay(self, header: BatchHeader, batch: Buffer, now_ms: int = -1) -> None:
         """Apply a batch that already has its offsets, without validation. `now_ms` is as in `update`."""
         if header.producer_id >= 0:
-            self.take_in(header, header.base_offset, batch, now_ms)
-        self.map_end = header.next_offset
+            self.update(header, header.base_offset, batch, now_ms)
+        self.map_end_offset = header.next_offset
 
-    def _entry_of(self, header: BatchHeader) -> ProducerEntry:
+    def _entry_of(self, header: BatchHeader) -> ProducerStateEntry:
         """Return the producer's entry, after creating it or moving it to the batch's epoch if necessary."""
         entry = self.entries.get(header.producer_id)
         if entry is None:
-            entry = self.entries[header.producer_id] = ProducerEntry(header.producer_epoch)
+            entry = self.entries[header.producer_id] = ProducerStateEntry(header.producer_epoch)
         elif entry.epoch != header.producer_epoch:
             entry.epoch = header.producer_epoch
             entry.batches = ()
@@ -240,18 +240,18 @@ class ProducerState:
 
     def last_stable_offset(self, high_watermark: int) -> int:
         """Return the offset below which every transaction has a replicated marker. It is at most the high watermark."""
-        if not self.open and not self.ended:
+        if not self.ongoing and not self.unreplicated:
             return high_watermark
-        self.note_committed(high_watermark)
-        return min(high_watermark, next(iter(self.open), high_watermark), *self.ended)
+        self.on_high_watermark(high_watermark)
+        return min(high_watermark, next(iter(self.ongoing), high_watermark), *self.unreplicated)
 
-    def note_committed(self, high_watermark: int) -> None:
+    def on_high_watermark(self, high_watermark: int) -> None:
         """Forget the transactions whose markers are below the high watermark. Call this regularly, or they accumulate."""
-        for first in [first for first, marker in self.ended.items() if marker < high_watermark]:
-            del self.ended[first]
+        for first in [first for first, marker in self.unreplicated.items() if marker < high_watermark]:
+            del self.unreplicated[first]
 
     def _end_transaction(
-        self, entry: ProducerEntry, header: BatchHeader, marker_offset: int, batch: Buffer
+        self, entry: ProducerStateEntry, header: BatchHeader, marker_offset: int, batch: Buffer
     ) -> None:
         committed = True
         for record in read_records(batch, header):
@@ -263,10 +263,10 @@ class ProducerState:
         if first < 0:
             return
         entry.txn_first_offset = -1
-        del self.open[first]
-        self.ended[first] = marker_offset
+        del self.ongoing[first]
+        self.unreplicated[first] = marker_offset
         if not committed:
-            stable = next(iter(self.open), marker_offset + 1)
+            stable = next(iter(self.ongoing), marker_offset + 1)
             self.aborted.append(AbortedTransaction(header.producer_id, first, marker_offset, stable))
 
     def remove_expired(self, now_ms: int, expiration_ms: int) -> int:
@@ -279,7 +279,7 @@ class ProducerState:
         expired = []
         for producer_id, entry in self.entries.items():
             if entry.written_ms < 0:
-                entry.written_ms = max(entry.last_timestamp, now_ms - max(expiration_ms - REPEATED_MS, 0))
+                entry.written_ms = max(entry.last_timestamp, now_ms - max(expiration_ms - RETRY_GRACE_MS, 0))
             if entry.txn_first_offset < 0 and now_ms - entry.written_ms >= expiration_ms:
                 expired.append(producer_id)
         for producer_id in expired:
@@ -301,7 +301,7 @@ class ProducerState:
         return SNAPSHOT_HEAD.pack(SNAPSHOT_VERSION, batches.crc32c(rest), len(self.entries)) + body
 
     @staticmethod
-    def _encode_entry(producer_id: int, entry: ProducerEntry) -> bytes:
+    def _encode_entry(producer_id: int, entry: ProducerStateEntry) -> bytes:
         if entry.batches:
             last = entry.batches[-1]
             sequence, offset, delta = last.last_sequence, last.last_offset, last.offset_delta
@@ -319,7 +319,7 @@ class ProducerState:
         )
 
     @classmethod
-    def decode(cls, data: bytes, map_end: int) -> ProducerState:
+    def decode(cls, data: bytes, map_end_offset: int) -> ProducerStateManager:
         """Parse the snapshot file for offset `map_end_offset`. Raise CorruptSnapshot if it is invalid."""
         if len(data) < SNAPSHOT_HEAD.size:
             raise CorruptSnapshot(f"too short: {len(data)} bytes")
@@ -330,20 +330,20 @@ class ProducerState:
             raise CorruptSnapshot("checksum mismatch")
         if count < 0 or len(data) != SNAPSHOT_HEAD.size + count * SNAPSHOT_ENTRY.size:
             raise CorruptSnapshot(f"{count} entries do not match the size of {len(data)} bytes")
-        state = cls(map_end)
+        state = cls(map_end_offset)
         for fields in SNAPSHOT_ENTRY.iter_unpack(data[SNAPSHOT_HEAD.size :]):
             producer_id, epoch, sequence, offset, delta, timestamp, coordinator_epoch, txn = fields
-            entry = state.entries[producer_id] = ProducerEntry(epoch)
+            entry = state.entries[producer_id] = ProducerStateEntry(epoch)
             entry.last_timestamp = timestamp
             entry.coordinator_epoch = coordinator_epoch
             entry.txn_first_offset = txn
             if offset >= 0:
                 first = advance_sequence(sequence, -delta) if sequence >= 0 else NO_SEQUENCE
-                entry.batches = (AppendedBatch(first, sequence, offset, delta, timestamp),)
+                entry.batches = (BatchMetadata(first, sequence, offset, delta, timestamp),)
         first_offsets = (
             (entry.txn_first_offset, producer_id) for producer_id, entry in state.entries.items()
         )
-        state.open = dict(sorted(each for each in first_offsets if each[0] >= 0))
+        state.ongoing = dict(sorted(each for each in first_offsets if each[0] >= 0))
         return state
 
 

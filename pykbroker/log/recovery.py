@@ -12,7 +12,7 @@ Invariants:
 1. Records below the recovery point were flushed, so earlier segments need no scan.
 2. The recovered log is a prefix of what was written to it. Replication relies on this, so recovery also removes valid
    batches and segments that come after an invalid or lost batch.
-3. Recovery quarantines the records that it removes, and logs a warning (damage.py).
+3. Recovery quarantines the records that it removes, and logs a warning (quarantine.py).
 4. Message formats v0 and v1 are not supported on disk. A log that contains them is rejected, never truncated.
 """
 
@@ -26,18 +26,18 @@ from dataclasses import dataclass, field
 
 from pykbroker.errors import StartError
 from pykbroker.log import segment_swap
-from pykbroker.log.damage import Damage, is_blank
-from pykbroker.log.epochs import LeaderEpochs
+from pykbroker.log.epochs import LeaderEpochCache
 from pykbroker.log.file_pool import FilePool
-from pykbroker.log.last_batches import recall
-from pykbroker.log.producers import SNAPSHOT_SUFFIX, CorruptSnapshot, ProducerState
+from pykbroker.log.last_batches import restore_last_batches
+from pykbroker.log.producers import SNAPSHOT_SUFFIX, CorruptSnapshot, ProducerStateManager
+from pykbroker.log.quarantine import Quarantine, is_all_zeros
 from pykbroker.log.segment import (
     DELETED_SUFFIX,
     INDEX_SUFFIX,
     LOG_SUFFIX,
     TIME_INDEX_SUFFIX,
     TXN_INDEX_SUFFIX,
-    Segment,
+    LogSegment,
     SegmentLimits,
     offset_name,
 )
@@ -58,29 +58,29 @@ from wire.records.batch import (
 
 logger = get_logger(__name__)
 
-SCAN_CHUNK = 1024 * 1024
-DIGITS = 20
-LEFTOVERS = (DELETED_SUFFIX, ".tmp")
+SCAN_CHUNK_BYTES = 1024 * 1024
+OFFSET_DIGITS = 20
+LEFTOVER_SUFFIXES = (DELETED_SUFFIX, ".tmp")
 
 
 @dataclass(slots=True)
-class RecoveredLog:
+class LoadedLog:
     """The parts of a loaded log, from which `LogState` is built."""
 
-    segments: list[Segment]
-    epochs: LeaderEpochs
+    segments: list[LogSegment]
+    epochs: LeaderEpochCache
     ends: SegmentEnds
-    producers: ProducerState
+    producers: ProducerStateManager
     log_start_offset: int
     log_end_offset: int
     recovery_point: int
     snapshots: list[int] = field(default_factory=list)  # the offsets of the producer snapshots, ascending
     truncated_bytes: int = 0  # removed by recovery
-    changed: bool = False  # loading created, removed or wrote files, and did not sync them
+    needs_sync: bool = False  # loading created, removed or wrote files, and did not sync them
 
 
 @dataclass(slots=True)
-class Loader:
+class LogLoader:
     """One attempt to load the log in `directory`."""
 
     pool: FilePool
@@ -93,7 +93,7 @@ class Loader:
     is_new: bool = False  # the directory was just created
     names: list[str] = field(default_factory=list)
 
-    def load(self, *, recovery_point: int, log_start_offset: int, clean: bool) -> RecoveredLog:
+    def load(self, *, recovery_point: int, log_start_offset: int, clean: bool) -> LoadedLog:
         """Load the log, and recover it if necessary. The offsets come from the checkpoints, or are 0.
 
         Raises:
@@ -101,14 +101,14 @@ class Loader:
         """
         if not self.is_new:
             self._list_names()
-        epochs = LeaderEpochs(self.pool.files, self.directory)
+        epochs = LeaderEpochCache(self.pool.files, self.directory)
         ends = SegmentEnds(self.pool.files, self.directory, self._offsets_of(END_SUFFIX))
         if not self.names:
-            loaded = RecoveredLog([], epochs, ends, ProducerState(), log_start_offset, 0, recovery_point)
+            loaded = LoadedLog([], epochs, ends, ProducerStateManager(), log_start_offset, 0, recovery_point)
             self._start_empty(loaded, log_start_offset)
             self._warn_if_flushed_lost(loaded, recovery_point)
             return loaded
-        swapped = segment_swap.finish(self.pool.files, self.directory, self.names, self._end_of)
+        swapped = segment_swap.recover_swaps(self.pool.files, self.directory, self.names, self._end_of)
         if swapped:
             self._list_names()
         segments = self._list_segments()
@@ -120,9 +120,11 @@ class Loader:
         if not clean and not epochs.epochs and any(segment.size for segment in segments):
             # The epoch checkpoint was replaced shortly before a machine crash, and lost its content.
             recovery_point = 0
-        loaded = RecoveredLog(segments, epochs, ends, ProducerState(), log_start_offset, 0, recovery_point)
+        loaded = LoadedLog(
+            segments, epochs, ends, ProducerStateManager(), log_start_offset, 0, recovery_point
+        )
         loaded.snapshots = self._offsets_of(SNAPSHOT_SUFFIX)
-        loaded.changed = swapped
+        loaded.needs_sync = swapped
         if not segments:
             self._reset(loaded, log_start_offset)
             self._warn_if_flushed_lost(loaded, recovery_point)
@@ -145,7 +147,7 @@ class Loader:
         self._remove_stray_snapshots(loaded)
         return loaded
 
-    def _warn_if_flushed_lost(self, loaded: RecoveredLog, flushed_upto: int) -> None:
+    def _warn_if_flushed_lost(self, loaded: LoadedLog, flushed_upto: int) -> None:
         if loaded.log_end_offset < flushed_upto:
             logger.warning(
                 "Log %s ends at offset %d but was flushed up to offset %d: the disk has lost the records in between",
@@ -166,18 +168,20 @@ class Loader:
         size = self.pool.files.size(f"{self.directory}/{name}")
         file = self.pool.files.open(f"{self.directory}/{name}", write=False)
         try:
-            ends = [header.next_offset for _, header, _ in scan(file, 0, size, verify=False)]
+            ends = [header.next_offset for _, header, _ in scan_batches(file, 0, size, verify=False)]
         finally:
             file.close()
         return ends[-1] if ends else base_offset
 
-    def _list_segments(self) -> list[Segment]:
-        segments: list[Segment] = []
+    def _list_segments(self) -> list[LogSegment]:
+        segments: list[LogSegment] = []
         for name in self.names:
-            stem = name[:DIGITS]
-            if name[DIGITS:] == LOG_SUFFIX and stem.isdigit():
+            stem = name[:OFFSET_DIGITS]
+            if name[OFFSET_DIGITS:] == LOG_SUFFIX and stem.isdigit():
                 size = self.pool.files.size(f"{self.directory}/{name}")
-                segments.append(Segment(self.pool, self.directory, int(stem), size, self.limits, self.now_ms))
+                segments.append(
+                    LogSegment(self.pool, self.directory, int(stem), size, self.limits, self.now_ms)
+                )
         segments.sort(key=lambda segment: segment.base_offset)
         for segment in segments[:-1]:
             segment.sealed = True
@@ -186,35 +190,37 @@ class Loader:
     def _remove_leftovers(self, bases: set[int]) -> None:
         """Remove temporary files, and indexes whose segment no longer exists."""
         for name in self.names:
-            stem, suffix = name[:DIGITS], name[DIGITS:]
+            stem, suffix = name[:OFFSET_DIGITS], name[OFFSET_DIGITS:]
             orphan = (
                 suffix in (INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX)
                 and stem.isdigit()
                 and int(stem) not in bases
             )
-            if orphan or name.endswith(LEFTOVERS):
+            if orphan or name.endswith(LEFTOVER_SUFFIXES):
                 self.pool.files.unlink(f"{self.directory}/{name}")
 
     def _offsets_of(self, suffix: str) -> list[int]:
         return sorted(
-            int(name[:DIGITS]) for name in self.names if name[DIGITS:] == suffix and name[:DIGITS].isdigit()
+            int(name[:OFFSET_DIGITS])
+            for name in self.names
+            if name[OFFSET_DIGITS:] == suffix and name[:OFFSET_DIGITS].isdigit()
         )
 
-    def _remove_snapshot(self, loaded: RecoveredLog, offset: int) -> None:
+    def _remove_snapshot(self, loaded: LoadedLog, offset: int) -> None:
         loaded.snapshots.remove(offset)
         self.pool.files.unlink(f"{self.directory}/{offset_name(offset)}{SNAPSHOT_SUFFIX}")
 
-    def _remove_stray_snapshots(self, loaded: RecoveredLog) -> None:
+    def _remove_stray_snapshots(self, loaded: LoadedLog) -> None:
         """Keep only the snapshots at segment base offsets, and the latest one, which a clean shutdown writes."""
         bases = {segment.base_offset for segment in loaded.segments}
         for offset in loaded.snapshots[:-1]:
             if offset not in bases:
                 self._remove_snapshot(loaded, offset)
 
-    def _reset(self, loaded: RecoveredLog, offset: int) -> None:
+    def _reset(self, loaded: LoadedLog, offset: int) -> None:
         """Restart the log at `offset`, because it has no segments or they end before the log start offset."""
-        quarantine = Damage(self.pool, self.directory)
-        quarantine.note(f"the segments end before the log start offset {offset}")
+        quarantine = Quarantine(self.pool, self.directory)
+        quarantine.set_reason(f"the segments end before the log start offset {offset}")
         self._quarantine_segments(loaded, loaded.segments, quarantine)
         quarantine.report(loaded.log_end_offset)
         for snapshot in list(loaded.snapshots):
@@ -223,18 +229,18 @@ class Loader:
         loaded.ends.truncate_end(0)
         self._start_empty(loaded, offset)
 
-    def _start_empty(self, loaded: RecoveredLog, offset: int) -> None:
+    def _start_empty(self, loaded: LoadedLog, offset: int) -> None:
         """Start the log at `offset` with one empty segment."""
-        segment = Segment(self.pool, self.directory, offset, 0, self.limits, self.now_ms)
+        segment = LogSegment(self.pool, self.directory, offset, 0, self.limits, self.now_ms)
         segment.create()
-        loaded.changed = True
+        loaded.needs_sync = True
         loaded.segments[:] = [segment]
-        loaded.producers = ProducerState(offset)
+        loaded.producers = ProducerStateManager(offset)
         loaded.log_start_offset = loaded.log_end_offset = loaded.recovery_point = offset
 
     # After a clean shutdown
 
-    def _load_clean(self, loaded: RecoveredLog) -> bool:
+    def _load_clean(self, loaded: LoadedLog) -> bool:
         """Load the end offset and the producer state without a scan. Return False if the log needs recovery after all.
 
         A clean shutdown flushes everything, so the last segment must end at the recovery point.
@@ -246,11 +252,11 @@ class Loader:
         if loaded.log_end_offset != loaded.recovery_point:
             return False
         loaded.segments[-1].drop_indexes()  # the indexes of thousands of idle logs must not fill the memory
-        self.load_producers(loaded, loaded.log_end_offset, trust_absence=True)
+        self.rebuild_producer_state(loaded, loaded.log_end_offset, trust_absence=True)
         return True
 
-    def load_producers(
-        self, loaded: RecoveredLog, end_offset: int, *, trust_absence: bool, flushed_upto: int = 0
+    def rebuild_producer_state(
+        self, loaded: LoadedLog, end_offset: int, *, trust_absence: bool, flushed_upto: int = 0
     ) -> None:
         """Rebuild the producer state at `end_offset` from the latest snapshot up to there and the batches after it.
 
@@ -266,29 +272,29 @@ class Loader:
         for offset in [offset for offset in reversed(loaded.snapshots) if offset <= end_offset]:
             state = self._read_snapshot(loaded, offset)
             if state is not None:
-                recall(self.pool.files, loaded.segments, state)
+                restore_last_batches(self.pool.files, loaded.segments, state)
                 break
         if state is None:
             start = end_offset if trust_absence else loaded.segments[0].base_offset
-            state = ProducerState(start)
+            state = ProducerStateManager(start)
         for segment in loaded.segments:
-            if segment.base_offset < end_offset and state.map_end < end_offset:
+            if segment.base_offset < end_offset and state.map_end_offset < end_offset:
                 self._replay(segment, state, end_offset)
-        state.map_end = end_offset
+        state.map_end_offset = end_offset
         state.aborted.clear()  # they are already in the transaction indexes
         loaded.producers = state
 
-    def _read_snapshot(self, loaded: RecoveredLog, offset: int) -> ProducerState | None:
+    def _read_snapshot(self, loaded: LoadedLog, offset: int) -> ProducerStateManager | None:
         """Return the state in a snapshot file. If the file is corrupt, delete it and return None."""
         path = f"{self.directory}/{offset_name(offset)}{SNAPSHOT_SUFFIX}"
         try:
-            return ProducerState.decode(self.pool.files.read(path), offset)
+            return ProducerStateManager.decode(self.pool.files.read(path), offset)
         except (CorruptSnapshot, FileNotFoundError):
             self._remove_snapshot(loaded, offset)
             return None
 
-    def _replay(self, segment: Segment, state: ProducerState, end_offset: int) -> None:
-        batch_position = segment.locate(state.map_end) if segment.size else None
+    def _replay(self, segment: LogSegment, state: ProducerStateManager, end_offset: int) -> None:
+        batch_position = segment.locate(state.map_end_offset) if segment.size else None
         if batch_position is None:
             return
         file = segment.handle.open()
@@ -302,29 +308,29 @@ class Loader:
     ) -> Iterator[tuple[int, BatchHeader, memoryview]]:
         """Like `scan`, but report progress to `pace`."""
         reported = position
-        for item in scan(file, position, end, verify=verify):
+        for item in scan_batches(file, position, end, verify=verify):
             yield item
             reached, _, _ = item
-            if reached - reported >= SCAN_CHUNK:
+            if reached - reported >= SCAN_CHUNK_BYTES:
                 self.pace(reached - reported)
                 reported = reached
         self.pace(end - reported)
 
     # After an unclean shutdown
 
-    def _recover(self, loaded: RecoveredLog) -> None:
+    def _recover(self, loaded: LoadedLog) -> None:
         """Scan the log from the first unflushed segment on, and truncate it at the first invalid batch or gap."""
-        loaded.changed = True
+        loaded.needs_sync = True
         segments = loaded.segments
-        quarantine = Damage(self.pool, self.directory)
+        quarantine = Quarantine(self.pool, self.directory)
         first = first_unflushed([segment.base_offset for segment in segments], loaded.recovery_point)
         base_offset, flushed_upto = segments[first].base_offset, loaded.recovery_point
-        self.load_producers(loaded, base_offset, trust_absence=False, flushed_upto=flushed_upto)
+        self.rebuild_producer_state(loaded, base_offset, trust_absence=False, flushed_upto=flushed_upto)
         unsaved_bytes = 0
         for index in range(first, len(segments)):
             segment = segments[index]
             if index > first and not self._is_contiguous(segment, loaded):
-                quarantine.note(f"the next segment starts at offset {segment.base_offset}")
+                quarantine.set_reason(f"the next segment starts at offset {segment.base_offset}")
                 self._quarantine_after(loaded, index - 1, quarantine)
                 break
             unsaved_bytes += segment.size
@@ -349,9 +355,9 @@ class Loader:
             epochs = loaded.epochs
             is_same = segments[first].adopt_indexes() and not (epochs.unsaved or epochs.unsynced)
             # The crashed process may have replaced the transaction index without syncing it.
-            loaded.changed = not is_same or loaded.truncated_bytes > 0 or any(segments[first].aborted)
+            loaded.needs_sync = not is_same or loaded.truncated_bytes > 0 or any(segments[first].aborted)
 
-    def _is_contiguous(self, segment: Segment, loaded: RecoveredLog) -> bool:
+    def _is_contiguous(self, segment: LogSegment, loaded: LoadedLog) -> bool:
         """Return whether `segment` continues where the recovered part of the log ends.
 
         A machine crash can lose the last writes to one file and keep a later file. Everything after such a gap has to
@@ -359,10 +365,10 @@ class Loader:
         """
         base, end_offset = segment.base_offset, loaded.log_end_offset
         if self.compacted and base > end_offset:
-            return not loaded.ends.has_lost(end_offset, base)
+            return not loaded.ends.has_lost_tail(end_offset, base)
         return base == end_offset
 
-    def _save_snapshot(self, loaded: RecoveredLog, offset: int) -> None:
+    def _save_snapshot(self, loaded: LoadedLog, offset: int) -> None:
         """Snapshot the producer state at a segment's base offset, so that the next recovery need not replay earlier ones."""
         if offset and offset not in loaded.snapshots:
             path = f"{self.directory}/{offset_name(offset)}{SNAPSHOT_SUFFIX}"
@@ -370,7 +376,7 @@ class Loader:
             loaded.snapshots.append(offset)
             loaded.snapshots.sort()
 
-    def _recover_segment(self, segment: Segment, loaded: RecoveredLog, quarantine: Damage) -> bool:
+    def _recover_segment(self, segment: LogSegment, loaded: LoadedLog, quarantine: Quarantine) -> bool:
         """Rebuild the indexes and replay the batches of a segment. Return whether it was truncated at an invalid batch."""
         state, epochs = loaded.producers, loaded.epochs
         file = segment.handle.open()
@@ -389,9 +395,11 @@ class Loader:
             if header.base_offset < next_offset or header.last_offset - segment.base_offset >= 1 << 31:
                 break
             next_offset = header.next_offset
-            segment.note_batch(position - removed_bytes, len(batch), header.last_offset, header.max_timestamp)
+            segment.index_batch(
+                position - removed_bytes, len(batch), header.last_offset, header.max_timestamp
+            )
             if header.partition_leader_epoch > epochs.latest:
-                epochs.note(header.partition_leader_epoch, header.base_offset)
+                epochs.assign_if_later(header.partition_leader_epoch, header.base_offset)
             if header.producer_id >= 0:
                 state.replay(header, batch)
                 if state.aborted:
@@ -399,15 +407,15 @@ class Loader:
                     state.aborted.clear()
             valid = position + len(batch)
         loaded.log_end_offset = next_offset
-        state.map_end = next_offset
+        state.map_end_offset = next_offset
         segment.size = valid
-        is_truncated = valid < end and not is_blank(file, valid, end)
+        is_truncated = valid < end and not is_all_zeros(file, valid, end)
         if is_truncated:
-            quarantine.note(
+            quarantine.set_reason(
                 f"no valid batch at byte {valid} of {offset_name(segment.base_offset)}{LOG_SUFFIX}"
             )
             quarantine.next_offset = end_of_batches(file, valid, end)
-            quarantine.keep_tail(segment, end, next_offset)
+            quarantine.add_tail(segment, end, next_offset)
         elif valid < end and not self.limits.preallocate_bytes:
             logger.warning(
                 "Log %s ends at offset %d, followed by %d bytes of zeros: if the machine crashed, these were unflushed"
@@ -424,7 +432,7 @@ class Loader:
             loaded.truncated_bytes += removed_bytes
         return is_truncated
 
-    def _remove_failed_markers(self, failed_markers: list[tuple[int, int]], segment: Segment) -> None:
+    def _remove_failed_markers(self, failed_markers: list[tuple[int, int]], segment: LogSegment) -> None:
         """Rewrite a segment without its compressed transaction markers.
 
         Commits up to 6b1df3b9 wrote such markers to topics with their own `compression.type`. The append then failed,
@@ -437,7 +445,7 @@ class Loader:
             position = size = 0
             for begin, end in [*failed_markers, (segment.size, segment.size)]:
                 while position < begin:
-                    data = source.pread(min(SCAN_CHUNK, begin - position), position)
+                    data = source.pread(min(SCAN_CHUNK_BYTES, begin - position), position)
                     target.pwritev([data], len(data), size)
                     position, size = position + len(data), size + len(data)
                 position = end
@@ -456,12 +464,14 @@ class Loader:
             self.directory,
         )
 
-    def _quarantine_segments(self, loaded: RecoveredLog, segments: list[Segment], quarantine: Damage) -> None:
+    def _quarantine_segments(
+        self, loaded: LoadedLog, segments: list[LogSegment], quarantine: Quarantine
+    ) -> None:
         for segment in segments:
             loaded.truncated_bytes += segment.size
-            quarantine.keep_segment(segment)
+            quarantine.add_segment(segment)
 
-    def _quarantine_after(self, loaded: RecoveredLog, index: int, quarantine: Damage) -> None:
+    def _quarantine_after(self, loaded: LoadedLog, index: int, quarantine: Quarantine) -> None:
         self._quarantine_segments(loaded, loaded.segments[index + 1 :], quarantine)
         del loaded.segments[index + 1 :]
         loaded.segments[-1].sealed = False
@@ -477,7 +487,7 @@ def first_unflushed(bases: list[int], recovery_point: int) -> int:
     return max(bisect_left(bases, recovery_point) - 1, 0)
 
 
-def scan(
+def scan_batches(
     file: File, position: int, end: int, *, verify: bool
 ) -> Iterator[tuple[int, BatchHeader, memoryview]]:
     """Yield (position, header, bytes) for each batch from `position` on, and stop at an incomplete or invalid one.
@@ -488,7 +498,7 @@ def scan(
         StartError: The file contains a message in format v0 or v1.
     """
     while end - position >= HEADER_SIZE:
-        chunk = memoryview(file.pread(min(SCAN_CHUNK, end - position), position))
+        chunk = memoryview(file.pread(min(SCAN_CHUNK_BYTES, end - position), position))
         at = 0
         while len(chunk) - at >= HEADER_SIZE:
             header = batches.read_header(chunk, at)
@@ -503,7 +513,7 @@ def scan(
                     return
             batch = chunk[at : at + size]
             if header.magic != MAGIC_V2 or size < HEADER_SIZE:
-                refuse_legacy(batch)
+                reject_legacy_message(batch)
                 return
             if verify and batches.crc32c(batch[ATTRIBUTES_OFFSET:]) != header.crc:
                 return
@@ -514,14 +524,14 @@ def scan(
         position += at
     # The remainder is too short for a batch header, but it may be a legacy message.
     rest = memoryview(file.pread(end - position, position))
-    refuse_legacy(rest[: LOG_OVERHEAD + int.from_bytes(rest[LOG_OVERHEAD - 4 : LOG_OVERHEAD], "big")])
+    reject_legacy_message(rest[: LOG_OVERHEAD + int.from_bytes(rest[LOG_OVERHEAD - 4 : LOG_OVERHEAD], "big")])
 
 
 def end_of_batches(file: File, position: int, end: int) -> int:
     """Return the offset after the last batch that can be reached from `position` with ascending offsets, or 0."""
     next_offset = 0
     try:
-        for _, header, _ in scan(file, position, end, verify=False):
+        for _, header, _ in scan_batches(file, position, end, verify=False):
             if header.base_offset < next_offset:
                 break
             next_offset = header.next_offset
@@ -530,7 +540,7 @@ def end_of_batches(file: File, position: int, end: int) -> int:
     return next_offset
 
 
-def refuse_legacy(batch: memoryview) -> None:
+def reject_legacy_message(batch: memoryview) -> None:
     """Raise StartError if `batch` is a complete v0 or v1 message with a valid checksum, rather than corrupt data."""
     if len(batch) >= LOG_OVERHEAD + LEGACY_OVERHEAD_MIN and batch[MAGIC_OFFSET] < MAGIC_V2:
         stated = int.from_bytes(batch[LOG_OVERHEAD:MAGIC_OFFSET], "big")

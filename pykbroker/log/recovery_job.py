@@ -19,8 +19,8 @@ from pykbroker.log.segment import LOG_SUFFIX
 from pykbroker.machine.files import Files
 from pykbroker.partition_ids import TopicPartition
 
-LARGE_BYTES = 64 * 1024  # scanning this much takes up to 2 ms with small batches
-OPEN_FILES = 16
+MIN_JOB_BYTES = 64 * 1024  # scanning this much takes up to 2 ms with small batches
+MAX_OPEN_FILES = 16
 
 
 @dataclass(slots=True)
@@ -43,7 +43,7 @@ class RecoveryJob:
             self.scanned += count
             pause()
 
-        pool = FilePool(self.files, OPEN_FILES)
+        pool = FilePool(self.files, MAX_OPEN_FILES)
         try:
             log = Log.open(
                 self.files,

@@ -6,7 +6,7 @@ left:
 1. The segment is below the log start offset, after DeleteRecords or a deletion that a crash interrupted.
 2. The log still has retention.bytes without the segment.
 3. The segment's newest record is older than retention.ms. If records may lack timestamps, its file must be as old.
-   segment_ages.py checks the timestamps of a segment that would otherwise wait long for that.
+   timestamp_check.py checks the timestamps of a segment that would otherwise wait long for that.
 
 Rules 2 and 3 apply only if cleanup.policy includes `delete`, and a limit of -1 disables its rule. A follower applies
 only rule 1, even to its last segment, and so deletes what its leader has deleted. (In Kafka each replica uses its own
@@ -24,12 +24,12 @@ from typing import NamedTuple, Protocol
 
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.log.log import Log
-from pykbroker.log.segmented_log import REMOVED_AT_ONCE
+from pykbroker.log.segmented_log import DELETE_BATCH_SIZE
 
-SOON_MS = 600_000  # no timestamp check is needed if the file's age will expire the segment this soon
+CHECK_MARGIN_MS = 600_000  # no timestamp check is needed if the file's age will expire the segment this soon
 
 
-class Aging(Protocol):
+class RetentionSegment(Protocol):
     """What retention needs to know about a segment. Timestamps are read from disk only if they decide the outcome."""
 
     base_offset: int
@@ -41,7 +41,7 @@ class Aging(Protocol):
         """Return the time (ms) from which the segment's age counts, which is at least `max_timestamp`."""
 
 
-class Breach(NamedTuple):
+class RetentionBreach(NamedTuple):
     """The base offsets of segments that one rule deletes. `next_offset` is the log start offset afterwards."""
 
     bases: tuple[int, ...]
@@ -49,22 +49,22 @@ class Breach(NamedTuple):
     reason: str
 
 
-def breaches(
-    segments: Sequence[Aging],
+def find_breaches(
+    segments: Sequence[RetentionSegment],
     log_start_offset: int,
     log_end_offset: int,
     high_watermark: int,
     settings: TopicSettings,
     now_ms: int,
-    leads: bool = True,
-) -> list[Breach]:
+    is_leader: bool = True,
+) -> list[RetentionBreach]:
     """Return the segments to delete, at most DELETE_BATCH_SIZE, and change nothing. `segments` ends with the active one."""
     ends = [*(segment.base_offset for segment in segments[1:]), log_end_offset]
     deletable = sum(end <= high_watermark for end in ends)
     if deletable == len(segments) and not segments[-1].size:
         deletable -= 1  # a log needs a segment, and this one is already empty
-    deletable = min(deletable, REMOVED_AT_ONCE)
-    result: list[Breach] = []
+    deletable = min(deletable, DELETE_BATCH_SIZE)
+    result: list[RetentionBreach] = []
     deleted = 0
 
     def apply_rule(is_breached: Callable[[int], bool], reason: str) -> None:
@@ -74,13 +74,13 @@ def breaches(
             deleted += 1
         if deleted > first:
             bases = tuple(segment.base_offset for segment in segments[first:deleted])
-            result.append(Breach(bases, ends[deleted - 1], reason))
+            result.append(RetentionBreach(bases, ends[deleted - 1], reason))
 
     apply_rule(
-        lambda index: (index + 1 < len(segments) or not leads) and ends[index] <= log_start_offset,
+        lambda index: (index + 1 < len(segments) or not is_leader) and ends[index] <= log_start_offset,
         f"log start offset {log_start_offset} breach",
     )
-    if not leads or "delete" not in settings.cleanup_policy:
+    if not is_leader or "delete" not in settings.cleanup_policy:
         return result
     if settings.retention_bytes >= 0:
         cumulative = list(accumulate(segment.size for segment in segments[deleted:]))  # cumulative sizes
@@ -101,12 +101,16 @@ def breaches(
     return result
 
 
-def all_stays(log: Log, now_ms: int) -> bool:
+def has_nothing_to_delete(log: Log, now_ms: int) -> bool:
     """Return True if a cheap check shows that there is nothing to delete, as it does for nearly all logs."""
-    return len(log.segments) == 1 and not log.aside and stays(log.segments[0], log.settings, now_ms)
+    return (
+        len(log.segments) == 1
+        and not log.files_to_delete
+        and only_segment_stays(log.segments[0], log.settings, now_ms)
+    )
 
 
-def stays(segment: Aging, settings: TopicSettings, now_ms: int) -> bool:
+def only_segment_stays(segment: RetentionSegment, settings: TopicSettings, now_ms: int) -> bool:
     """Return True if a log's only segment certainly stays."""
     if not segment.size or "delete" not in settings.cleanup_policy:
         return True
@@ -114,29 +118,37 @@ def stays(segment: Aging, settings: TopicSettings, now_ms: int) -> bool:
     return is_young and settings.retention_bytes != 0  # only a limit of 0 bytes deletes the only segment
 
 
-def delete_old_segments(log: Log, high_watermark: int, now_ms: int, leads: bool = True) -> list[Breach]:
+def delete_old_segments(
+    log: Log, high_watermark: int, now_ms: int, is_leader: bool = True
+) -> list[RetentionBreach]:
     """Remove the expired segments from the log, and return them. Their files wait in `log.files_to_delete`.
 
     There may be more to delete afterwards. After an OSError, the next call continues where this one stopped.
     """
-    result = breaches(
-        log.segments, log.log_start_offset, log.log_end_offset, high_watermark, log.settings, now_ms, leads
+    result = find_breaches(
+        log.segments,
+        log.log_start_offset,
+        log.log_end_offset,
+        high_watermark,
+        log.settings,
+        now_ms,
+        is_leader,
     )
     if result:
         next_offset = result[-1].next_offset
         if next_offset == log.log_end_offset:
             log.roll(next_offset, now_ms)
-        log.advance_start(next_offset)
+        log.increment_log_start_offset(next_offset)
     return result
 
 
-def in_doubt(log: Log, now_ms: int) -> bool:
+def needs_timestamp_check(log: Log, now_ms: int) -> bool:
     """Return whether the oldest segment has expired by its timestamps but not by its file, and is not checked yet."""
     settings, segment = log.settings, log.segments[0]
     if "delete" not in settings.cleanup_policy or settings.retention_ms < 0 or not segment.size:
         return False
-    if segment.dated_upto in (0, segment.size):
+    if segment.timestamps_checked_upto in (0, segment.size):
         return False
     oldest_ms = now_ms - settings.retention_ms
     is_old = 0 <= segment.largest_timestamp() < oldest_ms
-    return is_old and segment.modified_ms() > oldest_ms + SOON_MS
+    return is_old and segment.modified_ms() > oldest_ms + CHECK_MARGIN_MS

@@ -16,9 +16,9 @@ from struct import Struct
 from typing import NamedTuple, TypeVar
 
 from pykbroker.config.topic_settings import TopicSettings
-from pykbroker.log.file_pool import FilePool, Handle
+from pykbroker.log.file_pool import FileHandle, FilePool
 from pykbroker.log.file_slice import FileSlice
-from pykbroker.log.index import OFFSET_ENTRY_SIZE, TIME_ENTRY_SIZE, AbortedIndex, OffsetIndex, TimeIndex
+from pykbroker.log.index import OFFSET_ENTRY_SIZE, TIME_ENTRY_SIZE, OffsetIndex, TimeIndex, TransactionIndex
 from pykbroker.machine.files import Buffer
 from wire.records.batch import HEADER_SIZE, LOG_OVERHEAD
 
@@ -32,8 +32,8 @@ SEGMENT_SUFFIXES = (LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFI
 # The header fields that a scan needs: base_offset, batch_length, last_offset_delta, max_timestamp
 SCAN_FIELDS = Struct(">qi11xi8xq")
 SCAN_FIELDS_SIZE = SCAN_FIELDS.size
-WALK_CHUNK = 8 * 1024  # bytes per read while scanning headers
-REMEMBERED_ENDS = 16  # the number of sequential readers whose position is cached
+HEADER_SCAN_BYTES = 8 * 1024  # bytes per read while scanning headers
+MAX_CACHED_POSITIONS = 16  # the number of sequential readers whose position is cached
 
 IndexT = TypeVar("IndexT", OffsetIndex, TimeIndex)
 
@@ -43,7 +43,7 @@ def offset_name(offset: int) -> str:
     return f"{offset:020d}"
 
 
-class NoBatch(OSError):
+class CorruptSegmentError(OSError):
     """The read succeeded, but the data is not a valid batch."""
 
 
@@ -73,7 +73,7 @@ class SegmentLimits(NamedTuple):
         return cls(settings.index_interval_bytes, settings.segment_index_bytes, preallocate_bytes)
 
 
-class Segment:
+class LogSegment:
     """One segment of a log. `prefix` is the path of its files without their suffixes."""
 
     __slots__ = (
@@ -82,11 +82,10 @@ class Segment:
         "_is_torn",
         "_pool",
         "_read_positions",
-        "_times",
+        "_time_index",
         "aborted",
         "base_offset",
         "created_ms",
-        "dated_upto",
         "handle",
         "indexes_full",
         "limits",
@@ -97,6 +96,7 @@ class Segment:
         "sealed",
         "size",
         "suffix",
+        "timestamps_checked_upto",
     )
 
     def __init__(
@@ -115,15 +115,15 @@ class Segment:
         self.base_offset = base_offset
         self.size = size  # bytes of complete, valid batches
         self.created_ms = now_ms
-        # The size at which segment_ages.py found a timestamp in every batch. 0: a batch has none. None: not checked.
-        self.dated_upto: int | None = None
-        self.handle = Handle(pool, self.prefix + LOG_SUFFIX + suffix)
+        # The size at which timestamp_check.py found a timestamp in every batch. 0: a batch has none. None: not checked.
+        self.timestamps_checked_upto: int | None = None
+        self.handle = FileHandle(pool, self.prefix + LOG_SUFFIX + suffix)
         self.limits = limits
-        self.aborted = AbortedIndex(pool.files, self.prefix + TXN_INDEX_SUFFIX + suffix)
+        self.aborted = TransactionIndex(pool.files, self.prefix + TXN_INDEX_SUFFIX + suffix)
         self.indexes_full = False
         self.sealed = False  # receives no more batches
         self._index: OffsetIndex | None = None if size else OffsetIndex()
-        self._times: TimeIndex | None = None if size else TimeIndex()
+        self._time_index: TimeIndex | None = None if size else TimeIndex()
         self._bytes_since_entry = 0
         self._is_torn = False
         self._read_positions: dict[
@@ -157,7 +157,7 @@ class Segment:
         If this raises OSError, the segment is unchanged and accepts further appends.
         """
         position = self.size
-        if self._times is None:
+        if self._time_index is None:
             self._load_indexes()  # otherwise the time index would miss the largest timestamp
         if self._is_torn:
             self._repair()
@@ -169,17 +169,17 @@ class Segment:
             self._repair_if_possible()
             raise
         self.size = position + length
-        self.note_batch(position, length, last_offset, max_timestamp)
+        self.index_batch(position, length, last_offset, max_timestamp)
 
-    def begin_with(self, path: str, first: Buffer, size: int, last_offset: int, max_timestamp: int) -> None:
+    def adopt_file(self, path: str, prefix: Buffer, size: int, last_offset: int, max_timestamp: int) -> None:
         """Replace this segment's empty file with the one at `path`, after overwriting its start with `prefix`.
 
         The file then holds `size` bytes of complete batches. If this raises OSError, the segment is unchanged.
         """
-        handle = Handle(self._pool, path)
+        handle = FileHandle(self._pool, path)
         try:
             file = handle.open()
-            file.pwritev([first], len(first), 0)
+            file.pwritev([prefix], len(prefix), 0)
             file.truncate(max(size, self.limits.preallocate_bytes))
             self._pool.files.rename(path, self.handle.path)
         except OSError:
@@ -188,11 +188,11 @@ class Segment:
         handle.path = self.handle.path
         self.handle.retire()
         self.handle, self.size, self._is_torn = handle, size, False
-        self.note_batch(0, size, last_offset, max_timestamp)
+        self.index_batch(0, size, last_offset, max_timestamp)
 
-    def add_entry(self, last_offset: int, position: int) -> None:
+    def add_index_entry(self, last_offset: int, position: int) -> None:
         """Add index entries for the batch at `position`, which ends with `last_offset`."""
-        index, times = self.index, self.times
+        index, times = self.index, self.time_index
         index.append(last_offset - self.base_offset, position)
         times.append(self.max_timestamp, self.max_timestamp_offset - self.base_offset)
         self._bytes_since_entry = 0
@@ -225,20 +225,20 @@ class Segment:
         return self._index
 
     @property
-    def times(self) -> TimeIndex:
-        if self._times is None:
+    def time_index(self) -> TimeIndex:
+        if self._time_index is None:
             self._load_indexes()
-            assert self._times is not None
-        return self._times
+            assert self._time_index is not None
+        return self._time_index
 
     def locate(self, offset: int) -> BatchPosition | None:
         """Return the first batch whose last offset is at least `offset`, or None if the segment ends before it."""
-        for batch in self.walk(self.index.lookup(offset - self.base_offset)):
+        for batch in self.scan_headers(self.index.lookup(offset - self.base_offset)):
             if batch.last_offset >= offset:
                 return batch
         return None
 
-    def walk(self, position: int) -> Iterator[BatchPosition]:
+    def scan_headers(self, position: int) -> Iterator[BatchPosition]:
         """Yield the batches from `position` on, reading only their headers and verifying no checksums.
 
         The caller may pause between batches for any length of time.
@@ -252,7 +252,7 @@ class Segment:
         while position < limit:
             at = position - chunk_start
             if at + SCAN_FIELDS_SIZE > len(chunk):
-                chunk = self.handle.open().pread(min(WALK_CHUNK, self.size - position), position)
+                chunk = self.handle.open().pread(min(HEADER_SCAN_BYTES, self.size - position), position)
                 chunk_start, at = position, 0
                 if len(chunk) < SCAN_FIELDS_SIZE:
                     raise self._corrupt_at(position)
@@ -264,7 +264,7 @@ class Segment:
             position += size
 
     def _corrupt_at(self, position: int) -> OSError:
-        return NoBatch(errno.EIO, f"no record batch at byte {position}", self.handle.path)
+        return CorruptSegmentError(errno.EIO, f"no record batch at byte {position}", self.handle.path)
 
     def read(
         self,
@@ -273,7 +273,7 @@ class Segment:
         end: int,
         end_offset: int,
         min_one: bool,
-        at_once: int | None = None,
+        max_in_memory: int | None = None,
     ) -> bytes | FileSlice | None:
         """Return complete batches from the one that contains `offset`, up to `max_bytes` and the position `end`.
 
@@ -293,10 +293,10 @@ class Segment:
             stop, next_offset = self._last_boundary(start, max_bytes, min_one)
             if stop == start:
                 return b""
-        if len(self._read_positions) >= REMEMBERED_ENDS:
+        if len(self._read_positions) >= MAX_CACHED_POSITIONS:
             self._read_positions.clear()
         self._read_positions[next_offset] = stop
-        if at_once is not None and stop - start > at_once:
+        if max_in_memory is not None and stop - start > max_in_memory:
             return FileSlice(self.handle, start, stop - start, next_offset)
         data = self.handle.open().pread(stop - start, start)
         if len(data) < stop - start:
@@ -306,7 +306,7 @@ class Segment:
     def _last_boundary(self, start: int, max_bytes: int, min_one: bool) -> tuple[int, int]:
         """Return the position and offset of the last batch boundary within `max_bytes` after `start`."""
         limit = start + max_bytes
-        for batch in self.walk(max(self.index.boundary_at_or_before(limit), start)):
+        for batch in self.scan_headers(max(self.index.boundary_at_or_before(limit), start)):
             position, size, base_offset, last_offset, _ = batch
             if position + size <= limit:
                 continue
@@ -319,17 +319,17 @@ class Segment:
         """Return the offset after the last batch. Raise OSError if the file does not end with a complete batch."""
         last = self.base_offset - 1
         if self.size:
-            for batch in self.walk(self.index.positions[-1] if self.index.positions else 0):
+            for batch in self.scan_headers(self.index.positions[-1] if self.index.positions else 0):
                 last = batch.last_offset
         return last + 1
 
     def position_of_timestamp(self, timestamp: int, from_offset: int) -> int:
         """Return the position at which to start scanning for a record at or after both `timestamp` and `from_offset`."""
-        return self.index.lookup(max(self.times.lookup(timestamp), from_offset - self.base_offset))
+        return self.index.lookup(max(self.time_index.lookup(timestamp), from_offset - self.base_offset))
 
     def largest_timestamp(self) -> int:
         """Return the largest timestamp of all batches, or -1 if none has one."""
-        if self._times is None and self.max_timestamp < 0:
+        if self._time_index is None and self.max_timestamp < 0:
             self._load_indexes()
         return self.max_timestamp
 
@@ -340,18 +340,22 @@ class Segment:
         modification time. An idle active segment drops its indexes again, so that thousands of idle logs do not fill
         the memory.
         """
-        idle = self._times is None and not self.sealed
+        idle = self._time_index is None and not self.sealed
         largest = self.largest_timestamp()
         if idle:
             self.drop_indexes()
-        return largest if largest >= 0 and self.dated_upto == self.size else max(largest, self.modified_ms())
+        return (
+            largest
+            if largest >= 0 and self.timestamps_checked_upto == self.size
+            else max(largest, self.modified_ms())
+        )
 
     def first_timestamp(self) -> int:
         """Return the max_timestamp of the first batch, or -1 if the segment is empty. Time-based rolling uses it."""
         if self.roll_timestamp is None:
             if not self.size:
                 return -1
-            self.roll_timestamp = next(self.walk(0)).max_timestamp
+            self.roll_timestamp = next(self.scan_headers(0)).max_timestamp
         return self.roll_timestamp
 
     # Index files
@@ -363,7 +367,7 @@ class Segment:
         if index is None or times is None or not self._are_usable(index, times):
             self.rebuild_indexes()
             return
-        self._index, self._times = index, times
+        self._index, self._time_index = index, times
         self._update_indexes_full(index, times)
         self._report_index_memory()
         if times.timestamps and times.timestamps[-1] > self.max_timestamp:
@@ -380,8 +384,8 @@ class Segment:
         return bool(times.timestamps) or self.first_timestamp() < 0
 
     def _report_index_memory(self) -> None:
-        size = len(self._index or ()) * OFFSET_ENTRY_SIZE + len(self._times or ()) * TIME_ENTRY_SIZE
-        self._pool.note_loaded(self, size)
+        size = len(self._index or ()) * OFFSET_ENTRY_SIZE + len(self._time_index or ()) * TIME_ENTRY_SIZE
+        self._pool.track_indexes(self, size)
 
     def _read_index(self, suffix: str, decode: Callable[[Buffer], IndexT | None]) -> IndexT | None:
         try:
@@ -393,14 +397,14 @@ class Segment:
         """Rebuild the offset and time indexes from the batch headers."""
         self.reset_indexes()
         try:
-            for batch in self.walk(0):
-                self.note_batch(batch.position, batch.size, batch.last_offset, batch.max_timestamp)
-        except NoBatch:
+            for batch in self.scan_headers(0):
+                self.index_batch(batch.position, batch.size, batch.last_offset, batch.max_timestamp)
+        except CorruptSegmentError:
             # keep the partial indexes: earlier batches are readable, and a new scan would stop here too
             raise
         except OSError:
             # With only the earlier timestamps, retention would delete the segment too soon.
-            self._index = self._times = None
+            self._index = self._time_index = None
             self.max_timestamp = -1
             raise
         if self.sealed:
@@ -409,7 +413,7 @@ class Segment:
             self._report_index_memory()
 
     def reset_indexes(self) -> None:
-        self._index, self._times = OffsetIndex(), TimeIndex()
+        self._index, self._time_index = OffsetIndex(), TimeIndex()
         self._bytes_since_entry = 0
         self.indexes_full = False
         self.max_timestamp = -1
@@ -417,7 +421,7 @@ class Segment:
         self.roll_timestamp = None
         self._read_positions.clear()
 
-    def note_batch(self, position: int, size: int, last_offset: int, max_timestamp: int) -> None:
+    def index_batch(self, position: int, size: int, last_offset: int, max_timestamp: int) -> None:
         """Update the timestamps and indexes for a batch that was written at `position`."""
         if position == 0:
             self.roll_timestamp = max_timestamp
@@ -425,18 +429,18 @@ class Segment:
             self.max_timestamp = max_timestamp
             self.max_timestamp_offset = last_offset
         if self._bytes_since_entry > self.limits.interval_bytes:
-            self.add_entry(last_offset, position)
+            self.add_index_entry(last_offset, position)
         self._bytes_since_entry += size
 
     def save_indexes(self) -> bool:
         """Index the largest timestamp and write the unsaved entries. Return whether anything was written."""
-        if self._index is None or self._times is None:
+        if self._index is None or self._time_index is None:
             return False
-        self._times.append(self.max_timestamp, self.max_timestamp_offset - self.base_offset)
+        self._time_index.append(self.max_timestamp, self.max_timestamp_offset - self.base_offset)
         written = False
         for suffix, index, entry_size in (
             (INDEX_SUFFIX, self._index, OFFSET_ENTRY_SIZE),
-            (TIME_INDEX_SUFFIX, self._times, TIME_ENTRY_SIZE),
+            (TIME_INDEX_SUFFIX, self._time_index, TIME_ENTRY_SIZE),
         ):
             if not index.stale:
                 continue
@@ -459,16 +463,16 @@ class Segment:
         Call this only if nothing was appended since the index files were synced.
         """
         assert self._index is not None
-        assert self._times is not None
-        self._times.append(self.max_timestamp, self.max_timestamp_offset - self.base_offset)
+        assert self._time_index is not None
+        self._time_index.append(self.max_timestamp, self.max_timestamp_offset - self.base_offset)
         try:
-            for suffix, index in ((INDEX_SUFFIX, self._index), (TIME_INDEX_SUFFIX, self._times)):
+            for suffix, index in ((INDEX_SUFFIX, self._index), (TIME_INDEX_SUFFIX, self._time_index)):
                 if self._pool.files.read(self.prefix + suffix) != index.encode():
                     return False
         except FileNotFoundError:
             return False
         if self.size:
-            self._index = self._times = None
+            self._index = self._time_index = None
         return True
 
     def seal(self) -> bool:
@@ -480,17 +484,21 @@ class Segment:
         self._report_index_memory()
         return written
 
-    def forget_indexes(self) -> None:
+    def evict_indexes(self) -> None:
         """Evict a sealed segment's indexes from memory, unless they have unsaved entries. The next read reloads them."""
-        is_saved = self._index is None or self._times is None or not (self._index.stale or self._times.stale)
+        is_saved = (
+            self._index is None
+            or self._time_index is None
+            or not (self._index.stale or self._time_index.stale)
+        )
         if self.sealed and self.size and is_saved:
-            self._index = self._times = None
-            self.aborted.forget()
+            self._index = self._time_index = None
+            self.aborted.evict()
 
     def drop_indexes(self) -> None:
         """Drop the active segment's indexes from memory. Nothing may have been appended since they were loaded."""
         if self.size:
-            self._index = self._times = None
+            self._index = self._time_index = None
 
     def modified_ms(self) -> int:
         """Return the modification time of the segment file, in ms since the epoch."""
@@ -517,7 +525,7 @@ class Segment:
 
     def _truncate_indexes(self, position: int) -> None:
         """Remove the index entries for batches from `position` on, and recompute the largest timestamp."""
-        index, times = self.index, self.times
+        index, times = self.index, self.time_index
         index.truncate(position)
         # A time entry is added together with an offset entry, and refers to that batch or an earlier one.
         times.truncate(index.offsets[-1] + 1 if index.offsets else 0)
@@ -529,7 +537,7 @@ class Segment:
         start = index.positions[-1] if index.positions else 0
         if not start:
             self.roll_timestamp = None
-        for batch in self.walk(start):
+        for batch in self.scan_headers(start):
             if batch.max_timestamp > self.max_timestamp:
                 self.max_timestamp = batch.max_timestamp
                 self.max_timestamp_offset = batch.last_offset
@@ -540,7 +548,7 @@ class Segment:
         for suffix in SEGMENT_SUFFIXES:
             self._pool.files.unlink(self.prefix + suffix + self.suffix)
 
-    def set_aside(self) -> list[str]:
+    def rename_to_deleted(self) -> list[str]:
         """Rename the segment's files to .deleted, which the next startup removes, and return the new paths.
 
         If this raises OSError, the next call continues where it stopped.
@@ -557,7 +565,7 @@ class Segment:
         self.retire()
         return renamed
 
-    def take_names(self) -> None:
+    def remove_suffix(self) -> None:
         """Rename the files to their final names. If this raises OSError, the next call continues where it stopped.
 
         The offset and time indexes go first, because they can be rebuilt. The transaction index goes after the .log
@@ -573,4 +581,4 @@ class Segment:
     def retire(self) -> None:
         """Close the file permanently."""
         self.handle.retire()
-        self._pool.forget_loaded(self)
+        self._pool.untrack_indexes(self)

@@ -30,17 +30,17 @@ class SegmentEnds:
         self._directory = directory
         self._offsets = list(offsets)
 
-    def note(self, offset: int) -> None:
+    def record(self, offset: int) -> None:
         """Record that a segment ends at `offset`. Call this before the next segment is created."""
         if self._offsets[-1:] != [offset]:
             self._files.open(self._path(offset), create=True).close()
             self._offsets.append(offset)
 
-    def has_lost(self, end_offset: int, next_base: int) -> bool:
+    def has_lost_tail(self, end_offset: int, next_base: int) -> bool:
         """Return whether a segment that now ends at `end_offset`, and precedes one at `next_base`, used to be longer."""
         return bisect_right(self._offsets, end_offset) < bisect_right(self._offsets, next_base)
 
-    def forget_upto(self, upto: int) -> None:
+    def remove_upto(self, upto: int) -> None:
         """Remove the end files up to `upto`, below which everything is flushed or deleted.
 
         Errors are ignored: the file is still correct, and the next call tries again.

@@ -26,20 +26,20 @@ from pykbroker.log.segment import (
     SEGMENT_SUFFIXES,
     TIME_INDEX_SUFFIX,
     TXN_INDEX_SUFFIX,
-    Segment,
+    LogSegment,
 )
 from pykbroker.machine.files import Files
 
 CLEANED_SUFFIX = ".cleaned"
 SWAP_SUFFIX = ".swap"
 NEW_FILES = (TXN_INDEX_SUFFIX, LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX)  # the first one is optional
-DIGITS = 20
+OFFSET_DIGITS = 20
 
 
 class SegmentSwap:
     """Steps 2 to 4 for the segment `new`, which replaces the segments `old`."""
 
-    def __init__(self, files: Files, old: Iterable[Segment], new: Segment) -> None:
+    def __init__(self, files: Files, old: Iterable[LogSegment], new: LogSegment) -> None:
         """Do step 2. `new` must have the suffix .swap. If this raises OSError, the log is unchanged."""
         try:
             for suffix in NEW_FILES:
@@ -55,9 +55,9 @@ class SegmentSwap:
     def finish(self, files_to_delete: list[str]) -> None:
         """Do steps 3 and 4, or resume them after an OSError. The .deleted paths are appended to `files_to_delete`."""
         while self._old:
-            files_to_delete += self._old[0].set_aside()
+            files_to_delete += self._old[0].rename_to_deleted()
             del self._old[0]
-        self._new.take_names()
+        self._new.remove_suffix()
 
 
 def discard(files: Files, prefix: str) -> None:
@@ -67,29 +67,33 @@ def discard(files: Files, prefix: str) -> None:
             files.unlink(prefix + suffix + state)
 
 
-def finish(files: Files, directory: str, names: Iterable[str], end_of: Callable[[str, int], int]) -> bool:
+def recover_swaps(
+    files: Files, directory: str, names: Iterable[str], end_of: Callable[[str, int], int]
+) -> bool:
     """Complete or roll back the swaps that a crash interrupted, and return whether there were any.
 
     `end_of(name, base_offset)` returns the offset after the last batch of a segment file.
     """
-    listed = [name for name in names if name[:DIGITS].isdigit()]
+    listed = [name for name in names if name[:OFFSET_DIGITS].isdigit()]
     cleaned = [name for name in listed if name.endswith(CLEANED_SUFFIX)]
     swaps = [name for name in listed if name.endswith(SWAP_SUFFIX)]
     if not cleaned and not swaps:
         return False
     if cleaned:
-        unfinished_from = min(int(name[:DIGITS]) for name in cleaned)
-        uncommitted = [name for name in swaps if int(name[:DIGITS]) >= unfinished_from]
+        unfinished_from = min(int(name[:OFFSET_DIGITS]) for name in cleaned)
+        uncommitted = [name for name in swaps if int(name[:OFFSET_DIGITS]) >= unfinished_from]
         for name in uncommitted + cleaned:  # the .cleaned files go last: they mark the others as uncommitted
             files.unlink(f"{directory}/{name}")
         swaps = [name for name in swaps if name not in uncommitted]
     covered = [
-        range(int(name[:DIGITS]), end_of(name, int(name[:DIGITS])))
+        range(int(name[:OFFSET_DIGITS]), end_of(name, int(name[:OFFSET_DIGITS])))
         for name in swaps
-        if name[DIGITS:] == LOG_SUFFIX + SWAP_SUFFIX
+        if name[OFFSET_DIGITS:] == LOG_SUFFIX + SWAP_SUFFIX
     ]
     for name in listed:
-        if name[DIGITS:] in SEGMENT_SUFFIXES and any(int(name[:DIGITS]) in part for part in covered):
+        if name[OFFSET_DIGITS:] in SEGMENT_SUFFIXES and any(
+            int(name[:OFFSET_DIGITS]) in part for part in covered
+        ):
             files.unlink(f"{directory}/{name}")
     for name in swaps:
         files.rename(f"{directory}/{name}", f"{directory}/{name.removesuffix(SWAP_SUFFIX)}")

@@ -22,12 +22,12 @@ from contextlib import contextmanager
 from pykbroker.errors import ApiError
 from pykbroker.log import segment_swap
 from pykbroker.log.flush import FlushedLog
-from pykbroker.log.recovery import Loader, RecoveredLog
-from pykbroker.log.segment import Segment
-from pykbroker.machine.files import waiting_for_others
+from pykbroker.log.recovery import LoadedLog, LogLoader
+from pykbroker.log.segment import LogSegment
+from pykbroker.machine.files import wait_for_busy_files
 from wire.errors import ErrorCode
 
-REMOVED_AT_ONCE = 32  # segments per call; each takes three or four renames
+DELETE_BATCH_SIZE = 32  # segments per call; each takes three or four renames
 
 
 class SegmentedLog(FlushedLog):
@@ -35,19 +35,19 @@ class SegmentedLog(FlushedLog):
 
     # Rolling
 
-    def roll(self, base_offset: int, now_ms: int) -> Segment:
+    def roll(self, base_offset: int, now_ms: int) -> LogSegment:
         """Start a new segment at `base_offset`, which is at least the log end offset. It replaces an empty active one."""
         if self.failure is not None:
-            raise self._refusal(self.failure)
+            raise self._offline_error(self.failure)
         old = self._active
         if not old.size and old.base_offset == base_offset:
             return old
-        new = Segment(self.pool, self.path, base_offset, 0, self._limits, now_ms)
+        new = LogSegment(self.pool, self.path, base_offset, 0, self._limits, now_ms)
         try:
             if old.size:
                 old.seal()
                 if self.recovery_point < self.log_end_offset:
-                    self._ends.note(self.log_end_offset)
+                    self._ends.record(self.log_end_offset)
                 self._bytes_since_snapshot += old.size
                 if self.producers.is_snapshot_due(self._bytes_since_snapshot):
                     self._take_snapshot(base_offset)
@@ -67,7 +67,7 @@ class SegmentedLog(FlushedLog):
 
     # Deleting, truncating and replacing
 
-    def advance_start(self, offset: int) -> None:
+    def increment_log_start_offset(self, offset: int) -> None:
         """Raise the log start offset to `offset`, and delete the segments that are entirely below it.
 
         One call deletes at most DELETE_BATCH_SIZE segments, and retention deletes the rest. The leader epochs are
@@ -82,8 +82,8 @@ class SegmentedLog(FlushedLog):
                 f"offset {offset} is above the log end offset {self.log_end_offset}",
             )
         start = self.log_start_offset = max(self.log_start_offset, offset)
-        self._remove_segments(self.segments[: min(bisect_right(self._bases, start) - 1, REMOVED_AT_ONCE)])
-        self._ends.forget_upto(self._bases[0])
+        self._remove_segments(self.segments[: min(bisect_right(self._bases, start) - 1, DELETE_BATCH_SIZE)])
+        self._ends.remove_upto(self._bases[0])
         self.epochs.truncate_start(start)
 
     def truncate_to(self, offset: int) -> None:
@@ -96,20 +96,20 @@ class SegmentedLog(FlushedLog):
             self.epochs.truncate_end(offset)  # an empty epoch that starts here is not in the leader's log
             return
         if offset <= self._bases[0]:
-            self.restart_at(offset)
+            self.truncate_fully_and_start_at(offset)
             return
-        with self.cutting():
+        with self.truncating():
             self._truncate_to(offset)
 
     @contextmanager
-    def cutting(self) -> Iterator[None]:
+    def truncating(self) -> Iterator[None]:
         """Guard a step of a truncation: if it fails, the log rejects appends until it is reopened."""
         try:
-            with waiting_for_others():
+            with wait_for_busy_files():
                 yield
         except OSError as error:
             if self.failure is None:
-                self.failure, self.is_half_cut = error, True
+                self.failure, self.truncation_failed = error, True
             raise
 
     def _truncate_to(self, offset: int) -> None:
@@ -122,13 +122,13 @@ class SegmentedLog(FlushedLog):
         self._active.truncate(offset)
         self._after_truncation(self._active.next_offset())
 
-    def restart_at(self, offset: int) -> None:
+    def truncate_fully_and_start_at(self, offset: int) -> None:
         """Remove all records, and continue with an empty log at `offset`. Failures are handled as in `truncate_to`."""
-        with self.cutting():
+        with self.truncating():
             self._restart_at(offset)
 
     def _restart_at(self, offset: int) -> None:
-        new = Segment(self.pool, self.path, offset, 0, self._limits, self._active.created_ms)
+        new = LogSegment(self.pool, self.path, offset, 0, self._limits, self._active.created_ms)
         try:
             self._remove_segments(self.segments[::-1])
         finally:
@@ -144,7 +144,7 @@ class SegmentedLog(FlushedLog):
 
     def _after_truncation(self, end_offset: int) -> None:
         """Update the state that depends on the records after the log was truncated to `end_offset` (invariant 2)."""
-        self.cuts += 1
+        self.truncations += 1
         self.log_end_offset = end_offset
         self.log_start_offset = min(self.log_start_offset, end_offset)
         self.recovery_point = min(self.recovery_point, end_offset)
@@ -153,27 +153,29 @@ class SegmentedLog(FlushedLog):
         self._ends.truncate_end(end_offset)
         self._directory_changed = True
         self._set_roll_time()
-        loaded = RecoveredLog(
+        loaded = LoadedLog(
             self.segments, self.epochs, self._ends, self.producers, self.log_start_offset, end_offset, 0
         )
         loaded.snapshots = self._snapshots
-        Loader(self.pool, self.path, self._limits, 0).load_producers(loaded, end_offset, trust_absence=False)
+        LogLoader(self.pool, self.path, self._limits, 0).rebuild_producer_state(
+            loaded, end_offset, trust_absence=False
+        )
         self.producers = loaded.producers
         self._unsynced_snapshots = [
             offset for offset in self._unsynced_snapshots if offset in self._snapshots
         ]
 
-    def _remove_segments(self, removed: list[Segment]) -> None:
-        self.settle()
+    def _remove_segments(self, removed: list[LogSegment]) -> None:
+        self.finish_swap()
         for segment in removed:
-            self.aside += segment.set_aside()
+            self.files_to_delete += segment.rename_to_deleted()
             index = self.segments.index(segment)
             del self.segments[index], self._bases[index]
             if segment.base_offset in self._snapshots:
                 self._remove_snapshot(segment.base_offset)
         self._directory_changed = self._directory_changed or bool(removed)
 
-    def replace_segments(self, bases: Sequence[int], size: int, cuts: int) -> list[str] | None:
+    def replace_segments(self, bases: Sequence[int], size: int, truncations: int) -> list[str] | None:
         """Replace the segments at `bases` with their compacted version of `size` bytes.
 
         `truncations` is the counter's value when the compaction started. Return the paths of the files to delete.
@@ -184,25 +186,25 @@ class SegmentedLog(FlushedLog):
         """
         first = bisect_right(self._bases, bases[0]) - 1
         last = first + len(bases)
-        if cuts != self.cuts or self._bases[first:last] != bases or last == len(self.segments):
+        if truncations != self.truncations or self._bases[first:last] != bases or last == len(self.segments):
             return None
         old = self.segments[first:last]
         limits, created_ms = self._limits, old[-1].created_ms
-        new = Segment(
+        new = LogSegment(
             self.pool, self.path, bases[0], size, limits, created_ms, suffix=segment_swap.SWAP_SUFFIX
         )
         new.sealed = True
-        self._exchange = segment_swap.SegmentSwap(self.pool.files, old, new)
+        self._pending_swap = segment_swap.SegmentSwap(self.pool.files, old, new)
         self.segments[first:last], self._bases[first:last] = [new], [bases[0]]
         self._directory_changed = True
-        self.settle()
+        self.finish_swap()
         for offset in set(bases[1:]) & set(self._snapshots):
             self._remove_snapshot(offset)
-        obsolete, self.aside = self.aside, []
+        obsolete, self.files_to_delete = self.files_to_delete, []
         return obsolete
 
-    def settle(self) -> None:
+    def finish_swap(self) -> None:
         """Finish a segment swap that a disk error interrupted. If this raises OSError, the next call tries again."""
-        if self._exchange is not None:
-            self._exchange.finish(self.aside)
-            self._exchange = None
+        if self._pending_swap is not None:
+            self._pending_swap.finish(self.files_to_delete)
+            self._pending_swap = None

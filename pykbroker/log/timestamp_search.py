@@ -18,17 +18,17 @@ from collections.abc import Generator, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from pykbroker.log.file_slice import FileSlice
-from pykbroker.log.segment import BatchPosition, Segment
+from pykbroker.log.segment import BatchPosition, LogSegment
 from wire.records import batch as batches
 from wire.records.batch import BatchHeader, CorruptBatch, InvalidRecord
 from wire.records.compression import DEFAULT_LIMIT, TooLarge
 from wire.records.parsing import find_by_timestamp
-from wire.records.record import unpack_records
+from wire.records.record import decompress_records
 
 # A batch is searched within the step if it is within both limits, the second also after decompression.
-SHORT_RECORDS = 1000
-SHORT_BYTES = 256 * 1024
-WALKED_AT_ONCE = 1024
+MAX_INLINE_RECORDS = 1000
+MAX_INLINE_BYTES = 256 * 1024
+HEADERS_PER_STEP = 1024
 
 
 class TimestampOffset(NamedTuple):
@@ -39,11 +39,11 @@ class TimestampOffset(NamedTuple):
     leader_epoch: int  # of its batch, or -1
 
 
-class Lookup:
+class BatchLookup:
     """A search within one batch, with the arguments of `find_by_timestamp`. `found` is the result after it has run."""
 
     def __init__(
-        self, segment: Segment, location: BatchPosition, from_offset: int, timestamp: int | None
+        self, segment: LogSegment, location: BatchPosition, from_offset: int, timestamp: int | None
     ) -> None:
         self.found: TimestampOffset | None = None
         self._slice: FileSlice | None = FileSlice(
@@ -54,16 +54,16 @@ class Lookup:
         self._from_offset = from_offset
         self._timestamp = timestamp
 
-    def run_if_short(self) -> bool:
+    def run_if_small(self) -> bool:
         """Run the lookup if the batch is small, and return whether it ran."""
-        if self._location.size > SHORT_BYTES:
+        if self._location.size > MAX_INLINE_BYTES:
             return False
         batch = self._read()
         header = batches.read_header(batch)
-        if header.count > SHORT_RECORDS:
+        if header.count > MAX_INLINE_RECORDS:
             return False
         try:
-            self._search(batch, header, SHORT_BYTES)
+            self._search(batch, header, MAX_INLINE_BYTES)
         except TooLarge:
             return False
         return True
@@ -80,7 +80,7 @@ class Lookup:
     def _search(self, batch: bytes, header: BatchHeader, unpack_limit: int) -> None:
         """Search the batch. Raise TooLarge only if `unpack_limit` is below the general limit."""
         try:
-            data = unpack_records(batch, header, 0, unpack_limit)
+            data = decompress_records(batch, header, 0, unpack_limit)
             record = find_by_timestamp(data, header, self._from_offset, self._timestamp)
         except TooLarge:
             if unpack_limit < DEFAULT_LIMIT:
@@ -104,11 +104,11 @@ class Lookup:
         return self.found
 
 
-Steps = Generator[Lookup | None, None, TimestampOffset | None]
+Steps = Generator[BatchLookup | None, None, TimestampOffset | None]
 """Yields a lookup to run, or None where the search may pause, and returns the result."""
 
 
-class Search:
+class TimestampSearch:
     """A search that runs in steps. `found` is the result once `is_done` is true."""
 
     def __init__(self, steps: Steps) -> None:
@@ -116,18 +116,18 @@ class Search:
         self.found: TimestampOffset | None = None
         self._steps = self._run(steps)
 
-    def _run(self, steps: Steps) -> Iterator[Lookup | None]:
+    def _run(self, steps: Steps) -> Iterator[BatchLookup | None]:
         self.found = yield from steps
         self.is_done = True
 
-    def step(self) -> Lookup | None:
+    def step(self) -> BatchLookup | None:
         """Search for about a millisecond. If this returns a lookup, the caller must `run` it before the next step.
 
         Raises:
             OSError: ESTALE if the segment has been removed from its log, or a read error.
         """
         for lookup in self._steps:
-            if lookup is None or not lookup.run_if_short():
+            if lookup is None or not lookup.run_if_small():
                 return lookup
         return None
 
@@ -140,22 +140,24 @@ class Search:
         return self.found
 
 
-def look_into(segment: Segment, location: BatchPosition, from_offset: int, timestamp: int | None) -> Steps:
-    lookup = Lookup(segment, location, from_offset, timestamp)
+def search_batch(
+    segment: LogSegment, location: BatchPosition, from_offset: int, timestamp: int | None
+) -> Steps:
+    lookup = BatchLookup(segment, location, from_offset, timestamp)
     yield lookup
     return lookup.end()
 
 
-def first_record_at(segments: Iterable[Segment], timestamp: int, from_offset: int) -> Steps:
+def first_record_at(segments: Iterable[LogSegment], timestamp: int, from_offset: int) -> Steps:
     """Find the first record from `from_offset` on whose timestamp is at least `timestamp` (ms)."""
     for segment in segments:
         if segment.largest_timestamp() >= timestamp:
             start = segment.position_of_timestamp(timestamp, from_offset)
-            for location in walk_with_pauses(segment, start):
+            for location in scan_with_pauses(segment, start):
                 if location is None:
                     yield None
                 elif location.last_offset >= from_offset and location.max_timestamp >= timestamp:
-                    found = yield from look_into(segment, location, from_offset, timestamp)
+                    found = yield from search_batch(segment, location, from_offset, timestamp)
                     if found is not None:
                         return found
                     yield None
@@ -163,7 +165,7 @@ def first_record_at(segments: Iterable[Segment], timestamp: int, from_offset: in
     return None
 
 
-def latest_record(segments: Sequence[Segment], from_offset: int) -> Steps:
+def max_timestamp_record(segments: Sequence[LogSegment], from_offset: int) -> Steps:
     """Find the first record with the largest timestamp, from `from_offset` on.
 
     Segments are searched in descending order of their largest timestamp. That timestamp may belong to a batch that
@@ -184,29 +186,29 @@ def latest_record(segments: Sequence[Segment], from_offset: int) -> Steps:
     return best
 
 
-def _latest_in(segment: Segment, from_offset: int) -> Steps:
+def _latest_in(segment: LogSegment, from_offset: int) -> Steps:
     location = segment.locate(segment.max_timestamp_offset)
     if location is not None and location.last_offset >= from_offset:
-        latest = yield from look_into(segment, location, from_offset, None)
+        latest = yield from search_batch(segment, location, from_offset, None)
         if latest is not None and latest.timestamp >= segment.largest_timestamp():
             return latest
     found: TimestampOffset | None = None
-    for location in walk_with_pauses(segment, 0):
+    for location in scan_with_pauses(segment, 0):
         if location is None:
             yield None
         elif location.last_offset >= from_offset and (
             found is None or location.max_timestamp > found.timestamp
         ):
-            latest = yield from look_into(segment, location, from_offset, None)
+            latest = yield from search_batch(segment, location, from_offset, None)
             if latest is not None and (found is None or latest.timestamp > found.timestamp):
                 found = latest
             yield None
     return found
 
 
-def walk_with_pauses(segment: Segment, position: int) -> Iterator[BatchPosition | None]:
+def scan_with_pauses(segment: LogSegment, position: int) -> Iterator[BatchPosition | None]:
     """Yield the segment's batches from `position` on, and None at each point where the search may pause."""
-    for number, location in enumerate(segment.walk(position), 1):
+    for number, location in enumerate(segment.scan_headers(position), 1):
         yield location
-        if number % WALKED_AT_ONCE == 0:
+        if number % HEADERS_PER_STEP == 0:
             yield None

@@ -28,8 +28,8 @@ from contextlib import suppress
 from enum import Enum, auto
 from typing import NoReturn
 
-from pykbroker.config.topic_settings import ANY_SIZE, NEVER, TopicSettings
-from pykbroker.errors import ApiError, BadRecords
+from pykbroker.config.topic_settings import MAX_JAVA_ARRAY_BYTES, NEVER, TopicSettings
+from pykbroker.errors import ApiError, RecordValidationError
 from pykbroker.machine.files import Buffer
 from wire.errors import ErrorCode
 from wire.records import batch as batches
@@ -57,22 +57,25 @@ from wire.records.parsing import summarize_records, validate_records
 from wire.records.record import (
     Record,
     build_batch,
+    decompress_records,
     read_records,
-    unpack_records,
 )
 
-MOST_NAMED = 1000  # invalid records listed in one response
-MANY_RECORDS = 10_000  # validating this many takes 4 ms, or 0.1 ms with the C extension
-LONG_BYTES, LONG_COUNT = 16 * 1024, 1000  # for a batch that has to be decompressed or converted
-LONG_UNPACKED = 256 * 1024
-LONG_TO_SUM = 4 * 1024 * 1024  # checksumming this many bytes takes milliseconds
+MAX_RECORD_ERRORS = 1000  # invalid records listed in one response
+SLOW_RECORD_COUNT = 10_000  # validating this many takes 4 ms, or 0.1 ms with the C extension
+SLOW_COMPRESSED_BYTES, SLOW_COMPRESSED_COUNT = (
+    16 * 1024,
+    1000,
+)  # for a batch that has to be decompressed or converted
+SLOW_DECOMPRESSED_BYTES = 256 * 1024
+SLOW_CHECKSUM_BYTES = 4 * 1024 * 1024  # checksumming this many bytes takes milliseconds
 SMALL_BATCH_BYTES = 4096  # `is_slow_to_validate` is false for an uncompressed batch up to this size
 # The Produce handler checks a batch with these attributes, however small it is.
 SPECIAL_ATTRIBUTES = TRANSACTIONAL_BIT | CODEC_MASK
-ABOUT_NOW_MS = 3_600_000  # the default of message.timestamp.after.max.ms
+MAX_TRUSTED_SKEW_MS = 3_600_000  # the default of message.timestamp.after.max.ms
 EARLIEST_MS, LATEST_MS = -(1 << 63), (1 << 63) - 1
-BROKERS_BITS = TIMESTAMP_TYPE_BIT | DELETE_HORIZON_BIT  # attributes that only a broker may set
-PLAIN = frozenset(map(int, Codec))  # attribute values that contain only a codec
+BROKER_ONLY_BITS = TIMESTAMP_TYPE_BIT | DELETE_HORIZON_BIT  # attributes that only a broker may set
+PLAIN_ATTRIBUTES = frozenset(map(int, Codec))  # attribute values that contain only a codec
 UNPACK = HEADER.unpack_from
 _new_header = tuple.__new__
 
@@ -104,17 +107,17 @@ class ValidationRules:
         "before_max_ms",
         "codec",
         "compacted",
-        "largest_record",
         "level",
         "log_append_time",
         "max_message_bytes",
+        "max_record_bytes",
         "segment_bytes",
-        "walk",
+        "validates_deeply",
     )
 
     def __init__(self, settings: TopicSettings) -> None:
         self.max_message_bytes = settings.max_message_bytes
-        self.largest_record = settings.max_decompressed_message_bytes  # in a compressed batch
+        self.max_record_bytes = settings.max_decompressed_message_bytes  # in a compressed batch
         self.segment_bytes = settings.segment_bytes
         self.before_max_ms = settings.message_timestamp_before_max_ms
         self.after_max_ms = settings.message_timestamp_after_max_ms
@@ -126,22 +129,22 @@ class ValidationRules:
             Codec.LZ4: settings.compression_lz4_level,
             Codec.ZSTD: settings.compression_zstd_level,
         }.get(self.codec or Codec.NONE)
-        self.walk = (
+        self.validates_deeply = (
             settings.validate_all_records
             or self.compacted
             or self.log_append_time
             or self.before_max_ms != NEVER
-            or self.largest_record != ANY_SIZE
+            or self.max_record_bytes != MAX_JAVA_ARRAY_BYTES
         )
 
-    def is_bad_time(self, timestamp: int, now_ms: int) -> bool:
+    def is_invalid_timestamp(self, timestamp: int, now_ms: int) -> bool:
         """Return whether a record with this timestamp is rejected. That never happens for -1 or with LogAppendTime."""
         if timestamp == NO_TIMESTAMP or self.log_append_time:
             return False
         return not now_ms - self.before_max_ms <= timestamp <= now_ms + self.after_max_ms
 
 
-Checked = tuple[BatchHeader, int, list[Buffer]]
+ValidatedBatch = tuple[BatchHeader, int, list[Buffer]]
 """A validated batch: its header, its stored size, and the buffers that follow the 16-byte prefix, which the log rewrites."""
 
 
@@ -155,13 +158,13 @@ def header_of(records: Buffer | None) -> BatchHeader | None:
     return _new_header(BatchHeader, UNPACK(records))
 
 
-def check(
+def validate_batch(
     records: Buffer,
     header: BatchHeader | None,
     rules: ValidationRules,
     origin: AppendOrigin,
     now_ms: int,
-) -> Checked:
+) -> ValidatedBatch:
     """Validate one batch from a producer or a coordinator. `header` is the result of `header_of`.
 
     Raises:
@@ -176,7 +179,7 @@ def check(
         header
     )
     if length + LOG_OVERHEAD != size:
-        size = one_batch(records)
+        size = single_batch_size(records)
     view = memoryview(records)
     if from_client:
         if base_offset != 0:
@@ -186,13 +189,18 @@ def check(
         computed = batches.crc32c(view[ATTRIBUTES_OFFSET:size])
         if computed != crc:
             _corrupt(f"record batch is corrupt: stored crc {crc}, computed crc {computed}")
-        if delta + 1 != count or count <= 0 or attributes not in PLAIN or producer_id >= 0 > sequence:
+        if (
+            delta + 1 != count
+            or count <= 0
+            or attributes not in PLAIN_ATTRIBUTES
+            or producer_id >= 0 > sequence
+        ):
             _check_unusual_header(header)
     # A coordinator limits what it accepts, and must be able to complete it even if max.message.bytes was lowered since.
     codec = attributes & CODEC_MASK
     if (
-        (rules.walk if from_client else rules.log_append_time)
-        or attributes & BROKERS_BITS
+        (rules.validates_deeply if from_client else rules.log_append_time)
+        or attributes & BROKER_ONLY_BITS
         or (rules.codec is not None and codec != rules.codec)
         or timestamp - now_ms > rules.after_max_ms
         or (codec and from_client and not is_plausible(base_ms, timestamp, now_ms, count, length))
@@ -210,16 +218,18 @@ def check(
     return header, size, [view[PREFIX_SIZE:size]]
 
 
-def takes_long(records: Buffer, header: BatchHeader | None, rules: ValidationRules, now_ms: int) -> bool:
+def is_slow_to_validate(
+    records: Buffer, header: BatchHeader | None, rules: ValidationRules, now_ms: int
+) -> bool:
     """Return whether `validate_batch` may take more than a few milliseconds, and so should run in a worker thread."""
     size = len(records)
     if header is None:
         is_legacy = size > MAGIC_OFFSET and records[MAGIC_OFFSET] != MAGIC_V2
-        return is_legacy and (size > LONG_BYTES or _has_compressed_message(records))
+        return is_legacy and (size > SLOW_COMPRESSED_BYTES or _has_compressed_message(records))
     codec = header.attributes & CODEC_MASK
     needs_decompression = codec and (
-        rules.walk
-        or header.attributes & BROKERS_BITS
+        rules.validates_deeply
+        or header.attributes & BROKER_ONLY_BITS
         or (rules.codec is not None and codec != rules.codec)
         or header.max_timestamp - now_ms > rules.after_max_ms
         or not is_plausible(
@@ -227,8 +237,12 @@ def takes_long(records: Buffer, header: BatchHeader | None, rules: ValidationRul
         )
     )
     if needs_decompression:
-        return size > LONG_BYTES or header.count > LONG_COUNT or _is_highly_compressed(records, header)
-    return header.count > MANY_RECORDS or size > LONG_TO_SUM
+        return (
+            size > SLOW_COMPRESSED_BYTES
+            or header.count > SLOW_COMPRESSED_COUNT
+            or _is_highly_compressed(records, header)
+        )
+    return header.count > SLOW_RECORD_COUNT or size > SLOW_CHECKSUM_BYTES
 
 
 def is_plausible(base_ms: int, max_ms: int, now_ms: int, count: int, length: int) -> bool:
@@ -237,7 +251,11 @@ def is_plausible(base_ms: int, max_ms: int, now_ms: int, count: int, length: int
     It cannot if the largest timestamp is below the base timestamp, or so far from now that a wrong value would matter.
     Nor can it claim more records than bytes, because the offsets that it takes would be lost permanently.
     """
-    return base_ms <= max_ms and -ABOUT_NOW_MS <= max_ms - now_ms <= ABOUT_NOW_MS and count <= length
+    return (
+        base_ms <= max_ms
+        and -MAX_TRUSTED_SKEW_MS <= max_ms - now_ms <= MAX_TRUSTED_SKEW_MS
+        and count <= length
+    )
 
 
 def _has_compressed_message(records: Buffer) -> bool:
@@ -252,7 +270,7 @@ def _has_compressed_message(records: Buffer) -> bool:
 def _is_highly_compressed(records: Buffer, header: BatchHeader) -> bool:
     """Return whether a small batch decompresses to a very large one."""
     try:
-        unpack_records(records, header, 0, LONG_UNPACKED)
+        decompress_records(records, header, 0, SLOW_DECOMPRESSED_BYTES)
     except TooLarge:
         return True
     except (CorruptBatch, InvalidRecord):
@@ -266,11 +284,11 @@ def _convert_legacy(records: Buffer, rules: ValidationRules) -> Buffer:
         from pykbroker.log.old_message_formats import convert_up
 
         return convert_up(records, rules.max_message_bytes)
-    one_batch(records)
+    single_batch_size(records)
     raise AssertionError("header_of returned None for a complete v2 batch")
 
 
-def one_batch(records: Buffer) -> int:
+def single_batch_size(records: Buffer) -> int:
     """Return the size of the single batch in `records`, or raise ApiError.
 
     As in Kafka, an incomplete second batch is ignored, and a complete one is rejected.
@@ -308,25 +326,27 @@ def _check_unusual_header(header: BatchHeader) -> None:
         )
 
 
-def _validate_deeply(batch: memoryview, header: BatchHeader, rules: ValidationRules, now_ms: int) -> Checked:
+def _validate_deeply(
+    batch: memoryview, header: BatchHeader, rules: ValidationRules, now_ms: int
+) -> ValidatedBatch:
     """Run the checks that need the records, and return the batch in the form that the topic requires."""
     try:
-        data = unpack_records(batch, header)
+        data = decompress_records(batch, header)
         summary = summarize_records(data, header)
     except InvalidRecord as error:
         _invalid(str(error))
     except CorruptBatch as error:
         _corrupt(str(error))
-    if header.codec != Codec.NONE and summary.largest_record > rules.largest_record:
-        _invalid(f"a record of {summary.largest_record} bytes exceeds the limit of {rules.largest_record}")
+    if header.codec != Codec.NONE and summary.largest_record > rules.max_record_bytes:
+        _invalid(f"a record of {summary.largest_record} bytes exceeds the limit of {rules.max_record_bytes}")
     if summary.min_timestamp < EARLIEST_MS or summary.max_timestamp > LATEST_MS:
         _invalid("a record's timestamp does not fit into an int64")
     needs_keys = rules.compacted and not header.attributes & CONTROL_BIT
     if (
         (needs_keys and summary.null_keys)
         or (rules.log_append_time and header.attributes & TIMESTAMP_TYPE_BIT)
-        or rules.is_bad_time(summary.min_timestamp, now_ms)
-        or rules.is_bad_time(summary.max_timestamp, now_ms)
+        or rules.is_invalid_timestamp(summary.min_timestamp, now_ms)
+        or rules.is_invalid_timestamp(summary.max_timestamp, now_ms)
     ):
         _reject_records(read_records(batch, header), header, needs_keys, rules, now_ms)
     if not summary.has_consecutive_offsets:
@@ -358,10 +378,10 @@ def _with_consecutive_offsets(
 
 def _with_topic_settings(
     batch: memoryview, header: BatchHeader, max_timestamp: int, rules: ValidationRules, now_ms: int
-) -> Checked:
+) -> ValidatedBatch:
     """Apply the topic's codec and timestamp type. Only a change of codec touches the records, and never for a marker."""
     body, codec = _apply_compression_type(batch[HEADER_SIZE:], header, rules)
-    attributes = header.attributes & ~(BROKERS_BITS | CODEC_MASK) | codec
+    attributes = header.attributes & ~(BROKER_ONLY_BITS | CODEC_MASK) | codec
     if rules.log_append_time:
         attributes |= TIMESTAMP_TYPE_BIT
         max_timestamp = now_ms
@@ -423,7 +443,7 @@ def _reject_records(
             continue
         if rules.log_append_time and header.attributes & TIMESTAMP_TYPE_BIT:
             text = "a producer may not set the timestamp type LogAppendTime"
-        elif rules.is_bad_time(record.timestamp, now_ms):
+        elif rules.is_invalid_timestamp(record.timestamp, now_ms):
             bounds = f"{now_ms - rules.before_max_ms} to {now_ms + rules.after_max_ms}"
             text = f"timestamp {record.timestamp} is outside the allowed range {bounds}"
         else:
@@ -431,12 +451,14 @@ def _reject_records(
         code = ErrorCode.INVALID_TIMESTAMP
         errors.append((index, text))
     index, text = errors[0]
-    raise BadRecords(
-        code, f"rejected {len(errors)} records; the first is at index {index}: {text}", errors[:MOST_NAMED]
+    raise RecordValidationError(
+        code,
+        f"rejected {len(errors)} records; the first is at index {index}: {text}",
+        errors[:MAX_RECORD_ERRORS],
     )
 
 
-def check_run(records: Buffer, next_offset: int) -> list[tuple[int, BatchHeader]]:
+def validate_follower_batches(records: Buffer, next_offset: int) -> list[tuple[int, BatchHeader]]:
     """Return (position, header) for each complete batch from a leader. Offsets must ascend from `next_offset` on.
 
     Raises:

@@ -7,8 +7,8 @@ import os
 import sys
 
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.program_log import get_logger, tell
-from pykbroker.text.addresses import bracketed
+from pykbroker.program_log import get_logger, print_line
+from pykbroker.text.addresses import bracket_host
 
 logger = get_logger(__name__)
 
@@ -20,26 +20,26 @@ STDERR = 2
 SWITCH_INTERVAL_S = 0.0005
 
 
-def reached_at(host: str, port: int) -> str:
+def connect_address(host: str, port: int) -> str:
     """Return the HOST:PORT at which this machine reaches a listener on `host`, which may be a wildcard address."""
-    return f"{bracketed({'': '127.0.0.1', '0.0.0.0': '127.0.0.1', '::': '::1'}.get(host, host))}:{port}"
+    return f"{bracket_host({'': '127.0.0.1', '0.0.0.0': '127.0.0.1', '::': '::1'}.get(host, host))}:{port}"
 
 
-def say(line: str) -> None:
+def print_status(line: str) -> None:
     """Print a line to standard output. If that is closed or full, log the line instead and keep serving."""
-    if not tell(sys.stdout, line) and sys.stdout is not None:
+    if not print_line(sys.stdout, line) and sys.stdout is not None:
         logger.warning("Cannot write this line to standard output: %s", line)
 
 
-def tell_ready(ready_fd: int | None, address: str) -> None:
+def report_ready(ready_fd: int | None, address: str) -> None:
     """Write the address to --ready-fd and close it. Raise StartError if the descriptor is not open for writing."""
     if ready_fd is None:
         return
     # Imported late, to keep it out of a startup without --ready-fd.
-    from pykbroker.machine.standard_streams import inherited
+    from pykbroker.machine.standard_streams import inherited_fd
 
     try:
-        ready_fd = inherited(ready_fd)
+        ready_fd = inherited_fd(ready_fd)
         os.write(ready_fd, f"{address}\n".encode())
     except OSError as error:
         if error.errno == errno.EBADF:

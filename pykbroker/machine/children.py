@@ -14,11 +14,11 @@ from typing import Protocol
 import trio
 
 if sys.platform == "win32":
-    from pykbroker.windows.children import forking, spawn
+    from pykbroker.windows.children import get_fork, spawn
 else:
-    from pykbroker.machine.unix_children import forking, spawn
+    from pykbroker.machine.unix_children import get_fork, spawn
 
-__all__ = ["Child", "Fork", "forking", "spawn"]
+__all__ = ["Child", "Fork", "get_fork", "spawn"]
 
 
 class Child(Protocol):

@@ -11,7 +11,7 @@ import re
 import ssl
 from collections.abc import Iterable
 
-OF_TLS_1_3 = ("TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256", "TLS_AES_128_GCM_SHA256")
+TLS_1_3_SUITES = ("TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256", "TLS_AES_128_GCM_SHA256")
 """In OpenSSL's order of preference."""
 
 NAME_REPLACEMENTS = (
@@ -34,10 +34,10 @@ def openssl_name(suite: str) -> str:
     return suite
 
 
-def use_suites(context: ssl.SSLContext, suites: Iterable[str]) -> None:
+def set_cipher_suites(context: ssl.SSLContext, suites: Iterable[str]) -> None:
     """Allow only `suites`, and disable each TLS version that has none of them. A ValueError includes the fix."""
-    tls13_suites = [each for each in suites if each in OF_TLS_1_3]
-    others = {each: openssl_name(each) for each in suites if each not in OF_TLS_1_3}
+    tls13_suites = [each for each in suites if each in TLS_1_3_SUITES]
+    others = {each: openssl_name(each) for each in suites if each not in TLS_1_3_SUITES}
     if others:
         try:
             context.set_ciphers(":".join(others.values()))
@@ -48,14 +48,15 @@ def use_suites(context: ssl.SSLContext, suites: Iterable[str]) -> None:
             raise ValueError(f"OpenSSL does not support {', '.join(unknown)}; remove it")
     if not tls13_suites:
         if context.minimum_version == ssl.TLSVersion.TLSv1_3:
-            raise ValueError(f"none of them is for TLS 1.3; add {OF_TLS_1_3[0]}")
+            raise ValueError(f"none of them is for TLS 1.3; add {TLS_1_3_SUITES[0]}")
         context.maximum_version = min(context.maximum_version, ssl.TLSVersion.TLSv1_2)
     elif not others:
         context.minimum_version = ssl.TLSVersion.TLSv1_3
-    if tls13_suites and len(tls13_suites) < len(OF_TLS_1_3):
+    if tls13_suites and len(tls13_suites) < len(TLS_1_3_SUITES):
         if hasattr(context, "set_ciphersuites"):
             context.set_ciphersuites(":".join(tls13_suites))
-        elif OF_TLS_1_3[0] not in tls13_suites:
+        elif TLS_1_3_SUITES[0] not in tls13_suites:
             raise ValueError(
-                f"Python before 3.15 cannot disable {OF_TLS_1_3[0]}; add it, or remove TLSv1.3 from the enabled protocols"
+                f"Python before 3.15 cannot disable {TLS_1_3_SUITES[0]};"
+                " add it, or remove TLSv1.3 from the enabled protocols"
             )

@@ -42,11 +42,11 @@ class SystemClock:
         return os.urandom(count)
 
 
-FAR_MS = 10 * 60 * 1000
+MIN_JUMP_MS = 10 * 60 * 1000
 """A smaller forward step of the wall clock counts as an ordinary correction."""
 
 
-class ClockJumps:
+class ClockJumpDetector:
     """Detects that the wall clock was recently set far forward.
 
     Either the old or the new time may be wrong: a resumed machine can have any time. So data that has expired only by
@@ -61,15 +61,15 @@ class ClockJumps:
         self._trusted_offset_ms = clock.now_ms() - clock.monotonic_ms()
         self._detected_ms: int | None = None  # When the jump was detected.
 
-    def ahead_ms(self) -> int:
+    def jump_ms(self) -> int:
         """Return the size of the jump, or 0 if there was none or its grace period has passed."""
         now_ms = self._clock.monotonic_ms()
         offset_ms = self._clock.now_ms() - now_ms
         ahead_ms = offset_ms - self._trusted_offset_ms
-        if self._detected_ms is None and ahead_ms >= FAR_MS:
+        if self._detected_ms is None and ahead_ms >= MIN_JUMP_MS:
             self._detected_ms = now_ms
         if (
-            ahead_ms >= FAR_MS
+            ahead_ms >= MIN_JUMP_MS
             and self._detected_ms is not None
             and now_ms - self._detected_ms < self.GRACE_PERIOD_MS
         ):

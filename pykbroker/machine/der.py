@@ -16,7 +16,7 @@ def elements(data: bytes, at: int, end: int) -> Iterator[tuple[int, int, int]]:
         at += length
 
 
-def dotted(oid: bytes) -> str:
+def decode_oid(oid: bytes) -> str:
     """Convert a DER object identifier to its dotted form, such as 1.2.840."""
     numbers, number = [], 0
     for byte in oid:

@@ -44,7 +44,7 @@ class DevCertificates:
     password: str = PASSWORD
 
 
-def make(folder: str, names: Sequence[str] = ()) -> DevCertificates:
+def create_certificates(folder: str, names: Sequence[str] = ()) -> DevCertificates:
     """Create the files in `folder`, valid for localhost and for the host names or addresses in `names`.
 
     An existing CA in the folder is reused, and the other files are replaced.

@@ -20,12 +20,12 @@ if sys.platform == "win32":
     from pykbroker.windows import files as system
     from pykbroker.windows.files import isdir, lexists
 
-    waiting_for_others = system.waiting_for_others
+    wait_for_busy_files = system.wait_for_busy_files
 else:
     from os.path import isdir, lexists
 
     system = os
-    waiting_for_others = nullcontext
+    wait_for_busy_files = nullcontext
 
 
 def _platform_fdatasync() -> Callable[[int], object]:
@@ -71,7 +71,7 @@ class File(Protocol):
     def truncate(self, size: int) -> None:
         """Truncate the file to `size` bytes, or extend it with zeros."""
 
-    def make_room(self, size: int) -> None:
+    def preallocate(self, size: int) -> None:
         """Extend the file to `size` bytes with a sparse tail, or do nothing if that is not possible.
 
         Later writes then do not change the file's length, which makes their fsync faster.
@@ -162,7 +162,7 @@ class Files(Protocol):
 TEMP_SUFFIX = ".tmp"
 
 
-def replace_whole(
+def replace_atomically(
     files: Files, path: str, content: bytes | Callable[[str], bytes], durable: bool = False
 ) -> None:
     """Implement `atomic_write`: write a temporary file and rename it to `path`.
@@ -185,7 +185,7 @@ def replace_whole(
         files.sync_directory(os.path.dirname(path) or ".")
 
 
-def readable(path: str) -> str:
+def printable_path(path: str) -> str:
     """Return a path that can be encoded as UTF-8. File names may contain arbitrary bytes."""
     return path.encode(errors="surrogateescape").decode(errors="replace")
 
@@ -193,10 +193,10 @@ def readable(path: str) -> str:
 OUT_OF_DESCRIPTORS = (errno.EMFILE, errno.ENFILE)
 
 
-def most_open_files() -> int:
+def max_open_files() -> int:
     """Return this process's limit of open files, which includes sockets."""
     if sys.platform == "win32":
-        return system.MOST_HANDLES
+        return system.MAX_HANDLES
     import resource
 
     return resource.getrlimit(resource.RLIMIT_NOFILE)[0]
@@ -272,7 +272,7 @@ class DiskFile:
         if system.fstat(self._fd).st_size != size:
             system.ftruncate(self._fd, size)
 
-    def make_room(self, size: int) -> None:
+    def preallocate(self, size: int) -> None:
         with suppress(OSError):
             system.ftruncate(self._fd, size)
 
@@ -415,7 +415,7 @@ class DiskFiles:
             os.close(fd)
 
     def atomic_write(self, path: str, data: bytes, *, durable: bool = True) -> None:
-        replace_whole(self, path, data, durable)
+        replace_atomically(self, path, data, durable)
 
     def lock(self, path: str) -> FileLock | None:
         if sys.platform == "win32":

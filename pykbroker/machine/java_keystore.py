@@ -17,7 +17,7 @@ import hmac
 from pykbroker.machine.der import elements
 
 MAGIC = b"\xfe\xed\xfe\xed"
-OTHER_MAGIC = b"\xce\xce\xce\xce"  # JCEKS differs only in how keys are encrypted.
+JCEKS_MAGIC = b"\xce\xce\xce\xce"  # JCEKS differs only in how keys are encrypted.
 KEY, TRUSTED = 1, 2
 DIGEST_BYTES = 20
 WHITENER = b"Mighty Aphrodite"
@@ -73,7 +73,7 @@ class JavaKeystore:
         return self._read_value(4)
 
 
-def decrypted(key: bytes, password: str) -> bytes:
+def decrypt_key(key: bytes, password: str) -> bytes:
     """Decrypt a key to PKCS #8, or raise `WrongPassword`."""
     try:
         [(_, start, end)] = elements(key, 0, len(key))

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.machine import java_keystore
 from pykbroker.machine.der import elements
-from wire import saved_text
+from wire import text_encoding
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.serialization.pkcs12 import PKCS12KeyAndCertificates
@@ -72,10 +72,10 @@ def read_identity(data: bytes, password: str | None, key_password: str | None) -
         return read_jks_identity(data, password, key_password)
     if data.startswith(DER):
         return read_pkcs12_identity(data, password)
-    return identity_of_pem(text_of(data))
+    return read_pem_identity(decode_pem(data))
 
 
-def identity_of_pem(text: str) -> Identity:
+def read_pem_identity(text: str) -> Identity:
     blocks = pem_blocks(text)
     keys = [block for kind, block in blocks if kind.endswith("PRIVATE KEY")]
     certificates = [block for kind, block in blocks if kind in CERTIFICATES]
@@ -117,10 +117,10 @@ def open_pkcs12(data: bytes, password: str | None) -> PKCS12KeyAndCertificates:
     try:
         from cryptography.hazmat.primitives.serialization import pkcs12
     except ImportError:
-        from pykbroker.machine.installing import to_add_extra
+        from pykbroker.machine.install_commands import extra_install_command
 
         raise KeystoreError(
-            f"it is PKCS12, which needs another package: run `{to_add_extra('auth')}`, or convert it to PEM with"
+            f"it is PKCS12, which needs another package: run `{extra_install_command('auth')}`, or convert it to PEM with"
             " `openssl pkcs12 -in STORE -out FILE.pem`"
         ) from None
     try:
@@ -138,10 +138,10 @@ def read_jks_identity(data: bytes, password: str | None, key_password: str | Non
         raise KeystoreError("it contains no private key")
     key, chain = store.keys[0]
     try:
-        plain = java_keystore.decrypted(key, key_password or password or "")
+        plain = java_keystore.decrypt_key(key, key_password or password or "")
     except java_keystore.WrongPassword:
         raise KeystoreError("ssl.key.password does not decrypt the private key") from None
-    return Identity(pem_of(plain, "PRIVATE KEY"), "".join(map(pem_of, chain)))
+    return Identity(to_pem(plain, "PRIVATE KEY"), "".join(map(to_pem, chain)))
 
 
 def open_jks(data: bytes, password: str | None) -> java_keystore.JavaKeystore:
@@ -165,13 +165,13 @@ def read_trusted(data: bytes, password: str | None) -> list[bytes]:
     elif data.startswith(DER):
         entries = read_pkcs12_certificates(data, password)
     else:
-        entries = trusted_of_pem(text_of(data))
+        entries = read_pem_certificates(decode_pem(data))
     if not entries:
         raise KeystoreError("it contains no certificate")
     return entries
 
 
-def trusted_of_pem(text: str) -> list[bytes]:
+def read_pem_certificates(text: str) -> list[bytes]:
     bodies = ["".join(block.splitlines()[1:-1]) for kind, block in pem_blocks(text) if kind in CERTIFICATES]
     try:
         return [b64decode(each, validate=True) for each in bodies]
@@ -187,18 +187,18 @@ def read_pkcs12_certificates(data: bytes, password: str | None) -> list[bytes]:
     return [each.certificate.public_bytes(Encoding.DER) for each in entries]
 
 
-def text_of(data: bytes) -> str:
+def decode_pem(data: bytes) -> str:
     """Decode a file that is expected to be PEM."""
-    if data.startswith(java_keystore.OTHER_MAGIC):
+    if data.startswith(java_keystore.JCEKS_MAGIC):
         convert = "keytool -importkeystore -srckeystore FILE -destkeystore NEW -deststoretype PKCS12"
         raise KeystoreError(f"it is JCEKS, which is not supported; convert it with `{convert}`")
     try:
-        return saved_text.text_of(data, "latin-1")
+        return text_encoding.decode_text(data, "latin-1")
     except ValueError:
         raise KeystoreError("it is not PEM, PKCS12 or JKS; if it is text, save it as UTF-8") from None
 
 
-def use_identity(context: ssl.SSLContext, identity: Identity, key_password: str | None) -> None:
+def load_identity(context: ssl.SSLContext, identity: Identity, key_password: str | None) -> None:
     """Load a private key and its certificates into `context`."""
     with temporary_path(f"{identity.key}{identity.certificates}".encode()) as path:
         try:
@@ -242,7 +242,7 @@ def temporary_path(data: bytes) -> Iterator[str]:
         os.unlink(path)
 
 
-def pem_of(der: bytes, kind: str = "CERTIFICATE") -> str:
+def to_pem(der: bytes, kind: str = "CERTIFICATE") -> str:
     text = b64encode(der).decode()
     lines = "".join(f"{text[at : at + PEM_LINE]}\n" for at in range(0, len(text), PEM_LINE))
     return f"-----BEGIN {kind}-----\n{lines}-----END {kind}-----\n"

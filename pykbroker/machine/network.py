@@ -18,9 +18,9 @@ from typing import Protocol
 import trio
 
 from pykbroker.machine.clock import Clock
-from pykbroker.machine.files import OUT_OF_DESCRIPTORS, most_open_files
+from pykbroker.machine.files import OUT_OF_DESCRIPTORS, max_open_files
 from pykbroker.machine.poller import Poller, new_poller
-from pykbroker.machine.transport import SocketTransport, Transport, end
+from pykbroker.machine.transport import SocketTransport, Transport, shutdown_socket
 
 # Errors that fail an accept. Any other error concerns one client that disconnected before it was accepted.
 FATAL_ACCEPT_ERRORS = (*OUT_OF_DESCRIPTORS, errno.ENOBUFS, errno.ENOMEM, errno.EBADF, errno.EINVAL)
@@ -36,7 +36,7 @@ def max_socket_descriptor() -> int:
     Logs may keep half of the last quarter open (log/file_pool.py). The rest is for the metadata store and short-lived
     files.
     """
-    return most_open_files() * 3 // 4
+    return max_open_files() * 3 // 4
 
 
 class ListeningSocket(trio.abc.Listener[trio.abc.Stream]):
@@ -89,10 +89,10 @@ class Network(Protocol):
     async def connect(self, host: str, port: int) -> trio.abc.Stream:
         """Open a connection as a Trio stream. The caller sets the deadline."""
 
-    async def reach(self, host: str, port: int) -> Transport:
+    async def connect_transport(self, host: str, port: int) -> Transport:
         """Open a connection as a `Transport`, for use with a poller."""
 
-    def for_poller(self, stream: trio.abc.Stream) -> Transport:
+    def to_transport(self, stream: trio.abc.Stream) -> Transport:
         """Convert a stream of this network into a `Transport`, for use with a poller."""
 
     def new_poller(self, clock: Clock) -> Poller:
@@ -115,7 +115,7 @@ class SocketNetwork:
         send_buffer_bytes: int = -1,
         receive_buffer_bytes: int = -1,
     ) -> ListeningSocket:
-        family, host = resolved(host)
+        family, host = resolve_bind_address(host)
         sock = socket.socket(family, socket.SOCK_STREAM)
         try:
             sock.setsockopt(socket.SOL_SOCKET, REBIND_OPTION, 1)
@@ -136,10 +136,10 @@ class SocketNetwork:
     async def connect(self, host: str, port: int) -> trio.abc.Stream:
         return await trio.open_tcp_stream(host, port)
 
-    async def reach(self, host: str, port: int) -> Transport:
-        return self.for_poller(await trio.open_tcp_stream(host, port))
+    async def connect_transport(self, host: str, port: int) -> Transport:
+        return self.to_transport(await trio.open_tcp_stream(host, port))
 
-    def for_poller(self, stream: trio.abc.Stream) -> Transport:
+    def to_transport(self, stream: trio.abc.Stream) -> Transport:
         assert isinstance(stream, trio.SocketStream)
         sock = socket.socket(fileno=stream.socket.detach())
         try:
@@ -152,7 +152,7 @@ class SocketNetwork:
         return new_poller(clock)
 
 
-def resolved(host: str) -> tuple[socket.AddressFamily, str]:
+def resolve_bind_address(host: str) -> tuple[socket.AddressFamily, str]:
     """Resolve a host name to an address to bind, preferring IPv4."""
     if ":" in host:
         return socket.AF_INET6, host
@@ -244,7 +244,7 @@ class BoundSocket(ListeningSocket):
         return self._sock.fileno()
 
     def close(self) -> None:
-        end(self._sock)
+        shutdown_socket(self._sock)
 
     async def aclose(self) -> None:
         if self._sock.fileno() >= 0:
@@ -253,7 +253,7 @@ class BoundSocket(ListeningSocket):
 
 
 @contextmanager
-def held(ports: Iterable[int]) -> Iterator[Callable[[], None]]:
+def reserve_ports(ports: Iterable[int]) -> Iterator[Callable[[], None]]:
     """Reserve ports while their broker is down. They refuse connections, and can be bound after the yielded function is
     called.
 

@@ -62,7 +62,7 @@ OnReady = Callable[[bool], bool]
 Its argument is True if the peer has ended the stream. No further event will then announce the unread data.
 """
 
-Afterwards = Callable[[], None]
+DeferredCall = Callable[[], None]
 """A callback for `Poller.defer`. It must be short, because other deferred callbacks wait for it."""
 
 
@@ -74,10 +74,10 @@ class Poller(Protocol):
     def remove(self, fd: int) -> None:
         """Stop watching a socket. Call it before the socket is closed."""
 
-    def again(self, fd: int) -> None:
+    def reschedule(self, fd: int) -> None:
         """Call the socket's `on_ready` again, even without a new event."""
 
-    def after_others(self, call: Afterwards) -> bool:
+    def defer(self, call: DeferredCall) -> bool:
         """Run `call` after the other ready sockets were served, within a millisecond.
 
         If no other socket is ready, return False and do not run it.
@@ -87,7 +87,7 @@ class Poller(Protocol):
         """Serve the sockets until cancelled."""
 
 
-def called(on_ready: OnReady, ended: bool = False) -> bool:
+def call_guarded(on_ready: OnReady, ended: bool = False) -> bool:
     """Call `on_ready` and log any exception, so that a bug in one connection does not stop the poller."""
     try:
         return on_ready(ended)
@@ -127,7 +127,7 @@ class EpollPoller:
         self._runnable = RunnableTasks()
         self._linger_s = LINGER_S
         self._ready: Iterator[tuple[int, OnReady, bool]] = iter(())  # A turn can end in the middle of it.
-        self._deferred: list[Afterwards] | None = None  # None unless several sockets are being served.
+        self._deferred: list[DeferredCall] | None = None  # None unless several sockets are being served.
         # Two FIFO queues that are served after `_ready`. Each maps a socket to its events since it was queued.
         self._unfinished: dict[int, int] = {}  # Sockets that yielded with work left.
         self._churn: dict[int, int] = {}  # Sockets that are new or have ended their stream.
@@ -144,11 +144,11 @@ class EpollPoller:
             if not self._epoll.closed:
                 self._epoll.unregister(fd)
 
-    def again(self, fd: int) -> None:
+    def reschedule(self, fd: int) -> None:
         if fd in self._watched:
             self._epoll.modify(fd, EVENTS)  # Makes epoll report the socket's state again.
 
-    def after_others(self, call: Afterwards) -> bool:
+    def defer(self, call: DeferredCall) -> bool:
         if self._deferred is None:
             return False
         self._deferred.append(call)

@@ -15,12 +15,12 @@ import sys
 from typing import Any
 
 if sys.platform == "win32":
-    from pykbroker.windows.programs import APART, ProcessGroup, is_running, words_of
+    from pykbroker.windows.programs import NEW_PROCESS_GROUP, ProcessGroup, is_running, split_command
 else:
-    APART: dict[str, Any] = {"start_new_session": True}
+    NEW_PROCESS_GROUP: dict[str, Any] = {"start_new_session": True}
     """The `Popen` arguments that give a program its own process group."""
 
-    words_of = shlex.split
+    split_command = shlex.split
 
     class ProcessGroup:
         """A program and the processes that it started. A script, for example, may exit and leave its broker running."""
@@ -28,7 +28,7 @@ else:
         def __init__(self, process: subprocess.Popen[bytes]) -> None:
             self._id = process.pid
 
-        def ask_to_end(self) -> None:
+        def terminate(self) -> None:
             """Request that all processes exit. Windows sends Ctrl-Break, or kills them if there is no console."""
             self._send(signal.SIGTERM)
 
@@ -54,12 +54,12 @@ else:
         return True
 
 
-__all__ = ["APART", "ProcessGroup", "is_running", "quoted", "words_of"]
+__all__ = ["NEW_PROCESS_GROUP", "ProcessGroup", "is_running", "quote_argument", "split_command"]
 
 NEEDS_NO_QUOTES = re.compile(r"[\w.:\\/+-]+")
 
 
-def quoted(word: str) -> str:
+def quote_argument(word: str) -> str:
     """Quote an argument for this platform's shells. Those of Windows do not support single quotes."""
     if sys.platform != "win32":
         return shlex.quote(word)

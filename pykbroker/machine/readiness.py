@@ -18,16 +18,16 @@ else:
 __all__ = ["POLLIN", "POLLOUT", "poll", "readiness"]
 
 
-class Ready(NamedTuple):
+class SocketReadiness(NamedTuple):
     """`is_readable`: a read would not block. `has_ended`: the peer sends no more, although unread data may remain."""
 
-    to_read: bool
+    is_readable: bool
     has_ended: bool
 
 
-def readiness(fd: int) -> Ready:
+def readiness(fd: int) -> SocketReadiness:
     """Return a socket's current state without blocking."""
     poller = poll()
     poller.register(fd, POLLIN | POLLRDHUP)
     events = sum(events for _, events in poller.poll(0))
-    return Ready(events != 0, bool(events & (POLLRDHUP | POLLHUP)))
+    return SocketReadiness(events != 0, bool(events & (POLLRDHUP | POLLHUP)))

@@ -10,10 +10,10 @@ from collections.abc import Callable
 POLL_INTERVAL_S = 0.5
 
 if sys.platform == "win32":
-    from pykbroker.windows.streams import has_reader, inherited, reading_meanwhile, typed
+    from pykbroker.windows.streams import has_reader, inherited_fd, read_stdin, stdin_reader
 else:
 
-    def reading_meanwhile(on_idle: Callable[[], None]) -> Callable[[int], bytes]:
+    def stdin_reader(on_idle: Callable[[], None]) -> Callable[[int], bytes]:
         """Return a function that reads from standard input, and calls `on_idle` periodically while it waits for data."""
         fd = sys.stdin.fileno()
 
@@ -24,7 +24,7 @@ else:
 
         return read
 
-    async def typed() -> bytes:
+    async def read_stdin() -> bytes:
         """Read what the user types. Return b"" at the end of the input, or immediately if standard input is a file."""
         import trio  # Imported late, because most commands do not need it.
 
@@ -34,7 +34,7 @@ else:
             return b""
         return os.read(sys.stdin.fileno(), 4096)
 
-    def inherited(number: int) -> int:
+    def inherited_fd(number: int) -> int:
         """Return the descriptor for a number that the parent process passed. On Windows, that number is a handle."""
         return number
 
@@ -45,4 +45,4 @@ else:
         return not any(event & select.POLLERR for _, event in output.poll(0))
 
 
-__all__ = ["has_reader", "inherited", "reading_meanwhile", "typed"]
+__all__ = ["has_reader", "inherited_fd", "read_stdin", "stdin_reader"]

@@ -14,9 +14,9 @@ from contextlib import suppress
 
 import trio
 
-from pykbroker.machine.poller import Afterwards, OnReady, called
+from pykbroker.machine.poller import DeferredCall, OnReady, call_guarded
 from pykbroker.machine.readiness import readiness
-from pykbroker.machine.transport import FULL
+from pykbroker.machine.transport import SEND_BLOCKED_CALLBACKS
 
 MIN_PAUSE_S = 0.002
 MAX_PAUSE_S = 0.032
@@ -33,7 +33,7 @@ class SocketState:
         self.is_full = False
         self.waiting = trio.CancelScope()
 
-    def again(self) -> None:
+    def reschedule(self) -> None:
         self.is_scheduled = True
         self.waiting.cancel()
 
@@ -64,20 +64,20 @@ class TaskPoller:
 
     def add(self, fd: int, on_ready: OnReady) -> None:
         state = self._watched[fd] = SocketState(on_ready)
-        FULL[fd] = state.on_send_blocked
+        SEND_BLOCKED_CALLBACKS[fd] = state.on_send_blocked
         self._new.send_nowait((fd, state))
 
     def remove(self, fd: int) -> None:
         if (state := self._watched.pop(fd, None)) is not None:
             state.waiting.cancel()
-            del FULL[fd]
+            del SEND_BLOCKED_CALLBACKS[fd]
             trio.lowlevel.notify_closing(fd)
 
-    def again(self, fd: int) -> None:
+    def reschedule(self, fd: int) -> None:
         if fd in self._watched:
-            self._watched[fd].again()
+            self._watched[fd].reschedule()
 
-    def after_others(self, call: Afterwards) -> bool:
+    def defer(self, call: DeferredCall) -> bool:
         return False
 
     async def run(self) -> None:
@@ -94,10 +94,10 @@ class TaskPoller:
             while has_more and self._watched.get(fd) is state:
                 state.is_scheduled = state.is_full = False
                 has_ended = readiness(fd).has_ended
-                has_more = called(state.on_ready, has_ended)
+                has_more = call_guarded(state.on_ready, has_ended)
                 await trio.lowlevel.checkpoint()
             if has_ended:
                 pause_s = math.inf
             elif self._watched.get(fd) is state:
-                has_unread = readiness(fd).to_read
+                has_unread = readiness(fd).is_readable
                 pause_s = min(max(2 * pause_s, MIN_PAUSE_S), MAX_PAUSE_S) if has_unread else 0.0

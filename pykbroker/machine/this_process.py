@@ -26,12 +26,12 @@ OnStop = Callable[[int], object]
 """Receives the exit code. It can be called at any time, from a signal handler or from another thread."""
 
 if sys.platform == "win32":
-    from pykbroker.windows.endings import endings_heard, endings_held_back, let_endings_through
+    from pykbroker.windows.endings import block_stop_signals, handle_stop_signals, unblock_stop_signals
 else:
     EXIT_CODES = {signal.SIGTERM: 0, signal.SIGINT: 128 + signal.SIGINT, signal.SIGHUP: 128 + signal.SIGHUP}
 
     @contextmanager
-    def endings_heard(notify: OnStop) -> Iterator[None]:
+    def handle_stop_signals(notify: OnStop) -> Iterator[None]:
         """Call `notify` for each stop signal. Use it in the main thread only. An ignored signal (nohup) stays ignored."""
 
         def handle(number: int, _frame: object) -> None:
@@ -48,36 +48,36 @@ else:
                 signal.signal(number, before[number])
 
     @contextmanager
-    def endings_held_back() -> Iterator[None]:
+    def block_stop_signals() -> Iterator[None]:
         """Delay stop signals until `unblock_stop_signals` is called or the block ends."""
         signal.pthread_sigmask(signal.SIG_BLOCK, EXIT_CODES)
         try:
             yield
         finally:
-            let_endings_through()
+            unblock_stop_signals()
 
-    def let_endings_through() -> None:
+    def unblock_stop_signals() -> None:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, EXIT_CODES)
 
 
 __all__ = [
-    "awaited_end",
-    "endings_heard",
-    "endings_held_back",
-    "let_endings_through",
+    "block_stop_signals",
+    "exit_code_queue",
+    "handle_stop_signals",
     "raise_open_files_limit",
+    "unblock_stop_signals",
 ]
 
 
 @contextmanager
-def awaited_end() -> Iterator[SimpleQueue[int]]:
+def exit_code_queue() -> Iterator[SimpleQueue[int]]:
     """Yield a queue that receives the exit code of a stop signal, for a main thread without an event loop.
 
     Other threads may put an exit code there too.
     """
     # A threading.Event would deadlock if the signal arrived just as the thread starts to wait.
     exit_codes: SimpleQueue[int] = SimpleQueue()
-    with endings_heard(exit_codes.put):
+    with handle_stop_signals(exit_codes.put):
         yield exit_codes
 
 

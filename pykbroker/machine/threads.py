@@ -17,7 +17,7 @@ from typing import Generic, Protocol, TypeVar, TypeVarTuple
 
 import trio
 
-from pykbroker.machine.own_thread import OwnThread
+from pykbroker.machine.daemon_thread import DaemonThread
 from pykbroker.program_log import get_logger
 
 logger = get_logger(__name__)
@@ -25,7 +25,7 @@ logger = get_logger(__name__)
 T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
 
-Done = Callable[[OSError | None], None]
+OnDone = Callable[[OSError | None], None]
 
 MAX_PARALLEL_THREADS = 8  # A disk merges four or more concurrent fsyncs: 7 times as fast as one by one.
 
@@ -44,7 +44,7 @@ class Threads(Protocol):
         `limiter` limits the concurrency of this kind of work. The default is Trio's shared limiter.
         """
 
-    async def run_apart(self, main: Callable[[], Awaitable[T]]) -> T:
+    async def run_on_separate_loop(self, main: Callable[[], Awaitable[T]]) -> T:
         """Run `main` on a separate event loop, so that this loop never delays it. Cancelling the caller cancels it."""
 
     def worker(self, poller: ReadinessPoller) -> Worker | None:
@@ -89,14 +89,14 @@ class WorkerThreads:
             raise failures.pop()
         return results.pop()
 
-    async def run_apart(self, main: Callable[[], Awaitable[T]]) -> T:
-        other_loop = Apart(main)
+    async def run_on_separate_loop(self, main: Callable[[], Awaitable[T]]) -> T:
+        other_loop = SeparateLoop(main)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(other_loop.forward_cancellation)
             try:
                 await trio.to_thread.run_sync(trio.run, other_loop.run, limiter=trio.CapacityLimiter(1))
             except RuntimeError as error:
-                if other_loop.has_begun:
+                if other_loop.has_started:
                     raise
                 self._log_thread_limit(error)
                 return await main()
@@ -123,10 +123,10 @@ class WorkerThreads:
                     return
                 work(item)
 
-        helpers: list[OwnThread] = []
+        helpers: list[DaemonThread] = []
         try:
             for _ in range(min(MAX_PARALLEL_THREADS, len(pending)) - 1):
-                helper = OwnThread(target=drain, name="parallel worker")
+                helper = DaemonThread(target=drain, name="parallel worker")
                 helper.start()
                 helpers.append(helper)
         except RuntimeError as error:
@@ -152,7 +152,7 @@ class WorkerThreads:
             trio.from_thread.run(trio.sleep, seconds)
 
 
-class Apart(Generic[T]):
+class SeparateLoop(Generic[T]):
     """An async function that runs on its own event loop in another thread. `results` receives its return value."""
 
     def __init__(self, main: Callable[[], Awaitable[T]]) -> None:
@@ -164,7 +164,7 @@ class Apart(Generic[T]):
         self._is_cancelled = False
 
     @property
-    def has_begun(self) -> bool:
+    def has_started(self) -> bool:
         return self._token is not None
 
     async def run(self) -> None:
@@ -203,17 +203,17 @@ class Worker:
     """
 
     def __init__(self, poller: ReadinessPoller) -> None:
-        self._jobs: SimpleQueue[tuple[Callable[[], None], Done] | None] = SimpleQueue()
-        self._completed: deque[tuple[Done, OSError | None]] = deque()
+        self._jobs: SimpleQueue[tuple[Callable[[], None], OnDone] | None] = SimpleQueue()
+        self._completed: deque[tuple[OnDone, OSError | None]] = deque()
         self._wakeup_receiver, self._wakeup_sender = socketpair()  # Windows cannot poll a pipe.
         self._wakeup_receiver.setblocking(False)
         self._wakeup_sender.setblocking(False)
-        self._thread = OwnThread(target=self._run_jobs, name="worker")
+        self._thread = DaemonThread(target=self._run_jobs, name="worker")
         self._thread.start()
         self._poller = poller
         poller.add(self._wakeup_receiver.fileno(), self._run_callbacks)
 
-    def start(self, work: Callable[[], None], done: Done) -> None:
+    def start(self, work: Callable[[], None], done: OnDone) -> None:
         """Run `work` in the thread, and then call `done` on the event loop with its OSError or None."""
         self._jobs.put((work, done))
 

@@ -20,16 +20,16 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
 
-from pykbroker.machine.polled_stream import Readiness
 from pykbroker.machine.poller import Poller
-from pykbroker.machine.transport import Buffer, Stored, Transport
+from pykbroker.machine.readiness_waiter import ReadinessWaiter
+from pykbroker.machine.transport import Buffer, FileRegion, Transport
 
 RECEIVE_BYTES = 64 * 1024  # Per read from the underlying transport.
 MAX_ENCRYPT_BYTES = 128 * 1024  # Encrypted at once; about what the kernel accepts.
 Compute = Callable[[Callable[[], bool]], Awaitable[bool]]
 """Runs a handshake step in a worker thread."""
 
-HELLO = b"\x16\x03"  # The first bytes of a TLS ClientHello.
+CLIENT_HELLO_PREFIX = b"\x16\x03"  # The first bytes of a TLS ClientHello.
 
 
 class TlsTransport:
@@ -69,7 +69,7 @@ class TlsTransport:
             except ssl.SSLWantReadError:
                 if is_drained and pieces:
                     break
-                count = self.take_in()
+                count = self.feed()
                 if count is None:
                     if not pieces:
                         return None
@@ -91,7 +91,7 @@ class TlsTransport:
         target[: len(data)] = data
         return len(data)
 
-    def take_in(self) -> int | None:
+    def feed(self) -> int | None:
         """Pass received data to OpenSSL. Return its length, 0 at the end of the stream, or None if none is available yet."""
         if self._outgoing.pending or self._unsent:  # TLS itself has something to send.
             self.flush()
@@ -115,7 +115,7 @@ class TlsTransport:
         count, self._encrypted_count = self._encrypted_count, 0
         return count
 
-    def send_stored(self, stored: Stored, count: int) -> int:
+    def send_stored(self, stored: FileRegion, count: int) -> int:
         if self._encrypted_count:
             return self.send((), 0)
         count = min(count, MAX_ENCRYPT_BYTES)
@@ -144,7 +144,7 @@ class TlsTransport:
         self._underlying.close()
 
 
-async def shake_hands(
+async def handshake(
     below: Transport,
     context: ssl.SSLContext,
     poller: Poller,
@@ -166,7 +166,7 @@ async def shake_hands(
     tls = context.wrap_bio(incoming, outgoing, server_side=server_name is None, server_hostname=server_name)
     incoming.write(first)
     transport = TlsTransport(below, tls, incoming, outgoing)
-    readiness = Readiness(poller, below.fileno())
+    readiness = ReadinessWaiter(poller, below.fileno())
 
     async def wait_until(condition: Callable[[], bool]) -> None:
         if not condition():
@@ -186,9 +186,9 @@ async def shake_hands(
             await wait_until(transport.flush)
             if is_complete:
                 return transport
-            await wait_until(lambda: transport.take_in() is not None)
+            await wait_until(lambda: transport.feed() is not None)
     finally:
-        readiness.leave()
+        readiness.close()
 
 
 def handshake_step(tls: ssl.SSLObject) -> bool:

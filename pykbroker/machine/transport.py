@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Protocol
 
-FULL: dict[int, Callable[[], None]] = {}
+SEND_BLOCKED_CALLBACKS: dict[int, Callable[[], None]] = {}
 """Callbacks for a full send buffer, by descriptor. A poller without epoll must know when to wait for writability."""
 
 Buffer = bytes | bytearray | memoryview
@@ -31,7 +31,7 @@ SENDFILE_UNSUPPORTED = errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP
 """The errors by which a file system reports that it does not support sendfile."""
 
 
-class Stored(Protocol):
+class FileRegion(Protocol):
     """Bytes that stay in their file until they are sent. Bytes that were read but could not be sent are read again."""
 
     def __len__(self) -> int: ...
@@ -39,17 +39,17 @@ class Stored(Protocol):
     def read(self, count: int) -> bytes:
         """Return the first `count` bytes, or raise OSError."""
 
-    def after(self, count: int) -> Stored:
+    def after(self, count: int) -> FileRegion:
         """Return the region without its first `count` bytes."""
 
-    def place(self) -> tuple[int, int] | None:
+    def file_position(self) -> tuple[int, int] | None:
         """Return the file descriptor and the position for sendfile, or None if the file has no descriptor."""
 
-    def tell_failure(self, error: OSError) -> object:
+    def report_failure(self, error: OSError) -> object:
         """Report that the bytes were not sent because reading them from the disk failed."""
 
 
-Part = Buffer | Stored
+Part = Buffer | FileRegion
 """A part of a response."""
 
 
@@ -70,7 +70,7 @@ class Transport(Protocol):
     def send(self, buffers: Sequence[Buffer], size: int) -> int:
         """Send as much of `buffers` as fits, and return the count, which can be 0. `size` is their total length."""
 
-    def send_stored(self, stored: Stored, count: int) -> int:
+    def send_stored(self, stored: FileRegion, count: int) -> int:
         """Send as much of the first `count` bytes as fits, and return the count. An OSError can also come from the file."""
 
     def fileno(self) -> int:
@@ -122,8 +122,8 @@ class SocketTransport:
         except BlockingIOError:
             return self._report_send_blocked()
 
-    def send_stored(self, stored: Stored, count: int) -> int:
-        place = stored.place()
+    def send_stored(self, stored: FileRegion, count: int) -> int:
+        place = stored.file_position()
         if place is None or sys.platform == "win32":
             return self.send([stored.read(count)], count)
         try:
@@ -139,7 +139,7 @@ class SocketTransport:
         return sent
 
     def _report_send_blocked(self) -> int:
-        if (callback := FULL.get(self._sock.fileno())) is not None:
+        if (callback := SEND_BLOCKED_CALLBACKS.get(self._sock.fileno())) is not None:
             callback()
         return 0
 
@@ -147,17 +147,17 @@ class SocketTransport:
         return self._sock.fileno()
 
     def close(self) -> None:
-        end(self._sock)
+        shutdown_socket(self._sock)
 
 
-def end(sock: socket.socket) -> None:
+def shutdown_socket(sock: socket.socket) -> None:
     """Close a socket's connection even if a forked process, such as a program under test, shares the socket."""
     with suppress(OSError):  # It is no longer connected.
         sock.shutdown(socket.SHUT_RDWR)
     sock.close()
 
 
-def drop(parts: Sequence[Part], count: int) -> list[Part]:
+def skip_bytes(parts: Sequence[Part], count: int) -> list[Part]:
     """Return the parts without their first `count` bytes. No data is copied."""
     for i, part in enumerate(parts):
         if count < len(part):

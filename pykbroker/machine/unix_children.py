@@ -22,7 +22,7 @@ async def read_ready_address(ready_fd: int) -> str:
         return bytes(await ready.receive_some()).decode().strip()
 
 
-class Spawned:
+class SpawnedChild:
     """A child that runs a new interpreter."""
 
     def __init__(self, process: trio.Process, ready_fd: int) -> None:
@@ -39,7 +39,7 @@ class Spawned:
         return await read_ready_address(self._ready_fd)
 
 
-async def spawn(arguments: Sequence[str], environ: Mapping[str, str]) -> Spawned:
+async def spawn(arguments: Sequence[str], environ: Mapping[str, str]) -> SpawnedChild:
     """Start `pykbroker` with these arguments."""
     ready_fd, write_fd = os.pipe()
     try:
@@ -54,7 +54,7 @@ async def spawn(arguments: Sequence[str], environ: Mapping[str, str]) -> Spawned
         )
     finally:
         os.close(write_fd)
-    return Spawned(process, ready_fd)
+    return SpawnedChild(process, ready_fd)
 
 
 class ForkedChild:
@@ -90,7 +90,7 @@ class ForkedChild:
             os.kill(self._pid, number)
 
 
-def forking() -> Callable[[str, Callable[[int], int], Mapping[str, str]], ForkedChild] | None:
+def get_fork() -> Callable[[str, Callable[[int], int], Mapping[str, str]], ForkedChild] | None:
     """Return `fork` if it can be used, or None. It needs pidfds, the standard streams, and a SIGCHLD that is not ignored."""
     has_streams = None not in (sys.stdin, sys.stdout, sys.stderr)
     if sys.platform == "linux" and has_streams and signal.getsignal(signal.SIGCHLD) != signal.SIG_IGN:

@@ -16,8 +16,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from io import BufferedIOBase
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
-from pykbroker.machine.open_port import OpenPort
-from pykbroker.machine.own_thread import OwnThread
+from pykbroker.machine.daemon_thread import DaemonThread
+from pykbroker.machine.lazy_port import LazyPort
 from pykbroker.program_log import get_logger
 
 if TYPE_CHECKING:
@@ -25,18 +25,18 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-MOST_BODY_BYTES = 1024 * 1024
-LONGEST_HEAD = 64 * 1024  # bytes of headers; the standard library allows a hundred times as many
+MAX_BODY_BYTES = 1024 * 1024
+MAX_HEADER_BYTES = 64 * 1024  # bytes of headers; the standard library allows a hundred times as many
 MAX_CHUNK_LINE_BYTES = 1024
 NOT_ASCII = re.compile(rb"[\x80-\xff]")
 """Matches the bytes of a path that the client did not percent-encode. The standard library would decode them as Latin-1."""
 DECIMAL, HEXADECIMAL = "0123456789", "0123456789abcdef"
-MOST_CONNECTIONS = 100
+MAX_CONNECTIONS = 100
 IDLE_TIMEOUT_S = 30.0
 HANDSHAKE_TIMEOUT_S = 10.0
 
 
-class HttpRefusal(Exception):
+class HttpError(Exception):
     """Reject a request with an HTTP status and a message."""
 
     def __init__(self, status: int, message: str) -> None:
@@ -54,10 +54,10 @@ class ServerTls(NamedTuple):
 class WebServer(ThreadingHTTPServer):
     """Serves a `LazyPort`. At `max_connections`, a new connection replaces the one that has been idle the longest."""
 
-    most_connections = MOST_CONNECTIONS
+    max_connections = MAX_CONNECTIONS
     tls: ServerTls | None = None
 
-    def __init__(self, port: OpenPort, handler: type[WebHandler]) -> None:
+    def __init__(self, port: LazyPort, handler: type[WebHandler]) -> None:
         super().__init__((port.host, port.number), handler, bind_and_activate=False)
         self.socket.close()
         self.socket = port.listener
@@ -68,9 +68,9 @@ class WebServer(ThreadingHTTPServer):
         self.idle: dict[Any, bool] = {}
         """Connections that are waiting for a request or for the rest of one, oldest first."""
 
-    def answer_all(self) -> None:
+    def serve(self) -> None:
         """Serve until the port is closed. Unlike `serve_forever`, this does not poll."""
-        while not self._port.is_over:
+        while not self._port.is_closed:
             self.handle_request()
 
     def get_request(self) -> tuple[Any, Any]:
@@ -90,11 +90,11 @@ class WebServer(ThreadingHTTPServer):
         super().finish_request(request, client_address)
 
     def process_request(self, request: Any, client_address: Any) -> None:
-        if len(self._connections) < self.most_connections or self._evict_idle():
+        if len(self._connections) < self.max_connections or self._evict_idle():
             self._connections.add(request)
             self.idle[request] = True
             try:
-                OwnThread(target=self.process_request_thread, args=(request, client_address)).start()
+                DaemonThread(target=self.process_request_thread, args=(request, client_address)).start()
             except RuntimeError:  # the system cannot start another thread
                 self._forget(request)
                 raise
@@ -104,7 +104,7 @@ class WebServer(ThreadingHTTPServer):
     def _evict_idle(self) -> bool:
         """Close the oldest idle connection, so that unused or stalled connections cannot lock out new clients."""
         self._evicted = {each for each in self._evicted if each.fileno() >= 0}
-        for connection in list(self.idle) if len(self._evicted) < self.most_connections else ():
+        for connection in list(self.idle) if len(self._evicted) < self.max_connections else ():
             if self.idle.pop(connection, False):
                 self._connections.discard(connection)
                 self._evicted.add(connection)
@@ -132,7 +132,7 @@ class HeaderReader:
 
     def __init__(self, file: BufferedIOBase) -> None:
         self._file = file
-        self._remaining = LONGEST_HEAD
+        self._remaining = MAX_HEADER_BYTES
 
     def readline(self, limit: int) -> bytes:
         """Read one header line. Raises: LineTooLong, which results in status 431."""
@@ -151,9 +151,9 @@ class WebHandler(BaseHTTPRequestHandler):
     timeout = IDLE_TIMEOUT_S
     json_types: tuple[str, ...] = ("application/json",)
     """The accepted content types of a request. Responses use the first."""
-    with_body: tuple[str, ...] = ("POST",)
+    methods_with_body: tuple[str, ...] = ("POST",)
     """The methods whose body is parsed. The body of other requests is discarded."""
-    most_body_bytes = MOST_BODY_BYTES
+    max_body_bytes = MAX_BODY_BYTES
     wbufsize = -1  # buffer each response: a second write would wait 40 ms for the delayed ACK of the first
     server: WebServer
     raw_requestline: bytes
@@ -181,16 +181,16 @@ class WebHandler(BaseHTTPRequestHandler):
         self.server.idle[self.connection] = True
         data = self._body()
         self.server.idle.pop(self.connection, None)
-        if self.command not in self.with_body:
+        if self.command not in self.methods_with_body:
             return {}
         if self.headers.get_content_type() not in self.json_types:
-            raise HttpRefusal(415, f"send Content-Type: {self.json_types[0]}")
+            raise HttpError(415, f"send Content-Type: {self.json_types[0]}")
         try:
             body = json.loads(data or b"{}", parse_constant=reject_constant)
         except (ValueError, RecursionError) as error:
-            raise HttpRefusal(400, f"the body is not JSON: {error}") from None
+            raise HttpError(400, f"the body is not JSON: {error}") from None
         if not isinstance(body, dict):
-            raise HttpRefusal(400, "the body must be a JSON object")
+            raise HttpError(400, "the body must be a JSON object")
         return body
 
     def _body(self) -> bytes:
@@ -199,36 +199,38 @@ class WebHandler(BaseHTTPRequestHandler):
         if coding is None:
             return self._read("0" if length is None else length, DECIMAL)
         if coding.lower() != "chunked" or length is not None:
-            raise HttpRefusal(400, "send the body with its Content-Length, or in chunks")
+            raise HttpError(400, "send the body with its Content-Length, or in chunks")
         body = bytearray()
         while piece := self._read(self._line().partition(";")[0].strip(), HEXADECIMAL, len(body)):
             body += piece
             if self._line():
-                raise HttpRefusal(400, "a chunk of the body is longer than its declared size")
+                raise HttpError(400, "a chunk of the body is longer than its declared size")
         if self._line():
-            raise HttpRefusal(400, "trailers after the last chunk are not supported")
+            raise HttpError(400, "trailers after the last chunk are not supported")
         return bytes(body)
 
     def _read(self, size: str, digits: str, before: int = 0) -> bytes:
         """Read the next `size` bytes, after `before` bytes. `size` is written in `digits`. Raises: HttpRefusal."""
         if not size or size.lower().strip(digits):
-            raise HttpRefusal(400, f"{size[:100]!r} is not a valid body length")
-        if len(size) > 9 or (count := int(size, len(digits))) > self.most_body_bytes - before:
-            raise HttpRefusal(413, f"the body exceeds the limit of {self.most_body_bytes} bytes")
+            raise HttpError(400, f"{size[:100]!r} is not a valid body length")
+        if len(size) > 9 or (count := int(size, len(digits))) > self.max_body_bytes - before:
+            raise HttpError(413, f"the body exceeds the limit of {self.max_body_bytes} bytes")
         data = self.rfile.read(count)
         if len(data) < count:
-            raise HttpRefusal(400, "the body ended too early")
+            raise HttpError(400, "the body ended too early")
         return data
 
     def _line(self) -> str:
         """Read a line between two chunks. Raises: HttpRefusal."""
         line = self.rfile.readline(MAX_CHUNK_LINE_BYTES)
         if not line.endswith(b"\n"):
-            raise HttpRefusal(400, "the body ended too early")
+            raise HttpError(400, "the body ended too early")
         return line.strip().decode("latin-1")
 
     def send_json(self, status: int, result: Any) -> None:
-        self.send_data(status, self.json_types[0], json.dumps(result, default=self.plain).encode() + b"\n")
+        self.send_data(
+            status, self.json_types[0], json.dumps(result, default=self.json_default).encode() + b"\n"
+        )
 
     def send_data(self, status: int, content_type: str, data: bytes) -> None:
         self.send_response(status)
@@ -239,7 +241,7 @@ class WebHandler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(data)
 
-    def plain(self, value: Any) -> Any:
+    def json_default(self, value: Any) -> Any:
         """Convert a value that `json.dumps` cannot serialize."""
         return str(value)
 

@@ -28,6 +28,6 @@ class World:
     threads: Threads
 
 
-def machine() -> World:
+def real_world() -> World:
     """Return the `World` of this machine."""
     return World(SystemClock(), DiskFiles(), SocketNetwork(), WorkerThreads())

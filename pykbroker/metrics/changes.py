@@ -17,7 +17,7 @@ class PartitionChanges:
         self._broker_id = broker_id
         self.unclean_elections = self.isr_shrinks = self.isr_expands = 0
 
-    def note(self, old: ClusterImage, new: ClusterImage) -> None:
+    def record(self, old: ClusterImage, new: ClusterImage) -> None:
         if old.topics is new.topics:
             return
         is_controller = new.controller_id == self._broker_id

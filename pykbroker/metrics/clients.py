@@ -9,9 +9,9 @@ import re
 from math import isfinite
 from typing import NamedTuple
 
-from pykbroker.core.telemetry.pushed import Pushed
+from pykbroker.core.telemetry.pushed import PushedMetrics
 from pykbroker.machine.clock import Clock
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.metrics.exposition import Sample, labels
 
 KAFKA_PREFIX = "org.apache.kafka."
@@ -21,25 +21,25 @@ IDENTITY = "client_id", "client_instance_id"
 SOFTWARE = "client_software_name", "client_software_version"
 
 
-class Clients(NamedTuple):
+class PushedSamples(NamedTuple):
     """The pushed metrics: one info sample per client, and the other samples by metric name."""
 
     infos: list[Sample]
     samples: dict[str, list[Sample]]
 
 
-async def survey_clients(pushed: Pushed, clock: Clock) -> Clients:
+async def collect_client_metrics(pushed: PushedMetrics, clock: Clock) -> PushedSamples:
     """Collect the pushed metrics, yielding to other tasks regularly."""
-    turns = Turns(clock)
-    result = Clients([], {})
+    turns = TimeSlice(clock)
+    result = PushedSamples([], {})
     pushed.expire(clock.monotonic_ms())
     for client in pushed:
-        about = client.about
+        about = client.attributes
         identity = {name: about[name] for name in IDENTITY}
         result.infos.append((labels(**identity, **{name: about[name] for name in SOFTWARE}), 1))
         seen: set[tuple[str, str]] = set()
         for (name, attributes), value in list(client.values.items()):
-            await turns.others()
+            await turns.yield_if_due()
             if not isfinite(value):  # Java clients report NaN as the average of no values.
                 continue
             label_values = {sanitize_name(key): text for key, text in attributes} | identity

@@ -12,10 +12,12 @@ from hashlib import sha256
 from typing import NamedTuple
 
 MAX_CHUNK_LINES = 500  # About half a millisecond of work.
-LOOKS_EACH = 32  # A chunk ends early if the clock has advanced, which is checked after this many lines.
-LONGEST_VALUE = 300  # A topic name has at most 249 characters, but a group ID can have thousands.
-PLAIN = "text/plain; version=0.0.4; charset=utf-8"
-OPEN = "application/openmetrics-text; version=1.0.0; charset=utf-8"
+CLOCK_CHECK_LINES = (
+    32  # A chunk ends early if the clock has advanced, which is checked after this many lines.
+)
+MAX_LABEL_CHARS = 300  # A topic name has at most 249 characters, but a group ID can have thousands.
+PROMETHEUS_CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
+OPENMETRICS_CONTENT_TYPE = "application/openmetrics-text; version=1.0.0; charset=utf-8"
 
 Sample = tuple[str, float]
 """The text after the family's name (a suffix such as _sum, and labels in braces), and the value."""
@@ -39,27 +41,27 @@ def counter(name: str, help: str, values: float | Iterable[Sample]) -> Family:
     return gauge(name, help, values)._replace(kind="counter")
 
 
-def quoted(value: str) -> str:
+def quote_label(value: str) -> str:
     """Quote and escape a label value. A long value is truncated and ends in a hash, so that distinct values stay
     distinct.
     """
-    if len(value) > LONGEST_VALUE:
+    if len(value) > MAX_LABEL_CHARS:
         digest = sha256(value.encode("utf-8", "replace")).hexdigest()[:16]
-        value = f"{value[: LONGEST_VALUE - 20]}...{digest}"
+        value = f"{value[: MAX_LABEL_CHARS - 20]}...{digest}"
     return '"' + value.replace("\\", "\\\\").replace("\n", "\\n").replace('"', '\\"') + '"'
 
 
 def labels(**values: str | float) -> str:
     """Format labels in braces."""
-    return "{" + ",".join(f"{name}={quoted(str(value))}" for name, value in values.items()) + "}"
+    return "{" + ",".join(f"{name}={quote_label(str(value))}" for name, value in values.items()) + "}"
 
 
-def is_open(accept: str) -> bool:
+def accepts_openmetrics(accept: str) -> bool:
     """Return whether an Accept header asks for OpenMetrics."""
     return "application/openmetrics-text" in accept
 
 
-def pieces(
+def encode_chunks(
     families: Iterable[Family], now_ms: Callable[[], int], is_openmetrics: bool = False
 ) -> Iterator[bytes]:
     """Encode the families in chunks, so that the caller can yield to other tasks between them."""
@@ -72,7 +74,7 @@ def pieces(
                 lines.append(head)
                 head = ""
             lines.append(f"{name}{rest} {value}\n")
-            if not len(lines) % LOOKS_EACH and (len(lines) >= MAX_CHUNK_LINES or now_ms() != begin_ms):
+            if not len(lines) % CLOCK_CHECK_LINES and (len(lines) >= MAX_CHUNK_LINES or now_ms() != begin_ms):
                 yield "".join(lines).encode("utf-8", "replace")
                 lines.clear()
                 begin_ms = now_ms()

@@ -9,14 +9,14 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.metrics.exposition import Family, Sample, counter, gauge, labels
-from pykbroker.metrics.survey import Ends, OffsetsRow, PartitionRow, Survey
+from pykbroker.metrics.snapshot import HighWatermarks, MetricsSnapshot, OffsetsRow, PartitionRow
 
 if TYPE_CHECKING:
     from pykbroker.api.services import Services
     from pykbroker.core.cluster.image import PartitionImage
-    from pykbroker.machine.process_figures import CollectorTimes, ProcessFigures
+    from pykbroker.machine.process_stats import GcTimer, ProcessStats
     from pykbroker.metrics.changes import PartitionChanges
-    from pykbroker.metrics.clients import Clients
+    from pykbroker.metrics.clients import PushedSamples
     from pykbroker.metrics.traffic import Traffic
     from pykbroker.server.net.listener import Listener
     from pykbroker.server.partitions.partition import Partition
@@ -27,18 +27,18 @@ NS_PER_S = 1e9
 GROUP_STATES = "Stable", "PreparingRebalance", "CompletingRebalance", "Empty", "Dead"
 
 
-class OfProcess(NamedTuple):
+class ProcessSample(NamedTuple):
     """Statistics of the process. `idle` is the fraction of time that the event loop was idle."""
 
-    figures: ProcessFigures
-    collector: CollectorTimes
+    figures: ProcessStats
+    collector: GcTimer
     idle: float
 
 
 # --- kafka_exporter's metrics
 
 
-def of_cluster(broker: Services) -> Iterator[Family]:
+def cluster_metrics(broker: Services) -> Iterator[Family]:
     brokers = broker.metadata.image.brokers.values()
     yield gauge(
         "kafka_brokers",
@@ -56,7 +56,7 @@ def of_cluster(broker: Services) -> Iterator[Family]:
     )
 
 
-def of_partitions(survey: Survey) -> Iterator[Family]:
+def partition_metrics(survey: MetricsSnapshot) -> Iterator[Family]:
     topics = ((row.labels, row.partitions) for row in survey.topics)
     yield gauge("kafka_topic_partitions", "Partition count of the topic.", topics)
 
@@ -65,7 +65,7 @@ def of_partitions(survey: Survey) -> Iterator[Family]:
         return gauge(f"kafka_topic_partition_{name}", help, samples)
 
     def offset(name: str, help: str, value: Callable[[Partition], float]) -> Family:
-        samples = ((row.labels, value(row.held)) for row in survey.led if row.held is not None)
+        samples = ((row.labels, value(row.replica)) for row in survey.led if row.replica is not None)
         return gauge(f"kafka_topic_partition_{name}", help, samples)
 
     yield offset("current_offset", "High watermark of the partition.", lambda held: held.high_watermark)
@@ -85,7 +85,7 @@ def of_partitions(survey: Survey) -> Iterator[Family]:
     )
 
 
-def of_groups(survey: Survey) -> Iterator[Family]:
+def group_metrics(survey: MetricsSnapshot) -> Iterator[Family]:
     """Yield the metrics of the groups that this broker coordinates."""
     yield gauge(
         "kafka_consumergroup_members",
@@ -100,7 +100,7 @@ def of_groups(survey: Survey) -> Iterator[Family]:
     yield gauge(
         "kafka_consumergroup_lag",
         "The partition's high watermark minus the group's committed offset.",
-        by_partition((row, lags(row, survey.ends)) for row in survey.offsets),
+        by_partition((row, lags(row, survey.high_watermarks)) for row in survey.offsets),
     )
     yield gauge(
         "kafka_consumergroup_current_offset_sum",
@@ -110,7 +110,7 @@ def of_groups(survey: Survey) -> Iterator[Family]:
     yield gauge(
         "kafka_consumergroup_lag_sum",
         "Sum of the group's lag over the topic's partitions.",
-        ((row.labels, sum(lag for _, lag in lags(row, survey.ends))) for row in survey.offsets),
+        ((row.labels, sum(lag for _, lag in lags(row, survey.high_watermarks))) for row in survey.offsets),
     )
 
 
@@ -121,7 +121,7 @@ def by_partition(rows: Iterable[tuple[OffsetsRow, Iterable[tuple[int, int]]]]) -
             yield f'{prefix},partition="{index}"}}', value
 
 
-def lags(row: OffsetsRow, ends: Ends) -> Iterator[tuple[int, int]]:
+def lags(row: OffsetsRow, ends: HighWatermarks) -> Iterator[tuple[int, int]]:
     """Yield the lag of each partition with a known high watermark. A commit can be newer than that, so 0 is the minimum."""
     known = ends[row.topic]
     for index, committed in row.committed.items():
@@ -133,7 +133,9 @@ def lags(row: OffsetsRow, ends: Ends) -> Iterator[tuple[int, int]]:
 # --- the JMX exporter's metrics
 
 
-def of_controller(broker: Services, survey: Survey, changes: PartitionChanges) -> Iterator[Family]:
+def controller_metrics(
+    broker: Services, survey: MetricsSnapshot, changes: PartitionChanges
+) -> Iterator[Family]:
     """Yield the controller's metrics. The gauges are 0 on every other broker."""
     image = broker.metadata.image
     is_controller = image.controller_id == broker.id
@@ -157,7 +159,7 @@ def of_controller(broker: Services, survey: Survey, changes: PartitionChanges) -
     )
 
 
-def of_replicas(survey: Survey, changes: PartitionChanges) -> Iterator[Family]:
+def replica_metrics(survey: MetricsSnapshot, changes: PartitionChanges) -> Iterator[Family]:
     counts = survey.counts
 
     def family(name: str, help: str, value: int) -> Family:
@@ -182,24 +184,24 @@ def of_replicas(survey: Survey, changes: PartitionChanges) -> Iterator[Family]:
     )
 
     def each(name: str, help: str, value: Callable[[PartitionRow], int]) -> Family:
-        samples = ((row.labels, value(row)) for row in survey.held)
+        samples = ((row.labels, value(row)) for row in survey.hosted)
         return gauge(f"kafka_cluster_partition_{name}", help, samples)
 
     yield each("replicascount", "Number of assigned replicas.", lambda row: len(row.image.replicas))
     yield each("underminisr", "1 if the ISR is below min.insync.replicas.", lambda row: int(row.spare < 0))
     yield each("atminisr", "1 if the ISR is exactly at min.insync.replicas.", lambda row: int(row.spare == 0))
-    sizes = ((row.labels, row.held.log.size_bytes) for row in survey.held if row.held is not None)
+    sizes = ((row.labels, row.replica.log.size_bytes) for row in survey.hosted if row.replica is not None)
     yield gauge("kafka_log_log_size", "Size of the partition's log on this broker, in bytes.", sizes)
 
 
-def of_topics(traffic: Traffic) -> Iterator[Family]:
+def topic_metrics(traffic: Traffic) -> Iterator[Family]:
     """Yield the traffic counters. Each has an unlabelled total, followed by one sample per topic."""
     topics = list(traffic.topics.values())
     names = [labels(topic=each.name) for each in topics]
 
     def family(name: str, help: str, field: str) -> Family:
         values = [getattr(each, field) for each in topics]
-        total = sum(values) + getattr(traffic.gone, field)
+        total = sum(values) + getattr(traffic.deleted, field)
         return counter(
             f"kafka_server_brokertopicmetrics_{name}_total",
             help,
@@ -227,7 +229,7 @@ def of_topics(traffic: Traffic) -> Iterator[Family]:
     )
 
 
-def of_requests(traffic: Traffic) -> Iterator[Family]:
+def request_metrics(traffic: Traffic) -> Iterator[Family]:
     known = traffic.requests().items()
     yield counter(
         "kafka_network_requestmetrics_requests_total",
@@ -245,7 +247,7 @@ def of_requests(traffic: Traffic) -> Iterator[Family]:
     )
 
 
-def of_connections(listeners: Iterable[Listener]) -> Iterator[Family]:
+def connection_metrics(listeners: Iterable[Listener]) -> Iterator[Family]:
     yield gauge(
         "kafka_server_socket_server_metrics_connection_count",
         "Number of open connections on the listener.",
@@ -253,7 +255,7 @@ def of_connections(listeners: Iterable[Listener]) -> Iterator[Family]:
     )
 
 
-def of_coordinator(survey: Survey) -> Iterator[Family]:
+def coordinator_metrics(survey: MetricsSnapshot) -> Iterator[Family]:
     name = "kafka_coordinator_group_groupmetadatamanager_numgroups"
     yield gauge(name, "Number of groups that this broker coordinates.", len(survey.groups))
     for state in GROUP_STATES:
@@ -261,11 +263,11 @@ def of_coordinator(survey: Survey) -> Iterator[Family]:
     yield gauge(
         "pykbroker_metrics_offsets_left_out",
         "Number of committed offsets omitted from this scrape because there are too many.",
-        survey.left_out,
+        survey.omitted,
     )
 
 
-def of_clients(clients: Clients, left_out: int) -> Iterator[Family]:
+def client_metrics(clients: PushedSamples, left_out: int) -> Iterator[Family]:
     """Yield the metrics that clients have pushed, under names that begin with kafka_client_."""
     yield gauge("kafka_client_info", "Always 1, for each client that pushes metrics.", clients.infos)
     for name, samples in sorted(clients.samples.items()):
@@ -277,7 +279,7 @@ def of_clients(clients: Clients, left_out: int) -> Iterator[Family]:
     )
 
 
-def of_process(process: OfProcess) -> Iterator[Family]:
+def process_metrics(process: ProcessSample) -> Iterator[Family]:
     """Yield the process metrics. Dashboards query the JVM's memory, threads and garbage collector, so those names are
     used.
     """
@@ -286,7 +288,7 @@ def of_process(process: OfProcess) -> Iterator[Family]:
     yield gauge("kafka_network_socketserver_networkprocessoravgidle_percent", idle_help, idle)
     yield gauge("kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent", idle_help, idle)
     yield counter("process_cpu_seconds_total", "CPU time used by the process, in seconds.", figures.cpu_s)
-    yield gauge("process_max_fds", "Limit on open files and connections.", figures.most_files)
+    yield gauge("process_max_fds", "Limit on open files and connections.", figures.max_files)
     yield gauge("jvm_threads_current", "Number of threads in the process.", figures.threads)
     gc = '{gc="python"}'
     yield Family(

@@ -22,12 +22,12 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-LONGEST_HEAD = 16 * 1024
+MAX_HEADER_BYTES = 16 * 1024
 RECEIVE_BYTES = 4 * 1024
 HANDSHAKE_TIMEOUT_S = 10.0
 IDLE_TIMEOUT_S = 120.0  # Prometheus keeps its connection open between scrapes.
-ANSWER_S = 60.0  # The time that a peer has to read a response.
-MOST_CONNECTIONS = 32
+SEND_TIMEOUT_S = 60.0  # The time that a peer has to read a response.
+MAX_CONNECTIONS = 32
 ACCEPT_PAUSE_S = 0.1  # The pause after the process runs out of file descriptors.
 TEXT = "text/plain; charset=utf-8"
 GZIP = 16  # This flag in zlib's wbits adds the gzip header and trailer.
@@ -40,19 +40,19 @@ class HttpRequest(NamedTuple):
     headers: Mapping[str, str]
 
 
-class Answer(NamedTuple):
+class HttpResponse(NamedTuple):
     """A response. The body's `chunks` can be generated while it is sent. `encoding` is the Content-Encoding."""
 
     status: int
-    pieces: Iterable[bytes]
+    chunks: Iterable[bytes]
     content_type: str = TEXT
     encoding: str | None = None
 
 
-RequestHandler = Callable[[HttpRequest], Awaitable[Answer]]
+RequestHandler = Callable[[HttpRequest], Awaitable[HttpResponse]]
 
 
-def takes_gzip(accept_encoding: str) -> bool:
+def accepts_gzip(accept_encoding: str) -> bool:
     for each in accept_encoding.lower().split(","):
         name, *parameters = (part.strip() for part in each.split(";"))
         if name in ("gzip", "*"):
@@ -60,17 +60,17 @@ def takes_gzip(accept_encoding: str) -> bool:
     return False
 
 
-def gzipped(pieces: Iterable[bytes]) -> Iterator[bytes]:
+def gzip_chunks(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Compress each chunk as it arrives, so that the sender can still yield to other tasks between chunks."""
     compressor = zlib.compressobj(zlib.Z_BEST_SPEED, wbits=zlib.MAX_WBITS | GZIP)
-    for chunk in pieces:
+    for chunk in chunks:
         yield compressor.compress(chunk) + compressor.flush(zlib.Z_SYNC_FLUSH)
     yield compressor.flush()
 
 
-def said(status: int, text: str) -> Answer:
+def text_response(status: int, text: str) -> HttpResponse:
     """Return a response with one line of plain text."""
-    return Answer(status, (f"{text}\n".encode(),))
+    return HttpResponse(status, (f"{text}\n".encode(),))
 
 
 async def serve(port: ListeningSocket, handler: RequestHandler, tls: ListenerTls | None = None) -> None:
@@ -88,7 +88,7 @@ async def serve(port: ListeningSocket, handler: RequestHandler, tls: ListenerTls
                 logger.warning("Cannot accept a connection on the metrics port: %s", error.strerror)
                 await trio.sleep(ACCEPT_PAUSE_S)
                 continue
-            if len(connections) >= MOST_CONNECTIONS:
+            if len(connections) >= MAX_CONNECTIONS:
                 most_idle = min(connections, key=HttpConnection.eviction_key)
                 most_idle.scope.cancel()
                 del connections[most_idle]
@@ -117,7 +117,7 @@ class HttpConnection:
         self._tls = tls
         self._stream = stream
         self._handler = handler
-        self._http = h11.Connection(h11.SERVER, LONGEST_HEAD)
+        self._http = h11.Connection(h11.SERVER, MAX_HEADER_BYTES)
         self._active_at = trio.current_time()
         self.scope = trio.CancelScope()
 
@@ -148,10 +148,10 @@ class HttpConnection:
                 has_body = not isinstance(self._http.next_event(), h11.EndOfMessage)
             except h11.RemoteProtocolError as error:
                 if self._http.our_state in (h11.IDLE, h11.SEND_RESPONSE):
-                    await self._send(said(error.error_status_hint, str(error)), is_last=True)
+                    await self._send(text_response(error.error_status_hint, str(error)), is_last=True)
                 return
             if has_body:
-                await self._send(said(413, "requests must not have a body"), is_last=True)
+                await self._send(text_response(413, "requests must not have a body"), is_last=True)
                 return
             await self._send(response, without_body=event.method == b"HEAD")
             if self._http.our_state is not h11.DONE:
@@ -166,25 +166,25 @@ class HttpConnection:
         self._active_at = trio.current_time()
         return event
 
-    async def _handle(self, request: h11.Request) -> Answer:
+    async def _handle(self, request: h11.Request) -> HttpResponse:
         if request.method not in (b"GET", b"HEAD"):
-            return said(405, "only GET and HEAD are allowed")
+            return text_response(405, "only GET and HEAD are allowed")
         headers = {name.decode("ascii"): value.decode("latin-1") for name, value in request.headers}
         path = request.target.decode("ascii").partition("?")[0]
         return await self._handler(HttpRequest(path, headers))
 
-    async def _send(self, response: Answer, is_last: bool = False, without_body: bool = False) -> None:
+    async def _send(self, response: HttpResponse, is_last: bool = False, without_body: bool = False) -> None:
         headers = [("Content-Type", response.content_type), ("Cache-Control", "no-store")]
         if response.encoding is not None:
             headers.append(("Content-Encoding", response.encoding))
-        if isinstance(response.pieces, tuple):
-            headers.append(("Content-Length", str(sum(map(len, response.pieces)))))
+        if isinstance(response.chunks, tuple):
+            headers.append(("Content-Length", str(sum(map(len, response.chunks)))))
         if is_last:
             headers.append(("Connection", "close"))
         reason = HTTPStatus(response.status).phrase
-        with trio.fail_after(ANSWER_S):
+        with trio.fail_after(SEND_TIMEOUT_S):
             await self._write(h11.Response(status_code=response.status, reason=reason, headers=headers))
-            for chunk in () if without_body else response.pieces:
+            for chunk in () if without_body else response.chunks:
                 await self._write(h11.Data(data=chunk))
             await self._write(h11.EndOfMessage())
 

@@ -14,20 +14,20 @@ import trio
 from pykbroker.api.services import Services
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.core.telemetry.clients import ClientTelemetry
-from pykbroker.core.telemetry.subscriptions import ENTITIES
+from pykbroker.core.telemetry.subscriptions import ENTITY_PREFIX
 from pykbroker.errors import ConfigError
 from pykbroker.machine.files import DiskFiles
-from pykbroker.machine.process_figures import CollectorTimes, Idleness, process_figures
+from pykbroker.machine.process_stats import GcTimer, IdleMeter, process_stats
 from pykbroker.metrics import exposition, families
 from pykbroker.metrics.changes import PartitionChanges
-from pykbroker.metrics.clients import Clients, survey_clients
-from pykbroker.metrics.http import Answer, HttpRequest, gzipped, said, serve, takes_gzip
-from pykbroker.metrics.survey import Survey, survey
+from pykbroker.metrics.clients import PushedSamples, collect_client_metrics
+from pykbroker.metrics.http import HttpRequest, HttpResponse, accepts_gzip, gzip_chunks, serve, text_response
+from pykbroker.metrics.snapshot import MetricsSnapshot, collect_snapshot
 from pykbroker.metrics.traffic import Traffic
 from pykbroker.program_log import get_logger
 from pykbroker.server.net.binding import bind_option
 from pykbroker.server.net.ports import Ports
-from pykbroker.text.addresses import bracketed, split_address
+from pykbroker.text.addresses import bracket_host, split_address
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
@@ -61,8 +61,8 @@ class Metrics:
         self._broker = broker
         self._world = world
         self.traffic = Traffic(world.clock)
-        self._idleness = Idleness(world.clock)
-        self._collector = CollectorTimes(world.clock)
+        self._idleness = IdleMeter(world.clock)
+        self._collector = GcTimer(world.clock)
         self._scrapes = trio.CapacityLimiter(MAX_CONCURRENT_SCRAPES)
         self._changes = PartitionChanges(config.integer("broker.id"))
         self.telemetry = ClientTelemetry(config.integer("telemetry.max.bytes"))
@@ -79,73 +79,77 @@ class Metrics:
             from pykbroker.server.net.tls_settings import ListenerTls
 
             # As on a SASL listener, only a listener-prefixed setting requests client certificates. Probes have none.
-            self._tls = ListenerTls(ListenerSettings(config, LISTENER), DiskFiles(), by_login=True)
+            self._tls = ListenerTls(ListenerSettings(config, LISTENER), DiskFiles(), uses_sasl=True)
         self.port: ListeningSocket = bind_option(world.network, SETTING, full_address)
 
     async def run(self) -> None:
         """Serve the port until cancelled."""
         scheme = "http" if self._tls is None else "https"
-        logger.info("Serving %s on %s://%s:%d", PATHS, scheme, bracketed(self.port.host), self.port.port)
-        self._collector.watch()
+        logger.info("Serving %s on %s://%s:%d", PATHS, scheme, bracket_host(self.port.host), self.port.port)
+        self._collector.start()
         try:
             async with trio.open_nursery() as nursery:
                 if self._tls is not None:
-                    from pykbroker.server.net.new_certificates import NewCertificates
+                    from pykbroker.server.net.certificate_reloader import CertificateReloader
 
                     listeners = {LISTENER: self._tls}
-                    renewal = NewCertificates(listeners, lambda: self._broker.config, self._world.threads)
+                    renewal = CertificateReloader(listeners, lambda: self._broker.config, self._world.threads)
                     nursery.start_soon(renewal.run)
-                await serve(self.port, self.answer, self._tls)
+                await serve(self.port, self.handle_request, self._tls)
         finally:
-            self._collector.leave()
+            self._collector.stop()
 
     def image_changed(self, old: ClusterImage, new: ClusterImage) -> None:
         """Apply changed client metrics subscriptions, and count partition changes."""
-        if any(entity.startswith(ENTITIES) for entity in new.configs.changed_since(old.configs)):
-            self.telemetry.take_settings(new.configs)
-        self._changes.note(old, new)
+        if any(entity.startswith(ENTITY_PREFIX) for entity in new.configs.changed_since(old.configs)):
+            self.telemetry.update_subscriptions(new.configs)
+        self._changes.record(old, new)
 
-    async def answer(self, request: HttpRequest) -> Answer:
+    async def handle_request(self, request: HttpRequest) -> HttpResponse:
         if request.path == "/live":
-            return said(200, "the broker is running")
+            return text_response(200, "the broker is running")
         reason = self._broker.unready()
         if request.path == "/ready":
-            return said(200, "the broker is ready") if reason is None else said(503, reason)
+            return text_response(200, "the broker is ready") if reason is None else text_response(503, reason)
         if request.path == "/metrics":
-            return said(503, reason) if reason is not None else await self._metrics(request)
-        return said(404, f"not found; the available paths are {PATHS}")
+            return text_response(503, reason) if reason is not None else await self._metrics(request)
+        return text_response(404, f"not found; the available paths are {PATHS}")
 
-    async def _metrics(self, request: HttpRequest) -> Answer:
+    async def _metrics(self, request: HttpRequest) -> HttpResponse:
         async with self._scrapes:
-            snapshot = await survey(self._broker)
-            figures = await self._world.threads.run(process_figures)
+            snapshot = await collect_snapshot(self._broker)
+            figures = await self._world.threads.run(process_stats)
         image, replicas = self._broker.metadata.image, self._broker.replicas
-        self.traffic.forget(
-            lambda name, topic_id: topic_id not in image.topic_names and replicas.held_id(name) != topic_id
+        self.traffic.remove_deleted_topics(
+            lambda name, topic_id: (
+                topic_id not in image.topic_names and replicas.hosted_topic_id(name) != topic_id
+            )
         )
-        clients = await survey_clients(self.telemetry.pushed, self._world.clock)
-        process = families.OfProcess(figures, self._collector, self._idleness.part())
-        is_openmetrics = exposition.is_open(request.headers.get("accept", ""))
-        text = exposition.pieces(
+        clients = await collect_client_metrics(self.telemetry.pushed, self._world.clock)
+        process = families.ProcessSample(figures, self._collector, self._idleness.idle_fraction())
+        is_openmetrics = exposition.accepts_openmetrics(request.headers.get("accept", ""))
+        text = exposition.encode_chunks(
             self._families(snapshot, clients, process), self._world.clock.monotonic_ms, is_openmetrics
         )
-        content_type = exposition.OPEN if is_openmetrics else exposition.PLAIN
-        if takes_gzip(request.headers.get("accept-encoding", "")):
-            return Answer(200, gzipped(text), content_type, "gzip")
-        return Answer(200, text, content_type)
+        content_type = (
+            exposition.OPENMETRICS_CONTENT_TYPE if is_openmetrics else exposition.PROMETHEUS_CONTENT_TYPE
+        )
+        if accepts_gzip(request.headers.get("accept-encoding", "")):
+            return HttpResponse(200, gzip_chunks(text), content_type, "gzip")
+        return HttpResponse(200, text, content_type)
 
     def _families(
-        self, snapshot: Survey, clients: Clients, process: families.OfProcess
+        self, snapshot: MetricsSnapshot, clients: PushedSamples, process: families.ProcessSample
     ) -> Iterator[exposition.Family]:
         broker = self._broker
-        yield from families.of_cluster(broker)
-        yield from families.of_partitions(snapshot)
-        yield from families.of_groups(snapshot)
-        yield from families.of_controller(broker, snapshot, self._changes)
-        yield from families.of_replicas(snapshot, self._changes)
-        yield from families.of_topics(self.traffic)
-        yield from families.of_requests(self.traffic)
-        yield from families.of_connections(broker.ports.listeners)
-        yield from families.of_coordinator(snapshot)
-        yield from families.of_process(process)
-        yield from families.of_clients(clients, self.telemetry.pushed.left_out)
+        yield from families.cluster_metrics(broker)
+        yield from families.partition_metrics(snapshot)
+        yield from families.group_metrics(snapshot)
+        yield from families.controller_metrics(broker, snapshot, self._changes)
+        yield from families.replica_metrics(snapshot, self._changes)
+        yield from families.topic_metrics(self.traffic)
+        yield from families.request_metrics(self.traffic)
+        yield from families.connection_metrics(broker.ports.listeners)
+        yield from families.coordinator_metrics(snapshot)
+        yield from families.process_metrics(process)
+        yield from families.client_metrics(clients, self.telemetry.pushed.dropped_count)

@@ -18,9 +18,9 @@ from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import PartitionRead
 
 if TYPE_CHECKING:
-    from pykbroker.api.bound_apis import Bound
+    from pykbroker.api.bound_apis import BoundApi
     from pykbroker.api.context import Context
-    from pykbroker.log.log import Appended
+    from pykbroker.log.log import LogAppendInfo
     from pykbroker.machine.clock import Clock
 
 FETCH = 1
@@ -88,7 +88,7 @@ class Traffic:
         self._work_ns = clock.work_ns
         self.topics: dict[bytes, TopicTraffic] = {}
         self._by_name: dict[str, TopicTraffic] = {}
-        self.gone = TopicTraffic("")
+        self.deleted = TopicTraffic("")
         self.replicated_in = self.replicated_out = 0
         self._requests: dict[str, RequestTimes] = {}  # By Kafka's request name.
 
@@ -103,11 +103,11 @@ class Traffic:
         counts = self.topics[topic_id] = self._by_name[name] = TopicTraffic(name)
         return counts
 
-    def forget(self, is_deleted: Callable[[str, bytes], bool]) -> None:
+    def remove_deleted_topics(self, is_deleted: Callable[[str, bytes], bool]) -> None:
         """Move the counters of deleted topics into `deleted`."""
         for topic_id, counts in list(self.topics.items()):
             if is_deleted(counts.name, topic_id):
-                self.gone.add(self.topics.pop(topic_id))
+                self.deleted.add(self.topics.pop(topic_id))
                 if self._by_name.get(counts.name) is counts:
                     del self._by_name[counts.name]
 
@@ -124,7 +124,7 @@ class Traffic:
         by_name = self._requests | {"Fetch": combined}
         return {name: times for name, times in sorted(by_name.items()) if times.count}
 
-    def around(self, bound: Bound) -> Callable[..., Any]:
+    def wrap_handler(self, bound: BoundApi) -> Callable[..., Any]:
         """Return the handler of `bound`, wrapped to count and time its requests."""
         if bound.api.key == FETCH:
             return CountedFetch(self, bound)
@@ -150,7 +150,7 @@ class Traffic:
 class CountedFetch:
     """A wrapper for the Fetch handler that counts consumers and followers separately."""
 
-    def __init__(self, traffic: Traffic, bound: Bound) -> None:
+    def __init__(self, traffic: Traffic, bound: BoundApi) -> None:
         self._traffic = traffic
         self._handle = bound.handle
         self._cls = bound.cls
@@ -203,7 +203,7 @@ class CountedPartition(Partition):
 
     def append_as_leader(
         self, records: bytes | memoryview, origin: AppendOrigin, *rest: Any, **kwargs: Any
-    ) -> Appended:
+    ) -> LogAppendInfo:
         if origin is not AppendOrigin.CLIENT:
             return super().append_as_leader(records, origin, *rest, **kwargs)
         counts = self.counts

@@ -11,6 +11,7 @@ import re
 from functools import partial
 from typing import Any
 
+from pykbroker.registry.errors import invalid_rule_set
 from pykbroker.registry.fields import (
     Converter,
     Document,
@@ -23,7 +24,6 @@ from pykbroker.registry.fields import (
     as_string_set,
     read_fields,
 )
-from pykbroker.registry.refusals import invalid_rule_set
 
 MIGRATION_MODES, DATA_MODES = ("UPGRADE", "DOWNGRADE", "UPDOWN"), ("WRITE", "READ", "WRITEREAD")
 RULE_PHASES = {

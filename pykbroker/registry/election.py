@@ -43,17 +43,17 @@ class Election(Protocol):
     """Tracks which registry is the leader, the only one that writes to the schemas topic."""
 
     @property
-    def writer(self) -> Identity | None:
+    def leader(self) -> Identity | None:
         """The leader, or None while it is unknown."""
 
     @property
-    def is_mine(self) -> bool:
+    def is_leader(self) -> bool:
         """Whether this registry is the leader."""
 
     def wait(self, timeout_s: float) -> None:
         """Wait until the leader is known."""
 
-    def doubt(self) -> None:
+    def confirm_leader(self) -> None:
         """Report that another registry has written. The leader is unknown until the coordinator confirms it."""
 
     def stop(self) -> None: ...
@@ -63,11 +63,11 @@ class SoleInstance:
     """The `Election` of a cluster's only registry, as in a test: that registry is always the leader."""
 
     def __init__(self, me: Identity) -> None:
-        self.writer = me
-        self.is_mine = True
+        self.leader = me
+        self.is_leader = True
 
     def wait(self, timeout_s: float) -> None: ...
 
-    def doubt(self) -> None: ...
+    def confirm_leader(self) -> None: ...
 
     def stop(self) -> None: ...

@@ -4,7 +4,7 @@ The protocol type is `sr`, as in Confluent's registry (`SchemaRegistryCoordinato
 address in JoinGroup. The group leader, which the broker picks, then chooses the registry leader: the previous one if it is
 still a member, or else the member with the smallest URL. All members receive the same assignment and forward writes there.
 
-A registry that wrongly considers itself the leader does no harm, because the topic fences old writers (see writing.py).
+A registry that wrongly considers itself the leader does no harm, because the topic fences old writers (see store_writer.py).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.failure import error_of
 from pykbroker.errors import StartError
-from pykbroker.machine.own_thread import OwnThread
+from pykbroker.machine.daemon_thread import DaemonThread
 from pykbroker.program_log import get_logger
 from pykbroker.registry.election import DEFAULT_GROUP_ID, Identity, parse_identity
 from wire.errors import ErrorCode
@@ -65,22 +65,22 @@ class GroupElection:
         self._changed = Condition()
         self._is_stopped = self._needs_confirmation = False
         self._leader: Identity | None = None
-        self._thread = OwnThread(target=self._run, name="registry election")
+        self._thread = DaemonThread(target=self._run, name="registry election")
         self._thread.start()
 
     @property
-    def writer(self) -> Identity | None:
+    def leader(self) -> Identity | None:
         return None if self._needs_confirmation else self._leader
 
     @property
-    def is_mine(self) -> bool:
-        return self.writer == self._me
+    def is_leader(self) -> bool:
+        return self.leader == self._me
 
     def wait(self, timeout_s: float) -> None:
         with self._changed:
-            self._changed.wait_for(lambda: self.writer is not None or self._is_stopped, timeout_s)
+            self._changed.wait_for(lambda: self.leader is not None or self._is_stopped, timeout_s)
 
-    def doubt(self) -> None:
+    def confirm_leader(self) -> None:
         with self._changed:
             self._needs_confirmation = True
             self._changed.notify_all()

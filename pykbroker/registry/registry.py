@@ -1,7 +1,7 @@
 """Assemble one schema registry from its components, and start and stop them.
 
-    clients -> http/server.py -> http/reads.py        -> subjects.py <- following.py <- the schemas topic
-                              -> writing.py: decide, write, wait until it is read back      ^
+    clients -> http/server.py -> http/reads.py        -> subjects.py <- store_reader.py <- the schemas topic
+                              -> store_writer.py: decide, write, wait until it is read back      ^
                               -> the leader, if this is not it (group_election.py) ---------'
 
 A request that arrives before the topic has been read waits until it has.
@@ -19,13 +19,13 @@ from pykbroker.client.cluster import Cluster
 from pykbroker.client.connection import Connect, Habits
 from pykbroker.client.settings import ClientSettings
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.machine.open_port import OpenPort
+from pykbroker.machine.lazy_port import LazyPort
 from pykbroker.registry.election import DEFAULT_GROUP_ID, Election, Identity, SoleInstance
-from pykbroker.registry.following import Follower
-from pykbroker.registry.refusals import store_failed
+from pykbroker.registry.errors import store_unavailable
+from pykbroker.registry.store_reader import StoreReader
+from pykbroker.registry.store_writer import StoreWriter
 from pykbroker.registry.subjects import Subjects
 from pykbroker.registry.topic import SchemasTopic
-from pykbroker.registry.writing import Writer
 from wire.messages.metadata import MetadataRequest
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from pykbroker.machine.web_server import ServerTls
 
 
-class Way(NamedTuple):
+class ClusterAccess(NamedTuple):
     """How the registry connects to the Kafka cluster.
 
     `servers` is a comma-separated list of HOST:PORT. `connector`, if given, creates the function that opens connections.
@@ -45,7 +45,7 @@ class Way(NamedTuple):
     client_id: str = "pykbroker-registry"
     connector: Callable[[Habits], Connect] | None = None
 
-    def reach(self) -> Cluster:
+    def connect(self) -> Cluster:
         """Connect to the cluster. Raises: StartError."""
         habits = Habits(self.client_id)
         return Cluster.reach(
@@ -53,7 +53,7 @@ class Way(NamedTuple):
         )
 
 
-class Place(NamedTuple):
+class HttpListener(NamedTuple):
     """An HTTP listener of the registry. Port 0 picks a free port."""
 
     host: str
@@ -91,12 +91,12 @@ class RegistryOptions(NamedTuple):
 DEFAULT_OPTIONS = RegistryOptions()
 
 
-class Parts(NamedTuple):
-    """The components that are created again after `Registry.forget`."""
+class Components(NamedTuple):
+    """The components that are created again after `Registry.reset`."""
 
-    follower: Follower
+    follower: StoreReader
     election: Election
-    writer: Writer
+    writer: StoreWriter
 
     def close(self) -> None:
         self.election.stop()
@@ -120,19 +120,24 @@ class Registry:
 
     def __init__(
         self,
-        way: Way,
-        listeners: Place | Sequence[Place],
+        cluster: ClusterAccess,
+        listeners: HttpListener | Sequence[HttpListener],
         is_alone: bool = False,
         authenticator: Authenticator | None = None,
         before_request: Callable[[str, str], None] = lambda method, path: None,
         options: RegistryOptions = DEFAULT_OPTIONS,
     ) -> None:
-        self._way, self._is_alone, self._authenticator, self._options = way, is_alone, authenticator, options
-        self.trusted, self.meet = options.forwarding_tls, before_request
-        self._parts: Parts | None = None
+        self._cluster_access, self._is_alone, self._authenticator, self._options = (
+            cluster,
+            is_alone,
+            authenticator,
+            options,
+        )
+        self.forwarding_tls, self.before_request = options.forwarding_tls, before_request
+        self._components: Components | None = None
         self._lock = Lock()
         self._cluster_id: str | None = None
-        listeners = [listeners] if isinstance(listeners, Place) else listeners
+        listeners = [listeners] if isinstance(listeners, HttpListener) else listeners
         # The lock keeps an early request from starting the election before the identity is known.
         with ExitStack() as stack:
             with self._lock:
@@ -151,37 +156,39 @@ class Registry:
         """The URL of each listener, as clients on this machine use it."""
         self.url = self.urls[0]
 
-    def _listen(self, listener: Place, stack: ExitStack) -> OpenPort:
+    def _listen(self, listener: HttpListener, stack: ExitStack) -> LazyPort:
         try:
-            port = OpenPort(
+            port = LazyPort(
                 listener.host, listener.port, partial(self._serve, listener), "pykbroker registry"
             )
         except OSError as error:
-            from pykbroker.server.net.binding import why_not
+            from pykbroker.server.net.binding import explain_bind_error
 
-            message = f"the schema registry on port {listener.port}: {why_not(error, listener.port)}"
+            message = (
+                f"the schema registry on port {listener.port}: {explain_bind_error(error, listener.port)}"
+            )
             raise StartError(message, ExitCode.UNAVAILABLE) from error
         stack.callback(port.close)
         return port
 
-    def _serve(self, listener: Place, port: OpenPort) -> None:
+    def _serve(self, listener: HttpListener, port: LazyPort) -> None:
         from pykbroker.registry.http.server import RegistryServer
 
         server = RegistryServer(self, port)
         server.tls = listener.tls
-        server.answer_all()
+        server.serve()
 
-    def start(self) -> Parts:
+    def start(self) -> Components:
         """Start reading the topic and join the election, unless that has already happened."""
         with self._lock:
-            if self._parts is None:
-                connect = self._way.reach
+            if self._components is None:
+                connect = self._cluster_access.connect
                 new_subjects = partial(Subjects, self._options.default_config, self._options.is_mode_mutable)
-                follower = Follower(connect, self._options.topic, new_subjects)
+                follower = StoreReader(connect, self._options.topic, new_subjects)
                 election = self._create_election()
-                self._parts = Parts(follower, election, Writer(follower, election, connect))
+                self._components = Components(follower, election, StoreWriter(follower, election, connect))
                 follower.start()
-            return self._parts
+            return self._components
 
     def _create_election(self) -> Election:
         if self._is_alone:
@@ -189,21 +196,21 @@ class Registry:
         from pykbroker.registry.group_election import GroupElection
 
         return GroupElection(
-            self.identity, self._way.reach, self._options.group_id, self._options.requires_https
+            self.identity, self._cluster_access.connect, self._options.group_id, self._options.requires_https
         )
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Discard all state before the topic is deleted. The next request starts the registry again."""
         with self._lock:
-            parts, self._parts = self._parts, None
+            parts, self._components = self._components, None
         if parts is not None:
             parts.close()
 
-    def ready(self, timeout_s: float) -> Parts:
+    def ready(self, timeout_s: float) -> Components:
         """Wait until the registry has read the topic to its end. Raises: RegistryError."""
         parts = self.start()
         if not parts.follower.wait_ready(timeout_s):
-            raise store_failed(
+            raise store_unavailable(
                 parts.follower.failure or f"the schemas topic was not read within {timeout_s:g} s"
             )
         return parts
@@ -211,18 +218,18 @@ class Registry:
     def cluster_ids(self) -> tuple[str, str]:
         """Return the ID of the Kafka cluster and the group ID of its registries. Raises: StartError."""
         if self._cluster_id is None:
-            with self._way.reach() as cluster:
+            with self._cluster_access.connect() as cluster:
                 self._cluster_id = cluster.metadata(MetadataRequest(topics=[])).cluster_id or ""
         return self._cluster_id, self._options.group_id
 
-    def check_login(self, authorization: str | None) -> None:
+    def authenticate(self, authorization: str | None) -> None:
         """Check the Authorization header of a request. Raises: HttpRefusal."""
         if self._authenticator is not None:
             self._authenticator.check(authorization)
 
     def close(self) -> None:
         self._ports.close()
-        self.forget()
+        self.reset()
 
     def __enter__(self) -> Registry:
         return self

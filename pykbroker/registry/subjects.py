@@ -27,18 +27,18 @@ from pykbroker.registry.names import (
     parse_subject,
     qualify_with_parent,
 )
-from pykbroker.registry.stored import (
+from pykbroker.registry.records import (
     CONFIG,
     MALFORMED,
     SCHEMA,
-    Change,
     Key,
+    StoreRecord,
     Version,
     needs_repair,
     read_config,
     read_version,
-    settings_change,
-    written_key,
+    serialize_key,
+    settings_record,
 )
 
 logger = get_logger(__name__)
@@ -100,7 +100,7 @@ class Subjects:
     @synchronized
     def apply(self, key: Key, value: Document | None, timestamp_ms: int = 0, raw_key: bytes = b"") -> None:
         """Apply one record. `raw_key` is its key as bytes, which another registry may have serialized differently."""
-        if raw_key and raw_key != written_key(key):
+        if raw_key and raw_key != serialize_key(key):
             self._foreign_keys[key].add(raw_key)
         try:
             self._apply(key, value, timestamp_ms)
@@ -267,22 +267,22 @@ class Subjects:
         return {*self._foreign_keys.get(key, ())}
 
     @synchronized
-    def take_repairs(self) -> list[Change]:
+    def take_repairs(self) -> list[StoreRecord]:
         """Return, only once, the records that replace those for which `needs_repair` holds."""
         keys, self._needs_repair = sorted(self._needs_repair, key=repr), set()
         versions = [self.version(key.name or "", key.version, True) for key in keys if key.kind == SCHEMA]
         configs = [
-            settings_change(CONFIG, key.name, self.configs[key.name]) for key in keys if key.kind == CONFIG
+            settings_record(CONFIG, key.name, self.configs[key.name]) for key in keys if key.kind == CONFIG
         ]
-        return [version.change() for version in versions if version is not None] + configs
+        return [version.to_record() for version in versions if version is not None] + configs
 
-    def reflects(self, change: Change) -> bool:
+    def reflects(self, change: StoreRecord) -> bool:
         """Return whether the state is as this record would leave it."""
         key, value = change
         match key.kind:
             case "SCHEMA":
                 version = self.version(key.name or "", key.version, include_deleted=True)
-                return value is None if version is None else version.change() == change
+                return value is None if version is None else version.to_record() == change
             case "CONFIG":
                 return self.configs.get(key.name) == (None if value is None else read_config(value))
             case "MODE":

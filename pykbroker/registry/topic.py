@@ -8,7 +8,7 @@ from pykbroker.client.cluster import Cluster
 from pykbroker.client.failure import Failed, Missing, NotReached, refusal
 from pykbroker.client.topic_requests import create_topic
 from pykbroker.program_log import get_logger
-from pykbroker.registry.stored import TOPIC
+from pykbroker.registry.records import TOPIC
 from wire.errors import ErrorCode
 
 logger = get_logger(__name__)

@@ -16,18 +16,18 @@ from typing import Any, NoReturn
 import trio
 
 from pykbroker.api import error_codes
-from pykbroker.api.bound_apis import Bound, framed, refused
+from pykbroker.api.bound_apis import BoundApi, build_error_response, frame_response
 from pykbroker.api.context import Context
 from pykbroker.api.named_resources import (
     NO_ID,
     NamedPartition,
-    Names,
-    changed,
+    TopicNames,
     index_of,
     merge,
     split,
     topic_of,
     topics_of,
+    with_field,
 )
 from pykbroker.errors import ApiError
 from pykbroker.machine.transport import BUFFERS
@@ -35,8 +35,8 @@ from pykbroker.server.net.connection import Disconnect
 from pykbroker.testing.requests import Filter
 from wire.errors import ErrorCode
 
-GoOn = Callable[[Any], Awaitable[Any]]
-Action = Callable[["FaultHit", Any, GoOn], Awaitable[Any]]
+CallNext = Callable[[Any], Awaitable[Any]]
+Action = Callable[["FaultHit", Any, CallNext], Awaitable[Any]]
 TRICKLE_PIECES = 20
 FULL_PAUSE_S = 0.01  # While the peer's buffer is full.
 BATCH_LENGTH_AT, BATCH_LENGTH_END = 8, 12  # The legacy formats have the same layout.
@@ -52,16 +52,16 @@ class FaultHit:
     """The context of a request that a fault affects. `filter` selects its partitions."""
 
     ctx: Context
-    bound: Bound
+    bound: BoundApi
     filter: Filter
     wait_removed: Callable[[], Awaitable[None]]
 
     @property
-    def names(self) -> Names:
+    def names(self) -> TopicNames:
         return self.ctx.broker.metadata.image.topic_names
 
-    def refused(self, request: Any, code: ErrorCode) -> Any:
-        return refused(self.bound, self.ctx, request, ApiError(code))
+    def error_response(self, request: Any, code: ErrorCode) -> Any:
+        return build_error_response(self.bound, self.ctx, request, ApiError(code))
 
     def split(self, request: Any) -> tuple[Any, Any | None]:
         return (
@@ -79,13 +79,15 @@ class FaultHit:
 def fail(code: ErrorCode, *, after: bool = False) -> Action:
     """Fail the selected partitions, after processing them if `after` is set. The rest of the request is handled normally."""
 
-    async def act(hit: FaultHit, request: Any, call_next: GoOn) -> Any:
+    async def act(hit: FaultHit, request: Any, call_next: CallNext) -> Any:
         if hit.bound.api.name == "Metadata":
-            return fail_metadata(hit, await call_next(request), told(code, request), uses_topic_ids(request))
+            return fail_metadata(
+                hit, await call_next(request), error_for_request(code, request), uses_topic_ids(request)
+            )
         selected, rest = hit.split(request)
         if after:
             await call_next(selected)
-        error_response = hit.refused(selected, told(code, selected))
+        error_response = hit.error_response(selected, error_for_request(code, selected))
         if rest is None or error_response is None:
             return error_response
         return merge(await call_next(rest), error_response)
@@ -96,7 +98,7 @@ def fail(code: ErrorCode, *, after: bool = False) -> Action:
 def when(predicate: Callable[[Any], bool], action: Action) -> Action:
     """Apply `action` only to requests that satisfy `predicate`."""
 
-    async def act(hit: FaultHit, request: Any, call_next: GoOn) -> Any:
+    async def act(hit: FaultHit, request: Any, call_next: CallNext) -> Any:
         return await (action(hit, request, call_next) if predicate(request) else call_next(request))
 
     return act
@@ -105,14 +107,14 @@ def when(predicate: Callable[[Any], bool], action: Action) -> Action:
 def fail_by_api(codes: Mapping[str, ErrorCode]) -> Action:
     """Fail each API with its own error code, translated for the request's version."""
 
-    async def act(hit: FaultHit, request: Any, call_next: GoOn) -> Any:
+    async def act(hit: FaultHit, request: Any, call_next: CallNext) -> Any:
         api = hit.bound.api.name
-        return await fail(error_codes.told(api, hit.ctx.version, codes[api]))(hit, request, call_next)
+        return await fail(error_codes.client_code(api, hit.ctx.version, codes[api]))(hit, request, call_next)
 
     return act
 
 
-def told(code: ErrorCode, request: Any) -> ErrorCode:
+def error_for_request(code: ErrorCode, request: Any) -> ErrorCode:
     """Return UNKNOWN_TOPIC_ID in place of UNKNOWN_TOPIC_OR_PARTITION if the request names topics by ID."""
     is_unknown = code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     return ErrorCode.UNKNOWN_TOPIC_ID if is_unknown and uses_topic_ids(request) else code
@@ -136,19 +138,19 @@ def fail_metadata(hit: FaultHit, response: Any, code: ErrorCode, by_id: bool) ->
             rows.append(topic)
         elif code in PARTITION_ERRORS and chosen:
             partitions = [without_leader(each, code) if each in chosen else each for each in topic.partitions]
-            rows.append(changed(topic, "partitions", partitions))
+            rows.append(with_field(topic, "partitions", partitions))
         else:
-            unknown = changed(topic, "name", None) if by_id else changed(topic, "topic_id", NO_ID)
-            rows.append(changed(changed(unknown, "partitions", []), "error_code", int(code)))
-    return changed(response, "topics", rows)
+            unknown = with_field(topic, "name", None) if by_id else with_field(topic, "topic_id", NO_ID)
+            rows.append(with_field(with_field(unknown, "partitions", []), "error_code", int(code)))
+    return with_field(response, "topics", rows)
 
 
 def without_leader(partition: Any, code: ErrorCode) -> Any:
-    return changed(changed(partition, "error_code", int(code)), "leader_id", -1)
+    return with_field(with_field(partition, "error_code", int(code)), "leader_id", -1)
 
 
 def delay(seconds: float, *, after: bool = False) -> Action:
-    async def act(hit: FaultHit, request: Any, call_next: GoOn) -> Any:
+    async def act(hit: FaultHit, request: Any, call_next: CallNext) -> Any:
         if not after:
             await trio.sleep(seconds)
             return await call_next(request)
@@ -160,7 +162,7 @@ def delay(seconds: float, *, after: bool = False) -> Action:
 
 
 def close_connection(*, after: bool = False) -> Action:
-    async def act(hit: FaultHit, request: Any, call_next: GoOn) -> Any:
+    async def act(hit: FaultHit, request: Any, call_next: CallNext) -> Any:
         if after:
             await call_next(request)
         hit.close()
@@ -171,7 +173,7 @@ def close_connection(*, after: bool = False) -> Action:
 def blackhole(*, after: bool = False) -> Action:
     """Neither respond nor read until the client disconnects or the fault is removed. Then close the connection."""
 
-    async def act(hit: FaultHit, request: Any, call_next: GoOn) -> Any:
+    async def act(hit: FaultHit, request: Any, call_next: CallNext) -> Any:
         if after:
             await call_next(request)
         async with trio.open_nursery() as nursery:
@@ -183,13 +185,13 @@ def blackhole(*, after: bool = False) -> Action:
     return act
 
 
-async def hold(hit: FaultHit, request: Any, call_next: GoOn) -> Any:
+async def hold(hit: FaultHit, request: Any, call_next: CallNext) -> Any:
     await hit.wait_removed()
     return await call_next(request)
 
 
 def throttle(milliseconds: int) -> Action:
-    async def act(hit: FaultHit, request: Any, call_next: GoOn) -> Any:
+    async def act(hit: FaultHit, request: Any, call_next: CallNext) -> Any:
         response = await call_next(request)
         if hasattr(response, "throttle_time_ms"):
             response.throttle_time_ms = milliseconds
@@ -198,7 +200,7 @@ def throttle(milliseconds: int) -> Action:
     return act
 
 
-async def corrupt(hit: FaultHit, request: Any, call_next: GoOn) -> Any:
+async def corrupt(hit: FaultHit, request: Any, call_next: CallNext) -> Any:
     """Change one byte in the first batch of each selected partition, which invalidates its CRC."""
     response = await call_next(request)
     for topic in getattr(response, "responses", ()):
@@ -224,7 +226,7 @@ def as_bytes(part: Any) -> bytes:
 def truncate_response(count: int) -> Action:
     """Send at most `count` bytes of the response, never all of it, and then close the connection."""
 
-    async def act(hit: FaultHit, request: Any, call_next: GoOn) -> Any:
+    async def act(hit: FaultHit, request: Any, call_next: CallNext) -> Any:
         frame = encode_frame(hit, await call_next(request))
         await send(hit, frame[: min(count, len(frame) - 1)])
         hit.close()
@@ -235,7 +237,7 @@ def truncate_response(count: int) -> Action:
 def trickle(seconds: float) -> Action:
     """Send the response in pieces, spread over `seconds`."""
 
-    async def act(hit: FaultHit, request: Any, call_next: GoOn) -> Any:
+    async def act(hit: FaultHit, request: Any, call_next: CallNext) -> Any:
         frame = encode_frame(hit, await call_next(request))
         size = -(-len(frame) // TRICKLE_PIECES) or 1
         for start in range(0, len(frame), size):
@@ -249,7 +251,9 @@ def trickle(seconds: float) -> Action:
 def encode_frame(hit: FaultHit, response: Any) -> bytes:
     if response is None:
         return b""
-    return b"".join(map(as_bytes, framed(hit.bound, hit.ctx.correlation_id, hit.bound.build(response))))
+    return b"".join(
+        map(as_bytes, frame_response(hit.bound, hit.ctx.correlation_id, hit.bound.build(response)))
+    )
 
 
 async def send(hit: FaultHit, data: bytes) -> None:

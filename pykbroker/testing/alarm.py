@@ -24,7 +24,7 @@ class Alarm:
         self._deadlines: Any = None  # The heap of the Trio run in which the alarm is set.
         self._registered_deadline = math.inf  # Trio reads this attribute.
 
-    def ring_by(self, time: float) -> None:
+    def schedule(self, time: float) -> None:
         """Schedule the call for `time`, unless it is already scheduled earlier."""
         # Just after tasks with the same deadline, because Trio would break the tie by memory address.
         deadline = math.nextafter(time, math.inf)

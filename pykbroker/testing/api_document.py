@@ -14,10 +14,10 @@ from typing import Any
 
 from pykbroker import testing
 from pykbroker.testing import plugin
+from pykbroker.testing.broker_faults import BROKER_FAULTS
 from pykbroker.testing.by_name import fault_table
-from pykbroker.testing.incidents import INCIDENTS
-from pykbroker.testing.kinds import KINDS
-from pykbroker.testing.routes import ROUTES, ROUTES_OF_BROKERS
+from pykbroker.testing.kinds import REQUEST_FAULTS
+from pykbroker.testing.routes import POOL_ROUTES, ROUTES
 
 HEADER = """\
 # API reference: pykbroker.testing
@@ -36,7 +36,7 @@ waits accepts `timeout` in seconds (10 by default, 60 at most), after which it r
 an additional broker, prefix the path with `/brokers/NAME`."""
 
 FIXTURES = ("kafka_broker", "kafka_topic", "kafka_cluster", "kafka_session_broker")
-FAULT_TABLES = {"RequestSelector": KINDS, "Faults": INCIDENTS}
+FAULT_TABLES = {"RequestSelector": REQUEST_FAULTS, "Faults": BROKER_FAULTS}
 CONSTRUCTED_BY_USERS = ("Broker", "Cluster", "ControlPort", "KafkaContainer", "RedpandaContainer")
 
 
@@ -55,9 +55,7 @@ def blocks() -> Iterator[str]:
     for name in testing._MODULES:
         yield from class_blocks(name, getattr(testing, name), documented)
     yield ROUTES_HEADER
-    rows = [
-        f"| `{route}` | {markdown(function)} |" for route, function in (ROUTES | ROUTES_OF_BROKERS).items()
-    ]
+    rows = [f"| `{route}` | {markdown(function)} |" for route, function in (ROUTES | POOL_ROUTES).items()]
     yield "\n".join(["| route | effect |", "|---|---|", *rows])
 
 

@@ -12,23 +12,23 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 
 from pykbroker.broker import Broker as Server
-from pykbroker.config.given import name_of
-from pykbroker.config.loading import checked, security_warnings
-from pykbroker.config.paths import DataPaths, of_data_dir
+from pykbroker.config.loading import security_warnings, validate_settings
+from pykbroker.config.normalization import canonical_name
+from pykbroker.config.paths import DataPaths, from_data_dir
 from pykbroker.machine.clock import SystemClock
 from pykbroker.machine.files import DiskFiles
-from pykbroker.program_log import NAMED_BROKER, get_logger
+from pykbroker.program_log import BROKER_THREAD_PREFIX, get_logger
 from pykbroker.testing import contents
+from pykbroker.testing.arguments import check_type, stringify_settings, warn_of_unknown
 from pykbroker.testing.clock import TestClock, VirtualClock
-from pykbroker.testing.connected import Connected
+from pykbroker.testing.connected_clients import ConnectedClients
 from pykbroker.testing.contents import Data, Group, Headers, StoredRecord, Topic
 from pykbroker.testing.disk import MemoryDisk
 from pykbroker.testing.faults import Faults
-from pykbroker.testing.given import check_type, settings_as_text, warn_of_unknown
-from pykbroker.testing.logins import client_settings, protection
-from pykbroker.testing.loop import Loop, stood_still
-from pykbroker.testing.programs import LastTest
+from pykbroker.testing.loop import LoopThread, blocked_loop_hint
 from pykbroker.testing.requests import Requests
+from pykbroker.testing.security import client_settings, make_security
+from pykbroker.testing.stale_clients import StaleClients
 from pykbroker.testing.supervisor import BrokerDownError, Supervisor
 
 if TYPE_CHECKING:
@@ -39,10 +39,10 @@ if TYPE_CHECKING:
 
 HOST = "127.0.0.1"
 IN_MEMORY = DataPaths(("/pykbroker/log",), "/pykbroker/zk")
-PATIENCE_S = 10.0
+DEFAULT_TIMEOUT_S = 10.0
 
 # One partition is enough for a test, and faster than fifty. Idle connections must survive a clock jump of several days.
-SETTINGS = {
+TEST_DEFAULTS = {
     "offsets.topic.num.partitions": "1",
     "transaction.state.log.num.partitions": "1",
     "connections.max.idle.ms": "-1",
@@ -50,7 +50,7 @@ SETTINGS = {
     "max.incremental.fetch.session.cache.slots": "0",
 }
 
-SCHEMAS = "_schemas"
+SCHEMAS_TOPIC = "_schemas"
 
 T = TypeVar("T")
 
@@ -100,16 +100,16 @@ class Broker:
         name: str | None = None,
         emulate: str | None = None,
     ) -> None:
-        self._thread = "pykbroker" if name is None else f"{NAMED_BROKER}{name}"
-        given = {name_of(name): value for name, value in settings_as_text(settings).items()}
-        given |= settings_as_text({"pykbroker.emulate": emulate})
+        self._thread = "pykbroker" if name is None else f"{BROKER_THREAD_PREFIX}{name}"
+        given = {canonical_name(name): value for name, value in stringify_settings(settings).items()}
+        given |= stringify_settings({"pykbroker.emulate": emulate})
         warn_of_unknown(given)
-        self._security = protection(sasl, tls, users)
+        self._security = make_security(sasl, tls, users)
         listener_settings = {
             "listeners": f"{self._security.protocol}://{HOST}:{port}"
         } | self._security.settings()
-        self._settings = listener_settings | SETTINGS | given
-        config = checked(self._settings, {})
+        self._settings = listener_settings | TEST_DEFAULTS | given
+        config = validate_settings(self._settings, {})
         # If the log does not propagate, a command is running and has already logged these warnings with their origins.
         if logging.getLogger("pykbroker").propagate:
             for warning in security_warnings(config, self._settings):
@@ -117,8 +117,8 @@ class Broker:
         self._data_dir = data_dir
         self.requests = Requests()
         self.faults = Faults(self.requests)
-        self._stale_clients = LastTest()
-        self._connected = Connected()
+        self._stale_clients = StaleClients()
+        self._connected = ConnectedClients()
         self._registry: Registry | None = None
         self._registry_url = ""
         self._start()
@@ -126,14 +126,14 @@ class Broker:
     def _start(self) -> None:
         time = VirtualClock(SystemClock().now_ms(), rate=1.0, jumps=False, seed=None)
         self.clock = TestClock(
-            time, self._ask, lambda seconds: self._connected.postpone(self._server, seconds)
+            time, self._call, lambda seconds: self._connected.postpone(self._server, seconds)
         )
         files = MemoryDisk(now_ms=time.now_ms) if self._data_dir is None else DiskFiles()
-        paths = self._memory_paths if self._data_dir is None else of_data_dir(self._data_dir)
+        paths = self._memory_paths if self._data_dir is None else from_data_dir(self._data_dir)
         wrappers = self.faults.wrap_handler, self._stale_clients.wrap_handler, self._connected.wrap_handler
         self._supervisor = Supervisor(self._settings, paths, files, time, *wrappers, network=self._network)
-        self.faults.attach(self._supervisor, self._ask)
-        self._loop = Loop(self._supervisor.run, time, self._thread)
+        self.faults.attach(self._supervisor, self._call)
+        self._loop = LoopThread(self._supervisor.run, time, self._thread)
         self._initial_configs = self._server.metadata.image.configs
 
     @property
@@ -178,9 +178,11 @@ class Broker:
 
     def open_schema_registry(self, port: int = 0, host: str = HOST) -> None:
         """Open the schema registry at a specific address. Port 0 picks a free one."""
-        from pykbroker.testing.schema_registry import registry_of
+        from pykbroker.testing.schema_registry import create_registry
 
-        found = registry_of(self.bootstrap_servers, self._security, port, host, self.faults.apply_to_registry)
+        found = create_registry(
+            self.bootstrap_servers, self._security, port, host, self.faults.apply_to_registry
+        )
         self._registry, self._registry_url = found
 
     @property
@@ -196,16 +198,16 @@ class Broker:
     @property
     def topics(self) -> dict[str, Topic]:
         """The topics by name, without the internal topics of the broker and its schema registry."""
-        found = self._ask(contents.topics, self._server)
+        found = self._call(contents.topics, self._server)
         if self._registry is not None:
-            found.pop(SCHEMAS, None)
+            found.pop(SCHEMAS_TOPIC, None)
         return found
 
     @property
     def groups(self) -> dict[str, Group]:
         """The consumer groups by name, with their members and committed offsets."""
         __tracebackhide__ = True
-        return self._ask(self._supervisor.call, contents.groups)
+        return self._call(self._supervisor.call, contents.groups)
 
     @overload
     def records(
@@ -214,7 +216,7 @@ class Broker:
         count: int = 0,
         *,
         uncommitted: bool = False,
-        timeout: float = PATIENCE_S,
+        timeout: float = DEFAULT_TIMEOUT_S,
         decoded: Literal[False] = False,
     ) -> list[StoredRecord]: ...
     @overload
@@ -224,7 +226,7 @@ class Broker:
         count: int = 0,
         *,
         uncommitted: bool = False,
-        timeout: float = PATIENCE_S,
+        timeout: float = DEFAULT_TIMEOUT_S,
         decoded: Literal[True],
     ) -> list[DecodedRecord]: ...
     def records(
@@ -233,7 +235,7 @@ class Broker:
         count: int = 0,
         *,
         uncommitted: bool = False,
-        timeout: float = PATIENCE_S,
+        timeout: float = DEFAULT_TIMEOUT_S,
         decoded: bool = False,
     ) -> list[StoredRecord] | list[DecodedRecord]:
         """Return a topic's records as `StoredRecord`, ordered by partition and offset. A missing topic has none.
@@ -259,9 +261,9 @@ class Broker:
     def _records(self, topic: str, count: int, uncommitted: bool, timeout: float) -> list[StoredRecord]:
         __tracebackhide__ = True
         if not count:
-            return self._ask(self._supervisor.call, contents.records, topic, uncommitted)
+            return self._call(self._supervisor.call, contents.records, topic, uncommitted)
         try:
-            return self._ask(
+            return self._call(
                 contents.wait_records, self._supervisor, topic, count, uncommitted, timeout=timeout
             )
         except TimeoutError:
@@ -277,20 +279,20 @@ class Broker:
             hidden = len(self.records(topic, uncommitted=True)) - found
             uncommitted_note = f"; {hidden} more belong to open or aborted transactions" if hidden > 0 else ""
             raise TimeoutError(
-                f"{found} of {count} records are in {where} after {timeout:g} s{uncommitted_note}{stood_still()}"
+                f"{found} of {count} records are in {where} after {timeout:g} s{uncommitted_note}{blocked_loop_hint()}"
             ) from None
 
-    def wait_consumed(self, topic: str, group: str, timeout: float = PATIENCE_S) -> None:
+    def wait_consumed(self, topic: str, group: str, timeout: float = DEFAULT_TIMEOUT_S) -> None:
         """Wait until a consumer group has committed all records of a topic, or raise TimeoutError."""
         __tracebackhide__ = True
         try:
-            self._ask(contents.wait_consumed, self._supervisor, group, topic, timeout=timeout)
+            self._call(contents.wait_consumed, self._supervisor, group, topic, timeout=timeout)
         except TimeoutError:
             if not self._supervisor.is_up:
                 raise TimeoutError(f"after {timeout:g} s {BrokerDownError()}") from None
-            reason = self._ask(self._supervisor.call, contents.why_not_consumed, group, topic)
+            reason = self._call(self._supervisor.call, contents.why_not_consumed, group, topic)
             where = f"topic {topic}, group {group}, after {timeout:g} s"
-            raise TimeoutError(f"{reason}: {where}{stood_still()}") from None
+            raise TimeoutError(f"{reason}: {where}{blocked_loop_hint()}") from None
 
     def leader_id(self, topic: str, partition: int = 0) -> int | None:
         """Return the ID of a partition's leader according to this broker's metadata, or None if it has none."""
@@ -305,12 +307,12 @@ class Broker:
         """Create a topic. `config` holds topic settings by their Kafka names. Kafka's errors are raised as `ApiError`."""
         __tracebackhide__ = True
         check_type(int, partitions=partitions)
-        self._ask(self._supervisor.call, contents.create_topic, name, partitions, settings_as_text(config))
+        self._call(self._supervisor.call, contents.create_topic, name, partitions, stringify_settings(config))
 
     def delete_topic(self, name: str) -> None:
         """Delete a topic and its records. Kafka's errors are raised as `ApiError`."""
         __tracebackhide__ = True
-        self._ask(self._supervisor.call, contents.delete_topic, name)
+        self._call(self._supervisor.call, contents.delete_topic, name)
 
     def produce(
         self,
@@ -338,7 +340,7 @@ class Broker:
         check_type(int, partition=partition, timestamp_ms=timestamp_ms)
         record = contents.as_bytes(key), contents.as_headers(headers), partition, timestamp_ms
         data = [*map(contents.as_bytes, values)]
-        offset: int = self._ask(self._supervisor.call, contents.produce, topic, data, *record)
+        offset: int = self._call(self._supervisor.call, contents.produce, topic, data, *record)
         return offset
 
     def clear(self) -> None:
@@ -350,11 +352,11 @@ class Broker:
         """
         self.faults.clear()
         if self._registry is not None:
-            self._registry.forget()
-        self._ask(self._supervisor.start)  # A test may have left it down.
+            self._registry.reset()
+        self._call(self._supervisor.start)  # A test may have left it down.
         topics = self.topics
-        self._ask(self._supervisor.call, contents.clear, self._initial_configs)
-        self._stale_clients.ended(topics)
+        self._call(self._supervisor.call, contents.clear, self._initial_configs)
+        self._stale_clients.on_clear(topics)
         self.clock.reset()
         self.requests.clear()
 
@@ -377,7 +379,7 @@ class Broker:
         registry, self._registry = self._registry, None
         if registry is not None:
             registry.close()
-        self._loop.end(self._supervisor.stop)
+        self._loop.stop(self._supervisor.stop)
 
     def wait(self) -> None:
         """Block until the broker has stopped."""
@@ -399,7 +401,7 @@ class Broker:
     ) -> None:
         self.stop()
 
-    def _ask(
+    def _call(
         self, work: Callable[..., Coroutine[Any, Any, T]], *arguments: Any, timeout: float | None = None
     ) -> T:
         __tracebackhide__ = True

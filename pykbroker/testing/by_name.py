@@ -13,10 +13,10 @@ from dataclasses import asdict
 from inspect import Parameter, getdoc, signature
 from typing import TYPE_CHECKING, Any
 
+from pykbroker.testing.broker_faults import BROKER_FAULTS, FORMER_BROKER_FAULTS
 from pykbroker.testing.faults import ActiveFault, Fault, Faults
-from pykbroker.testing.incidents import FORMER_BROKER_FAULTS, INCIDENTS
-from pykbroker.testing.kinds import FORMER_REQUEST_FAULTS, KINDS
-from pykbroker.text.words import yes_or_no
+from pykbroker.testing.kinds import FORMER_REQUEST_FAULTS, REQUEST_FAULTS
+from pykbroker.text.words import parse_bool
 
 if TYPE_CHECKING:
     from pykbroker.testing.kinds import RequestSelector
@@ -40,20 +40,22 @@ def add(faults: Faults, kind: str, given: Mapping[str, Any]) -> ActiveFault | No
 
     `given` holds the arguments of both calls, and numbers may be strings. A ValueError says which argument is wrong.
     """
-    if method := INCIDENTS.get(kind) or FORMER_BROKER_FAULTS.get(kind):
-        return method(faults, **checked(kind, given, parameters(method)))  # type: ignore[no-any-return]
-    method = KINDS.get(kind) or FORMER_REQUEST_FAULTS.get(kind)
+    if method := BROKER_FAULTS.get(kind) or FORMER_BROKER_FAULTS.get(kind):
+        return method(faults, **check_arguments(kind, given, parameters(method)))  # type: ignore[no-any-return]
+    method = REQUEST_FAULTS.get(kind) or FORMER_REQUEST_FAULTS.get(kind)
     if method is None:
-        raise ValueError(f"{kind!r} is not a kind of fault; the kinds are {', '.join([*KINDS, *INCIDENTS])}")
+        raise ValueError(
+            f"{kind!r} is not a kind of fault; the kinds are {', '.join([*REQUEST_FAULTS, *BROKER_FAULTS])}"
+        )
     details = parameters(method)
-    values = checked(kind, given, SELECTOR_PARAMETERS | details)
+    values = check_arguments(kind, given, SELECTOR_PARAMETERS | details)
     on: RequestSelector = faults.on(
         **{name: value for name, value in values.items() if name in SELECTOR_PARAMETERS}
     )
     return method(on, **{name: value for name, value in values.items() if name in details})  # type: ignore[no-any-return]
 
 
-def checked(kind: str, given: Mapping[str, Any], known: Mapping[str, Parameter]) -> dict[str, Any]:
+def check_arguments(kind: str, given: Mapping[str, Any], known: Mapping[str, Parameter]) -> dict[str, Any]:
     """Check `given` against the `known` parameters, and convert each value to its parameter's type."""
     missing = [name for name, each in known.items() if each.default is Parameter.empty and name not in given]
     if missing:
@@ -75,7 +77,7 @@ def convert(name: str, value: Any, parameter: Parameter) -> Any:
     elif type_name in ("bool", "Mapping[str, object]"):
         if type_name == "bool" and isinstance(value, str):
             with suppress(ValueError):
-                return yes_or_no(value)
+                return parse_bool(value)
         if isinstance(value, bool if type_name == "bool" else Mapping):
             return value
     elif type(value) is int and abs(value) <= MAX_JSON_INTEGER:
@@ -91,7 +93,7 @@ def convert(name: str, value: Any, parameter: Parameter) -> Any:
     raise ValueError(f"{name} must be {kinds.get(type_name, 'a JSON object')}, not {str(value)[:100]!r}")
 
 
-def described(fault: ActiveFault) -> dict[str, Any]:
+def describe_fault(fault: ActiveFault) -> dict[str, Any]:
     """Return a fault's ID, kind and arguments as JSON, and the hit count of a request fault."""
     result = {"id": fault.id, "kind": fault.kind} | dict(fault.details)
     if isinstance(fault, Fault):
@@ -125,4 +127,4 @@ def _argument(parameter: Parameter) -> str:
 
 
 if __name__ == "__main__":
-    print(fault_table(KINDS | INCIDENTS))
+    print(fault_table(REQUEST_FAULTS | BROKER_FAULTS))

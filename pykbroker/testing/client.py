@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any
 
 import trio
 
-from pykbroker.api.served_versions import APIS
-from wire.client_side import ClientSide
+from pykbroker.api.api_table import APIS
+from wire.client_protocol import ClientProtocol
 
 if TYPE_CHECKING:
     from pykbroker.machine.network import Network
@@ -34,7 +34,7 @@ class Client(trio.abc.AsyncResource):
 
     def __init__(self, stream: trio.abc.Stream, client_id: str = "test") -> None:
         self._stream = stream
-        self._side = ClientSide(client_id, MAX_FRAME_BYTES)
+        self._side = ClientProtocol(client_id, MAX_FRAME_BYTES)
 
     @classmethod
     async def connect(cls, network: Network, host: str, port: int, client_id: str = "test") -> Client:
@@ -54,7 +54,7 @@ class Client(trio.abc.AsyncResource):
         """Return the response to the oldest outstanding request from `send`."""
         _, response = messages(api)
         data: bytes | bytearray = b""  # An earlier read may already contain this response.
-        while (decoded := self._side.hear(data, response, version)) is None:
+        while (decoded := self._side.receive_response(data, response, version)) is None:
             data = await self._stream.receive_some()
             if not data:
                 raise trio.BrokenResourceError("the broker has closed the connection")
@@ -63,7 +63,7 @@ class Client(trio.abc.AsyncResource):
     async def send(self, api: str, version: int, **fields: Any) -> None:
         """Send a request without waiting for its response. Produce with acks=0 has none."""
         request, _ = messages(api)
-        await self._stream.send_all(self._side.ask(request, version, request(**fields)))
+        await self._stream.send_all(self._side.encode_request(request, version, request(**fields)))
 
     # The former names.
     ask = request

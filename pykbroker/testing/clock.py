@@ -46,7 +46,7 @@ class JumpingClock(trio.abc.Clock):
 
     def __init__(self) -> None:
         self._now = 0.0
-        self.at_rest: Callable[[], object] = int
+        self.on_idle: Callable[[], object] = int
 
     def start_clock(self) -> None:
         pass
@@ -56,7 +56,7 @@ class JumpingClock(trio.abc.Clock):
 
     def deadline_to_sleep_time(self, deadline: float) -> float:
         """Jump to the deadline. Trio calls this when no task can run."""
-        self.at_rest()
+        self.on_idle()
         if self._now < deadline < math.inf:
             runner = GLOBAL_RUN_CONTEXT.runner
             if runner.waiting_for_idle or runner.entry_queue.size():  # These must run before the jump.

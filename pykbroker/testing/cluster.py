@@ -16,14 +16,14 @@ from pykbroker.machine.network import SocketNetwork
 from pykbroker.machine.world import World
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.broker_stores import open_database, serve_znodes
-from pykbroker.testing.broker import HOST, IN_MEMORY, PATIENCE_S, Broker
+from pykbroker.testing.arguments import check_type
+from pykbroker.testing.broker import DEFAULT_TIMEOUT_S, HOST, IN_MEMORY, Broker
 from pykbroker.testing.clock import VirtualClock
 from pykbroker.testing.contents import existing_names
 from pykbroker.testing.disk import MemoryDisk
 from pykbroker.testing.faults import ActiveFault
-from pykbroker.testing.given import check_type
-from pykbroker.testing.logins import client_settings, protection
-from pykbroker.testing.loop import Loop
+from pykbroker.testing.loop import LoopThread
+from pykbroker.testing.security import client_settings, make_security
 from pykbroker.testing.threads import InlineThreads
 from zk.operations import CloseSession
 
@@ -39,7 +39,7 @@ class MemoryZooKeeper:
         self._scope = trio.CancelScope()
         self._database = open_database(IN_MEMORY.store_dir, self._world, "background")
         self.address = ""
-        self._loop = Loop(self._serve, clock)
+        self._loop = LoopThread(self._serve, clock)
 
     async def _serve(self, ready: Callable[[], None]) -> None:
         port = self._world.network.listen(HOST, 0)
@@ -60,7 +60,7 @@ class MemoryZooKeeper:
             self._database.submit(CloseSession(), registration.ephemeral_owner)
 
     def stop(self) -> None:
-        self._loop.end(self._scope.cancel)
+        self._loop.stop(self._scope.cancel)
 
 
 def inter_broker_settings(protocol: str) -> dict[str, str]:
@@ -106,7 +106,7 @@ class Cluster:
             "offsets.topic.replication.factor": replicas,
             "transaction.state.log.replication.factor": replicas,
         }
-        self._security = protection(sasl, tls, users)
+        self._security = make_security(sasl, tls, users)
         if self._security.protocol != "PLAINTEXT":
             shared |= inter_broker_settings(self._security.protocol)
         self.brokers: list[Broker] = []
@@ -129,7 +129,7 @@ class Cluster:
         """Return the settings that a client needs to connect. See `Broker.client_settings`."""
         return client_settings(self.bootstrap_servers, self._security, library, user)
 
-    def leader(self, topic: str, partition: int = 0, timeout: float = PATIENCE_S) -> Broker:
+    def leader(self, topic: str, partition: int = 0, timeout: float = DEFAULT_TIMEOUT_S) -> Broker:
         """Wait until a running broker leads the partition, and return that broker, or raise TimeoutError."""
         __tracebackhide__ = True
         for _ in range(round(timeout / POLL_INTERVAL_S)):

@@ -17,7 +17,7 @@ import trio
 from pykbroker.core.cluster.image import DEFAULT_ENTITY
 from pykbroker.core.cluster.topics import TRANSACTION_STATE_TOPIC, is_internal
 from pykbroker.core.cluster.znodes import desanitize
-from pykbroker.core.controller.config_rules import Alteration, Resource
+from pykbroker.core.controller.config_rules import ConfigAlteration, ConfigResourceType
 from pykbroker.core.controller.topic_creation_rules import NewTopic
 from pykbroker.errors import ApiError
 from pykbroker.log.validate import AppendOrigin
@@ -39,9 +39,9 @@ if TYPE_CHECKING:
     AnyGroup = GroupDescription | ConsumerGroupDescription | ShareGroupDescription | StreamsGroupDescription
 
 READ_BYTES = 1024 * 1024
-LOOK_AGAIN_S = 0.002
+POLL_INTERVAL_S = 0.002
 MAX_HINT_NAMES = 10
-VISIT_MS = 60_000  # For members and producers that faults create.
+TEMPORARY_CLIENT_TIMEOUT_MS = 60_000  # For members and producers that faults create.
 
 Data = str | bytes | None  # Strings are encoded as UTF-8.
 Headers = Mapping[str, Data] | Iterable[tuple[str, Data]]
@@ -132,7 +132,7 @@ async def groups(server: Server) -> dict[str, Group]:
     result = {}
     for listed in await server.groups.submit_to_all(ListGroups()):
         for name in sorted(group.group_id for group in listed):
-            described = await described_group(server, name)
+            described = await describe_group(server, name)
             if described is not None:
                 if isinstance(described, ShareGroupDescription):
                     offsets = {
@@ -147,7 +147,7 @@ async def groups(server: Server) -> dict[str, Group]:
     return result
 
 
-async def described_group(server: Server, name: str) -> AnyGroup | None:
+async def describe_group(server: Server, name: str) -> AnyGroup | None:
     """Describe a group of any type, or return None if it does not exist."""
     from pykbroker.core.groups.commands import DescribeGroup
     from pykbroker.core.groups.consumer.commands import DescribeConsumerGroup
@@ -165,25 +165,27 @@ async def described_group(server: Server, name: str) -> AnyGroup | None:
 
 async def share_progress(server: Server, name: str) -> dict[tuple[str, int], ShareProgress]:
     """Return a share group's progress in each partition that it has begun to read."""
-    from pykbroker.core.groups.share.commands import SharedPartitions
-    from pykbroker.core.share_state.commands import Summarize
+    from pykbroker.core.groups.share.commands import ListInitializedPartitions
+    from pykbroker.core.share_state.commands import ReadSummary
     from pykbroker.core.share_state.records import ShareKey
 
     names = server.metadata.image.topic_names
     keys = [
         ShareKey(name, topic_id, index)
-        for topic_id, partitions in (await server.groups.submit(name, SharedPartitions(name))).items()
+        for topic_id, partitions in (
+            await server.groups.submit(name, ListInitializedPartitions(name))
+        ).items()
         for index in partitions
         if topic_id in names
     ]
     result = {}
-    summaries = await server.sharing.states.ask([Summarize(key) for key in keys])
+    summaries = await server.sharing.persister.submit_all([ReadSummary(key) for key in keys])
     for key, persisted in zip(keys, summaries, strict=True):
-        in_memory = server.sharing.leader.opened(key)  # It is more recent than the persisted state.
+        in_memory = server.sharing.manager.get_loaded(key)  # It is more recent than the persisted state.
         progress = (
-            ShareProgress(persisted.start_offset, persisted.done)
+            ShareProgress(persisted.start_offset, persisted.complete_count)
             if in_memory is None
-            else ShareProgress(in_memory.start, in_memory.done)
+            else ShareProgress(in_memory.start, in_memory.complete_count)
         )
         if progress.start >= 0:
             result[names[key.topic_id], key.partition] = progress
@@ -283,7 +285,7 @@ async def wait_records(
                 result = await supervisor.call(records, topic, uncommitted)
                 if len(result) >= count:
                     return result
-        await trio.sleep(LOOK_AGAIN_S)
+        await trio.sleep(POLL_INTERVAL_S)
 
 
 async def wait_consumed(supervisor: Supervisor, group: str, topic: str) -> None:
@@ -292,7 +294,7 @@ async def wait_consumed(supervisor: Supervisor, group: str, topic: str) -> None:
         with suppress(BrokerDownError):
             if await supervisor.call(lag, group, topic) == 0:
                 return
-        await trio.sleep(LOOK_AGAIN_S)
+        await trio.sleep(POLL_INTERVAL_S)
 
 
 async def why_not_consumed(server: Server, group: str, topic: str) -> str:
@@ -360,11 +362,11 @@ async def clear(server: Server, initial_configs: Mapping[str, Mapping[str, str]]
                     entity, partial(initial_config, initial_configs, entity)
                 )
     if server.authorizer is not None and len(server.authorizer.acls):
-        from pykbroker.core.security.acls import Filter
+        from pykbroker.core.security.acls import AclFilter
 
-        await server.authorizer.delete([Filter()], server.authorizer.concerned([Filter()]))
-    if server.first_topics:
-        await server.controller.topic_auto_creation.create_anywhere(server.first_topics)
+        await server.authorizer.delete([AclFilter()], server.authorizer.deletion_candidates([AclFilter()]))
+    if server.startup_topics:
+        await server.controller.topic_auto_creation.create_via_controller(server.startup_topics)
 
 
 def initial_config(
@@ -385,10 +387,12 @@ async def abort_transactions(server: Server) -> None:
 
 async def fence_producer(server: Server, transactional_id: str) -> None:
     """Fence a producer as a new one with the same transactional ID would."""
-    from pykbroker.core.transactions.commands import Begin
+    from pykbroker.core.transactions.commands import InitProducerId
 
     while True:
-        result = await server.transactions.submit(transactional_id, Begin(transactional_id, VISIT_MS))
+        result = await server.transactions.submit(
+            transactional_id, InitProducerId(transactional_id, TEMPORARY_CLIENT_TIMEOUT_MS)
+        )
         if result.error is ErrorCode.NONE:
             return
         if not result.error.retriable:
@@ -399,10 +403,16 @@ async def fence_producer(server: Server, transactional_id: str) -> None:
 async def delete_dynamic_configs(server: Server) -> None:
     """Delete the dynamic settings of brokers, groups and client metrics."""
 
-    kinds = {"brokers": Resource.BROKER, "groups": Resource.GROUP, "client-metrics": Resource.CLIENT_METRICS}
+    kinds = {
+        "brokers": ConfigResourceType.BROKER,
+        "groups": ConfigResourceType.GROUP,
+        "client-metrics": ConfigResourceType.CLIENT_METRICS,
+    }
     result = [entity.partition("/") for entity in server.metadata.image.configs]
     changes = [
-        Alteration(kinds[kind], "" if name == DEFAULT_ENTITY else desanitize(name), (), incremental=False)
+        ConfigAlteration(
+            kinds[kind], "" if name == DEFAULT_ENTITY else desanitize(name), (), incremental=False
+        )
         for kind, _, name in result
         if kind in kinds
     ]

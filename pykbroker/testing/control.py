@@ -15,13 +15,13 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 import trio
 
 from pykbroker.errors import ApiError, ExitCode, StartError
-from pykbroker.machine.open_port import OpenPort
-from pykbroker.machine.web_server import HttpRefusal, WebHandler, WebServer
+from pykbroker.machine.lazy_port import LazyPort
+from pykbroker.machine.web_server import HttpError, WebHandler, WebServer
 from pykbroker.program_log import get_logger
-from pykbroker.server.net.binding import why_not
+from pykbroker.server.net.binding import explain_bind_error
 from pykbroker.testing.broker import HOST, Broker
-from pykbroker.testing.further_brokers import FurtherBrokers
-from pykbroker.testing.routes import ROUTES, ROUTES_OF_BROKERS, WITH_NAME, ControlRequest
+from pykbroker.testing.broker_pool import BrokerPool
+from pykbroker.testing.routes import POOL_ROUTES, ROUTES, ROUTES_WITH_ID, ControlRequest
 from pykbroker.text.addresses import is_loopback
 from wire.schema import WireStruct
 
@@ -44,16 +44,18 @@ class ControlPort:
     """
 
     def __init__(self, broker: Broker, port: int = 0, host: str = HOST) -> None:
-        self.pool = self.further = FurtherBrokers()  # `further` is the former name.
+        self.pool = self.further = BrokerPool()  # `further` is the former name.
         try:
-            self._port = OpenPort(
+            self._port = LazyPort(
                 host,
                 port,
-                lambda port: ControlServer(broker, self.pool, port).answer_all(),
+                lambda port: ControlServer(broker, self.pool, port).serve(),
                 "pykbroker control",
             )
         except OSError as error:
-            raise StartError(f"--control {port}: {why_not(error, port)}", ExitCode.UNAVAILABLE) from error
+            raise StartError(
+                f"--control {port}: {explain_bind_error(error, port)}", ExitCode.UNAVAILABLE
+            ) from error
         self.port = self._port.number
         self.url = self._port.url
         if not is_loopback(self._port.host) and any(
@@ -86,7 +88,7 @@ Control = ControlPort  # The former name.
 class ControlServer(WebServer):
     """`hosts` holds the accepted values of the Host header, or is None to accept any."""
 
-    def __init__(self, broker: Broker, pool: FurtherBrokers, port: OpenPort) -> None:
+    def __init__(self, broker: Broker, pool: BrokerPool, port: LazyPort) -> None:
         self.broker = broker
         self.pool = pool
         self.number = port.number
@@ -100,7 +102,7 @@ class Handler(WebHandler):
     def do_GET(self) -> None:
         try:
             status, result = 200, self._dispatch()
-        except HttpRefusal as error:
+        except HttpError as error:
             status, result = error.status, {"error": str(error)}
         except ApiError as error:
             status, result = 409, {"error": str(error)}
@@ -125,7 +127,7 @@ class Handler(WebHandler):
         hosts = self.server.hosts
         is_known = hosts is None or self.headers.get("Host") in hosts
         if not is_known or "Origin" in self.headers:
-            raise HttpRefusal(
+            raise HttpError(
                 403,
                 f"requests from web pages or for another Host are rejected; use {HOST}:{self.server.number}",
             )
@@ -140,22 +142,20 @@ class Handler(WebHandler):
         path, rest = f"{self.command} /{segments[0]}", segments[1:]
         if path == "POST /clock" and rest == ["advance"]:
             path, rest = "POST /clock/advance", []
-        if len(rest) > (path in WITH_NAME) or not (path in ROUTES or path in ROUTES_OF_BROKERS):
-            known = ", ".join([*ROUTES, *ROUTES_OF_BROKERS])
-            raise HttpRefusal(
-                404, f"there is no route {self.command} {url.path[:100]}; the routes are {known}"
-            )
+        if len(rest) > (path in ROUTES_WITH_ID) or not (path in ROUTES or path in POOL_ROUTES):
+            known = ", ".join([*ROUTES, *POOL_ROUTES])
+            raise HttpError(404, f"there is no route {self.command} {url.path[:100]}; the routes are {known}")
         host = self.headers.get("Host", f"{HOST}:{self.server.number}")
         request = ControlRequest(host, tuple(rest), dict(parse_qsl(url.query)), body)
-        if path in ROUTES_OF_BROKERS:
-            return ROUTES_OF_BROKERS[path](self.server.pool, request)
+        if path in POOL_ROUTES:
+            return POOL_ROUTES[path](self.server.pool, request)
         return ROUTES[path](broker, request)
 
-    def plain(self, value: Any) -> Any:
-        return plain(value)
+    def json_default(self, value: Any) -> Any:
+        return json_default(value)
 
 
-def plain(value: Any) -> Any:
+def json_default(value: Any) -> Any:
     """Convert protocol structs to objects, records to their length, and other bytes to hexadecimal."""
     if isinstance(value, WireStruct):
         return {name: getattr(value, name) for name in value._group.slots if name != "unknown_tags"}

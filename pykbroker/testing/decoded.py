@@ -6,13 +6,13 @@ import ssl
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from pykbroker.registry.values.client import RegistryClient
 from pykbroker.registry.values.serde import deserialize
-from pykbroker.registry.values.source import SchemaSource
-from pykbroker.testing.logins import certificates
+from pykbroker.testing.security import certificates
 
 if TYPE_CHECKING:
     from pykbroker.testing.contents import StoredRecord
-    from pykbroker.testing.logins import Protection
+    from pykbroker.testing.security import Security
     from wire.records.record import Header
 
 
@@ -31,11 +31,11 @@ class DecodedRecord(NamedTuple):
     headers: tuple[Header, ...]
 
 
-def decoded_records(records: Iterable[StoredRecord], url: str, security: Protection) -> list[DecodedRecord]:
+def decoded_records(records: Iterable[StoredRecord], url: str, security: Security) -> list[DecodedRecord]:
     """Decode records with the schema registry at `url`. A ValueError names the record that cannot be decoded."""
     __tracebackhide__ = True
     trust = ssl.create_default_context(cafile=certificates().ca) if security.tls else None
-    source = SchemaSource(url, trust)
+    source = RegistryClient(url, trust)
     decoded = []
     for record in records:
         parts = {}

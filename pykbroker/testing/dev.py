@@ -10,17 +10,17 @@ from contextlib import ExitStack
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.config.broker import BrokerConfig, base_setting
-from pykbroker.config.kraft_quorum import SERVERS, VOTERS, place_of
-from pykbroker.config.loading import listeners_of, load
+from pykbroker.config.kraft_quorum import SERVERS, VOTERS, plan_quorum_role
+from pykbroker.config.loading import broker_listeners, load
 from pykbroker.errors import ConfigError
-from pykbroker.machine.announcing import say, tell_ready
-from pykbroker.machine.this_process import awaited_end, raise_open_files_limit
+from pykbroker.machine.announcing import print_status, report_ready
+from pykbroker.machine.this_process import exit_code_queue, raise_open_files_limit
 from pykbroker.program_log import get_logger
 from pykbroker.testing.broker import HOST, Broker
-from pykbroker.text.addresses import address_of
+from pykbroker.text.addresses import parse_host_port
 
 if TYPE_CHECKING:
-    from pykbroker.testing.further_brokers import FurtherBrokers
+    from pykbroker.testing.broker_pool import BrokerPool
 
 logger = get_logger(__name__)
 
@@ -76,27 +76,27 @@ def settings_of(plan: DevPlan) -> dict[str, str]:
         from pykbroker.registry.settings import reject_security_variables
 
         reject_security_variables(environ, "pykbroker dev")
-        if listeners_of(BrokerConfig(settings))[0].protocol != "PLAINTEXT":
+        if broker_listeners(BrokerConfig(settings))[0].protocol != "PLAINTEXT":
             fix = "--schema-registry needs the first listener to be PLAINTEXT; reorder them, or use `pykbroker serve`"
             raise ConfigError("listeners", settings["listeners"], fix)
     if (
         plan.port is not None and "listeners" in settings
     ):  # the listeners keep their names, and so their security
-        first, *others = listeners_of(BrokerConfig(settings))
+        first, *others = broker_listeners(BrokerConfig(settings))
         settings["listeners"] = ",".join(map(str, [first._replace(host=HOST, port=plan.port), *others]))
     return settings
 
 
 def _reject_multi_node_quorum(config: BrokerConfig) -> None:
     """Each node would otherwise report that it is ready, as a cluster of its own. Raises: ConfigError."""
-    place = place_of(config)
+    place = plan_quorum_role(config)
     name = next((each for each in (VOTERS, SERVERS) if config.listing(each)), VOTERS)
     if place is not None and ("zookeeper.connect" in place.settings or len(config.listing(name)) > 1):
         fix = "this command cannot join other nodes; `pykbroker serve` makes one cluster of these nodes"
         raise ConfigError(name, config.value(name), fix)
 
 
-def run(plan: DevPlan, open_console: Callable[[Broker, FurtherBrokers | None], str]) -> int:
+def run(plan: DevPlan, open_console: Callable[[Broker, BrokerPool | None], str]) -> int:
     """Serve until SIGTERM, Ctrl-C or SIGHUP, and return the exit code.
 
     open_console: starts the web console for the broker and for those started at the control port, and returns its URL.
@@ -105,18 +105,18 @@ def run(plan: DevPlan, open_console: Callable[[Broker, FurtherBrokers | None], s
     """
     raise_open_files_limit()
     settings = settings_of(plan)
-    with awaited_end() as exit_codes, ExitStack() as stack:
+    with exit_code_queue() as exit_codes, ExitStack() as stack:
         port = DEFAULT_PORT if plan.port is None else plan.port
         broker = stack.enter_context(Broker(settings, port=port, data_dir=plan.data_dir))
         pool, endpoints = None, ""
         if plan.schema_registry is not None:
-            host, port = address_of(plan.schema_registry, host=HOST)
+            host, port = parse_host_port(plan.schema_registry, host=HOST)
             broker.open_schema_registry(port, host or HOST)
             endpoints = f"; schema registry at {broker.schema_registry_url}"
         if plan.control is not None:
             from pykbroker.testing.control import ControlPort  # the HTTP server is slow to import
 
-            host, port = address_of(plan.control, host=HOST)
+            host, port = parse_host_port(plan.control, host=HOST)
             control = stack.enter_context(ControlPort(broker, port, host))
             pool = control.pool
             endpoints += f"; faults, requests and time at {control.url}"
@@ -127,8 +127,8 @@ def run(plan: DevPlan, open_console: Callable[[Broker, FurtherBrokers | None], s
         line += f"; console in the browser at {open_console(broker, pool)}{endpoints}"
         gc.freeze()
         gc.enable()
-        say(line)
-        tell_ready(plan.ready_fd, broker.bootstrap_servers)
+        print_status(line)
+        report_ready(plan.ready_fd, broker.bootstrap_servers)
 
         def exit_when_broker_ends() -> None:
             broker.wait()

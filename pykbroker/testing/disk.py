@@ -18,12 +18,12 @@ from collections.abc import Callable, Mapping, Sequence
 from copy import copy, deepcopy
 from itertools import count
 
-from pykbroker.machine.files import Buffer, readable, replace_whole
+from pykbroker.machine.files import Buffer, printable_path, replace_atomically
 from pykbroker.testing.clock import START_MS
 
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
 UNLIMITED_BYTES = 1 << 50  # The size that a disk without a capacity reports.
-REMEMBERED = 1_000  # Per file.
+MAX_UNDO_ENTRIES = 1_000  # Per file.
 
 
 def failure(number: int, path: str | None = None) -> OSError:
@@ -44,7 +44,7 @@ class Inode:
         self.number = number
         self.data = bytearray(data)
         self.modified_ms = modified_ms
-        self.unsynced: deque[tuple[int, bytes, int]] = deque(maxlen=REMEMBERED)
+        self.unsynced: deque[tuple[int, bytes, int]] = deque(maxlen=MAX_UNDO_ENTRIES)
 
     def __deepcopy__(self, memo: dict[int, object]) -> Inode:
         duplicate = Inode(bytes(self.data), self.modified_ms, self.number)
@@ -299,7 +299,7 @@ class MemoryDisk:
         if not self.exists(path):
             raise failure(errno.ENOENT, path)
         if path in self._names.entries:
-            return readable(path) + "'" * self.copies
+            return printable_path(path) + "'" * self.copies
         # A fixed length keeps torn writes independent of how many files this process has created before.
         return f"{self.inode(path).number:012d}"
 
@@ -356,7 +356,7 @@ class MemoryDisk:
             change(self._synced, *arguments)
 
     def atomic_write(self, path: str, data: bytes, *, durable: bool = True) -> None:
-        replace_whole(self, path, data, durable)
+        replace_atomically(self, path, data, durable)
 
     def lock(self, path: str) -> MemoryLock | None:
         if path in self.locks:
@@ -405,7 +405,7 @@ class MemoryFile:
         inode.truncate(size)
         inode.modified_ms = self._disk.now_ms()
 
-    def make_room(self, size: int) -> None:
+    def preallocate(self, size: int) -> None:
         """Do nothing: in memory, extending a file early gains nothing."""
 
     def reserve(self, size: int) -> None:

@@ -25,7 +25,7 @@ T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
 
 
-class Trouble:
+class DiskFaults:
     """The active faults of a disk.
 
     Attributes:
@@ -43,7 +43,7 @@ class Trouble:
 class SlowThreads(InlineThreads):
     """Runs blocking work inline, after the injected disk latency."""
 
-    def __init__(self, faults: Trouble) -> None:
+    def __init__(self, faults: DiskFaults) -> None:
         super().__init__()
         self._faults = faults
 
@@ -62,7 +62,7 @@ class SlowThreads(InlineThreads):
 class FailingFiles:
     """The `Files` of one run of a broker. Faults apply under `log_dirs`, and writes are discarded once `is_dead` is set."""
 
-    def __init__(self, files: Files, faults: Trouble, log_dirs: Sequence[str]) -> None:
+    def __init__(self, files: Files, faults: DiskFaults, log_dirs: Sequence[str]) -> None:
         self._files = files
         self._faults = faults
         self._log_dirs = tuple(log_dirs)
@@ -162,9 +162,9 @@ class FailingFile:
         if not self._files.is_dead:
             self._file.truncate(size)
 
-    def make_room(self, size: int) -> None:
+    def preallocate(self, size: int) -> None:
         if not self._files.is_dead:
-            self._file.make_room(size)
+            self._file.preallocate(size)
 
     def reserve(self, size: int) -> None:
         if self._files.check_write(self._path):

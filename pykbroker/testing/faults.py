@@ -18,15 +18,15 @@ from typing import Any, Self
 
 import trio
 
-from pykbroker.api.bound_apis import Bound
+from pykbroker.api.bound_apis import BoundApi
 from pykbroker.api.context import Context
-from pykbroker.api.error_codes import told_error
+from pykbroker.api.error_codes import client_error
 from pykbroker.errors import ApiError
-from pykbroker.testing.actions import Action, FaultHit, GoOn
-from pykbroker.testing.given import check_type
-from pykbroker.testing.incidents import Incidents
+from pykbroker.testing.actions import Action, CallNext, FaultHit
+from pykbroker.testing.arguments import check_type
+from pykbroker.testing.broker_faults import BrokerFaults
 from pykbroker.testing.kinds import RequestSelector
-from pykbroker.testing.requests import ONLOOKER, Request, Requests, size_of, which
+from pykbroker.testing.requests import OBSERVER_CLIENT_ID, Request, Requests, estimate_size, make_filter
 from wire.contents import errors_in
 
 
@@ -114,7 +114,7 @@ class Fault(ActiveFault):
 
     takes = matches  # The former name.
 
-    async def act(self, ctx: Context, bound: Bound, call_next: GoOn, request: Any) -> Any:
+    async def act(self, ctx: Context, bound: BoundApi, call_next: CallNext, request: Any) -> Any:
         """Handle a request under this fault.
 
         :meta private:
@@ -141,7 +141,7 @@ class Fault(ActiveFault):
                 self._waiting.pop()()
 
 
-class Faults(Incidents):
+class Faults(BrokerFaults):
     """The fault injector of one broker: `broker.faults`.
 
     Faults that last return an `ActiveFault`. The others return None when they have taken effect. If several faults
@@ -187,7 +187,7 @@ class Faults(Incidents):
             raise ValueError("nth and times must be at least 1, and probability must be between 0 and 1")
         if times is None and nth > 1:
             times = 1
-        request_filter = which(
+        request_filter = make_filter(
             api,
             topic=topic,
             partition=partition,
@@ -233,7 +233,7 @@ class Faults(Incidents):
 
     # The remaining methods run in the broker's thread.
 
-    def wrap_handler(self, bound: Bound) -> Callable[[Context, Any], Any]:
+    def wrap_handler(self, bound: BoundApi) -> Callable[[Context, Any], Any]:
         """Return the API's handler, wrapped so that it records requests and applies faults.
 
         :meta private:
@@ -241,13 +241,13 @@ class Faults(Incidents):
         handle, name = bound.handle, bound.api.name
 
         def handle_with_faults(ctx: Context, request: Any) -> Any:
-            if ctx.client_id == ONLOOKER:
+            if ctx.client_id == OBSERVER_CLIENT_ID:
                 return handle(ctx, request)
             recorded = self._record(name, ctx, request)
             matching = [fault for fault in self._request_faults if fault.matches(recorded)]
             if matching:
                 recorded.faults = tuple(fault.kind for fault in matching)
-                call_next: GoOn = partial(done, handle, bound, ctx)
+                call_next: CallNext = partial(call_handler, handle, bound, ctx)
                 for fault in reversed(matching):
                     call_next = partial(fault.act, ctx, bound, call_next)
                 return record_errors(recorded, call_next(request))
@@ -267,7 +267,7 @@ class Faults(Incidents):
     def _record(self, name: str, ctx: Context, body: Any) -> Request:
         broker, peer = ctx.broker, ctx.connection.peer
         names = broker.metadata.image.topic_names
-        size = size_of(body, ctx.is_long)
+        size = estimate_size(body, ctx.is_large)
         recorded = Request(name, ctx.version, ctx.client_id, peer, broker.clock.now_ms(), body, names, size)
         self._requests.add(recorded)
         return recorded
@@ -288,7 +288,7 @@ def recording_api_error(recorded: Request) -> Iterator[None]:
     try:
         yield
     except ApiError as error:
-        recorded.errors = (told_error(recorded.api, recorded.version, error).code.name,)
+        recorded.errors = (client_error(recorded.api, recorded.version, error).code.name,)
         raise
 
 
@@ -296,7 +296,7 @@ def unique(names: Iterable[str]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(names))
 
 
-async def done(handle: Callable[..., Any], bound: Bound, ctx: Context, request: Any) -> Any:
+async def call_handler(handle: Callable[..., Any], bound: BoundApi, ctx: Context, request: Any) -> Any:
     """Call a handler and return its response, awaiting it if necessary."""
     response = handle(ctx, request)
     return response if response is None or response.__class__ is bound.cls else await response

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, cast
 
 from pykbroker.testing import actions
 from pykbroker.testing.actions import Action
-from pykbroker.testing.given import check_type
+from pykbroker.testing.arguments import check_type
 from pykbroker.testing.requests import Filter
 from wire.errors import ErrorCode
 
@@ -21,7 +21,7 @@ M = TypeVar("M", bound=Callable[..., Any])
 
 MAX_AMOUNT = 2**31 - 1
 
-KINDS: dict[str, Callable[..., Any]] = {}
+REQUEST_FAULTS: dict[str, Callable[..., Any]] = {}
 """The methods of `RequestSelector` that add a fault, by name."""
 FORMER_REQUEST_FAULTS: dict[str, Callable[..., Any]] = {}
 
@@ -30,7 +30,7 @@ def request_fault(
     make: Callable[Concatenate[RequestSelector, P], Action],
 ) -> Callable[Concatenate[RequestSelector, P], Fault]:
     """Turn a method that returns an action into one that adds a fault with that action."""
-    KINDS[make.__name__] = method = adding_fault(make.__name__, make)
+    REQUEST_FAULTS[make.__name__] = method = adding_fault(make.__name__, make)
     return method
 
 
@@ -64,7 +64,7 @@ def parse_error_code(error: str) -> ErrorCode:
     return code
 
 
-def amount(name: str, value: float) -> float:
+def check_amount(name: str, value: float) -> float:
     """Return `value` if it is a valid duration or size. Raise TypeError or ValueError otherwise."""
     __tracebackhide__ = True
     check_type(float, **{name: value})
@@ -178,17 +178,17 @@ class RequestSelector:
     @request_fault
     def delay(self, seconds: float) -> Action:
         """Process the request after a delay. As in Kafka, later requests on the connection wait for it."""
-        return actions.delay(amount("seconds", seconds))
+        return actions.delay(check_amount("seconds", seconds))
 
     @request_fault
     def delay_response(self, seconds: float) -> Action:
         """Process the request immediately, but delay the response."""
-        return actions.delay(amount("seconds", seconds), after=True)
+        return actions.delay(check_amount("seconds", seconds), after=True)
 
     @request_fault
     def trickle(self, seconds: float) -> Action:
         """Send the response in small pieces, spread over this time."""
-        return actions.trickle(amount("seconds", seconds))
+        return actions.trickle(check_amount("seconds", seconds))
 
     @request_fault
     def hold(self) -> Action:
@@ -198,7 +198,7 @@ class RequestSelector:
     @request_fault
     def throttle(self, milliseconds: int) -> Action:
         """Set the response's throttle time, as if the client had exceeded a quota."""
-        return actions.throttle(int(amount("milliseconds", milliseconds)))
+        return actions.throttle(int(check_amount("milliseconds", milliseconds)))
 
     @request_fault
     def close_connection(self) -> Action:
@@ -223,7 +223,7 @@ class RequestSelector:
     @request_fault
     def truncate_response(self, size: int) -> Action:
         """Send only the first `size` bytes of the response, and then close the connection."""
-        return actions.truncate_response(int(amount("size", size)))
+        return actions.truncate_response(int(check_amount("size", size)))
 
     @request_fault
     def corrupt(self) -> Action:

@@ -12,13 +12,13 @@ from typing import Any, TypeVar
 import trio
 
 from pykbroker.errors import ApiError, StartError
-from pykbroker.machine.own_thread import OwnThread
+from pykbroker.machine.daemon_thread import DaemonThread
 from pykbroker.testing.clock import VirtualClock
 
 T = TypeVar("T")
 
 
-class Loop:
+class LoopThread:
     """Runs `main(ready)` in a thread named `name`.
 
     The constructor returns when `main` calls `ready`, or raises the exception that ended `main` before that.
@@ -37,7 +37,7 @@ class Loop:
         self._token: trio.lowlevel.TrioToken | None = None
         self._nursery: trio.Nursery | None = None  # For calls from other threads, while `main` runs.
         self._failure: BaseException | None = None
-        self._thread = OwnThread(target=self._run, name=name)
+        self._thread = DaemonThread(target=self._run, name=name)
         self._thread.start()
         self._ready.wait()
         self._raise_failure()
@@ -90,7 +90,7 @@ class Loop:
                 self._token.run_sync_soon(scope.cancel)
             raise
 
-    def end(self, stop: Callable[[], object]) -> None:
+    def stop(self, stop: Callable[[], object]) -> None:
         """Call `stop` on the loop, which must end `main`, and wait for the thread. Raise any exception that ended it."""
         if self._token is not None:
             with suppress(trio.RunFinishedError):
@@ -131,7 +131,7 @@ class Loop:
             raise failure
 
 
-def stood_still() -> str:
+def blocked_loop_hint() -> str:
     """Return a hint for a timeout message if the caller blocked its own event loop while it waited."""
     import asyncio  # Imported late, because it is slow to import and needed only after a timeout.
 

@@ -20,7 +20,7 @@ from functools import partial
 import trio
 
 from pykbroker.machine.clock import Clock
-from pykbroker.machine.poller import Afterwards, OnReady, Poller, called
+from pykbroker.machine.poller import DeferredCall, OnReady, Poller, call_guarded
 from pykbroker.testing.alarm import Alarm
 from pykbroker.testing.sockets import (
     LOOPBACK,
@@ -50,8 +50,8 @@ class MemoryNetwork:
         self.sources: dict[int, WatchedSocket] = {}  # The open sockets by descriptor.
         self._last_number = 2
         self._cuts: set[tuple[str, str]] = set()
-        self._channels: dict[Road, None] = {}  # The channels with events in flight.
-        self._due: list[tuple[float, int, Road]] = []
+        self._channels: dict[Channel, None] = {}  # The channels with events in flight.
+        self._due: list[tuple[float, int, Channel]] = []
         self._sequence = 0
         self._alarm = Alarm(self._deliver_due)
 
@@ -80,7 +80,7 @@ class MemoryNetwork:
         self.sources[self._last_number] = source
         return self._last_number
 
-    def send(self, channel: Road, event: Callable[[], None]) -> None:
+    def send(self, channel: Channel, event: Callable[[], None]) -> None:
         """Run `event` at the far end of `channel`, after the latency."""
         delay_s = self.delay(channel.start, channel.end) if self.delay is not None else 0.0
         if not delay_s and not channel.events and (channel.start, channel.end) not in self._cuts:
@@ -88,7 +88,7 @@ class MemoryNetwork:
         else:
             self.put(channel, delay_s, event)
 
-    def put(self, channel: Road, delay_s: float, event: Callable[[], None]) -> None:
+    def put(self, channel: Channel, delay_s: float, event: Callable[[], None]) -> None:
         """Queue `event` after all events that are in flight on `channel`."""
         due = trio.current_time() + delay_s
         channel.events.append((max(due, channel.events[-1][0]) if channel.events else due, event))
@@ -96,11 +96,11 @@ class MemoryNetwork:
             self._channels[channel] = None
             self._schedule(channel)
 
-    def _schedule(self, channel: Road) -> None:
+    def _schedule(self, channel: Channel) -> None:
         self._sequence += 1  # Keeps events with equal times in FIFO order.
         heapq.heappush(self._due, (channel.events[0][0], self._sequence, channel))
         if self._due[0][1] == self._sequence:
-            self._alarm.ring_by(channel.events[0][0])
+            self._alarm.schedule(channel.events[0][0])
 
     def _deliver_due(self) -> None:
         now = trio.current_time()
@@ -115,10 +115,10 @@ class MemoryNetwork:
                 else:
                     del self._channels[channel]
         if self._due:
-            self._alarm.ring_by(self._due[0][0])
+            self._alarm.schedule(self._due[0][0])
 
 
-class Road:
+class Channel:
     """One direction of a connection, with its events in flight and their due times."""
 
     __slots__ = ("end", "events", "start")
@@ -175,9 +175,9 @@ class MemoryHost:
                 source.crash()
 
     async def connect(self, host: str, port: int) -> trio.abc.Stream:
-        return MemoryStream(await self.reach(host, port))
+        return MemoryStream(await self.connect_transport(host, port))
 
-    async def reach(self, host: str, port: int) -> MemoryTransport:
+    async def connect_transport(self, host: str, port: int) -> MemoryTransport:
         """Connect to a port. During a partition, this waits until it heals."""
         await trio.lowlevel.checkpoint()
         if self.is_gone:
@@ -186,19 +186,22 @@ class MemoryHost:
         if target is None:
             raise socket.gaierror(socket.EAI_NONAME, f"the memory network has no host named {host}")
         local = (host if target is self else self.host_name, self._pick_port())
-        outbound, inbound = Road(self.host_name, target.host_name), Road(target.host_name, self.host_name)
+        outbound, inbound = (
+            Channel(self.host_name, target.host_name),
+            Channel(target.host_name, self.host_name),
+        )
         near = MemoryTransport(self, outbound, local, (host, port))
         outcome: list[bool] = []
 
         def complete(accepted: bool) -> None:
             outcome.append(accepted)
-            near.tell()
+            near.notify()
 
         def arrive() -> None:
             if not near.is_open:
                 return
             listening = target.ports.get(port)
-            accepted = listening is not None and listening.takes(self.host_name)
+            accepted = listening is not None and listening.accepts_from(self.host_name)
             if accepted and listening is not None:
                 near.far = MemoryTransport(target, inbound, (host, port), local)
                 near.far.far = near
@@ -218,7 +221,7 @@ class MemoryHost:
             raise
         return near
 
-    def for_poller(self, stream: trio.abc.Stream) -> MemoryTransport:
+    def to_transport(self, stream: trio.abc.Stream) -> MemoryTransport:
         assert isinstance(stream, MemoryStream)
         return stream.transport
 
@@ -238,7 +241,7 @@ class MemoryPoller:
     def add(self, fd: int, on_ready: OnReady) -> None:
         self._watched[fd] = on_ready
         self._network.sources[fd].poller = self
-        self.tell(fd, False)
+        self.notify(fd, False)
 
     def remove(self, fd: int) -> None:
         if self._watched.pop(fd, None) is not None:
@@ -246,14 +249,14 @@ class MemoryPoller:
             if fd in self._network.sources:
                 self._network.sources[fd].poller = None
 
-    def again(self, fd: int) -> None:
+    def reschedule(self, fd: int) -> None:
         if fd in self._watched:
-            self.tell(fd, False)
+            self.notify(fd, False)
 
-    def after_others(self, call: Afterwards) -> bool:
+    def defer(self, call: DeferredCall) -> bool:
         return False
 
-    def tell(self, fd: int, ended: bool) -> None:
+    def notify(self, fd: int, ended: bool) -> None:
         self._ready[fd] = ended or self._ready.get(fd, False)
         if self._idle is not None:
             trio.lowlevel.reschedule(self._idle)
@@ -269,8 +272,8 @@ class MemoryPoller:
             ready, self._ready = self._ready, {}
             for fd, ended in ready.items():
                 on_ready = self._watched.get(fd)
-                if on_ready is not None and called(on_ready, ended):
-                    self.tell(fd, ended)
+                if on_ready is not None and call_guarded(on_ready, ended):
+                    self.notify(fd, ended)
 
     def _abort_wait(self, _raise_cancel: object) -> trio.lowlevel.Abort:
         self._idle = None

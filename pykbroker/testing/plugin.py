@@ -133,7 +133,7 @@ def listed_settings(config: pytest.Config) -> dict[str, str]:
     lines = config.getini("kafka_settings")
     if not lines:
         return {}
-    from pykbroker.config.given import value_of
+    from pykbroker.config.normalization import normalize_value
     from pykbroker.errors import ConfigError
 
     settings = {}
@@ -142,7 +142,7 @@ def listed_settings(config: pytest.Config) -> dict[str, str]:
         if not equals:
             raise pytest.UsageError(f"kafka_settings: {line!r} is not NAME=VALUE")
         try:
-            settings[name.strip()] = value_of(name.strip(), value.strip(), str(config.inipath))
+            settings[name.strip()] = normalize_value(name.strip(), value.strip(), str(config.inipath))
         except ConfigError as error:
             raise pytest.UsageError(f"kafka_settings: {error}") from None
     return settings
@@ -160,7 +160,7 @@ def merge_markers(item: pytest.Item) -> MarkerArguments | None:
     markers = list(item.iter_markers("kafka"))
     if not markers:
         return None
-    from pykbroker.testing.given import settings_as_text
+    from pykbroker.testing.arguments import stringify_settings
 
     merged = MarkerArguments({}, {})
     for marker in reversed(markers):  # The closest marker wins.
@@ -174,8 +174,8 @@ def merge_markers(item: pytest.Item) -> MarkerArguments | None:
                 "@pytest.mark.kafka takes settings={...}, sasl=..., tls=..., users={...} and emulate=..., and nothing else",
                 pytrace=False,
             )
-        merged.settings.update(settings_as_text(given))
-        merged.settings.update(settings_as_text({EMULATE: marker.kwargs.get("emulate")}))
+        merged.settings.update(stringify_settings(given))
+        merged.settings.update(stringify_settings({EMULATE: marker.kwargs.get("emulate")}))
         merged.security.update(
             {name: marker.kwargs[name] for name in SECURITY_ARGUMENTS if name in marker.kwargs}
         )

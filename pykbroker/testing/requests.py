@@ -9,17 +9,17 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from pykbroker.api import named_resources
-from pykbroker.api.named_resources import NamedPartition, Names
-from pykbroker.api.served_versions import APIS as SERVED
-from pykbroker.testing.given import check_type
-from pykbroker.testing.loop import stood_still
+from pykbroker.api.api_table import APIS as SERVED
+from pykbroker.api.named_resources import NamedPartition, TopicNames
+from pykbroker.testing.arguments import check_type
+from pykbroker.testing.loop import blocked_loop_hint
 
 APIS = frozenset(api.name for api in SERVED)
 MAX_REQUESTS = 10_000
 MAX_BYTES = 64 * 1024 * 1024
 TYPICAL_REQUEST_BYTES = 2 * 1024  # The approximate size of a request without records.
 LARGE_REQUEST_BYTES = 1024 * 1024  # The estimate for a large request.
-ONLOOKER = "pykbroker-console"
+OBSERVER_CLIENT_ID = "pykbroker-console"
 """The client ID of the web console and the schema registry. Its requests are neither recorded nor affected by faults,
 so observing a broker does not change a test.
 """
@@ -67,7 +67,7 @@ class Filter:
     has_place = has_topic_or_partition
 
 
-def which(api: str | None, **filters: Any) -> Filter:
+def make_filter(api: str | None, **filters: Any) -> Filter:
     """Create a filter. Reject an unknown API or a wrong type, which would otherwise never match."""
     __tracebackhide__ = True
     check_type(int, partition=filters.get("partition"))
@@ -106,7 +106,7 @@ class Request:
         peer: str,
         at_ms: int,
         body: Any,
-        names: Names,
+        names: TopicNames,
         size: int,
     ) -> None:
         self.api = api
@@ -123,7 +123,7 @@ class Request:
     @property
     def topic_partitions(self) -> list[NamedPartition]:
         """The (topic, partition) pairs that the request names. The partition is None if it names only a topic."""
-        return list(named_resources.places(self.body, self._names))
+        return list(named_resources.named_partitions(self.body, self._names))
 
     places = topic_partitions  # The former name.
 
@@ -185,7 +185,7 @@ class Requests:
     def of(self, api: str | None = None, **filters: Any) -> list[Request]:
         """Return the requests that match `api` and all `filters`: topic, partition, group, client_id, transactional_id."""
         __tracebackhide__ = True
-        return self._matching(which(api, **filters))
+        return self._matching(make_filter(api, **filters))
 
     def _matching(self, selection: Filter) -> list[Request]:
         return [each for each in self if selection.matches(each)]
@@ -195,12 +195,12 @@ class Requests:
     ) -> list[Request]:
         """Wait until `count` requests match as in `of`, and return all that match, or raise TimeoutError."""
         __tracebackhide__ = True
-        selection = which(api, **filters)
+        selection = make_filter(api, **filters)
         with self._changed:
             if not self._changed.wait_for(lambda: len(self._matching(selection)) >= count, timeout):
                 found = len(self._matching(selection))
                 raise TimeoutError(
-                    f"{found} of {count} requests arrived within {timeout:g} s ({selection}){stood_still()}"
+                    f"{found} of {count} requests arrived within {timeout:g} s ({selection}){blocked_loop_hint()}"
                 )
             return self._matching(selection)
 
@@ -232,7 +232,7 @@ class Requests:
         return self._all[index]
 
 
-def size_of(body: Any, is_long: bool) -> int:
+def estimate_size(body: Any, is_long: bool) -> int:
     """Estimate a request's size in memory: its records, and a constant for the rest."""
     records = sum(
         len(partition.records or b"")

@@ -10,16 +10,16 @@ from collections.abc import Callable, Mapping
 from inspect import Parameter
 from typing import Any, NamedTuple
 
-from pykbroker.machine.web_server import HttpRefusal
+from pykbroker.machine.web_server import HttpError
 from pykbroker.testing import by_name
 from pykbroker.testing.broker import Broker
+from pykbroker.testing.broker_pool import BrokerPool
 from pykbroker.testing.contents import StoredRecord
-from pykbroker.testing.further_brokers import FurtherBrokers
 from pykbroker.testing.requests import Filter, Request, Requests
-from wire.records.json_lines import plain_of, record_of
+from wire.records.json_lines import record_from_json, to_json_value
 
 MAX_REQUESTS = 1000
-MOST_RECORDS = 10_000
+MAX_RECORDS = 10_000
 MAX_RECORD_BYTES = 64 * 1024 * 1024
 DEFAULT_WAIT_S = 10.0
 MAX_WAIT_S = 60.0
@@ -44,7 +44,7 @@ def health(broker: Broker, _: ControlRequest) -> Any:
 def client_settings(broker: Broker, request: ControlRequest) -> Any:
     """Return the settings that a client needs, for librdkafka or for `?library=java`. `user` selects a SASL user."""
     known = by_name.parameters(Broker.client_settings)
-    return broker.client_settings(**by_name.checked("client_settings", request.query, known))
+    return broker.client_settings(**by_name.check_arguments("client_settings", request.query, known))
 
 
 def schema_registry(broker: Broker, _: ControlRequest) -> Any:
@@ -58,12 +58,12 @@ def add_fault(broker: Broker, request: ControlRequest) -> Any:
     """
     given = dict(request.body)
     fault = by_name.add(broker.faults, str(given.pop("kind", "")), given)
-    return {"done": True} if fault is None else by_name.described(fault)
+    return {"done": True} if fault is None else by_name.describe_fault(fault)
 
 
 def list_faults(broker: Broker, _: ControlRequest) -> Any:
     """Return the active faults and their hit counts."""
-    return [by_name.described(fault) for fault in broker.faults.list()]
+    return [by_name.describe_fault(fault) for fault in broker.faults.list()]
 
 
 def remove_faults(broker: Broker, request: ControlRequest) -> Any:
@@ -72,7 +72,7 @@ def remove_faults(broker: Broker, request: ControlRequest) -> Any:
     if request.rest:
         faults = [fault for fault in faults if (str(fault.id),) == request.rest]
         if not faults:
-            raise HttpRefusal(404, "there is no such fault; it may have been removed already")
+            raise HttpError(404, "there is no such fault; it may have been removed already")
         faults[0].remove()
     else:
         broker.faults.clear()
@@ -114,7 +114,7 @@ def now(broker: Broker, _: ControlRequest) -> Any:
 
 def advance(broker: Broker, request: ControlRequest) -> Any:
     """Advance the broker's clock, and respond when everything that was due has finished: `{"days": 7}`."""
-    amounts = by_name.checked("advance", request.body, by_name.parameters(type(broker.clock).advance))
+    amounts = by_name.check_arguments("advance", request.body, by_name.parameters(type(broker.clock).advance))
     if any(not 0 <= each <= MAX_ADVANCE for each in amounts.values()):
         raise ValueError(f"each of days, hours, minutes and seconds must be between 0 and {MAX_ADVANCE}")
     broker.clock.advance(**amounts)
@@ -128,7 +128,9 @@ def list_topics(broker: Broker, _: ControlRequest) -> Any:
 
 def create_topic(broker: Broker, request: ControlRequest) -> Any:
     """Create a topic: `{"name": "orders", "partitions": 3, "config": {"retention.ms": "1000"}}`."""
-    broker.create_topic(**by_name.checked("a topic", request.body, by_name.parameters(Broker.create_topic)))
+    broker.create_topic(
+        **by_name.check_arguments("a topic", request.body, by_name.parameters(Broker.create_topic))
+    )
     return {"done": True}
 
 
@@ -147,7 +149,7 @@ def produce(broker: Broker, request: ControlRequest) -> Any:
     topic = request.body.get("topic")
     if not isinstance(topic, str):
         raise ValueError("a record needs a topic")
-    partition, record, _ = record_of(request.body, NOW)
+    partition, record, _ = record_from_json(request.body, NOW)
     offset = broker.produce(
         topic,
         record.value,
@@ -165,9 +167,9 @@ def list_records(broker: Broker, request: ControlRequest) -> Any:
     """
     matching = broker.records(**wait_arguments("records", request, by_name.parameters(Broker.records)))
     size = sum(len(each.key or b"") + len(each.value or b"") for each in matching)
-    if len(matching) > MOST_RECORDS or size > MAX_RECORD_BYTES:
-        limit = f"{MOST_RECORDS} records and {MAX_RECORD_BYTES} bytes"
-        raise HttpRefusal(
+    if len(matching) > MAX_RECORDS or size > MAX_RECORD_BYTES:
+        limit = f"{MAX_RECORDS} records and {MAX_RECORD_BYTES} bytes"
+        raise HttpError(
             413,
             f"the topic has {len(matching)} records of {size} bytes, but the limit is {limit}; use a consumer",
         )
@@ -180,10 +182,10 @@ def record_as_json(record: StoredRecord) -> dict[str, Any]:
         "partition": record.partition,
         "offset": record.offset,
         "timestamp": record.timestamp_ms,
-        "key": plain_of(record.key),
-        "value": plain_of(record.value),
+        "key": to_json_value(record.key),
+        "value": to_json_value(record.value),
         "headers": [
-            {"name": plain_of(name.encode("utf-8", "surrogateescape")), "value": plain_of(value)}
+            {"name": to_json_value(name.encode("utf-8", "surrogateescape")), "value": to_json_value(value)}
             for name, value in record.headers
         ],
     }
@@ -211,7 +213,7 @@ def wait_consumed(broker: Broker, request: ControlRequest) -> Any:
 
 def wait_arguments(what: str, request: ControlRequest, known: Mapping[str, Parameter]) -> dict[str, Any]:
     """Return the checked query parameters of a route that waits, with a limited timeout."""
-    given = by_name.checked(what, request.query, known)
+    given = by_name.check_arguments(what, request.query, known)
     return given | {"timeout": min(given.get("timeout", DEFAULT_WAIT_S), MAX_WAIT_S)}
 
 
@@ -221,17 +223,17 @@ def reset(broker: Broker, _: ControlRequest) -> Any:
     return {"done": True}
 
 
-def start_broker(brokers: FurtherBrokers, request: ControlRequest) -> Any:
+def start_broker(brokers: BrokerPool, request: ControlRequest) -> Any:
     """Start an additional broker, and return its `name`, `bootstrap_servers` and `control` URL. The optional fields are
     `name`, `settings`, `sasl`, `tls` and `users`, as for `Broker`.
     """
     name = brokers.start(
-        **by_name.checked("a broker", request.body, by_name.parameters(FurtherBrokers.start))
+        **by_name.check_arguments("a broker", request.body, by_name.parameters(BrokerPool.start))
     )
     return described(name, brokers.named(name), request)
 
 
-def list_brokers(brokers: FurtherBrokers, request: ControlRequest) -> Any:
+def list_brokers(brokers: BrokerPool, request: ControlRequest) -> Any:
     """Return the additional brokers."""
     return [described(name, broker, request) for name, broker in brokers.all().items()]
 
@@ -241,11 +243,11 @@ def described(name: str, broker: Broker, request: ControlRequest) -> Any:
     return {"name": name, "bootstrap_servers": broker.bootstrap_servers, "control": control}
 
 
-def stop_brokers(brokers: FurtherBrokers, request: ControlRequest) -> Any:
+def stop_brokers(brokers: BrokerPool, request: ControlRequest) -> Any:
     """Stop all additional brokers, or one with `/brokers/NAME`."""
     ended = sum(map(brokers.end, request.rest or brokers.all()))
     if request.rest and not ended:
-        raise HttpRefusal(404, "there is no such broker; it may have been stopped already")
+        raise HttpError(404, "there is no such broker; it may have been stopped already")
     return {"ended": ended}
 
 
@@ -269,10 +271,10 @@ ROUTES: dict[str, Callable[[Broker, ControlRequest], Any]] = {
     "GET /consumed": wait_consumed,
     "POST /reset": reset,
 }
-ROUTES_OF_BROKERS: dict[str, Callable[[FurtherBrokers, ControlRequest], Any]] = {
+POOL_ROUTES: dict[str, Callable[[BrokerPool, ControlRequest], Any]] = {
     "GET /brokers": list_brokers,
     "POST /brokers": start_broker,
     "DELETE /brokers": stop_brokers,
 }
-WITH_NAME = ("DELETE /faults", "DELETE /topics", "DELETE /brokers")
+ROUTES_WITH_ID = ("DELETE /faults", "DELETE /topics", "DELETE /brokers")
 """The routes that apply to one item if its ID or name follows in the path, and otherwise to all."""

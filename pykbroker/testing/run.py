@@ -11,9 +11,9 @@ from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.machine.announcing import say, tell_ready
+from pykbroker.machine.announcing import print_status, report_ready
 from pykbroker.machine.foreground import run_in_foreground
-from pykbroker.machine.this_process import awaited_end, raise_open_files_limit
+from pykbroker.machine.this_process import exit_code_queue, raise_open_files_limit
 from pykbroker.testing.dev import load_settings, read_environment
 from pykbroker.testing.stack.running import Stack
 from pykbroker.testing.stack.spec import StackSpec, spec_of_options
@@ -82,7 +82,7 @@ def run(plan: RunPlan) -> int:
         gc.enable()
         if not plan.command:
             return _serve(stack, plan.ready_fd)
-        tell_ready(plan.ready_fd, stack.bootstrap_servers)
+        report_ready(plan.ready_fd, stack.bootstrap_servers)
         try:
             status = run_in_foreground(plan.command, os.environ | variables, raise_open_files_limit)
         except OSError as error:
@@ -145,12 +145,12 @@ def _open_control(stack: Stack, spec: StackSpec, port: int) -> ControlPort:
 
 def _serve(stack: Stack, ready_fd: int | None) -> int:
     raise_open_files_limit()
-    with awaited_end() as exit_codes:
-        say(f"pykbroker is ready on {stack.bootstrap_servers}; data in memory")
+    with exit_code_queue() as exit_codes:
+        print_status(f"pykbroker is ready on {stack.bootstrap_servers}; data in memory")
         width = max(len(name) for name, _ in stack.addresses)
         for name, address in stack.addresses:
-            say(f"  {name:{width}}  {address}")
-        tell_ready(ready_fd, stack.bootstrap_servers)
+            print_status(f"  {name:{width}}  {address}")
+        report_ready(ready_fd, stack.bootstrap_servers)
 
         def exit_when_it_ends(broker: Broker) -> None:
             broker.wait()

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from pykbroker.client.settings import ClientSettings
-from pykbroker.machine.web_server import HttpRefusal, ServerTls
-from pykbroker.registry.registry import Place, Registry, Way
-from pykbroker.testing.requests import ONLOOKER
+from pykbroker.machine.web_server import HttpError, ServerTls
+from pykbroker.registry.registry import ClusterAccess, HttpListener, Registry
+from pykbroker.testing.requests import OBSERVER_CLIENT_ID
 
 if TYPE_CHECKING:
-    from pykbroker.registry.http.logins import Logins
-    from pykbroker.testing.logins import Protection
+    from pykbroker.registry.http.basic_auth import BrokerAuthenticator
+    from pykbroker.testing.security import Security
 
 MAX_HOLD_S = 300.0
 
@@ -41,32 +41,32 @@ class RegistryFault:
         if self._status is None:
             self._ended.wait(MAX_HOLD_S)
         else:
-            raise HttpRefusal(self._status, "injected fault")
+            raise HttpError(self._status, "injected fault")
 
     def end(self) -> None:
         self._ended.set()
 
 
-def registry_of(
-    servers: str, security: Protection, port: int, host: str, before_request: Callable[[str], None]
+def create_registry(
+    servers: str, security: Security, port: int, host: str, before_request: Callable[[str], None]
 ) -> tuple[Registry, str]:
     """Create a registry with the broker's authentication and TLS, and return it with its URL.
 
     The URL contains the first user's credentials. `before_request` is called with each request's HTTP method.
     """
-    from pykbroker.testing.logins import certificates, client_settings
+    from pykbroker.testing.security import certificates, client_settings
 
     settings = client_settings(servers, security, "java", None)
     client = ClientSettings({name: str(value) for name, value in settings.items()})
-    logins: Logins | None = None
+    logins: BrokerAuthenticator | None = None
     user = ""
     if security.sasl is not None:
-        from pykbroker.registry.http.logins import Logins
+        from pykbroker.registry.http.basic_auth import BrokerAuthenticator
 
-        logins = Logins(servers, client)
+        logins = BrokerAuthenticator(servers, client)
         name, password = next(iter(security.users.items()))
         user = f"{quote(name, safe='')}:{quote(password, safe='')}@"
-    listener = Place(host, port)
+    listener = HttpListener(host, port)
     if security.tls:
         import ssl
 
@@ -74,7 +74,7 @@ def registry_of(
         context.load_cert_chain(certificates().broker)
         listener = listener._replace(tls=ServerTls(context))
     registry = Registry(
-        Way(servers, client, ONLOOKER),
+        ClusterAccess(servers, client, OBSERVER_CLIENT_ID),
         listener,
         is_alone=True,
         authenticator=logins,

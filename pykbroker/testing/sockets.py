@@ -17,10 +17,10 @@ from typing import TYPE_CHECKING, TypeVar
 import trio
 
 from pykbroker.machine.network import ListeningSocket
-from pykbroker.machine.transport import Buffer, Stored
+from pykbroker.machine.transport import Buffer, FileRegion
 
 if TYPE_CHECKING:
-    from pykbroker.testing.network import MemoryHost, MemoryPoller, Road
+    from pykbroker.testing.network import Channel, MemoryHost, MemoryPoller
 
 LOOPBACK = ("127.0.0.1", "localhost", "::1")
 WINDOW_BYTES = 256 * 1024  # The limit of unread and in-flight data per direction.
@@ -45,11 +45,11 @@ class WatchedSocket:
     def fileno(self) -> int:
         return self._number
 
-    def tell(self, ended: bool = False) -> None:
+    def notify(self, ended: bool = False) -> None:
         """Wake the socket's poller and waiting tasks."""
         self._changed.set()
         if self.poller is not None:
-            self.poller.tell(self._number, ended)
+            self.poller.notify(self._number, ended)
 
     async def wait_change(self) -> None:
         self._changed = trio.Event() if self._changed.is_set() else self._changed
@@ -73,7 +73,7 @@ class MemoryTransport(WatchedSocket):
     """One end of a connection, as a `Transport`. `MemoryStream` wraps it as a Trio stream."""
 
     def __init__(
-        self, host: MemoryHost, channel: Road, local: tuple[str, int], peer: tuple[str, int]
+        self, host: MemoryHost, channel: Channel, local: tuple[str, int], peer: tuple[str, int]
     ) -> None:
         super().__init__(host)
         self.local_host, self.local_port = local
@@ -126,7 +126,7 @@ class MemoryTransport(WatchedSocket):
         self._window += count
         if self._is_send_blocked:
             self._is_send_blocked = False
-            self.tell()
+            self.notify()
 
     def send(self, buffers: Sequence[Buffer], size: int) -> int:
         if not self.is_open:
@@ -143,16 +143,16 @@ class MemoryTransport(WatchedSocket):
             self._network.send(self._channel, partial(self._far_end.arrive, data))
         return count
 
-    def send_stored(self, stored: Stored, count: int) -> int:
+    def send_stored(self, stored: FileRegion, count: int) -> int:
         return self.send([stored.read(count)], count)
 
-    def hold_up(self, seconds: float) -> None:
+    def stall(self, seconds: float) -> None:
         """Delay all later data by `seconds` on this connection only, as repeated packet loss or one broken route would."""
         self._network.put(self._channel, seconds, lambda: None)
 
-    def break_off_far_end(self) -> None:
+    def reset_far_end(self) -> None:
         """Reset the connection at the other end, which then receives no later data."""
-        self._network.send(self._channel, self._far_end.break_off)
+        self._network.send(self._channel, self._far_end.reset)
 
     def is_window_full(self) -> bool:
         """Return whether the send window is full. If so, this end is notified when it opens."""
@@ -164,7 +164,7 @@ class MemoryTransport(WatchedSocket):
             return
         self._unregister()
         if self.far is not None and not self._reset:  # Otherwise the other end does not exist, or no longer.
-            self._network.send(self._channel, self.far.break_off if self._arrived else self.far.end)
+            self._network.send(self._channel, self.far.reset if self._arrived else self.far.end)
         self._arrived.clear()
 
     # The remaining methods are the events from the other end.
@@ -172,19 +172,19 @@ class MemoryTransport(WatchedSocket):
     def arrive(self, data: bytes) -> None:
         if self.is_open:
             self._arrived += data
-            self.tell(self._ended)
+            self.notify(self._ended)
         else:
-            self._network.send(self._channel, self._far_end.break_off)
+            self._network.send(self._channel, self._far_end.reset)
 
     def end(self) -> None:
         self._ended = True
-        self.tell(ended=True)
+        self.notify(ended=True)
 
-    def break_off(self) -> None:
+    def reset(self) -> None:
         """Reset the connection and discard unread data."""
         self._reset = self._ended = True
         self._arrived.clear()
-        self.tell(ended=True)
+        self.notify(ended=True)
 
 
 class MemoryStream(trio.abc.Stream):
@@ -267,13 +267,13 @@ class MemoryListeningSocket(WatchedSocket, ListeningSocket):
         self.host, self.port = host, port
         self._queue: deque[MemoryTransport] = deque()
 
-    def takes(self, from_host: str) -> bool:
+    def accepts_from(self, from_host: str) -> bool:
         """Return whether clients on that host can reach this port."""
         return self.host not in LOOPBACK or from_host == self.owner.host_name
 
     def offer(self, transport: MemoryTransport) -> None:
         self._queue.append(transport)
-        self.tell()
+        self.notify()
 
     def accept_nowait(self) -> MemoryTransport | None:
         if self._number < 0:

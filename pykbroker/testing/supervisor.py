@@ -13,17 +13,17 @@ from typing import Any, TypeVar
 
 import trio
 
-from pykbroker.api.bound_apis import Around
+from pykbroker.api.bound_apis import HandlerWrapper
 from pykbroker.broker import Broker as Server
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.paths import DataPaths
 from pykbroker.errors import StartError
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.files import Files
-from pykbroker.machine.network import Network, SocketNetwork, held
+from pykbroker.machine.network import Network, SocketNetwork, reserve_ports
 from pykbroker.machine.world import World
 from pykbroker.testing.disk import MemoryDisk
-from pykbroker.testing.failing_disk import FailingFiles, SlowThreads, Trouble
+from pykbroker.testing.failing_disk import DiskFaults, FailingFiles, SlowThreads
 
 T = TypeVar("T")
 
@@ -49,7 +49,7 @@ class Supervisor:
         paths: DataPaths,
         files: Files,
         clock: Clock,
-        *wrappers: Around,
+        *wrappers: HandlerWrapper,
         network: Network | None = None,
     ) -> None:
         self._settings = dict(settings)
@@ -58,7 +58,7 @@ class Supervisor:
         self._clock = clock
         self._wrappers = wrappers
         self._network = network or SocketNetwork()
-        self.disk_faults = Trouble()
+        self.disk_faults = DiskFaults()
         self.is_up = False
         self._run_scope = trio.CancelScope()
         self._changed = trio.Event()  # Set when the broker goes up or down, or a start is requested.
@@ -73,7 +73,7 @@ class Supervisor:
     def _create_server(self) -> Server:
         self._files = FailingFiles(self._disk, self.disk_faults, self._paths.log_dirs)
         world = World(self._clock, self._files, self._network, SlowThreads(self.disk_faults))
-        return Server(BrokerConfig(self._settings), self._paths, world, around=self._wrappers)
+        return Server(BrokerConfig(self._settings), self._paths, world, wrappers=self._wrappers)
 
     async def run(self, on_ready: Callable[[], None]) -> None:
         """Run brokers until `stop`. `on_ready` is called whenever one becomes ready."""
@@ -89,7 +89,7 @@ class Supervisor:
             self._set_up(False)
             if not self._run_scope.cancel_called or self._stopping:
                 return
-            with held([sock.port for _, sock in self.server.ports.sockets]) as release_ports:
+            with reserve_ports([sock.port for _, sock in self.server.ports.sockets]) as release_ports:
                 while not await self._recreate_server(release_ports):
                     if self._stopping:
                         return

@@ -43,7 +43,7 @@ class InlineThreads:
                     await trio.sleep(takes_s * 3 / 4)
         return result
 
-    async def run_apart(self, main: Callable[[], Awaitable[T]]) -> T:
+    async def run_on_separate_loop(self, main: Callable[[], Awaitable[T]]) -> T:
         return await main()
 
     def worker(self, poller: object) -> None:

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from pykbroker.text.words import list_of, unquoted
+from pykbroker.text.words import parse_list, strip_quotes
 
-HIGHEST_PORT = 65535
-SCHEMES = ("plaintext", "kafka", "tcp", "http")
+MAX_PORT = 65535
+IGNORED_SCHEMES = ("plaintext", "kafka", "tcp", "http")
 """URL schemes that users paste before a broker's address and that can safely be ignored."""
 
 
 def split_address(address: str) -> tuple[str, int] | None:
     """Split HOST:PORT, where an IPv6 host is in brackets. Return None if the text has another form."""
     host, colon, port = address.rpartition(":")
-    if not colon or not (port.isascii() and port.isdigit()) or int(port[:6]) > HIGHEST_PORT:
+    if not colon or not (port.isascii() and port.isdigit()) or int(port[:6]) > MAX_PORT:
         return None
     if host.startswith("[") and host.endswith("]"):
         return host[1:-1], int(port)
@@ -21,7 +21,7 @@ def split_address(address: str) -> tuple[str, int] | None:
     return host, int(port)
 
 
-def bracketed(host: str) -> str:
+def bracket_host(host: str) -> str:
     """Put an IPv6 address in brackets, and return any other host unchanged."""
     return f"[{host}]" if ":" in host else host
 
@@ -33,12 +33,12 @@ def is_loopback(host: str) -> bool:
     )
 
 
-def host_and_port(address: tuple[str, int]) -> str:
+def format_address(address: tuple[str, int]) -> str:
     """Format a socket address as HOST:PORT, ignoring the extra fields of an IPv6 address."""
-    return f"{bracketed(address[0])}:{address[1]}"
+    return f"{bracket_host(address[0])}:{address[1]}"
 
 
-def address_of(
+def parse_host_port(
     text: str, protocol: str = "PLAINTEXT", port: int | None = None, host: str | None = None
 ) -> tuple[str, int]:
     """Parse an address, or raise a ValueError that says what to write instead.
@@ -48,12 +48,12 @@ def address_of(
         port: The default for an address without a port.
         host: The default for a bare port.
     """
-    address = unquoted(text).removesuffix("/")
+    address = strip_quotes(text).removesuffix("/")
     scheme, found, rest = address.partition("://")
-    if found and scheme.lower() in (*SCHEMES, protocol.lower()):
+    if found and scheme.lower() in (*IGNORED_SCHEMES, protocol.lower()):
         address = rest
     if host is not None and address.isdecimal():
-        address = f"{bracketed(host)}:{address}"
+        address = f"{bracket_host(host)}:{address}"
     if port is not None and address and not any(char in address for char in ":/@ "):
         return address, port
     parts = split_address(address)
@@ -62,15 +62,15 @@ def address_of(
     return parts
 
 
-def addresses_of(text: str, protocol: str = "PLAINTEXT", port: int | None = None) -> list[tuple[str, int]]:
+def parse_addresses(text: str, protocol: str = "PLAINTEXT", port: int | None = None) -> list[tuple[str, int]]:
     """Parse one or more addresses separated by commas, semicolons or spaces."""
-    parts = list_of(text, ",; \t")
+    parts = parse_list(text, ",; \t")
     if not parts:
         raise ValueError("no address; give for example 127.0.0.1:9092")
     found = []
     for part in parts:
         try:
-            found.append(address_of(part, protocol, port))
+            found.append(parse_host_port(part, protocol, port))
         except ValueError as error:
             raise ValueError(f"{part!r} is {error}" if len(parts) > 1 else str(error)) from None
     return found
@@ -88,5 +88,5 @@ def suggest_fix(address: str) -> str:
     if address.count(":") > 1 and "[" not in address:
         return "put an IPv6 address in brackets, as in [::1]:9092"
     if port.isdigit() and ":" in address:
-        return f"the highest port is {HIGHEST_PORT}"
+        return f"the highest port is {MAX_PORT}"
     return "give for example 127.0.0.1:9092"

@@ -13,29 +13,29 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
-from pykbroker.text.character_sets import has
+from pykbroker.text.character_sets import contains
 from pykbroker.text.java_patterns import (
-    Again,
+    Alternation,
+    Anchor,
     Atomic,
+    Backreference,
     CapturingGroup,
     Chars,
-    Choice,
-    End,
+    Concatenation,
     JavaPattern,
-    Look,
+    Lookaround,
     Node,
     Repeat,
-    Series,
 )
 
 MAX_INSTRUCTIONS = 5000
 MAX_STEPS = 100_000  # Less than 0.1 s.
 
-Found = tuple[int, ...]
+Captures = tuple[int, ...]
 """The start and end of each group, beginning with the whole match. -1 means that the group did not match."""
 
 
-class TooLong(ValueError):
+class MatchLimitError(ValueError):
     """Matching took more than MAX_STEPS steps."""
 
     def __init__(self) -> None:
@@ -51,13 +51,13 @@ class Instruction(NamedTuple):
         mark: The index in `Captures` at which to record the current position, or -1.
     """
 
-    what: Node | None
+    node: Node | None
     after: tuple[int, ...]
     inner: int = 0
     mark: int = -1
 
 
-class Steps(list[Instruction]):
+class Program(list[Instruction]):
     """The instructions of a pattern. Instruction 0 accepts the match."""
 
     def __init__(self) -> None:
@@ -70,41 +70,41 @@ class Steps(list[Instruction]):
         self.append(step)
         return len(self) - 1
 
-    def begin_of(self, node: Node, then: int) -> int:
+    def compile(self, node: Node, then: int) -> int:
         """Add the instructions of a node, continuing at `then`, and return the index of the first."""
         match node:
-            case Series():
+            case Concatenation():
                 for each in reversed(node.nodes):
-                    then = self.begin_of(each, then)
+                    then = self.compile(each, then)
                 return then
-            case Choice():
-                return self._add(Instruction(None, tuple(self.begin_of(each, then) for each in node.nodes)))
+            case Alternation():
+                return self._add(Instruction(None, tuple(self.compile(each, then) for each in node.nodes)))
             case CapturingGroup():
                 end = self._add(Instruction(None, (then,), mark=2 * node.number + 1))
-                return self._add(Instruction(None, (self.begin_of(node.node, end),), mark=2 * node.number))
-            case Repeat(how="+"):
-                return self.begin_of(Atomic(node._replace(how="")), then)
+                return self._add(Instruction(None, (self.compile(node.node, end),), mark=2 * node.number))
+            case Repeat(mode="+"):
+                return self.compile(Atomic(node._replace(mode="")), then)
             case Repeat():
                 return self._add_repeat(node, then)
-            case Look() | Atomic():
-                return self._add(Instruction(node, (then,), self.begin_of(node.node, 0)))
-        self.has_backreferences |= isinstance(node, Again)
+            case Lookaround() | Atomic():
+                return self._add(Instruction(node, (then,), self.compile(node.node, 0)))
+        self.has_backreferences |= isinstance(node, Backreference)
         return self._add(Instruction(node, (then,)))
 
     def _add_repeat(self, node: Repeat, then: int) -> int:
         def fork(on: int) -> Instruction:
-            return Instruction(None, (then, on) if node.how == "?" else (on, then))
+            return Instruction(None, (then, on) if node.mode == "?" else (on, then))
 
-        if node.most is None:
+        if node.max_count is None:
             loop = self._add(Instruction(None, ()))
-            self[loop] = fork(self.begin_of(node.node, loop))
+            self[loop] = fork(self.compile(node.node, loop))
             begin = loop
         else:
             begin = then
-            for _ in range(node.most - node.least):
-                begin = self._add(fork(self.begin_of(node.node, begin)))
-        for _ in range(node.least):
-            then, begin = begin, self.begin_of(node.node, begin)
+            for _ in range(node.max_count - node.min_count):
+                begin = self._add(fork(self.compile(node.node, begin)))
+        for _ in range(node.min_count):
+            then, begin = begin, self.compile(node.node, begin)
             if begin == then:  # The node is empty, so a billion repetitions would add nothing.
                 break
         return begin
@@ -114,11 +114,11 @@ class BoundedPattern:
     """A compiled pattern. The constructor raises ValueError if it needs more than MAX_INSTRUCTIONS."""
 
     def __init__(self, pattern: JavaPattern) -> None:
-        self._program = Steps()
+        self._program = Program()
         self._groups = pattern.groups
-        self._begin = self._program.begin_of(pattern.node, 0)
+        self._begin = self._program.compile(pattern.node, 0)
 
-    def replaced(self, text: str, replacement: Callable[[str, Found], str]) -> str | None:
+    def replace_all(self, text: str, replacement: Callable[[str, Captures], str]) -> str | None:
         """Replace every match, like Java's `replaceAll`. Return None unless the pattern also matches the whole text.
 
         Raises:
@@ -145,7 +145,7 @@ class BoundedPattern:
 class Matcher:
     """The state of matching one text."""
 
-    def __init__(self, program: Steps, text: str) -> None:
+    def __init__(self, program: Program, text: str) -> None:
         self._program = program
         self._text = text
         self._visited: set[object] = set()
@@ -155,7 +155,9 @@ class Matcher:
         """Clear the visited states, which are no longer known to fail after a match or with another required end."""
         self._visited = set()
 
-    def run(self, begin: int, at: int, captures: Found, end: int | None = None) -> tuple[int, Found] | None:
+    def run(
+        self, begin: int, at: int, captures: Captures, end: int | None = None
+    ) -> tuple[int, Captures] | None:
         """Run from instruction `begin` at position `at`, and return the end position and the captures of the match.
 
         If `end` is given, the match must end there.
@@ -170,7 +172,7 @@ class Matcher:
             visited.add(key)
             self._steps_left -= 1
             if not self._steps_left:
-                raise TooLong
+                raise MatchLimitError
             if not number:
                 if end is None or at == end:
                     return at, captures
@@ -178,21 +180,21 @@ class Matcher:
             step = program[number]
             if step.mark >= 0:
                 captures = (*captures[: step.mark], at, *captures[step.mark + 1 :])
-            if step.what is None:
+            if step.node is None:
                 stack.extend((after, at, captures) for after in reversed(step.after))
             elif (result := self._execute(step, at, captures)) is not None:
                 stack.append((step.after[0], *result))
         return None
 
-    def _execute(self, step: Instruction, at: int, captures: Found) -> tuple[int, Found] | None:
+    def _execute(self, step: Instruction, at: int, captures: Captures) -> tuple[int, Captures] | None:
         """Execute one instruction, and return the next position and captures, or None if it does not match."""
-        node = step.what
+        node = step.node
         if isinstance(node, Chars):
-            matches = at < len(self._text) and has(node.ranges, ord(self._text[at]))
+            matches = at < len(self._text) and contains(node.ranges, ord(self._text[at]))
             return (at + 1, captures) if matches else None
-        if isinstance(node, End):
+        if isinstance(node, Anchor):
             return (at, captures) if at == (0 if node.is_begin else len(self._text)) else None
-        if isinstance(node, Again):
+        if isinstance(node, Backreference):
             begin, end = captures[2 * node.number : 2 * node.number + 2]
             is_same = equals_with_case(self._text[begin:end], self._text[at : at + end - begin], node.case)
             return (at + end - begin, captures) if min(begin, end) >= 0 and is_same else None
@@ -200,7 +202,7 @@ class Matcher:
         try:
             if isinstance(node, Atomic):
                 return self.run(step.inner, at, captures)
-            assert isinstance(node, Look)
+            assert isinstance(node, Lookaround)
             begins = range(at, -1, -1) if node.is_behind else (at,)
             ends = at if node.is_behind else None
             seen = next(
@@ -208,7 +210,7 @@ class Matcher:
             )
         finally:
             self._visited = outer
-        if node.is_wanted:
+        if node.is_positive:
             return None if seen is None else (at, seen[1])
         return (at, captures) if seen is None else None
 

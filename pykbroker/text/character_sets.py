@@ -12,7 +12,7 @@ from string import ascii_letters
 Ranges = tuple[tuple[int, int], ...]
 """The first and last code point of each range."""
 
-LAST = 0x10FFFF
+MAX_CODE_POINT = 0x10FFFF
 LAST_SCRIPT_CODE_POINT = 0x323AF
 HIGH_CATEGORIES = (
     ((0x323B0, 0xE0000), "Cn"),
@@ -40,21 +40,21 @@ def union(*sets: Iterable[tuple[int, int]]) -> Ranges:
     return tuple(found)
 
 
-def all_but(ranges: Ranges) -> Ranges:
+def complement(ranges: Ranges) -> Ranges:
     found, at = [], 0
     for low, high in ranges:
         if low > at:
             found.append((at, low - 1))
         at = high + 1
-    return (*found, (at, LAST)) if at <= LAST else tuple(found)
+    return (*found, (at, MAX_CODE_POINT)) if at <= MAX_CODE_POINT else tuple(found)
 
 
-def both(one: Ranges, other: Ranges) -> Ranges:
-    return all_but(union(all_but(one), all_but(other)))
+def intersection(one: Ranges, other: Ranges) -> Ranges:
+    return complement(union(complement(one), complement(other)))
 
 
-def has(ranges: Ranges, code: int) -> bool:
-    index = bisect_right(ranges, (code, LAST))
+def contains(ranges: Ranges, code: int) -> bool:
+    index = bisect_right(ranges, (code, MAX_CODE_POINT))
     return index > 0 and code <= ranges[index - 1][1]
 
 
@@ -74,7 +74,7 @@ SPACE = chars(" \t\n\x0b\f\r")
 LINE_ENDS = chars("\n\r\x85\u2028\u2029")
 VERTICAL = union(LINE_ENDS, chars("\x0b\f"))
 HORIZONTAL = union(chars(" \t\xa0\u1680\u180e\u202f\u205f\u3000"), span("\u2000", "\u200a"))
-BY_LETTER = {"d": DIGIT, "w": union(ALNUM, chars("_")), "s": SPACE, "h": HORIZONTAL, "v": VERTICAL}
+PREDEFINED_CLASSES = {"d": DIGIT, "w": union(ALNUM, chars("_")), "s": SPACE, "h": HORIZONTAL, "v": VERTICAL}
 
 POSIX = {
     "Lower": LOWER,
@@ -108,7 +108,7 @@ PROPERTIES: dict[str, str | Callable[[str], bool]] = {
 JAVA_PROPERTIES = {"javaLowerCase": str.islower, "javaUpperCase": str.isupper, "javaLetterOrDigit": "L Nd"}
 
 
-def named(name: str) -> Ranges:
+def named_class(name: str) -> Ranges:
     r"""Return the class `\p{name}`, or raise ValueError if it is unknown or unsupported."""
     if name in POSIX:
         return POSIX[name]
@@ -117,7 +117,7 @@ def named(name: str) -> Ranges:
         name = value
     categories = name.removeprefix("Is")
     if categories in CATEGORY_ALIASES or any(each.startswith(categories) for each in CATEGORIES):
-        return of_kind(CATEGORY_ALIASES.get(categories, categories))
+        return category_ranges(CATEGORY_ALIASES.get(categories, categories))
     definition = JAVA_PROPERTIES.get(name) or (
         PROPERTIES.get(categories.lower()) if name.startswith("Is") else None
     )
@@ -125,7 +125,7 @@ def named(name: str) -> Ranges:
         raise ValueError(
             f"\\p{{{name}}} is not supported; use a Unicode category such as \\p{{L}}, or \\p{{Alnum}}"
         )
-    return of_kind(definition) if isinstance(definition, str) else where(definition)
+    return category_ranges(definition) if isinstance(definition, str) else matching_ranges(definition)
 
 
 @lru_cache(maxsize=1)
@@ -137,7 +137,7 @@ def category_table() -> tuple[str, dict[str, str]]:
 
 
 @lru_cache(maxsize=100)
-def of_kind(categories: str) -> Ranges:
+def category_ranges(categories: str) -> Ranges:
     """Return the characters in some general categories, given by name or prefix, such as `Lu Ll` or `L`."""
     table, symbols = category_table()
     selected = "".join(
@@ -151,19 +151,19 @@ def of_kind(categories: str) -> Ranges:
 
 
 @lru_cache(maxsize=4)
-def where(is_in: Callable[[str], bool]) -> Ranges:
+def matching_ranges(is_in: Callable[[str], bool]) -> Ranges:
     return union((code, code) for code in range(LAST_SCRIPT_CODE_POINT + 1) if is_in(chr(code)))
 
 
 @lru_cache(maxsize=100)
-def in_any_case(ranges: Ranges, is_unicode: bool) -> Ranges:
+def fold_case(ranges: Ranges, is_unicode: bool) -> Ranges:
     """Add the other case of each letter: of all letters if `is_unicode`, and otherwise of A to Z."""
     if is_unicode:
         letters, variants = case_variants()
         found = (letters[bisect_left(letters, low) : bisect_right(letters, high)] for low, high in ranges)
         return union(ranges, ((each, each) for codes in found for code in codes for each in variants[code]))
-    upper_ranges = ((low - 32, high - 32) for low, high in both(ranges, LOWER))
-    return union(ranges, upper_ranges, ((low + 32, high + 32) for low, high in both(ranges, UPPER)))
+    upper_ranges = ((low - 32, high - 32) for low, high in intersection(ranges, LOWER))
+    return union(ranges, upper_ranges, ((low + 32, high + 32) for low, high in intersection(ranges, UPPER)))
 
 
 @lru_cache(maxsize=1)

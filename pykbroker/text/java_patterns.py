@@ -26,17 +26,17 @@ class Chars(NamedTuple):
     ranges: Ranges
 
 
-class End(NamedTuple):
+class Anchor(NamedTuple):
     """The start or the end of the text."""
 
     is_begin: bool
 
 
-class Series(NamedTuple):
+class Concatenation(NamedTuple):
     nodes: tuple[Node, ...]
 
 
-class Choice(NamedTuple):
+class Alternation(NamedTuple):
     """Alternatives, tried in order."""
 
     nodes: tuple[Node, ...]
@@ -51,9 +51,9 @@ class Repeat(NamedTuple):
     """
 
     node: Node
-    least: int
-    most: int | None
-    how: str = ""
+    min_count: int
+    max_count: int | None
+    mode: str = ""
 
 
 class CapturingGroup(NamedTuple):
@@ -61,12 +61,12 @@ class CapturingGroup(NamedTuple):
     number: int
 
 
-class Look(NamedTuple):
+class Lookaround(NamedTuple):
     """A lookahead or lookbehind assertion."""
 
     node: Node
     is_behind: bool
-    is_wanted: bool
+    is_positive: bool
 
 
 class Atomic(NamedTuple):
@@ -75,14 +75,24 @@ class Atomic(NamedTuple):
     node: Node
 
 
-class Again(NamedTuple):
+class Backreference(NamedTuple):
     """A reference to the text that a group captured. `case` holds the `re` flags for ignoring case."""
 
     number: int
     case: str
 
 
-Node = Chars | End | Series | Choice | Repeat | CapturingGroup | Look | Atomic | Again
+Node = (
+    Chars
+    | Anchor
+    | Concatenation
+    | Alternation
+    | Repeat
+    | CapturingGroup
+    | Lookaround
+    | Atomic
+    | Backreference
+)
 
 
 class JavaPattern(NamedTuple):
@@ -93,30 +103,34 @@ class JavaPattern(NamedTuple):
     names: dict[str, int]
 
 
-BEGIN, END = End(True), End(False)
+BEGIN, END = Anchor(True), Anchor(False)
 CR, LF, LINE_END = Chars(sets.chars("\r")), Chars(sets.chars("\n")), Chars(sets.LINE_ENDS)
-NO_CR_BEFORE = Look(CR, is_behind=True, is_wanted=False)
-CRLF = Series((CR, LF))
-ANY_LINE_END = Choice((CRLF, LINE_END))
-SINGLE_LINE_END = Choice((Chars(sets.chars("\r\x85\u2028\u2029")), Series((NO_CR_BEFORE, LF))))
+NO_CR_BEFORE = Lookaround(CR, is_behind=True, is_positive=False)
+CRLF = Concatenation((CR, LF))
+ANY_LINE_END = Alternation((CRLF, LINE_END))
+SINGLE_LINE_END = Alternation((Chars(sets.chars("\r\x85\u2028\u2029")), Concatenation((NO_CR_BEFORE, LF))))
 
 
-def ahead(*nodes: Node) -> Look:
-    return Look(Series(nodes), is_behind=False, is_wanted=True)
+def ahead(*nodes: Node) -> Lookaround:
+    return Lookaround(Concatenation(nodes), is_behind=False, is_positive=True)
 
 
-LAST_LINE_END = Choice((END, ahead(CRLF, END), ahead(SINGLE_LINE_END, END)))
-LAST_NEWLINE = Choice((END, ahead(LF, END)))
-EACH_LINE_END = Choice((END, ahead(SINGLE_LINE_END)))
-EACH_NEWLINE = Choice((END, ahead(LF)))
-INSIDE_CRLF = Series((Look(CR, is_behind=True, is_wanted=True), ahead(LF)))
-EACH_LINE = Series(
+LAST_LINE_END = Alternation((END, ahead(CRLF, END), ahead(SINGLE_LINE_END, END)))
+LAST_NEWLINE = Alternation((END, ahead(LF, END)))
+EACH_LINE_END = Alternation((END, ahead(SINGLE_LINE_END)))
+EACH_NEWLINE = Alternation((END, ahead(LF)))
+INSIDE_CRLF = Concatenation((Lookaround(CR, is_behind=True, is_positive=True), ahead(LF)))
+EACH_LINE = Concatenation(
     (
-        Look(END, is_behind=False, is_wanted=False),
-        Choice((BEGIN, Series((Look(LINE_END, True, True), Look(INSIDE_CRLF, False, False))))),
+        Lookaround(END, is_behind=False, is_positive=False),
+        Alternation(
+            (BEGIN, Concatenation((Lookaround(LINE_END, True, True), Lookaround(INSIDE_CRLF, False, False))))
+        ),
     )
 )
-EACH_LINE_BY_NEWLINE = Series((Look(END, False, False), Choice((BEGIN, Look(LF, True, True)))))
+EACH_LINE_BY_NEWLINE = Concatenation(
+    (Lookaround(END, False, False), Alternation((BEGIN, Lookaround(LF, True, True))))
+)
 
 CONTROL_ESCAPES = {"t": "\t", "n": "\n", "r": "\r", "f": "\f", "a": "\a", "e": "\x1b"}
 FLAGS = "idmsux"
@@ -131,7 +145,7 @@ LOW_SURROGATE = re.compile(r"\\u([dD][c-fC-F][0-9a-fA-F]{2})")
 OCTAL = re.compile(r"0([0-3][0-7]{2}|[0-7]{1,2})")
 UNICODE_NAME = re.compile(r"N\{([^}]*)\}")
 PROPERTY = re.compile(r"(?:\{([^}]+)\}|([A-Z]))")
-MOST_REPETITIONS = 1 << 31
+MAX_REPETITIONS = 1 << 31
 
 
 def parse(expression: str) -> JavaPattern:
@@ -146,7 +160,7 @@ def parse(expression: str) -> JavaPattern:
     return JavaPattern(node, parser.groups, parser.names)
 
 
-def compiled(expression: str) -> re.Pattern[str]:
+def compile_pattern(expression: str) -> re.Pattern[str]:
     """Translate a Java regular expression to an `re` pattern for use with `fullmatch`, or raise ValueError."""
     try:
         return re.compile(to_re(parse(expression).node))
@@ -200,7 +214,7 @@ class Parser:
         nodes = [self._series()]
         while self._accept("|"):
             nodes.append(self._series())
-        return nodes[0] if len(nodes) == 1 else Choice(tuple(nodes))
+        return nodes[0] if len(nodes) == 1 else Alternation(tuple(nodes))
 
     def _series(self) -> Node:
         nodes = []
@@ -210,7 +224,7 @@ class Parser:
             node = self._node()
             if node is not None:
                 nodes.append(self._repeated(node))
-        return nodes[0] if len(nodes) == 1 else Series(tuple(nodes))
+        return nodes[0] if len(nodes) == 1 else Concatenation(tuple(nodes))
 
     def _repeated(self, node: Node) -> Node:
         symbol = self.peek()
@@ -220,7 +234,7 @@ class Parser:
                 raise ValueError("{ does not start a repetition count; write \\{ for a literal brace")
             least = int(count[1])
             most = least if count[2] is None else int(count[3]) if count[3] else None
-            if least >= MOST_REPETITIONS or (most is not None and not least <= most < MOST_REPETITIONS):
+            if least >= MAX_REPETITIONS or (most is not None and not least <= most < MAX_REPETITIONS):
                 raise ValueError(f"{count[0]} is not a valid repetition count")
         elif symbol and symbol in "*+?":
             self._at += 1
@@ -245,8 +259,8 @@ class Parser:
         is_by_newline = "d" in self._flags
         if symbol == ".":
             if "s" in self._flags:
-                return Chars(((0, sets.LAST),))
-            return Chars(sets.all_but(sets.chars("\n") if is_by_newline else sets.LINE_ENDS))
+                return Chars(((0, sets.MAX_CODE_POINT),))
+            return Chars(sets.complement(sets.chars("\n") if is_by_newline else sets.LINE_ENDS))
         if symbol == "^":
             if "m" not in self._flags:
                 return BEGIN
@@ -266,7 +280,7 @@ class Parser:
         return "" if "i" not in self._flags else "i" if "u" in self._flags else "ai"
 
     def _cased(self, ranges: Ranges) -> Ranges:
-        return sets.in_any_case(ranges, "u" in self._flags) if "i" in self._flags else ranges
+        return sets.fold_case(ranges, "u" in self._flags) if "i" in self._flags else ranges
 
     def _group(self) -> Node | None:
         flags = self._flags
@@ -286,8 +300,10 @@ class Parser:
             return self._capturing(name[1])
         change = self._match(FLAG_GROUP)
         on, off = (change[1], change[2] or "") if change else ("?", "")
-        if change is None or strange(on + off):
-            raise ValueError(f"(?{strange(on + off) or self._text[self._at : self._at + 1]} is not supported")
+        if change is None or unsupported_flags(on + off):
+            raise ValueError(
+                f"(?{unsupported_flags(on + off) or self._text[self._at : self._at + 1]} is not supported"
+            )
         self._flags = flags.union(on) - set(off)
         if change[3] == ")":
             return None
@@ -325,7 +341,7 @@ class Parser:
             name = self._match(NAMED_BACKREFERENCE)
             if name is None or self.names.get(name[1]) not in self._closed:
                 raise ValueError("\\k<name> must follow a group with that name")
-            return Again(self.names[name[1]], self._case())
+            return Backreference(self.names[name[1]], self._case())
         match = self._set_or_code()
         return Chars(match) if isinstance(match, tuple) else self._char(match)
 
@@ -349,7 +365,7 @@ class Parser:
             self._at += 1
         if number not in self._closed:
             raise ValueError(f"\\{number} does not refer to an earlier group")
-        return Again(number, self._case())
+        return Backreference(number, self._case())
 
     def _set_or_code(self) -> Ranges | int:
         """Parse an escape that is also valid inside a class, and return its character class or code point."""
@@ -362,11 +378,11 @@ class Parser:
             name = self._match(PROPERTY)
             if name is None:
                 raise ValueError(f"\\{symbol} must be followed by {{name}}")
-            ranges = self._cased(sets.named(name[1] or name[2]))
-            return sets.all_but(ranges) if symbol == "P" else ranges
-        if symbol.lower() in sets.BY_LETTER and symbol:
-            ranges = sets.BY_LETTER[symbol.lower()]
-            return sets.all_but(ranges) if symbol.isupper() else ranges
+            ranges = self._cased(sets.named_class(name[1] or name[2]))
+            return sets.complement(ranges) if symbol == "P" else ranges
+        if symbol.lower() in sets.PREDEFINED_CLASSES and symbol:
+            ranges = sets.PREDEFINED_CLASSES[symbol.lower()]
+            return sets.complement(ranges) if symbol.isupper() else ranges
         if symbol in CONTROL_ESCAPES:
             return ord(CONTROL_ESCAPES[symbol])
         if symbol == "c" and (controlled := self._text[self._at : self._at + 1]):
@@ -387,7 +403,7 @@ class Parser:
         code = int(match[match.lastindex or 1], 8 if match.re is OCTAL else 16)
         if 0xD800 <= code < 0xDC00 and (low := self._match(LOW_SURROGATE)) is not None:
             code = 0x10000 + ((code - 0xD800) << 10) + int(low[1], 16) - 0xDC00
-        if code > sets.LAST:
+        if code > sets.MAX_CODE_POINT:
             raise ValueError(f"\\{match[0]} is not a Unicode character")
         return code
 
@@ -412,8 +428,8 @@ class Parser:
         sides += [sets.union(*united)] if united else []
         if not sides:
             raise ValueError("[&&] is an empty character class")
-        match = reduce(sets.both, sides)
-        return sets.all_but(match) if is_negated else match
+        match = reduce(sets.intersection, sides)
+        return sets.complement(match) if is_negated else match
 
     def _member(self) -> Ranges:
         match = self._class_atom()
@@ -442,26 +458,29 @@ class Parser:
 
 
 @cache
-def word_boundary(is_wanted: bool) -> Node:
+def word_boundary(is_positive: bool) -> Node:
     r"""Return the node for `\b`, or for `\B` if not `is_positive`. Words consist of Unicode letters, digits and `_`."""
-    word = Chars(sets.union(sets.of_kind("L Nd"), sets.chars("_")))
-    sides = ((True, False), (False, True)) if is_wanted else ((True, True), (False, False))
-    return Choice(
-        tuple(Series((Look(word, True, before), Look(word, False, after))) for before, after in sides)
+    word = Chars(sets.union(sets.category_ranges("L Nd"), sets.chars("_")))
+    sides = ((True, False), (False, True)) if is_positive else ((True, True), (False, False))
+    return Alternation(
+        tuple(
+            Concatenation((Lookaround(word, True, before), Lookaround(word, False, after)))
+            for before, after in sides
+        )
     )
 
 
-def strange(flags: str) -> str:
+def unsupported_flags(flags: str) -> str:
     return "".join(each for each in flags if each not in FLAGS)
 
 
 GROUP_TYPES: dict[str, Callable[[Node], Node]] = {
     ":": lambda node: node,
     ">": Atomic,
-    "=": lambda node: Look(node, is_behind=False, is_wanted=True),
-    "!": lambda node: Look(node, is_behind=False, is_wanted=False),
-    "<=": lambda node: Look(node, is_behind=True, is_wanted=True),
-    "<!": lambda node: Look(node, is_behind=True, is_wanted=False),
+    "=": lambda node: Lookaround(node, is_behind=False, is_positive=True),
+    "!": lambda node: Lookaround(node, is_behind=False, is_positive=False),
+    "<=": lambda node: Lookaround(node, is_behind=True, is_positive=True),
+    "<!": lambda node: Lookaround(node, is_behind=True, is_positive=False),
 }
 """The non-capturing groups, by the characters that follow `(?`."""
 
@@ -473,22 +492,22 @@ def to_re(node: Node) -> str:
     match node:
         case Chars():
             return class_to_re(node.ranges)
-        case End():
+        case Anchor():
             return r"\A" if node.is_begin else r"\Z"
-        case Series():
+        case Concatenation():
             return "".join(map(to_re, node.nodes))
-        case Choice():
+        case Alternation():
             return f"(?:{'|'.join(map(to_re, node.nodes))})"
         case Repeat():
-            most = "" if node.most is None else node.most
-            return f"(?:{to_re(node.node)}){{{node.least},{most}}}{node.how}"
+            most = "" if node.max_count is None else node.max_count
+            return f"(?:{to_re(node.node)}){{{node.min_count},{most}}}{node.mode}"
         case CapturingGroup():
             return f"({to_re(node.node)})"
-        case Look():
-            return f"(?{'<' if node.is_behind else ''}{'=' if node.is_wanted else '!'}{to_re(node.node)})"
+        case Lookaround():
+            return f"(?{'<' if node.is_behind else ''}{'=' if node.is_positive else '!'}{to_re(node.node)})"
         case Atomic():
             return f"(?>{to_re(node.node)})"
-        case Again():
+        case Backreference():
             return f"(?{node.case}:\\{node.number})"
 
 
@@ -497,11 +516,11 @@ def class_to_re(ranges: Ranges) -> str:
         return "(?!)"
     if len(ranges) == 1 and ranges[0][0] == ranges[0][1]:
         return re.escape(chr(ranges[0][0]))
-    if ranges[-1][1] == sets.LAST:
-        others = sets.all_but(ranges)
-        return f"[^{spans(others)}]" if others else r"[\s\S]"
-    return f"[{spans(ranges)}]"
+    if ranges[-1][1] == sets.MAX_CODE_POINT:
+        others = sets.complement(ranges)
+        return f"[^{ranges_to_re(others)}]" if others else r"[\s\S]"
+    return f"[{ranges_to_re(ranges)}]"
 
 
-def spans(ranges: Ranges) -> str:
+def ranges_to_re(ranges: Ranges) -> str:
     return "".join(f"\\U{low:08x}-\\U{high:08x}" for low, high in ranges)

@@ -7,10 +7,10 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NoReturn
 
-from pykbroker.errors import shortened
+from pykbroker.errors import shorten
 
-SHOWN = 40
-LEAST_READ = 64 * 1024
+MAX_EXCERPT_CHARS = 40
+MIN_READ_CHARS = 64 * 1024
 INCOMPLETE_TOKEN_CHARS = (
     16  # An error this close to the end of the buffer may come from an incomplete escape or word.
 )
@@ -21,17 +21,17 @@ FOREIGN_LITERALS = {"True": "true", "False": "false", "None": "null", "undefined
 QUOTES = "'\N{LEFT SINGLE QUOTATION MARK}\N{RIGHT SINGLE QUOTATION MARK}“”„«"
 
 
-def json_of(text: str, line: int = 1, parse_float: Callable[[str], Any] | None = None) -> Any:
+def parse_json(text: str, line: int = 1, parse_float: Callable[[str], Any] | None = None) -> Any:
     """Parse a document whose first line has the number `line`, or raise a ValueError that begins with the faulty line."""
     try:
         return json.loads(text, parse_constant=reject_constant, parse_float=parse_float)
     except json.JSONDecodeError as error:
-        raise explained(text, error, line) from None
+        raise explain_error(text, error, line) from None
     except RecursionError:
         raise ValueError(f"line {line}: it is nested too deeply") from None
 
 
-def values_of(lines: Iterable[str], longest: int, line: int = 1) -> Iterator[tuple[int, Any]]:
+def parse_json_stream(lines: Iterable[str], max_chars: int, line: int = 1) -> Iterator[tuple[int, Any]]:
     """Yield the line number and value of each document in a stream. Top-level arrays yield their elements.
 
     Args:
@@ -65,13 +65,13 @@ def values_of(lines: Iterable[str], longest: int, line: int = 1) -> Iterator[tup
             if is_at_end or (
                 error.pos < len(text) - INCOMPLETE_TOKEN_CHARS and "Unterminated" not in error.msg
             ):
-                raise explained(
+                raise explain_error(
                     text[at:], json.JSONDecodeError(error.msg, text[at:], error.pos - at), line
                 ) from None
             text, at = text[at:], 0
-            if len(text) > longest:
+            if len(text) > max_chars:
                 raise ValueError(f"line {line}: it is too long for one record") from None
-            more = read_chars(source, max(len(text), LEAST_READ))
+            more = read_chars(source, max(len(text), MIN_READ_CHARS))
             is_at_end = not more
             text += more
         except RecursionError:
@@ -94,9 +94,9 @@ def read_chars(lines: Iterator[str], min_chars: int) -> str:
     return "".join(chunks)
 
 
-def explained(text: str, error: json.JSONDecodeError, line: int) -> ValueError:
+def explain_error(text: str, error: json.JSONDecodeError, line: int) -> ValueError:
     """Return a readable version of `error`. `line` is the number of the text's first line."""
-    position, cause = cause_of(text, error)
+    position, cause = diagnose(text, error)
     return ValueError(f"line {line + text.count(chr(10), 0, position)}: {cause}")
 
 
@@ -104,13 +104,13 @@ def reject_constant(name: str) -> NoReturn:
     raise ValueError(f"line 1: {name} is not a JSON number; write null")
 
 
-def cause_of(text: str, error: json.JSONDecodeError) -> tuple[int, str]:
+def diagnose(text: str, error: json.JSONDecodeError) -> tuple[int, str]:
     """Return the position of the mistake, and a message that says how to fix it."""
     before = text[: error.pos].rstrip()
     after = text[error.pos :]
     rest = after.lstrip(", \t\r\n")
     word = re.match(r"\w*", after)
-    excerpt = repr(shortened(after.partition("\n")[0], SHOWN))
+    excerpt = repr(shorten(after.partition("\n")[0], MAX_EXCERPT_CHARS))
     if not text.strip():
         return 0, "it is empty"
     if rest[:1] and rest[0] in "]}" and (before.endswith(",") or after.startswith(",")):

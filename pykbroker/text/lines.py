@@ -19,7 +19,7 @@ CONTROLS = bytes({*range(32), 127} - {*b"\t\n\r\f\x1b"})
 """Control characters that do not occur in text."""
 
 
-def texts_of(lines: Iterable[tuple[int, bytes]]) -> Iterator[str]:
+def decode_lines(lines: Iterable[tuple[int, bytes]]) -> Iterator[str]:
     """Decode numbered lines and append a newline to each, or raise a ValueError that begins with the line number."""
     for number, line in lines:
         try:
@@ -40,19 +40,19 @@ def is_certainly_utf16(encoding: str, data: bytes) -> bool:
 class InputLines:
     """A reader that returns lines without their endings. `count` is the number of lines returned so far."""
 
-    def __init__(self, read: Callable[[int], bytes], longest: int = MAX_LINE_BYTES) -> None:
+    def __init__(self, read: Callable[[int], bytes], max_line_bytes: int = MAX_LINE_BYTES) -> None:
         """`read` behaves like a file's `read1`: it blocks only if nothing is available, and returns b"" at the end."""
         self.count = 0
         self.is_at_end = False
         self._read = read
-        self._max_line_bytes = longest
+        self._max_line_bytes = max_line_bytes
         self._decoder: codecs.IncrementalDecoder | None = None
         self._has_started = self._has_bom = False
         self._line_end: bytes | None = None  # None until the first line ending arrives.
         self._rest: list[bytes] = []  # The pieces of an incomplete line.
         self._rest_bytes = 0
 
-    def more(self) -> list[bytes]:
+    def read_lines(self) -> list[bytes]:
         """Read once, and return the complete lines: possibly none, one typed line, or thousands from a file.
 
         Raises:
@@ -88,15 +88,15 @@ class InputLines:
 
     def _read_start(self) -> bytes:
         """Read enough to detect the encoding, and return those bytes without the byte order mark."""
-        from wire.saved_text import MARKS, encoding_of
+        from wire.text_encoding import BOMS, detect_encoding
 
         self._has_started = True
         data = piece = self._read(READ_BYTES)
-        while piece and any(mark != data and mark.startswith(data) for mark, _ in MARKS):
+        while piece and any(mark != data and mark.startswith(data) for mark, _ in BOMS):
             piece = self._read(READ_BYTES)
             data += piece
         self.is_at_end = not piece
-        mark, encoding = encoding_of(data)
+        mark, encoding = detect_encoding(data)
         self._has_bom = bool(mark)
         if encoding in (None, "utf-8") or not (mark or is_certainly_utf16(encoding, data)):
             return data[len(mark) :]

@@ -5,12 +5,12 @@ from __future__ import annotations
 import os
 import re
 
-from pykbroker.text.words import QUOTES, unquoted
+from pykbroker.text.words import QUOTES, strip_quotes
 
 HAS_DRIVES = bool(os.path.splitdrive("C:")[0])  # True on Windows.
 
 
-def path_of(text: str) -> str:
+def parse_path(text: str) -> str:
     """Remove quotes and expand `~`, environment variables and file:// URLs, unless the literal path exists.
 
     Raises:
@@ -18,14 +18,14 @@ def path_of(text: str) -> str:
     """
     if os.path.lexists(text):
         return text
-    path = unquoted(text)
+    path = strip_quotes(text)
     if path.lower().startswith("file:"):
         from urllib.parse import urlsplit
 
         parts = urlsplit(path)
         if parts.netloc not in ("", "localhost"):
             raise ValueError("the URL of a local file has the form file:///PATH")
-        path = path_in_url(parts.path)
+        path = url_to_path(parts.path)
     path = os.path.expandvars(os.path.expanduser(path))
     if HAS_DRIVES:
         check_windows_path(path)
@@ -39,7 +39,7 @@ def path_of(text: str) -> str:
     return path
 
 
-def path_in_url(text: str) -> str:
+def url_to_path(text: str) -> str:
     """Decode the path of a file URL, dropping the slash before the drive in `file:///C:/data`."""
     from urllib.parse import unquote
 

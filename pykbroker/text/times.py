@@ -21,7 +21,7 @@ YEAR_LAST = re.compile(r"(\d\d?)([/.-])(\d\d?)\2(\d{4})(.*)", re.DOTALL)
 EXAMPLE = "2026-12-20T08:00"
 
 
-def ms_of(number: float) -> int | None:
+def epoch_to_ms(number: float) -> int | None:
     """Convert a Unix timestamp in seconds, milliseconds, microseconds or nanoseconds to milliseconds.
 
     Return None if the number is outside the years 2001 to 2286 in every unit. The caller then decides what it means.
@@ -32,7 +32,7 @@ def ms_of(number: float) -> int | None:
     return None
 
 
-def time_of(text: str, now_ms: int, zone: tzinfo | None = None) -> int:
+def parse_time(text: str, now_ms: int, zone: tzinfo | None = None) -> int:
     """Parse an ISO date, `1h ago`, `now` or a Unix timestamp, and return milliseconds since the epoch.
 
     Args:
@@ -49,7 +49,7 @@ def time_of(text: str, now_ms: int, zone: tzinfo | None = None) -> int:
             raise AmbiguousTime(f"it could mean {span[1]} minutes or months; write {span[1]}min, or a date")
         return now_ms - round(float(span[1]) * SECONDS_PER_UNIT[span[2][0].lower()] * 1000)
     if re.fullmatch(r"\d{9,19}(\.\d+)?", text):
-        found = ms_of(float(text) if "." in text else int(text))
+        found = epoch_to_ms(float(text) if "." in text else int(text))
         if found is not None:
             return found
     try:

@@ -16,7 +16,7 @@ QUOTES = {
 """Opening and closing quotes, including the typographic ones of word processors and web pages."""
 
 
-def unquoted(text: str) -> str:
+def strip_quotes(text: str) -> str:
     """Strip the surrounding quotes, which a shell removes but `docker run --env-file` and .properties files keep."""
     text = text.strip()
     end = QUOTES.get(text[:1])
@@ -25,16 +25,16 @@ def unquoted(text: str) -> str:
     return text
 
 
-def list_of(text: str, separators: str = ",") -> list[str]:
+def parse_list(text: str, separators: str = ",") -> list[str]:
     """Split a list at line breaks and at each character of `separators`, dropping whitespace, quotes and empty items.
 
     Python's `['a', 'b']` is accepted too.
     """
-    text = unquoted(text)
+    text = strip_quotes(text)
     if text.startswith("[") and text.find("]") == len(text) - 1:
         text = text[1:-1]
     parts = re.split(f"[{re.escape(separators)}\r\n]", text)
-    return [part for part in map(unquoted, parts) if part]
+    return [part for part in map(strip_quotes, parts) if part]
 
 
 def strip_list_spaces(text: str) -> str:
@@ -42,7 +42,7 @@ def strip_list_spaces(text: str) -> str:
     return "".join(part.strip() for part in re.split("([,:])", text))
 
 
-def yes_or_no(text: str) -> bool:
+def parse_bool(text: str) -> bool:
     """Parse `true` or `false` in any case, as Kafka does, or raise ValueError."""
     word = text.strip().lower()
     if word not in ("true", "false"):
@@ -50,7 +50,7 @@ def yes_or_no(text: str) -> bool:
     return word == "true"
 
 
-def same_name(name: str, known: Iterable[str]) -> str | None:
+def match_name(name: str, known: Iterable[str]) -> str | None:
     """Return the known name that `name` spells, such as `num.partitions` for `Num-Partitions` or `NUM_PARTITIONS`."""
     if name in known:
         return name
@@ -58,22 +58,22 @@ def same_name(name: str, known: Iterable[str]) -> str | None:
     return next((each for each in known if normalize_name(each) == normalized), None)
 
 
-def nearest(name: str, known: Iterable[str], likeness: float = 0.6) -> str | None:
+def closest_name(name: str, known: Iterable[str], cutoff: float = 0.6) -> str | None:
     """Return the most similar known name for a hint, or None if none reaches `cutoff` (1 means identical)."""
     from difflib import get_close_matches  # Rarely needed.
 
-    return next(iter(get_close_matches(name, [*known], 1, likeness)), None)
+    return next(iter(get_close_matches(name, [*known], 1, cutoff)), None)
 
 
 def normalize_name(name: str) -> str:
-    return unquoted(name).lower().replace("_", ".").replace("-", ".")
+    return strip_quotes(name).lower().replace("_", ".").replace("-", ".")
 
 
-def first_of(names: Sequence[str], most: int = 10) -> str:
+def join_first(names: Sequence[str], limit: int = 10) -> str:
     """Join the first `limit` names for a message."""
-    return ", ".join(names[:most]) + (", ..." if len(names) > most else "")
+    return ", ".join(names[:limit]) + (", ..." if len(names) > limit else "")
 
 
-def counted(number: int, noun: str) -> str:
+def pluralize(number: int, noun: str) -> str:
     """Format a count with its noun: "1 partition", "2 partitions"."""
     return f"{number} {noun}{'' if number == 1 else 's'}"

@@ -61,6 +61,6 @@ async def spawn(arguments: Sequence[str], environ: Mapping[str, str]) -> Spawned
     return Spawned(process)
 
 
-def forking() -> Callable[[str, Callable[[int], int], Mapping[str, str]], Spawned] | None:
+def get_fork() -> Callable[[str, Callable[[int], int], Mapping[str, str]], Spawned] | None:
     """Return None, because Windows cannot fork."""
     return None

@@ -37,7 +37,7 @@ stdin_closed = threading.Event()
 
 
 @contextmanager
-def endings_heard(notify: Callable[[int], object]) -> Iterator[None]:
+def handle_stop_signals(notify: Callable[[int], object]) -> Iterator[None]:
     is_terminating = False
 
     def on_event(event: int) -> bool:
@@ -66,7 +66,7 @@ def endings_heard(notify: Callable[[int], object]) -> Iterator[None]:
             handlers.remove(handler)
 
 
-def end_hung_waits() -> None:
+def exit_on_blocked_ctrl_c() -> None:
     """Make Ctrl-C exit the process even if the main thread is blocked on a lock or socket, where Python runs no handler."""
     main = threading.main_thread().ident
     assert main is not None
@@ -113,9 +113,9 @@ def watch_stdin(stdin: int) -> None:
 
 
 @contextmanager
-def endings_held_back() -> Iterator[None]:
+def block_stop_signals() -> Iterator[None]:
     """Do nothing: children that start in this block exit with this process anyway."""
     yield
 
 
-def let_endings_through() -> None: ...
+def unblock_stop_signals() -> None: ...

@@ -61,7 +61,7 @@ MAY_BLOCK_EVENT_LOOP = ContextVar("is_urgent", default=False)
 DELETED_COUNTER = count()
 
 MAX_IO_BYTES = 1 << 30
-MOST_HANDLES = 1 << 24
+MAX_HANDLES = 1 << 24
 
 
 class Overlapped(ctypes.Structure):
@@ -139,7 +139,7 @@ def retry_while_in_use(action: Callable[[], T], retriable: Container[int] = RETR
 
 
 @contextmanager
-def waiting_for_others() -> Iterator[None]:
+def wait_for_busy_files() -> Iterator[None]:
     """Let the event loop retry for as long as worker threads do."""
     token = MAY_BLOCK_EVENT_LOOP.set(True)
     try:

@@ -15,7 +15,7 @@ from ctypes import wintypes
 
 assert sys.platform == "win32"
 
-from pykbroker.windows.endings import endings_heard  # noqa: E402
+from pykbroker.windows.endings import handle_stop_signals  # noqa: E402
 from pykbroker.windows.programs import ProcessGroup  # noqa: E402
 
 CREATE_SUSPENDED = 0x4
@@ -29,7 +29,7 @@ def run_in_foreground(
     program = (
         shutil.which(command[0]) or command[0]
     )  # CreateProcess does not find npm.cmd or mvn.cmd by itself
-    with endings_heard(lambda _exit_code: None):
+    with handle_stop_signals(lambda _exit_code: None):
         # It is suspended until it is in the job, so that none of its children can start outside the job.
         process = subprocess.Popen([program, *command[1:]], env=environ, creationflags=CREATE_SUSPENDED)
         job = ProcessGroup(process)

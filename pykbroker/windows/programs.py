@@ -11,7 +11,7 @@ from typing import Any
 
 assert sys.platform == "win32"
 
-APART: dict[str, Any] = {"creationflags": subprocess.CREATE_NEW_PROCESS_GROUP}
+NEW_PROCESS_GROUP: dict[str, Any] = {"creationflags": subprocess.CREATE_NEW_PROCESS_GROUP}
 
 ACCOUNTING, LIMITS = 1, 9
 KILL_ON_JOB_CLOSE = 0x2000
@@ -62,7 +62,7 @@ class ProcessGroup:
         KERNEL.SetInformationJobObject(self._job, LIMITS, ctypes.byref(limits), ctypes.sizeof(limits))
         KERNEL.AssignProcessToJobObject(self._job, int(process._handle))  # type: ignore[attr-defined]
 
-    def ask_to_end(self) -> None:
+    def terminate(self) -> None:
         if not KERNEL.GenerateConsoleCtrlEvent(signal.CTRL_BREAK_EVENT, self._id):
             self.kill()
 
@@ -85,7 +85,7 @@ def is_running(process_id: int) -> bool:
         KERNEL.CloseHandle(process)
 
 
-def words_of(line: str) -> list[str]:
+def split_command(line: str) -> list[str]:
     """Split a command line by the rules of Windows. An empty line has no words; Windows would return this program."""
     count = ctypes.c_int()
     words = command_line_to_argv(line, ctypes.byref(count))

@@ -102,7 +102,7 @@ def code_page() -> str:
     return f"cp{number}" if number else "oem"
 
 
-def speak_code_page() -> None:
+def use_console_code_page() -> None:
     """Switch the standard streams that are not a console to the console's code page."""
     if "PYTHONIOENCODING" in os.environ or sys.flags.utf8_mode:
         return
@@ -121,7 +121,7 @@ def to_utf8(line: bytes) -> bytes:
     return line
 
 
-def reading_meanwhile(meanwhile: Callable[[], None]) -> Callable[[int], bytes]:
+def stdin_reader(meanwhile: Callable[[], None]) -> Callable[[int], bytes]:
     worker, file = WorkerThread(), open(sys.stdin.fileno(), "rb", buffering=0, closefd=False)  # noqa: SIM115
     partial = b""  # The start of an incomplete line.
 
@@ -149,13 +149,13 @@ def reading_meanwhile(meanwhile: Callable[[], None]) -> Callable[[int], bytes]:
     return read_lines if is_pipe else read_some
 
 
-async def typed() -> bytes:
+async def read_stdin() -> bytes:
     import trio
 
     return await trio.to_thread.run_sync(os.read, sys.stdin.fileno(), 4096, abandon_on_cancel=True)
 
 
-def inherited(number: int) -> int:
+def inherited_fd(number: int) -> int:
     """Return a descriptor for a standard stream or an inherited handle, or raise OSError."""
     return number if number <= STDERR else msvcrt.open_osfhandle(number, os.O_WRONLY)
 

@@ -15,7 +15,7 @@ from typing import Any
 import trio
 
 from pykbroker.api.context import Context
-from pykbroker.api.error_codes import told_error
+from pykbroker.api.error_codes import client_error
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import ClusterImage, PartitionImage, TopicImage
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC
@@ -44,7 +44,7 @@ class House:
 
     id = BROKER
     advertises = False
-    rights = None
+    client_authorizer = None
 
     def __init__(self, nursery: trio.Nursery) -> None:
         self.clock = TrioClock()
@@ -100,11 +100,11 @@ class Client:
             if isinstance(response, Coroutine):
                 response = await response
         except ApiError as found:
-            error = told_error(api, version, found)
-            if not hasattr(handler, "refuse"):  # what the dispatcher does then
+            error = client_error(api, version, found)
+            if not hasattr(handler, "error_response"):  # what the dispatcher does then
                 response = response_type(error_code=error.code)
             else:
-                response = handler.refuse(ctx, request, error)
+                response = handler.error_response(ctx, request, error)
         received = b"".join(response_type.build(version, response))
         answer, end = response_type.parse(version, received, 0)
         assert end == len(received)

@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, cast
 
+from pykbroker.api.api_table import APIS
 from pykbroker.api.context import Context
-from pykbroker.api.error_codes import told_error
-from pykbroker.api.served_versions import APIS
+from pykbroker.api.error_codes import client_error
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import BrokerImage
 from pykbroker.core.security.principals import ANONYMOUS, Principal
@@ -45,14 +45,14 @@ class FakeBroker:
     cluster: Cluster
     id: int = BROKER_ID
     advertises: bool = False
-    rights: Any = None
+    client_authorizer: Any = None
     tokens: Any = None
 
     @property
     def controller_id(self) -> int:
         return self.cluster.image.controller_id
 
-    def has_told_controller(self, client: Any, correlation_id: int, controller_id: int) -> None:
+    def on_controller_reported(self, client: Any, correlation_id: int, controller_id: int) -> None:
         """There is no other broker."""
 
     @property
@@ -95,7 +95,7 @@ class Client:
             if inspect.iscoroutine(response):
                 response = await response
         except ApiError as error:
-            response = refusal(refuse, answer, context, request, told_error(name, version, error))
+            response = refusal(refuse, answer, context, request, client_error(name, version, error))
         got = b"".join(map(bytes, answer.build(version, response)))
         parsed, end = answer.parse(version, got, 0)
         assert end == len(got)

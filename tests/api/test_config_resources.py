@@ -7,21 +7,23 @@ from pathlib import Path
 import pytest
 
 from pykbroker.core.controller.config_changes import ConfigChange, Operation
-from pykbroker.core.controller.config_rules import Alteration, Resource
+from pykbroker.core.controller.config_rules import ConfigAlteration, ConfigResourceType
 from tests.api.harness import Client, client_at
 from wire.errors import ErrorCode
 
 
-async def alter(client: Client, kind: Resource, name: str, **settings: str) -> None:
+async def alter(client: Client, kind: ConfigResourceType, name: str, **settings: str) -> None:
     changes = [ConfigChange(key.replace("_", "."), Operation.SET, value) for key, value in settings.items()]
-    assert await client.cluster.controller.configs.alter([Alteration(kind, name, changes, True)]) == [None]
+    assert await client.cluster.controller.configs.alter([ConfigAlteration(kind, name, changes, True)]) == [
+        None
+    ]
 
 
 @pytest.mark.parametrize("version", [0, 1])
 async def test_names_with_odd_signs_come_back_as_they_were_given(tmp_path: Path, version: int) -> None:
     async with client_at(tmp_path) as client:
-        await alter(client, Resource.CLIENT_METRICS, "a b/ü*", interval_ms="1000")
-        await alter(client, Resource.GROUP, "g%", consumer_session_timeout_ms="50000")
+        await alter(client, ConfigResourceType.CLIENT_METRICS, "a b/ü*", interval_ms="1000")
+        await alter(client, ConfigResourceType.GROUP, "g%", consumer_session_timeout_ms="50000")
         answer = await client.call("ListConfigResources", version, resource_types=[])
         found = {(each.resource_type, each.resource_name) for each in answer.config_resources}
         metrics = {(16, "a b/ü*")}

@@ -12,15 +12,15 @@ import pytest
 from pykbroker.config.broker import BROKER as SETTINGS
 from pykbroker.config.dynamic import is_dynamic
 from pykbroker.core.controller.config_changes import Operation
-from pykbroker.core.controller.config_rules import Resource
+from pykbroker.core.controller.config_rules import ConfigResourceType
 from pykbroker.core.controller.topic_creation_rules import NewTopic
-from pykbroker.server.cluster.notifications import LIFE_MS, TIDIES_EACH_MS
+from pykbroker.server.cluster.notifications import PURGE_INTERVAL_MS, RETENTION_MS
 from tests.api.harness import Client, client_at
 from wire.errors import ErrorCode
 from wire.messages import alter_configs, incremental_alter_configs
 from wire.messages.describe_configs import DescribeConfigsResource
 
-TOPIC, BROKER, LOGGER, METRICS, GROUP = Resource
+TOPIC, BROKER, LOGGER, METRICS, GROUP = ConfigResourceType
 DEFAULT, STATIC, DYNAMIC_DEFAULT, DYNAMIC_BROKER, OF_TOPIC, OF_GROUP = 5, 4, 3, 2, 1, 8
 
 
@@ -285,7 +285,13 @@ async def test_each_resource_may_appear_once_and_the_others_are_done(tmp_path: P
 async def test_notifications_go_when_later_ones_are_fifteen_minutes_younger(tmp_path: Path) -> None:
     async with client_at(tmp_path) as client:
         await make(client)
-        for step_ms, left in ((0, 1), (LIFE_MS, 2), (TIDIES_EACH_MS, 3), (TIDIES_EACH_MS, 3), (0, 4)):
+        for step_ms, left in (
+            (0, 1),
+            (RETENTION_MS, 2),
+            (PURGE_INTERVAL_MS, 3),
+            (PURGE_INTERVAL_MS, 3),
+            (0, 4),
+        ):
             client.cluster.clock.time_ms += step_ms
             await change(client, TOPIC, "t", ("flush.ms", 0, "9"))
             assert len(notifications(await client.cluster.tree("/config"))) == left

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from pykbroker.api.handlers.create_acls import fault
+from pykbroker.api.handlers.create_acls import invalid_acl_reason
 from pykbroker.core.security.acls import ALLOW, LITERAL
-from pykbroker.core.security.operations import AclOperation, Kind
+from pykbroker.core.security.operations import AclOperation, ResourceType
 from wire.messages.create_acls import AclCreation
 
 
@@ -25,7 +25,7 @@ from wire.messages.create_acls import AclCreation
 )
 def test_an_acl_is_for_a_host_or_a_network(host: str, is_one: bool) -> None:
     row = AclCreation(
-        resource_type=Kind.TOPIC,
+        resource_type=ResourceType.TOPIC,
         resource_name="t",
         resource_pattern_type=LITERAL,
         principal="User:alice",
@@ -33,4 +33,4 @@ def test_an_acl_is_for_a_host_or_a_network(host: str, is_one: bool) -> None:
         operation=AclOperation.READ,
         permission_type=ALLOW,
     )
-    assert (fault(row) is None) is is_one
+    assert (invalid_acl_reason(row) is None) is is_one

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from pykbroker.api.operations import AclOperation, Kind
+from pykbroker.api.operations import AclOperation, ResourceType
 from pykbroker.core.security.principals import ANONYMOUS, Principal
-from pykbroker.core.security.tokens import Lifetimes
+from pykbroker.core.security.tokens import TokenLifetimes
 from pykbroker.server.net.connection import Connection
-from pykbroker.server.security.tokens import DelegationTokens
+from pykbroker.server.security.tokens import DelegationTokenManager
 from tests.api.harness import Client, client_at
 from wire.errors import ErrorCode
 from wire.messages.create_delegation_token import CreatableRenewers
@@ -26,10 +26,10 @@ ALL = ("CreateDelegationToken", "RenewDelegationToken", "ExpireDelegationToken",
 class Rights:
     """What is allowed beyond one's own."""
 
-    def __init__(self, *allowed: tuple[Principal, AclOperation, Kind, str]) -> None:
+    def __init__(self, *allowed: tuple[Principal, AclOperation, ResourceType, str]) -> None:
         self.allowed = allowed
 
-    def allows(self, client: Connection, operation: AclOperation, kind: Kind, name: str) -> bool:
+    def allows(self, client: Connection, operation: AclOperation, kind: ResourceType, name: str) -> bool:
         return (client.principal, operation, kind, name) in self.allowed
 
 
@@ -37,14 +37,18 @@ class Rights:
 async def asked(directory: Path, who: Principal = ALICE) -> AsyncIterator[Client]:
     async with client_at(directory) as client:
         cluster = client.cluster
-        tokens = DelegationTokens(cluster.store, cluster.clock, b"key", Lifetimes(10_000, 2_000), 60_000)
+        tokens = DelegationTokenManager(
+            cluster.store, cluster.clock, b"key", TokenLifetimes(10_000, 2_000), 60_000
+        )
         await tokens.load()
         client.broker.tokens, client.connection.principal = tokens, who
         yield client
 
 
 async def create(client: Client, version: int = 3, *renewers: Principal, **fields: Any) -> Any:
-    rows = [CreatableRenewers(principal_type=each.kind, principal_name=each.name) for each in renewers]
+    rows = [
+        CreatableRenewers(principal_type=each.principal_type, principal_name=each.name) for each in renewers
+    ]
     return await client.call(
         "CreateDelegationToken", version, **{"max_lifetime_ms": -1, "renewers": rows} | fields
     )
@@ -53,7 +57,8 @@ async def create(client: Client, version: int = 3, *renewers: Principal, **field
 async def seen(client: Client, *owners: Principal) -> list[str]:
     """Ids of what the client sees of these owners' tokens; without owners of all."""
     rows = [
-        DescribeDelegationTokenOwner(principal_type=each.kind, principal_name=each.name) for each in owners
+        DescribeDelegationTokenOwner(principal_type=each.principal_type, principal_name=each.name)
+        for each in owners
     ]
     answer = await client.call("DescribeDelegationToken", 3, owners=rows or None)
     assert answer.error_code == 0
@@ -88,7 +93,9 @@ async def test_a_token_in_every_version(tmp_path: Path, version: int) -> None:
 
 
 @pytest.mark.parametrize("name", ALL)
-@pytest.mark.parametrize("who", [ANONYMOUS, ALICE._replace(by_token=True)], ids=["anonymous", "by a token"])
+@pytest.mark.parametrize(
+    "who", [ANONYMOUS, ALICE._replace(token_authenticated=True)], ids=["anonymous", "by a token"]
+)
 async def test_who_gets_no_tokens(tmp_path: Path, name: str, who: Principal) -> None:
     async with asked(tmp_path, who) as client:
         for version in range(3):
@@ -122,11 +129,13 @@ async def test_a_refusal_says_nothing_of_a_token(tmp_path: Path) -> None:
 async def test_a_token_for_somebody_else_needs_a_right(tmp_path: Path) -> None:
     async with asked(tmp_path) as client:
         for_bob = {"owner_principal_type": "User", "owner_principal_name": "bob"}
-        client.broker.rights = Rights()
+        client.broker.client_authorizer = Rights()
         refused = await create(client, **for_bob)
         assert refused.error_code == ErrorCode.DELEGATION_TOKEN_AUTHORIZATION_FAILED
         assert (await create(client)).error_code == 0  # for himself he needs none
-        client.broker.rights = Rights((ALICE, AclOperation.CREATE_TOKENS, Kind.USER, "User:bob"))
+        client.broker.client_authorizer = Rights(
+            (ALICE, AclOperation.CREATE_TOKENS, ResourceType.USER, "User:bob")
+        )
         made = await create(client, **for_bob)
         assert (made.error_code, made.principal_name, made.token_requester_principal_name) == (
             0,
@@ -140,14 +149,18 @@ async def test_who_sees_which_tokens(tmp_path: Path) -> None:
         mine, with_bob = [(await create(client, 3, *renewers)).token_id for renewers in ((), (BOB,))]
         assert sorted(await seen(client)) == sorted([mine, with_bob])
         assert await seen(client, BOB) == [with_bob]
-        client.broker.rights = Rights()
+        client.broker.client_authorizer = Rights()
         client.connection.principal = BOB
         assert await seen(client) == [with_bob]
         client.connection.principal = CAROL
         assert await seen(client, ALICE) == []
-        client.broker.rights = Rights((CAROL, AclOperation.DESCRIBE, Kind.DELEGATION_TOKEN, mine))
+        client.broker.client_authorizer = Rights(
+            (CAROL, AclOperation.DESCRIBE, ResourceType.DELEGATION_TOKEN, mine)
+        )
         assert await seen(client) == [mine]
-        client.broker.rights = Rights((CAROL, AclOperation.DESCRIBE_TOKENS, Kind.USER, "User:alice"))
+        client.broker.client_authorizer = Rights(
+            (CAROL, AclOperation.DESCRIBE_TOKENS, ResourceType.USER, "User:alice")
+        )
         assert len(await seen(client, ALICE)) == 2
 
 

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from pykbroker.api.bound_apis import Bound
+from pykbroker.api.bound_apis import BoundApi
 from pykbroker.api.dispatch import Dispatcher
-from pykbroker.errors import MAX_MESSAGE, ApiError
+from pykbroker.errors import MAX_MESSAGE_CHARS, ApiError
 from pykbroker.machine.threads import WorkerThreads
 from pykbroker.server.net.connection import ProtocolError
 from tests.api.harness import ROWS, FakeConnection
@@ -51,9 +51,9 @@ async def fail_later(error: Exception) -> Any:
 async def served(handle: Any, refuse: Any = None) -> int:
     """The error code that FindCoordinator v0 answers, with another handler behind it."""
     dispatcher = Dispatcher(ClockBroker())
-    bound = dispatcher._bound[10, 0] = Bound(ROWS["FindCoordinator"], 0)
+    bound = dispatcher._bound[10, 0] = BoundApi(ROWS["FindCoordinator"], 0)
     bound.handle = lambda ctx, request: handle()
-    bound.refuse = refuse or bound.refuse
+    bound.error_response = refuse or bound.error_response
     answered = dispatcher.serve(Peer(), REQUEST, 0, len(REQUEST))
     buffers = answered if isinstance(answered, list) else await answered
     _, correlation_id, code = struct.unpack_from(">iih", b"".join(buffers))
@@ -81,7 +81,7 @@ async def test_a_refusal_that_cannot_be_written_ends_the_connection() -> None:
 def test_an_error_quotes_a_long_name_in_part() -> None:
     error = ApiError(ErrorCode.INVALID_REQUEST, f"The topic '{TOO_LONG}' does not exist.")
     assert error.message is not None
-    assert len(error.message) == MAX_MESSAGE
+    assert len(error.message) == MAX_MESSAGE_CHARS
     assert error.message.startswith("The topic 'nnn")
     assert error.message.endswith("nnn' does not exist.")
 

@@ -14,10 +14,10 @@ from typing import Any
 
 import pytest
 
-from pykbroker.api.bound_apis import Bound
+from pykbroker.api.api_table import APIS
+from pykbroker.api.bound_apis import BoundApi
 from pykbroker.api.dispatch import Dispatcher
-from pykbroker.api.error_codes import told
-from pykbroker.api.served_versions import APIS
+from pykbroker.api.error_codes import client_code
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.errors import ApiError
 from pykbroker.server.cluster.metadata_cache import MetadataCache
@@ -56,7 +56,7 @@ def answered(api: str, version: int, error: ApiError) -> Any:
     broker.metadata = MetadataCache(ClusterImage().with_topic(topic(KNOWN, 2, TOPIC_ID)))
     broker.controller_id = 0
     broker.log_dirs = SimpleNamespace(dirs=[SimpleNamespace(path="/logs")])
-    bound = Bound(row, version)
+    bound = BoundApi(row, version)
 
     def handle(_ctx: Any, _request: Any) -> Any:
         raise error
@@ -69,7 +69,7 @@ def answered(api: str, version: int, error: ApiError) -> Any:
     buffers: Any = dispatcher.serve(Peer(), frame, 0, len(frame))
     got = b"".join(map(bytes, buffers))
     assert struct.unpack_from(">ii", got) == (len(got) - 4, 5)
-    found, end = response.parse(version, got, 9 if bound.flexible_answer else 8)
+    found, end = response.parse(version, got, 9 if bound.flexible_response else 8)
     assert end == len(got)
     return found
 
@@ -161,7 +161,7 @@ def test_a_client_is_told_codes_that_its_version_has(
 ) -> None:
     row = ROWS[api]
     for version in range(row.lowest, row.highest + 1):
-        assert told(api, version, found) is (newer if version >= since else older), version
+        assert client_code(api, version, found) is (newer if version >= since else older), version
 
 
 def test_the_message_names_what_was_found() -> None:

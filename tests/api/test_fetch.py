@@ -10,7 +10,7 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.api.handlers.fetch import READ_AT_ONCE
+from pykbroker.api.handlers.fetch import PARTITIONS_PER_YIELD
 from pykbroker.errors import ApiError
 from pykbroker.log.validate import AppendOrigin
 from pykbroker.server.partitions.record_deletion import delete_records
@@ -276,7 +276,7 @@ def test_read_committed_stops_before_open_transactions_and_names_aborted_ones(br
 
 async def test_many_partitions_are_read_in_turns(broker: DataPath) -> None:
     """Others are served between them; the answer is the same, and its limit is one for all."""
-    count = 4 * READ_AT_ONCE
+    count = 4 * PARTITIONS_PER_YIELD
     broker.have(topic("t", partitions=count))
     for index in range(count):
         append(broker, b"v", index=index)
@@ -304,7 +304,7 @@ def test_an_answer_that_is_cut_for_want_of_open_files_does_not_wait_for_more(
     broker.have(topic("t"), topic("u"))
     append(broker, b"v")
     append(broker, b"v", name="u")
-    monkeypatch.setattr("pykbroker.api.fetch_reading.MOST_IN_MEMORY", SIZE + 1)
+    monkeypatch.setattr("pykbroker.api.fetch_reading.MAX_IN_MEMORY_BYTES", SIZE + 1)
     broker.log_dirs.pool.limit = 0
     response = fetch(broker, wanted("t"), wanted("u"), min_bytes=2 * SIZE, max_wait_ms=60_000)
     assert not isinstance(response, Coroutine)

@@ -9,12 +9,12 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.api.handlers.fetch import READ_AT_ONCE
+from pykbroker.api.handlers.fetch import PARTITIONS_PER_YIELD
 from pykbroker.log.validate import AppendOrigin
-from pykbroker.server.partitions.fetch_waiters import AWAKE_AT_ONCE
 from pykbroker.server.partitions.partition import Partition
+from pykbroker.server.partitions.waiters import MAX_RUNNING_FETCHES
 from tests.api.fetching import SIZE, append, fetch, row, rows, sizes, timed, wanted
-from tests.server.coordinators.test_in_turns import watched
+from tests.server.coordinators.test_event_loop_fairness import watched
 from tests.server.data_path import DataPath, batch, topic, values
 from wire.errors import ErrorCode
 from wire.records.batch import TRANSACTIONAL_BIT, iterate_batches
@@ -62,7 +62,7 @@ async def test_thousands_that_are_due_together_read_a_few_at_a_time(
         with watched(lambda: reads) as witness:
             await trio.sleep(0.2)
     assert reads == 2 * 200
-    assert witness.most <= AWAKE_AT_ONCE
+    assert witness.most <= MAX_RUNNING_FETCHES
 
 
 async def test_append_wakes_the_fetch(broker: DataPath, autojump_clock: Any) -> None:
@@ -232,7 +232,7 @@ async def test_what_comes_while_many_partitions_are_read_again_ends_the_wait(
     broker: DataPath, later: int, autojump_clock: Any
 ) -> None:
     """Also where the partition was looked at already. later: rounds of the loop."""
-    count = 4 * READ_AT_ONCE
+    count = 4 * PARTITIONS_PER_YIELD
     broker.have(topic("t", partitions=count))
     async with trio.open_nursery() as nursery:
 

@@ -163,8 +163,8 @@ async def test_error_codes_while_the_group_is_loading(autojump_clock: MockClock)
         index, groups = partition_of("g", 50), client.house.groups
         beat = {"group_id": "g", "generation_id": 1, "member_id": joined.member_id}
         async with groups._replaying:  # another partition is being replayed, for long
-            groups.resigned(index)
-            groups.elected(index, 1)
+            groups.on_resignation(index)
+            groups.on_election(index, 1)
             assert (await client.ask("Heartbeat", 4, **beat)).error_code == 0
             again = await client.join(9, joined.member_id)
             assert again.error_code == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS

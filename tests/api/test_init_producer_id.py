@@ -15,7 +15,7 @@ from pykbroker.api.context import Context
 from pykbroker.api.handlers import init_producer_id
 from pykbroker.errors import ApiError
 from pykbroker.machine.files import DiskFiles
-from pykbroker.server.cluster.producer_ids import BLOCK, LAST_ID, PATH, ProducerIds
+from pykbroker.server.cluster.producer_ids import BLOCK_SIZE, MAX_PRODUCER_ID, PATH, ProducerIdManager
 from wire.errors import ErrorCode
 from wire.messages.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
 from zk.embedded import EmbeddedStore
@@ -32,7 +32,7 @@ async def open_store(path: Path) -> AsyncIterator[EmbeddedStore]:
         nursery.cancel_scope.cancel()
 
 
-def ctx(ids: ProducerIds, version: int = 4) -> Context:
+def ctx(ids: ProducerIdManager, version: int = 4) -> Context:
     broker: Any = SimpleNamespace(producer_ids=ids)
     connection: Any = None
     context = Context(broker, connection)
@@ -40,7 +40,7 @@ def ctx(ids: ProducerIds, version: int = 4) -> Context:
     return context
 
 
-async def init(ids: ProducerIds, version: int = 4, **how: Any) -> Any:
+async def init(ids: ProducerIdManager, version: int = 4, **how: Any) -> Any:
     result = init_producer_id.handle(
         ctx(ids, version), InitProducerIdRequest(**{"transactional_id": None, **how})
     )
@@ -53,7 +53,7 @@ async def init(ids: ProducerIds, version: int = 4, **how: Any) -> Any:
 @pytest.mark.parametrize("version", range(6))
 async def test_each_producer_gets_its_own_id_at_epoch_0(tmp_path: Path, version: int) -> None:
     async with open_store(tmp_path) as store:
-        ids = ProducerIds(store, 3)
+        ids = ProducerIdManager(store, 3)
         answers = [await init(ids, version) for _ in range(3)]
         assert [(each.error_code, each.producer_id, each.producer_epoch) for each in answers] == [
             (0, 0, 0),
@@ -67,7 +67,7 @@ async def test_each_producer_gets_its_own_id_at_epoch_0(tmp_path: Path, version:
 
 async def test_second_id_of_a_block_needs_no_wait(tmp_path: Path) -> None:
     async with open_store(tmp_path) as store:
-        ids = ProducerIds(store, 0)
+        ids = ProducerIdManager(store, 0)
         await init(ids)
         assert not isinstance(
             init_producer_id.handle(ctx(ids), InitProducerIdRequest(transactional_id=None)), Coroutine
@@ -76,31 +76,31 @@ async def test_second_id_of_a_block_needs_no_wait(tmp_path: Path) -> None:
 
 async def test_block_after_block_and_none_again_after_a_restart(tmp_path: Path) -> None:
     async with open_store(tmp_path) as store:
-        ids = ProducerIds(store, 0)
-        assert [await ids.next() for _ in range(BLOCK + 1)] == list(range(BLOCK + 1))
+        ids = ProducerIdManager(store, 0)
+        assert [await ids.next() for _ in range(BLOCK_SIZE + 1)] == list(range(BLOCK_SIZE + 1))
     async with open_store(tmp_path) as store:
-        assert await ProducerIds(store, 0).next() == 2 * BLOCK
+        assert await ProducerIdManager(store, 0).next() == 2 * BLOCK_SIZE
 
 
 async def test_brokers_that_share_a_store_never_give_the_same_id(tmp_path: Path) -> None:
     async with open_store(tmp_path) as store:
-        brokers = [ProducerIds(store, number) for number in range(3)]
+        brokers = [ProducerIdManager(store, number) for number in range(3)]
         given: list[int] = []
 
-        async def give(ids: ProducerIds) -> None:
-            for _ in range(BLOCK + 10):
+        async def give(ids: ProducerIdManager) -> None:
+            for _ in range(BLOCK_SIZE + 10):
                 given.append(await ids.next())
 
         async with trio.open_nursery() as nursery:
             for ids in brokers:
                 nursery.start_soon(give, ids)
-        assert len(set(given)) == len(given) == 3 * (BLOCK + 10)
-        assert max(given) < 6 * BLOCK
+        assert len(set(given)) == len(given) == 3 * (BLOCK_SIZE + 10)
+        assert max(given) < 6 * BLOCK_SIZE
 
 
 async def test_many_at_once_take_one_block(tmp_path: Path) -> None:
     async with open_store(tmp_path) as store:
-        ids = ProducerIds(store, 0)
+        ids = ProducerIdManager(store, 0)
         given: list[int] = []
 
         async def give() -> None:
@@ -115,7 +115,7 @@ async def test_many_at_once_take_one_block(tmp_path: Path) -> None:
 async def test_block_of_a_kafka_broker_is_respected(tmp_path: Path) -> None:
     async with open_store(tmp_path) as store:
         await store.create(PATH, b'{"block_end":"7999","version":1,"block_start":"7000","broker":1}')
-        assert await ProducerIds(store, 0).next() == 8000
+        assert await ProducerIdManager(store, 0).next() == 8000
 
 
 async def test_ids_of_a_time_that_the_store_has_forgotten_are_not_given_again(tmp_path: Path) -> None:
@@ -123,20 +123,21 @@ async def test_ids_of_a_time_that_the_store_has_forgotten_are_not_given_again(tm
     given: list[int] = []
     async with open_store(tmp_path) as store:
         for _ in range(3):
-            given += [await ProducerIds(store, each, lambda: next(now_ms)).next() for each in range(2)]
+            given += [await ProducerIdManager(store, each, lambda: next(now_ms)).next() for each in range(2)]
             await store.set(PATH, b'{"block_end":"7999","version":1,"block_start":"7000","broker":1}')
     assert sorted(set(given)) == given
-    assert given[0] == 1_700_000_000_000 * BLOCK
+    assert given[0] == 1_700_000_000_000 * BLOCK_SIZE
 
 
 @pytest.mark.parametrize(
-    "data", [b"nonsense", b"{}", b'{"block_end":"x"}', b"[1]", b'{"version":1,"block_end":"%d"}' % LAST_ID]
+    "data",
+    [b"nonsense", b"{}", b'{"block_end":"x"}', b"[1]", b'{"version":1,"block_end":"%d"}' % MAX_PRODUCER_ID],
 )
 async def test_block_that_cannot_be_followed_is_an_error_and_stays(tmp_path: Path, data: bytes) -> None:
     async with open_store(tmp_path) as store:
         await store.create(PATH, data)
         with pytest.raises(ApiError) as raised:
-            await ProducerIds(store, 0).next()
+            await ProducerIdManager(store, 0).next()
         assert raised.value.code == ErrorCode.UNKNOWN_SERVER_ERROR
         assert (await store.get(PATH))[0] == data
 
@@ -144,8 +145,8 @@ async def test_block_that_cannot_be_followed_is_an_error_and_stays(tmp_path: Pat
 async def test_a_znode_that_makes_no_sense_is_written_anew_once_the_time_is_known(tmp_path: Path) -> None:
     async with open_store(tmp_path) as store:
         await store.create(PATH, b"x")
-        ids = [await ProducerIds(store, each, lambda: 1_700_000_000_000).next() for each in range(2)]
-        assert ids == [1_700_000_000_000 * BLOCK, 1_700_000_000_001 * BLOCK]
+        ids = [await ProducerIdManager(store, each, lambda: 1_700_000_000_000).next() for each in range(2)]
+        assert ids == [1_700_000_000_000 * BLOCK_SIZE, 1_700_000_000_001 * BLOCK_SIZE]
 
 
 async def test_failing_store_is_retriable() -> None:
@@ -155,7 +156,7 @@ async def test_failing_store_is_retriable() -> None:
 
     store: Any = Lost()
     with pytest.raises(ApiError) as raised:
-        await ProducerIds(store, 0).next()
+        await ProducerIdManager(store, 0).next()
     assert raised.value.code == ErrorCode.COORDINATOR_NOT_AVAILABLE
     assert raised.value.code.retriable
 
@@ -164,14 +165,14 @@ async def test_failing_store_is_retriable() -> None:
 async def test_id_and_epoch_come_together(tmp_path: Path, producer_id: int, epoch: int) -> None:
     async with open_store(tmp_path) as store:
         with pytest.raises(ApiError) as raised:
-            await init(ProducerIds(store, 0), producer_id=producer_id, producer_epoch=epoch)
+            await init(ProducerIdManager(store, 0), producer_id=producer_id, producer_epoch=epoch)
         assert raised.value.code == ErrorCode.INVALID_REQUEST
 
 
 async def test_producer_that_names_its_id_gets_a_new_one(tmp_path: Path) -> None:
     """As from Kafka: an idempotent producer raises its epoch by itself (KIP-360)."""
     async with open_store(tmp_path) as store:
-        ids = ProducerIds(store, 0)
+        ids = ProducerIdManager(store, 0)
         await init(ids)
         answer = await init(ids, producer_id=0, producer_epoch=3)
         assert (answer.producer_id, answer.producer_epoch) == (1, 0)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from pykbroker.api.long_requests import FREED_AT_ONCE, free, keep
+from pykbroker.api.long_requests import FREE_CHUNK_SIZE, collect_chunks, free
 from wire.messages.list_offsets import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic
 
-MANY = 10 * FREED_AT_ONCE
+MANY = 10 * FREE_CHUNK_SIZE
 
 
 def rows() -> list[Any]:
@@ -17,8 +17,8 @@ def rows() -> list[Any]:
 def test_the_parts_are_short_and_are_all_that_is_in_long_lists() -> None:
     topics = [ListOffsetsTopic(name=name, partitions=rows()) for name in "ab"]
     parts: list[list[Any]] = []
-    keep(ListOffsetsRequest(topics=topics), parts)
-    assert {len(part) for part in parts} == {FREED_AT_ONCE}
+    collect_chunks(ListOffsetsRequest(topics=topics), parts)
+    assert {len(part) for part in parts} == {FREE_CHUNK_SIZE}
     assert [id(row) for part in parts for row in part] == [
         id(row) for topic in topics for row in topic.partitions
     ]

@@ -12,7 +12,7 @@ from zlib import crc32
 import pytest
 import trio
 
-from pykbroker.api.long_requests import settled
+from pykbroker.api.long_requests import maybe_await
 from pykbroker.log.old_message_formats import convert_down
 from pykbroker.log.validate import AppendOrigin
 from tests.batches import records_in
@@ -57,7 +57,7 @@ def produce(broker: DataPath, records: bytes | None, version: int = 2, acks: int
     request = ProduceRequest(
         acks=acks, timeout_ms=1000, topic_data=[TopicProduceData(name="t", partition_data=data)]
     )
-    (each,) = trio.run(settled, broker.handle("produce", version, request)).responses
+    (each,) = trio.run(maybe_await, broker.handle("produce", version, request)).responses
     (row,) = each.partition_responses
     return row
 
@@ -67,7 +67,7 @@ def fetch(
 ) -> Any:
     asked = FetchPartition(partition=0, fetch_offset=offset, partition_max_bytes=limit)
     request = FetchRequest(max_bytes=total, topics=[FetchTopic(topic="t", partitions=[asked])])
-    (each,) = trio.run(settled, broker.handle("fetch", version, request)).responses
+    (each,) = trio.run(maybe_await, broker.handle("fetch", version, request)).responses
     (row,) = each.partitions
     return row
 

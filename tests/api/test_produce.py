@@ -13,7 +13,7 @@ import trio
 import trio.testing
 
 from pykbroker.api.handlers.produce import handle
-from pykbroker.log.validate import LONG_COUNT, LONG_TO_SUM, MANY_RECORDS
+from pykbroker.log.validate import SLOW_CHECKSUM_BYTES, SLOW_COMPRESSED_COUNT, SLOW_RECORD_COUNT
 from pykbroker.server.net.connection import Disconnect
 from tests.server.data_path import NOW_MS, DataPath, batch, keyed, topic, topic_id, values
 from wire.errors import ErrorCode
@@ -381,9 +381,9 @@ def test_a_pipeline_that_was_refused_is_not_taken_up_in_its_middle(broker: DataP
     partition = broker.partition()
     for sequence in range(begun):
         send(broker, numbered(sequence))
-    partition.stand_down()
+    partition.suspend()
     assert send(broker, numbered(begun))[0] == ErrorCode.NOT_LEADER_OR_FOLLOWER
-    partition.lead_on()
+    partition.resume()
     assert send(broker, numbered(begun + 1))[0] == ErrorCode.NOT_LEADER_OR_FOLLOWER
     for sequence in range(begun, begun + 3):
         assert send(broker, numbered(sequence)) == (0, sequence)
@@ -395,7 +395,7 @@ def test_the_header_of_a_batch_is_read_once(broker: DataPath, codec: Codec) -> N
     """Also while pipelines are open, which go by it as well."""
     broker.have(topic("t", 2, {"min.insync.replicas": "2"}, replicas=(0, 1), isr=(0,)))
     produce(broker, ("t", 1, numbered(0)))
-    assert broker.replicas.rules.pipelines.open
+    assert broker.replicas.rules.rejected_batches.entries
     asked = request(
         ("t", 0, batch(b"v", codec=codec, producer_id=9, producer_epoch=0, base_sequence=0)), acks=1
     )
@@ -448,8 +448,10 @@ def test_repeated_batch_waits_like_the_first(broker: DataPath) -> None:
 async def test_what_takes_long_to_check_is_checked_beside_the_others(broker: DataPath) -> None:
     """One partition with very many records, one whose records have to be unpacked, one that is plain, one that is bad."""
     broker.have(topic("t"), topic("u", config={"cleanup.policy": "compact"}), topic("v"), topic("w"))
-    many = batch(*[b""] * (MANY_RECORDS + 1))
-    packed = build_batch([Record(0, NOW_MS, b"k", bytes(10_000))] * (LONG_COUNT + 1), codec=Codec.GZIP)
+    many = batch(*[b""] * (SLOW_RECORD_COUNT + 1))
+    packed = build_batch(
+        [Record(0, NOW_MS, b"k", bytes(10_000))] * (SLOW_COMPRESSED_COUNT + 1), codec=Codec.GZIP
+    )
     bad = bytearray(many)
     bad[70] ^= 1
     waiting = produce(broker, ("t", 0, many), ("u", 0, packed), ("v", 0, batch()), ("w", 0, bytes(bad)))
@@ -458,17 +460,17 @@ async def test_what_takes_long_to_check_is_checked_beside_the_others(broker: Dat
     found = rows(await waiting)
     assert [each.error_code for each in found] == [0, 0, 0, ErrorCode.CORRUPT_MESSAGE]
     assert [broker.partition(name).log_end_offset for name in "tuvw"] == [
-        MANY_RECORDS + 1,
-        LONG_COUNT + 1,
+        SLOW_RECORD_COUNT + 1,
+        SLOW_COMPRESSED_COUNT + 1,
         1,
         0,
     ]
-    assert not isinstance(produce(broker, ("t", 0, batch(*[b""] * MANY_RECORDS))), Coroutine)
+    assert not isinstance(produce(broker, ("t", 0, batch(*[b""] * SLOW_RECORD_COUNT))), Coroutine)
 
 
 async def test_the_checksum_of_a_huge_record_is_made_beside_the_others(broker: DataPath) -> None:
     broker.have(topic("t", config={"max.message.bytes": "100000000"}))
-    waiting = produce(broker, ("t", 0, batch(bytes(LONG_TO_SUM))))
+    waiting = produce(broker, ("t", 0, batch(bytes(SLOW_CHECKSUM_BYTES))))
     assert isinstance(waiting, Coroutine)
     assert row(await waiting).error_code == 0
 
@@ -477,17 +479,17 @@ async def test_a_large_batch_is_written_beside_the_others(
     broker: DataPath, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It begins a segment. A disk that is full is told as ever."""
-    monkeypatch.setattr("pykbroker.log.log.LARGE", 1000)
+    monkeypatch.setattr("pykbroker.log.log.LARGE_BATCH_BYTES", 1000)
     broker.have(topic("t"))
     produce(broker, ("t", 0, batch()))
-    large = batch(*[b""] * (MANY_RECORDS + 1))
+    large = batch(*[b""] * (SLOW_RECORD_COUNT + 1))
     broker.files.full = True
     assert row(await produce(broker, ("t", 0, large))).error_code == ErrorCode.KAFKA_STORAGE_ERROR
     broker.files.full = False
     assert row(await produce(broker, ("t", 0, large))).base_offset == 1
     assert [segment.base_offset for segment in broker.partition().log.segments] == [0, 1]
     broker.restart(crash=True)
-    assert broker.partition().log_end_offset == MANY_RECORDS + 2
+    assert broker.partition().log_end_offset == SLOW_RECORD_COUNT + 2
 
 
 @pytest.mark.parametrize(
@@ -502,7 +504,7 @@ def test_what_cannot_be_appended_is_neither_checked_nor_written(
 ) -> None:
     """A producer sends 80 MB again and again until there are enough replicas."""
     broker.have(topic("t", replicas=(0, 1), isr=(0,), **how))
-    refused = produce(broker, ("t", 0, batch(*[b""] * (MANY_RECORDS + 1))))
+    refused = produce(broker, ("t", 0, batch(*[b""] * (SLOW_RECORD_COUNT + 1))))
     assert row(refused).error_code == code
 
 

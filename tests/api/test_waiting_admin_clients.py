@@ -34,9 +34,9 @@ async def test_a_client_is_let_go_when_there_is_another_controller(in_a_thread: 
         nursery.start_soon(clients.run)
         await trio.testing.wait_all_tasks_blocked()
         if in_a_thread:
-            await trio.to_thread.run_sync(clients.note, client, 7, 1)
+            await trio.to_thread.run_sync(clients.record, client, 7, 1)
         else:
-            clients.note(client, 7, 1)
+            clients.record(client, 7, 1)
         controller = 2
         with trio.fail_after(60):
             await closed.wait()

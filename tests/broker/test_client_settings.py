@@ -66,7 +66,7 @@ def test_nobody_else_comes_in_and_users_outlive_a_test() -> None:
 def test_quotas_of_a_test_are_forgotten() -> None:
     with Broker() as broker:
         server = broker._server
-        broker._ask(server.controller.configs.change, "clients/app", lambda _: {"producer_byte_rate": "1"})
+        broker._call(server.controller.configs.change, "clients/app", lambda _: {"producer_byte_rate": "1"})
         assert server.metadata.image.config("clients/app")
         broker.clear()
         assert not server.metadata.image.config("clients/app")

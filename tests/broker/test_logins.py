@@ -13,7 +13,7 @@ from confluent_kafka import Consumer, KafkaError, Producer
 from confluent_kafka.admin import AdminClient, ConfigResource
 
 from pykbroker.config.jaas import PLAIN_MODULE, SCRAM_MODULE
-from pykbroker.machine.dev_certificates import make
+from pykbroker.machine.dev_certificates import create_certificates
 from pykbroker_conformance.harness.process import free_port
 from tests.aiokafka_programs import run_program
 from tests.broker.process import ENVIRON, Serve
@@ -34,7 +34,7 @@ def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Serve]:
     """Its settings come from a file: a command line is seen by everybody on the machine."""
     folder = tmp_path_factory.mktemp("broker")
     secured = f"127.0.0.1:{free_port()}"
-    tls = make(str(folder / "tls"))
+    tls = create_certificates(str(folder / "tls"))
     settings = SETTINGS | {
         "listeners": f"SASL_PLAINTEXT://127.0.0.1:0,SASL_SSL://{secured}",
         "ssl.keystore.location": tls.broker,

@@ -16,7 +16,7 @@ import pytest
 import trio
 
 from pykbroker.core.security.acls import ALLOW, LITERAL, PREFIXED
-from pykbroker.core.security.operations import AclOperation, Kind
+from pykbroker.core.security.operations import AclOperation, ResourceType
 from pykbroker_conformance.frame.acls import EVERY_ACL
 from pykbroker_conformance.harness.fetched import Unavailable
 from pykbroker_conformance.reference.kafka import ApacheKafkaWithZooKeeper
@@ -36,7 +36,12 @@ pytestmark = pytest.mark.thorough
 OURS, THEIRS = 0, (1, 2)
 BROKERS = (OURS, *THEIRS)
 LONGEST_S = 60.0
-ACL = {"resource_type": Kind.TOPIC, "host": "*", "operation": AclOperation.READ, "permission_type": ALLOW}
+ACL = {
+    "resource_type": ResourceType.TOPIC,
+    "host": "*",
+    "operation": AclOperation.READ,
+    "permission_type": ALLOW,
+}
 
 
 class Shared(Serve):

@@ -19,9 +19,9 @@ from pykbroker.cli.console import console
 from pykbroker.cli.traffic import standing_between
 from pykbroker.cli.web_console.entrance import Entrance
 from pykbroker.config.jaas import PLAIN_MODULE
-from pykbroker.config.loading import listeners_of, load
+from pykbroker.config.loading import broker_listeners, load
 from pykbroker.testing import Broker, Cluster, control
-from pykbroker.testing.logins import certificates
+from pykbroker.testing.security import certificates
 from pykbroker_conformance.harness.process import free_port
 from tests.broker.client import Client
 from tests.broker.process import Serve, eventually
@@ -109,7 +109,7 @@ def test_every_row_has_a_test() -> None:
 
 
 def test_broker_listener(start: Start) -> None:
-    assert [(each.host, each.port, each.protocol) for each in listeners_of(load().config)] == [
+    assert [(each.host, each.port, each.protocol) for each in broker_listeners(load().config)] == [
         (LOOPBACK, 9092, "PLAINTEXT")
     ]
     port = start(f"--listen=SSL://{LOOPBACK}:0", settings=mutual_tls("ssl")).address[1]

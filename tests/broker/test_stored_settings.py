@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from pykbroker.core.cluster.znodes import format_config
-from pykbroker.machine.dev_certificates import make
+from pykbroker.machine.dev_certificates import create_certificates
 from pykbroker.machine.files import DiskFiles
 from tests.broker.client import Client, batch
 from tests.broker.process import Serve
@@ -71,7 +71,7 @@ def test_a_new_limit_of_connections_holds_for_the_next_one(own: Serve) -> None:
 
 def test_settings_of_tls_that_cannot_be_used_are_refused(tmp_path: Path) -> None:
     """As by Kafka: an answer without an error says that they are in force."""
-    made = make(str(tmp_path / "tls"), ())
+    made = create_certificates(str(tmp_path / "tls"), ())
     Path(made.ca).with_name("half.pem").write_text(Path(made.broker).read_text()[:300])
     settings = {
         "listeners": "PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0",

@@ -15,8 +15,8 @@ import pytest
 from trio.testing import MockClock
 
 from pykbroker.errors import StartError
-from pykbroker.late_imports import import_codecs, import_the_rest
-from pykbroker.machine.announcing import tell_ready
+from pykbroker.late_imports import import_codecs, import_remaining
+from pykbroker.machine.announcing import report_ready
 from pykbroker.testing.threads import InlineThreads
 from pykbroker_conformance.harness.process import ask_to_end, heard, inherited
 from tests.broker.process import ENVIRON, Serve
@@ -71,9 +71,9 @@ def test_a_broker_serves_where_nothing_can_be_said(tmp_path: Path, closed: str) 
 def test_who_was_to_hear_that_a_broker_is_ready_may_be_gone() -> None:
     heard, unheard = os.pipe()
     os.close(heard)
-    tell_ready(unheard, "localhost:9092")
+    report_ready(unheard, "localhost:9092")
     with pytest.raises(StartError, match="give a descriptor that is open for writing"):
-        tell_ready(unheard, "localhost:9092")  # it is closed now
+        report_ready(unheard, "localhost:9092")  # it is closed now
 
 
 @pytest.mark.skipif(not os.path.exists("/dev/full"), reason="this system has no disk that is always full")
@@ -125,7 +125,7 @@ async def test_imports_wait_until_there_are_descriptors_again(
     imported = Mock(side_effect=[OSError(errno.EMFILE, "too many"), None, OSError(errno.EIO, "failed"), None])
     monkeypatch.setattr("pykbroker.late_imports.modules", lambda: ["a", "b", "c"])
     monkeypatch.setattr("pykbroker.late_imports.import_module", imported)
-    await import_the_rest(InlineThreads())
+    await import_remaining(InlineThreads())
     assert [each.args[0] for each in imported.call_args_list] == ["a", "a", "b", "c"]
 
 

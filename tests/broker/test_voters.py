@@ -27,7 +27,7 @@ class Node(Serve):
 
 def secured(work_dir: Path) -> dict[str, str]:
     """Return settings for a controller listener with SASL_SSL, and an authorizer."""
-    tls = dev_certificates.make(str(work_dir / "tls"))
+    tls = dev_certificates.create_certificates(str(work_dir / "tls"))
     return {
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_SSL",
         "ssl.keystore.location": tls.broker,

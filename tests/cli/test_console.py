@@ -27,7 +27,7 @@ from pykbroker.client.group_offsets import GroupProgress
 from pykbroker.client.group_requests import Group
 from pykbroker.machine.clock import SystemClock
 from pykbroker.testing import Broker
-from pykbroker.testing.further_brokers import FurtherBrokers
+from pykbroker.testing.broker_pool import BrokerPool
 from tests.cli.conftest import Run
 from wire.records.record import Record
 
@@ -393,7 +393,7 @@ def test_what_somebody_may_not_do_is_refused_with_the_reason(anywhere: Run, tmp_
 
 def test_a_broker_that_a_test_has_asked_for(broker: Broker) -> None:
     """It has the same page as the first, at an address below it, whatever its clients need to log in."""
-    further = FurtherBrokers()
+    further = BrokerPool()
     name = further.start("Test$Late", sasl="SCRAM-SHA-256", tls=True)
     further.named(name).create_topic("its-own")
     with Clusters(broker.bootstrap_servers) as asked:

@@ -20,7 +20,7 @@ from pykbroker.core.groups.records import (
 from pykbroker.core.transactions.records import Transaction
 from pykbroker.core.transactions.records import encode as encode_transaction
 from pykbroker.log.index import ABORTED_ENTRY, OffsetIndex, TimeIndex
-from pykbroker.log.producers import ProducerEntry, ProducerState
+from pykbroker.log.producers import ProducerStateEntry, ProducerStateManager
 from tests.cli.conftest import Run
 from wire.records.batch import TRANSACTIONAL_BIT, Codec
 from wire.records.markers import EndMarker, build_marker
@@ -88,8 +88,8 @@ def test_what_stands_beside_a_segment(anywhere: Run, tmp_path: Path) -> None:
     for offset, position in ((2, 0), (5, len(segment()))):
         offsets.append(offset, position)
         times.append(TIME_MS + offset, offset)
-    producers = ProducerState(10)
-    producers.entries[9] = ProducerEntry(1)
+    producers = ProducerStateManager(10)
+    producers.entries[9] = ProducerStateEntry(1)
     files = {
         ".log": segment(),
         ".index": offsets.encode(),

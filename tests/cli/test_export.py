@@ -19,10 +19,10 @@ from pykbroker.client.pieces import Piece
 from pykbroker.testing import Broker
 from tests.cli.conftest import Run
 from wire.records.batch import TRANSACTIONAL_BIT, Codec, read_header
-from wire.records.json_lines import line_of, record_of
+from wire.records.json_lines import record_from_json, to_json_line
 from wire.records.markers import EndMarker, build_marker
 from wire.records.parsing import RawRecords
-from wire.records.record import Record, build_batch, unpack_records
+from wire.records.record import Record, build_batch, decompress_records
 from wire.records.retain import retain_records
 
 ODD = [
@@ -266,10 +266,10 @@ names = st.binary(max_size=5).map(lambda name: name.decode("utf-8", "surrogatees
     st.booleans(),
 )
 def test_a_line_has_all_of_a_record(record: Record, is_append_time: bool) -> None:
-    line = line_of("orders", 3, record, is_append_time)
+    line = to_json_line("orders", 3, record, is_append_time)
     assert line.isascii()
     assert "\x1b" not in line
-    assert record_of(json.loads(line), 0) == (3, record, is_append_time)
+    assert record_from_json(json.loads(line), 0) == (3, record, is_append_time)
 
 
 def test_segments_of_a_compacted_topic(tmp_path: Path) -> None:
@@ -277,7 +277,7 @@ def test_segments_of_a_compacted_topic(tmp_path: Path) -> None:
     records = [Record(0, 7 + number, b"%d" % number, b"x" * 99) for number in range(4)]
     batch = build_batch(records, base_offset=10, codec=Codec.GZIP, producer_id=1, base_sequence=0)
     header = read_header(batch)
-    data = unpack_records(batch, header)
+    data = decompress_records(batch, header)
     kept = [each for each in RawRecords(data, header) if each.key != b"1"]
     transactional = {"producer_epoch": 0, "attributes": TRANSACTIONAL_BIT}
     (tmp_path / "orders-3").mkdir()

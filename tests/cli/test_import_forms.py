@@ -107,7 +107,7 @@ def test_documents_that_follow_each_other(made: Any) -> None:
 
 
 def test_an_array_is_read_piece_by_piece(made: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pykbroker.text.json_text.LEAST_READ", 100)
+    monkeypatch.setattr("pykbroker.text.json_text.MIN_READ_CHARS", 100)
     monkeypatch.setattr("pykbroker.cli.record_files.import_source.READ_BYTES", 64)
     monkeypatch.setattr("pykbroker.cli.record_files.import_source.AT_ONCE", 7)
     assert made(json.dumps([PLAIN] * 50, indent=1).encode())[1] == ONE * 50

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.machine import installing
-from pykbroker.machine.installing import to_add, to_add_extra
+from pykbroker.machine import install_commands
+from pykbroker.machine.install_commands import extra_install_command, install_command
 
 
 @pytest.fixture
@@ -19,40 +19,40 @@ def environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (folder / "bin").mkdir(parents=True)
     monkeypatch.setattr(sys, "prefix", str(folder))
     monkeypatch.setattr(sys, "executable", str(folder / "bin" / "python"))
-    monkeypatch.setattr(installing, "find_spec", lambda _name: object())
-    monkeypatch.setattr(installing, "which", lambda _name: "/usr/bin/pip")
+    monkeypatch.setattr(install_commands, "find_spec", lambda _name: object())
+    monkeypatch.setattr(install_commands, "which", lambda _name: "/usr/bin/pip")
     return folder
 
 
 def test_pip(environment: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert to_add(["a>=1", "b"]) == f"'{environment}/bin/python' -m pip install 'a>=1' b"
-    monkeypatch.setattr(installing, "which", lambda _name: f"{environment}/bin/pip")
-    assert to_add(["b"]) == "pip install b"
+    assert install_command(["a>=1", "b"]) == f"'{environment}/bin/python' -m pip install 'a>=1' b"
+    monkeypatch.setattr(install_commands, "which", lambda _name: f"{environment}/bin/pip")
+    assert install_command(["b"]) == "pip install b"
 
 
 def test_shells_of_windows_know_no_single_quotes(environment: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """And would write to a file what stands behind a >."""
     monkeypatch.setattr(sys, "platform", "win32")
-    assert to_add(["a>=1", "b"]) == f'"{environment}/bin/python" -m pip install "a>=1" b'
+    assert install_command(["a>=1", "b"]) == f'"{environment}/bin/python" -m pip install "a>=1" b'
 
 
 def test_environments_without_pip(environment: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(installing, "find_spec", lambda _name: None)
+    monkeypatch.setattr(install_commands, "find_spec", lambda _name: None)
     python = f"'{environment}/bin/python'"
-    assert to_add(["b"]) == f"pip --python {python} install b"
+    assert install_command(["b"]) == f"pip --python {python} install b"
     (environment / "pyvenv.cfg").write_text("home = /usr/bin\nuv = 0.9.1\n")
-    assert to_add(["b"]) == f"uv pip install --python {python} b"
+    assert install_command(["b"]) == f"uv pip install --python {python} b"
 
 
 def test_pipx(environment: Path) -> None:
     (environment / "pipx_metadata.json").touch()
-    assert to_add(["b"]) == "pipx inject 'my env' b"
+    assert install_command(["b"]) == "pipx inject 'my env' b"
 
 
 def test_an_extra_is_named_by_its_packages(monkeypatch: pytest.MonkeyPatch) -> None:
     """An index may have nothing of the name pykbroker, or something else."""
     for extra, package in (("auth", "cryptography>="), ("parquet", "pyarrow>="), ("conformance", "jinja2>=")):
-        command = to_add_extra(extra)
+        command = extra_install_command(extra)
         assert package in command
         assert "pykbroker[" not in command
 
@@ -60,4 +60,4 @@ def test_an_extra_is_named_by_its_packages(monkeypatch: pytest.MonkeyPatch) -> N
         raise metadata.PackageNotFoundError
 
     monkeypatch.setattr(metadata, "requires", not_installed)
-    assert f"{Path(__file__).parents[2]}[auth]" in to_add_extra("auth")
+    assert f"{Path(__file__).parents[2]}[auth]" in extra_install_command("auth")

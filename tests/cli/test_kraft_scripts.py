@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from pykbroker.cli.serve import ServeOptions
-from pykbroker.log.log_dirs import LogDirs
+from pykbroker.log.log_manager import LogManager
 from pykbroker.machine.files import DiskFiles
 from tests.cli.conftest import Run
 
@@ -27,12 +27,12 @@ def test_a_formatted_directory_names_the_cluster(anywhere: Run, tmp_path: Path) 
     assert anywhere(*form, "-g").out == "All of the log directories are already formatted.\n"
     info = anywhere("kafka-storage", "info", "-c", str(file))
     assert (info.code, f"Found metadata: {{cluster.id={ID}, version=0}}" in info.out) == (0, True)
-    dirs = LogDirs.open(DiskFiles(), [str(log_dir)])
-    assert (dirs.cluster_id, dirs.formatted_for, dirs.has_new) == (None, ID, True)
+    dirs = LogManager.open(DiskFiles(), [str(log_dir)])
+    assert (dirs.cluster_id, dirs.formatted_for, dirs.has_new_directory) == (None, ID, True)
     dirs.identify(1, ID)
     dirs.abandon()
-    dirs = LogDirs.open(DiskFiles(), [str(log_dir)])
-    assert (dirs.cluster_id, dirs.formatted_for, dirs.has_new) == (ID, None, False)
+    dirs = LogManager.open(DiskFiles(), [str(log_dir)])
+    assert (dirs.cluster_id, dirs.formatted_for, dirs.has_new_directory) == (ID, None, False)
     dirs.abandon()
 
 

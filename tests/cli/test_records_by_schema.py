@@ -20,11 +20,11 @@ from pykbroker.cli.web_console.answers import Answers
 from pykbroker.cli.web_console.clusters import Clusters
 from pykbroker.cli.web_console.entrance import Entrance
 from pykbroker.client.settings import ClientSettings
-from pykbroker.registry.registry import Place, Registry, Way
+from pykbroker.registry.registry import ClusterAccess, HttpListener, Registry
 from pykbroker.registry.schemas import parse
 from pykbroker.registry.schemas.protobuf.schema import ProtobufSchema
+from pykbroker.registry.values.client import RegistryClient
 from pykbroker.registry.values.protobuf_data import new_message
-from pykbroker.registry.values.source import SchemaSource
 from pykbroker.testing import Broker
 from tests.cli.chromium import PATH, Page
 from tests.cli.conftest import Run
@@ -66,8 +66,8 @@ message Order {
 @pytest.fixture
 def registry(broker: Broker) -> Iterator[str]:
     """Return the URL of a running registry."""
-    way = Way(broker.bootstrap_servers, ClientSettings({}))
-    with Registry(way, Place("127.0.0.1", 0), is_alone=True) as running:
+    way = ClusterAccess(broker.bootstrap_servers, ClientSettings({}))
+    with Registry(way, HttpListener("127.0.0.1", 0), is_alone=True) as running:
         yield running.url
 
 
@@ -283,7 +283,7 @@ def test_console_producer_finds_registered_schemas(
 def console(broker: Broker, registry: str) -> Iterator[Entrance]:
     """A web console that uses the registry."""
     with Clusters(broker.bootstrap_servers) as asked:
-        answers = Answers(asked, None, may_write=True, schemas=SchemaSource(registry))
+        answers = Answers(asked, None, may_write=True, schemas=RegistryClient(registry))
         with Entrance(lambda: answers, 0) as site:
             yield site
 

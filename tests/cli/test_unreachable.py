@@ -146,7 +146,7 @@ def test_whoever_interrupts_can_still_ask(broker: Broker, monkeypatch: pytest.Mo
 
     with Cluster.reach(broker.bootstrap_servers, None) as cluster:
         with monkeypatch.context() as patch:
-            patch.setattr("wire.client_side.ClientSide.hear", interrupt)
+            patch.setattr("wire.client_protocol.ClientProtocol.receive_response", interrupt)
             with pytest.raises(KeyboardInterrupt):
                 cluster.nodes()
         assert cluster.nodes() == [0]

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from pykbroker.config.broker import BROKER, BrokerConfig
-from pykbroker.config.described import Described, Source, Synonym
+from pykbroker.config.config_entry import ConfigEntry, ConfigSource, ConfigSynonym
 
 PASSWORD = 9  # the type as DescribeConfigs tells it
 
 
-def described(config: BrokerConfig, name: str) -> Described:
+def described(config: BrokerConfig, name: str) -> ConfigEntry:
     (row,) = config.describe([name])
     return row
 
@@ -41,13 +41,13 @@ def test_precedence() -> None:
     """A dynamic value of this broker, of all brokers, the static one, the default."""
     name = "message.max.bytes"
     config = BrokerConfig()
-    assert (config.value(name), config.source(name)) == ("1048588", Source.DEFAULT)
+    assert (config.value(name), config.source(name)) == ("1048588", ConfigSource.DEFAULT)
     config = BrokerConfig({name: "1"})
-    assert (config.value(name), config.source(name)) == ("1", Source.STATIC_BROKER)
+    assert (config.value(name), config.source(name)) == ("1", ConfigSource.STATIC_BROKER)
     everyones = config.with_dynamic(default={name: "2"})
-    assert (everyones.value(name), everyones.source(name)) == ("2", Source.DYNAMIC_DEFAULT_BROKER)
+    assert (everyones.value(name), everyones.source(name)) == ("2", ConfigSource.DYNAMIC_DEFAULT_BROKER)
     mine = everyones.with_dynamic(broker={name: "3"})
-    assert (mine.value(name), mine.source(name)) == ("3", Source.DYNAMIC_BROKER)
+    assert (mine.value(name), mine.source(name)) == ("3", ConfigSource.DYNAMIC_BROKER)
     assert mine.with_dynamic(broker={}).value(name) == "2"
     assert config.value(name) == "1"  # a change makes a new value
     assert (mine.broker_dynamic, mine.default_dynamic) == ({name: "3"}, {name: "2"})
@@ -63,13 +63,13 @@ def test_describe_lists_every_known_setting() -> None:
 
 def test_describe_tells_value_source_type_and_doc() -> None:
     row = described(BrokerConfig({"auto.create.topics.enable": "FALSE"}), "auto.create.topics.enable")
-    assert row == Described(
+    assert row == ConfigEntry(
         name="auto.create.topics.enable",
         value="false",
-        source=Source.STATIC_BROKER,
+        source=ConfigSource.STATIC_BROKER,
         synonyms=(
-            Synonym("auto.create.topics.enable", "false", Source.STATIC_BROKER),
-            Synonym("auto.create.topics.enable", "true", Source.DEFAULT),
+            ConfigSynonym("auto.create.topics.enable", "false", ConfigSource.STATIC_BROKER),
+            ConfigSynonym("auto.create.topics.enable", "true", ConfigSource.DEFAULT),
         ),
         read_only=True,
         sensitive=False,
@@ -87,13 +87,18 @@ def test_describe_never_tells_a_secret() -> None:
     row = described(
         BrokerConfig({"zookeeper.ssl.keystore.password": "secret"}), "zookeeper.ssl.keystore.password"
     )
-    assert (row.value, row.sensitive, row.source) == (None, True, Source.STATIC_BROKER)
+    assert (row.value, row.sensitive, row.source) == (None, True, ConfigSource.STATIC_BROKER)
     assert "secret" not in repr(row)
 
 
 def test_describe_tells_of_an_unknown_name_but_not_its_value() -> None:
     row = described(BrokerConfig({"plugin.own": "secret"}), "plugin.own")
-    assert (row.value, row.sensitive, row.type_code, row.source) == (None, True, 0, Source.STATIC_BROKER)
+    assert (row.value, row.sensitive, row.type_code, row.source) == (
+        None,
+        True,
+        0,
+        ConfigSource.STATIC_BROKER,
+    )
     assert "secret" not in repr(row)
     assert BrokerConfig().describe(["plugin.own"]) == []
 
@@ -129,10 +134,10 @@ def test_an_internal_setting_is_described_once_it_is_set() -> None:
 def test_synonyms_of_a_family_as_kafka_tells_them() -> None:
     """What stands before the first of the name itself is left out (ConfigHelper.configSynonyms)."""
     hours = (
-        Synonym("log.retention.hours", "24", Source.STATIC_BROKER),
-        Synonym("log.retention.hours", "168", Source.DEFAULT),
+        ConfigSynonym("log.retention.hours", "24", ConfigSource.STATIC_BROKER),
+        ConfigSynonym("log.retention.hours", "168", ConfigSource.DEFAULT),
     )
-    ms = Synonym("log.retention.ms", "-1", Source.STATIC_BROKER)
+    ms = ConfigSynonym("log.retention.ms", "-1", ConfigSource.STATIC_BROKER)
     assert described(BrokerConfig(), "log.retention.ms").synonyms == ()
     config = BrokerConfig({"log.retention.hours": "24"})
     assert described(config, "log.retention.hours").synonyms == hours
@@ -154,12 +159,16 @@ def test_synonyms_of_a_family_as_kafka_tells_them() -> None:
     ],
 )
 def test_a_family_says_one_thing_in_several_units(static: dict[str, str], expected_ms: int) -> None:
-    assert BrokerConfig(static).family_ms("log.retention.ms") == expected_ms
+    assert BrokerConfig(static).duration_ms("log.retention.ms") == expected_ms
 
 
 def test_the_resource_without_a_name_tells_what_is_set_for_all_brokers() -> None:
     config = BrokerConfig({"num.partitions": "3"}, {"message.max.bytes": "5"}, {"message.max.bytes": "6"})
     (row,) = config.describe_default()
-    assert (row.name, row.value, row.source) == ("message.max.bytes", "5", Source.DYNAMIC_DEFAULT_BROKER)
-    assert row.synonyms == (Synonym("message.max.bytes", "5", Source.DYNAMIC_DEFAULT_BROKER),)
+    assert (row.name, row.value, row.source) == (
+        "message.max.bytes",
+        "5",
+        ConfigSource.DYNAMIC_DEFAULT_BROKER,
+    )
+    assert row.synonyms == (ConfigSynonym("message.max.bytes", "5", ConfigSource.DYNAMIC_DEFAULT_BROKER),)
     assert config.describe_default(["other"]) == []

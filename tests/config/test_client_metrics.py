@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from pykbroker.config.client_metrics import LONGEST_PATTERN, check_client_metrics, describe_client_metrics
-from pykbroker.config.described import Source
+from pykbroker.config.client_metrics import MAX_PATTERN_CHARS, check_client_metrics, describe_client_metrics
+from pykbroker.config.config_entry import ConfigSource
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
 
 def test_own_values_stand_before_defaults() -> None:
     rows = {row.name: row for row in describe_client_metrics({"interval.ms": "1000"})}
-    assert (rows["interval.ms"].value, rows["interval.ms"].source) == ("1000", Source.CLIENT_METRICS)
-    assert (rows["match"].value, rows["match"].source) == ("", Source.DEFAULT)
+    assert (rows["interval.ms"].value, rows["interval.ms"].source) == ("1000", ConfigSource.CLIENT_METRICS)
+    assert (rows["match"].value, rows["match"].source) == ("", ConfigSource.DEFAULT)
     assert [(each.name, len(each.synonyms)) for each in rows.values() if each.synonyms] == [
         ("interval.ms", 1)
     ]
@@ -25,7 +25,7 @@ def test_patterns_of_what_a_client_says_of_itself() -> None:
 
 
 @pytest.mark.parametrize(
-    "match", ["client_id", "=x", "colour=blue", f"client_id={'a' * (LONGEST_PATTERN + 1)}"]
+    "match", ["client_id", "=x", "colour=blue", f"client_id={'a' * (MAX_PATTERN_CHARS + 1)}"]
 )
 def test_what_is_no_pattern(match: str) -> None:
     with pytest.raises(ApiError) as caught:

@@ -27,7 +27,7 @@ def test_both_ways_to_say_who_logs_in(tmp_path: Path) -> None:
         assert settings.protocol == "SASL_SSL"
         login = settings.login(CountingClock())
         assert login is not None
-        first.append((login.mechanism, login.begin().first()))
+        first.append((login.mechanism, login.create_client().initial_response()))
     assert first[0] == first[1]
 
 

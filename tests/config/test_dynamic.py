@@ -7,7 +7,7 @@ from collections.abc import Mapping
 import pytest
 
 from pykbroker.config.broker import BrokerConfig
-from pykbroker.config.dynamic import in_force
+from pykbroker.config.dynamic import apply_dynamic
 
 BAD = {
     "max.connections": "0",
@@ -30,7 +30,7 @@ def test_a_bad_value_in_the_store_is_left_out_and_named(name: str) -> None:
     static = BrokerConfig({"log.segment.bytes": "2000"})
     good = {"log.index.interval.bytes": "5", "own.name": "x"}
     for broker, default in (({**good, name: BAD[name]}, {}), ({}, {name: BAD[name], **good})):
-        config, (problem,) = in_force(static, broker, default)
+        config, (problem,) = apply_dynamic(static, broker, default)
         assert str(problem).startswith(f"{name}=")
         assert config.value(name) == static.value(name)
         assert (config.integer("log.segment.bytes"), config.integer("log.index.interval.bytes")) == (2000, 5)
@@ -46,6 +46,6 @@ def test_a_bad_value_in_the_store_is_left_out_and_named(name: str) -> None:
     ],
 )
 def test_values_that_are_right_together(dynamic: Mapping[str, str]) -> None:
-    config, problems = in_force(BrokerConfig(), dynamic, {})
+    config, problems = apply_dynamic(BrokerConfig(), dynamic, {})
     assert problems == []
     assert config.broker_dynamic == dynamic

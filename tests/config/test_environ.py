@@ -6,7 +6,7 @@ import pytest
 
 from pykbroker.config.environ import server_properties, setting_name
 from pykbroker.config.loading import load
-from pykbroker.config.written_lines import copied, meant, read
+from pykbroker.config.property_lines import escaped_line, parse_lines, verbatim_line
 from pykbroker.errors import ConfigError
 
 
@@ -67,11 +67,11 @@ def test_only_kafka_variables_are_read() -> None:
     ],
 )
 def test_a_value_is_read_as_in_the_file_that_an_image_writes(given: str, value: str) -> None:
-    assert read([copied("ssl.key.password", given, "X")]) == (
+    assert parse_lines([verbatim_line("ssl.key.password", given, "X")]) == (
         {"ssl.key.password": value},
         {"ssl.key.password": "X"},
     )
-    assert read([meant("a", value, "X")])[0] == {"a": value}
+    assert parse_lines([escaped_line("a", value, "X")])[0] == {"a": value}
 
 
 def test_invalid_escape_error_names_the_variable() -> None:

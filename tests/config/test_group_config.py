@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from pykbroker.config.broker import BrokerConfig
-from pykbroker.config.described import Source, Synonym
-from pykbroker.config.group import checked_group_overrides, describe_group
+from pykbroker.config.config_entry import ConfigSource, ConfigSynonym
+from pykbroker.config.group import describe_group, validate_group_overrides
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
@@ -18,16 +18,16 @@ def test_describe_lists_all_of_them() -> None:
     assert len(rows) == 21  # without the internal ones
     assert rows["consumer.session.timeout.ms"].value == "45000"
     assert rows["share.auto.offset.reset"].value == "latest"
-    assert {row.source for row in rows.values()} == {Source.DEFAULT}
+    assert {row.source for row in rows.values()} == {ConfigSource.DEFAULT}
 
 
 def test_describe_of_an_override() -> None:
     name = "consumer.session.timeout.ms"
     (row,) = describe_group(BROKER, {name: "50000"}, [name])
-    assert (row.value, row.source) == ("50000", Source.GROUP)
+    assert (row.value, row.source) == ("50000", ConfigSource.GROUP)
     assert row.synonyms == (
-        Synonym(name, "50000", Source.GROUP),
-        Synonym(f"group.{name}", "45000", Source.DEFAULT),
+        ConfigSynonym(name, "50000", ConfigSource.GROUP),
+        ConfigSynonym(f"group.{name}", "45000", ConfigSource.DEFAULT),
     )
 
 
@@ -36,14 +36,14 @@ def test_what_stands_behind_a_setting() -> None:
     timeout, reset = "consumer.session.timeout.ms", "share.auto.offset.reset"
     broker = BrokerConfig({f"group.{timeout}": "46000"})
     rows = {row.name: row for row in describe_group(broker, {reset: "earliest"}, [timeout, reset])}
-    assert (rows[timeout].value, rows[timeout].source) == ("46000", Source.STATIC_BROKER)
+    assert (rows[timeout].value, rows[timeout].source) == ("46000", ConfigSource.STATIC_BROKER)
     assert rows[timeout].synonyms == (
-        Synonym(f"group.{timeout}", "46000", Source.STATIC_BROKER),
-        Synonym(f"group.{timeout}", "45000", Source.DEFAULT),
+        ConfigSynonym(f"group.{timeout}", "46000", ConfigSource.STATIC_BROKER),
+        ConfigSynonym(f"group.{timeout}", "45000", ConfigSource.DEFAULT),
     )
     assert rows[reset].synonyms == (
-        Synonym(reset, "earliest", Source.GROUP),
-        Synonym(reset, "latest", Source.DEFAULT),
+        ConfigSynonym(reset, "earliest", ConfigSource.GROUP),
+        ConfigSynonym(reset, "latest", ConfigSource.DEFAULT),
     )
 
 
@@ -60,7 +60,7 @@ def test_what_stands_behind_a_setting() -> None:
 )
 def test_what_is_refused(configs: dict[str, str | None], said: str) -> None:
     with pytest.raises(ApiError) as caught:
-        checked_group_overrides(BROKER, configs)
+        validate_group_overrides(BROKER, configs)
     assert caught.value.code is ErrorCode.INVALID_CONFIG
     assert said in str(caught.value)
 
@@ -68,9 +68,9 @@ def test_what_is_refused(configs: dict[str, str | None], said: str) -> None:
 def test_a_heartbeat_must_come_before_the_session_ends() -> None:
     broker = BrokerConfig({"group.consumer.max.heartbeat.interval.ms": "100000"})
     with pytest.raises(ApiError, match="must be below"):
-        checked_group_overrides(broker, {"consumer.heartbeat.interval.ms": "45000"})
+        validate_group_overrides(broker, {"consumer.heartbeat.interval.ms": "45000"})
     taken = {"consumer.heartbeat.interval.ms": "44999", "share.isolation.level": "read_committed"}
-    assert checked_group_overrides(broker, taken) == taken
+    assert validate_group_overrides(broker, taken) == taken
 
 
 def test_settings_of_kafkas_own_use_are_told_only_when_set() -> None:
@@ -87,6 +87,6 @@ def test_the_assignor_of_streams_groups_is_the_first_of_the_brokers() -> None:
 @pytest.mark.parametrize("what", ["standby", "warmup"])
 def test_copies_of_tasks_have_the_brokers_bound(what: str) -> None:
     name = f"streams.num.{what}.replicas"
-    assert checked_group_overrides(BROKER, {name: "2"}) == {name: "2"}
+    assert validate_group_overrides(BROKER, {name: "2"}) == {name: "2"}
     with pytest.raises(ApiError, match=f"above group.streams.max.{what}.replicas"):
-        checked_group_overrides(BROKER, {name: "21"})
+        validate_group_overrides(BROKER, {name: "21"})

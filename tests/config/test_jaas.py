@@ -14,7 +14,7 @@ from pykbroker.config.jaas import (
     parse_jaas,
     parse_options,
     parse_sections,
-    quoted,
+    quote_value,
 )
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.loading import load
@@ -87,7 +87,7 @@ def test_repr_hides_secrets() -> None:
     )
 )
 def test_quoting_round_trips(options: dict[str, str]) -> None:
-    text = " ".join(f"{name}={quoted(value)}" for name, value in options.items())
+    text = " ".join(f"{name}={quote_value(value)}" for name, value in options.items())
     assert parse_options(text) == options
 
 

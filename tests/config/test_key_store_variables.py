@@ -17,7 +17,7 @@ def given(**environ: str) -> dict[str, str]:
 
 @pytest.fixture
 def secrets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    monkeypatch.setattr(key_store_variables, "SECRETS", str(tmp_path))
+    monkeypatch.setattr(key_store_variables, "SECRETS_DIR", str(tmp_path))
     return tmp_path
 
 
@@ -70,7 +70,7 @@ BITNAMI = {"KAFKA_CFG_LISTENERS": "SSL://:9092", "KAFKA_CERTIFICATE_PASSWORD": "
 
 @pytest.fixture
 def places(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    monkeypatch.setattr(key_store_variables, "PLACES", ("/nowhere", str(tmp_path)))
+    monkeypatch.setattr(key_store_variables, "CERTIFICATE_DIRS", ("/nowhere", str(tmp_path)))
     return tmp_path
 
 

@@ -8,7 +8,7 @@ from pykbroker.config.listeners import (
     ListenerAddress,
     parse_listeners,
     parse_protocol_map,
-    protocol_of,
+    security_protocol,
 )
 from pykbroker.errors import ConfigError
 from pykbroker.text.addresses import split_address
@@ -55,9 +55,9 @@ def test_malformed_listeners_say_so(text: str) -> None:
 def test_protocols() -> None:
     protocols = parse_protocol_map("m", "CONTROLLER:PLAINTEXT, ext:sasl_ssl,")
     assert protocols == {"CONTROLLER": "PLAINTEXT", "EXT": "SASL_SSL"}
-    assert protocol_of("EXT", protocols) == "SASL_SSL"
-    assert protocol_of("SSL", protocols) == "SSL"  # a name that is itself a protocol
-    assert protocol_of("OTHER", protocols) is None
+    assert security_protocol("EXT", protocols) == "SASL_SSL"
+    assert security_protocol("SSL", protocols) == "SSL"  # a name that is itself a protocol
+    assert security_protocol("OTHER", protocols) is None
     for text in ("A", "A:", ":SSL", "A:HTTPS"):
         with pytest.raises(ConfigError):
             parse_protocol_map("m", text)

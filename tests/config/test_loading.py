@@ -6,20 +6,20 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.config import kafkas_classes
-from pykbroker.config.authorizer import SUPPORTED_CLASSES, authorizer_of
+from pykbroker.config import builtin_classes
+from pykbroker.config.authorizer import SUPPORTED_CLASSES, authorizer_settings
 from pykbroker.config.broker import BROKER, BrokerConfig
-from pykbroker.config.described import Source
+from pykbroker.config.config_entry import ConfigSource
 from pykbroker.config.listeners import ListenerAddress
 from pykbroker.config.loading import (
     LoadedSettings,
-    Options,
-    advertised_of,
+    NamedOptions,
+    advertised_listeners,
+    broker_listeners,
     connection_overrides,
-    listeners_of,
     load,
 )
-from pykbroker.config.refused_settings import OF_CONNECTIONS
+from pykbroker.config.refused_settings import CONNECTION_SETTINGS
 from pykbroker.errors import ConfigError, StartError
 from pykbroker.server.net.ports import limits_of
 
@@ -82,10 +82,10 @@ def test_order_of_layers(tmp_path: Path) -> None:
     assert id_and_partitions(load().config) == (0, 1)
     config = load(str(file)).config
     assert id_and_partitions(config) == (1, 1)
-    assert config.source("num.partitions") is Source.STATIC_BROKER
+    assert config.source("num.partitions") is ConfigSource.STATIC_BROKER
     assert id_and_partitions(load(str(file), environ).config) == (2, 2)
     assert id_and_partitions(load(str(file), environ, ["broker.id=3"]).config) == (3, 2)
-    final = load(str(file), environ, ["broker.id=3"], Options(broker_id="4")).config
+    final = load(str(file), environ, ["broker.id=3"], NamedOptions(broker_id="4")).config
     assert id_and_partitions(final) == (4, 2)
     assert final.integer("log.roll.hours") == 1
 
@@ -106,15 +106,15 @@ def test_broker_id_and_node_id_are_one_number() -> None:
 
 def test_empty_value_means_no_value() -> None:
     assert loaded("broker.rack=", "advertised.listeners=").config.text("broker.rack") == ""
-    assert advertised_of(loaded("advertised.listeners=").config) is None
+    assert advertised_listeners(loaded("advertised.listeners=").config) is None
 
 
 def test_kafkas_server_properties_loads_unmodified(tmp_path: Path) -> None:
     file = tmp_path / "server.properties"
     file.write_text(KAFKAS_OWN_FILE)
     config, paths, notes, _ = load(str(file))
-    assert listeners_of(config) == (ListenerAddress("PLAINTEXT", "", 9092),)
-    assert advertised_of(config) == (ListenerAddress("PLAINTEXT", "localhost", 9092),)
+    assert broker_listeners(config) == (ListenerAddress("PLAINTEXT", "", 9092),)
+    assert advertised_listeners(config) == (ListenerAddress("PLAINTEXT", "localhost", 9092),)
     assert paths.log_dirs == ("/tmp/kraft-combined-logs",)
     assert config.integer("broker.id") == 1
     assert notes.warnings == ()
@@ -140,7 +140,7 @@ def test_compose_environment_loads() -> None:
         KAFKA_JMX_PORT="9101",
         CLUSTER_ID="4L6g3nShT-eMCtK--X86sw",
     )
-    assert [str(each) for each in listeners_of(config)] == [
+    assert [str(each) for each in broker_listeners(config)] == [
         "PLAINTEXT://localhost:29092",
         "PLAINTEXT_HOST://:9092",
     ]
@@ -195,15 +195,15 @@ def test_other_unsupported_security_settings_are_rejected(setting: str) -> None:
     refused(setting)
 
 
-@pytest.mark.parametrize("name", kafkas_classes.SERVED)
+@pytest.mark.parametrize("name", builtin_classes.SUPPORTED_CLASSES)
 def test_built_in_classes_are_accepted(name: str) -> None:
-    for given in kafkas_classes.SERVED[name]:
+    for given in builtin_classes.SUPPORTED_CLASSES[name]:
         assert loaded(f"{name}={given}").notes == (None, (), (), ())
         assert loaded(f"listener.name.plaintext.oauthbearer.{name}={given}").notes == (None, (), (), ())
-    assert kafkas_classes.SERVED[name][0] in refused(f"{name}=com.example.Mine").fix
+    assert builtin_classes.SUPPORTED_CLASSES[name][0] in refused(f"{name}=com.example.Mine").fix
 
 
-@pytest.mark.parametrize("name", OF_CONNECTIONS)
+@pytest.mark.parametrize("name", CONNECTION_SETTINGS)
 def test_listener_settings_are_not_reported_as_ignored(name: str) -> None:
     assert loaded(f"listener.name.plaintext.{name}=7").notes == (None, (), (), ())
     assert "1 setting has no effect" in (
@@ -224,7 +224,7 @@ def test_connection_limit_per_listener() -> None:
 
 def test_super_users_without_an_authorizer_are_reported() -> None:
     found = loaded("super.users=User:admin")
-    assert authorizer_of(found.config) is None
+    assert authorizer_settings(found.config) is None
     assert found.notes.lines == (
         "super.users has no effect without authorizer.class.name: every client may do everything",
     )
@@ -239,7 +239,7 @@ def test_only_the_effective_retention_time_is_checked() -> None:
 
 def test_deny_by_default_without_an_authorizer_starts_with_a_warning() -> None:
     found = loaded("allow.everyone.if.no.acl.found=false")
-    assert authorizer_of(found.config) is None
+    assert authorizer_settings(found.config) is None
     (warning,) = found.notes.warnings
     assert "every client may do everything; set authorizer.class.name=" in warning
     assert loaded("allow.everyone.if.no.acl.found=true").notes.warnings == ()
@@ -249,11 +249,11 @@ def test_deny_by_default_without_an_authorizer_starts_with_a_warning() -> None:
 @pytest.mark.parametrize("name", SUPPORTED_CLASSES)
 def test_an_authorizer_and_its_own_settings(name: str) -> None:
     given = f"authorizer.class.name={name}"
-    assert authorizer_of(loaded(given).config) == (frozenset(), False)
+    assert authorizer_settings(loaded(given).config) == (frozenset(), False)
     users = "super.users=User:admin; User:CN=b0,O=x"
     found = loaded(given, users, "allow.everyone.if.no.acl.found=TRUE")
     assert found.notes == (None, (), (), ())
-    both = authorizer_of(found.config)
+    both = authorizer_settings(found.config)
     assert both == ({"User:admin", "User:CN=b0,O=x"}, True)
     for typed in (
         '"User:a;User:b"',
@@ -262,7 +262,7 @@ def test_an_authorizer_and_its_own_settings(name: str) -> None:
         "User:a User:b",
         "'User:a'; 'User:b'",
     ):
-        authorizer = authorizer_of(loaded(given, f"super.users={typed}").config)
+        authorizer = authorizer_settings(loaded(given, f"super.users={typed}").config)
         assert authorizer is not None
         assert authorizer.super_users == {"User:a", "User:b"}
     assert "User:admin" in refused(given, "super.users=admin").fix
@@ -273,7 +273,7 @@ def test_an_authorizer_and_its_own_settings(name: str) -> None:
 
 def test_listener_protocols_come_from_the_map() -> None:
     protocols = "listener.security.protocol.map=EXT:SASL_SSL,PLAINTEXT:PLAINTEXT"
-    found = listeners_of(loaded(protocols, "listeners=EXT://:9092,SASL_PLAINTEXT://:9093").config)
+    found = broker_listeners(loaded(protocols, "listeners=EXT://:9092,SASL_PLAINTEXT://:9093").config)
     assert [each.protocol for each in found] == ["SASL_SSL", "SASL_PLAINTEXT"]
 
 
@@ -332,14 +332,14 @@ def test_the_line_says_where_a_bad_value_came_from(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("options", "setting"),
     [
-        (Options(listen="9092"), "--listen"),
-        (Options(listen="::1:9092"), "--listen"),
-        (Options(listen="h:99999"), "--listen"),
-        (Options(data_dir=""), "--data-dir"),
-        (Options(broker_id="one"), "broker.id"),
+        (NamedOptions(listen="9092"), "--listen"),
+        (NamedOptions(listen="::1:9092"), "--listen"),
+        (NamedOptions(listen="h:99999"), "--listen"),
+        (NamedOptions(data_dir=""), "--data-dir"),
+        (NamedOptions(broker_id="one"), "broker.id"),
     ],
 )
-def test_malformed_options(options: Options, setting: str) -> None:
+def test_malformed_options(options: NamedOptions, setting: str) -> None:
     with pytest.raises(ConfigError) as caught:
         load(options=options)
     assert caught.value.setting == setting
@@ -400,7 +400,7 @@ def test_paths_lists_and_names_as_people_write_them(tmp_path: Path, monkeypatch:
     assert loaded.config.text("ssl.client.auth") == "required"
     assert loaded.config.raw("super.users") == "User:a"
     assert load(sets=["log.dirs=~/kafka"]).paths.log_dirs == ("/home/a/kafka",)
-    assert load(options=Options(data_dir="~/data")).paths.store_dir == "/home/a/data/zk"
+    assert load(options=NamedOptions(data_dir="~/data")).paths.store_dir == "/home/a/data/zk"
     assert "write the full path" in refused("log.dirs=$NOBODY_HAS_SET_IT/kafka").fix
 
 
@@ -459,18 +459,18 @@ def test_notes_are_logged_at_their_levels() -> None:
 
 
 def test_listen_is_a_listener() -> None:
-    config = load(options=Options(listen="[::1]:0")).config
-    assert listeners_of(config) == (ListenerAddress("PLAINTEXT", "::1", 0),)
+    config = load(options=NamedOptions(listen="[::1]:0")).config
+    assert broker_listeners(config) == (ListenerAddress("PLAINTEXT", "::1", 0),)
     assert config.value("listeners") == "PLAINTEXT://[::1]:0"
-    assert listeners_of(load().config) == (ListenerAddress("PLAINTEXT", "127.0.0.1", 9092),)
+    assert broker_listeners(load().config) == (ListenerAddress("PLAINTEXT", "127.0.0.1", 9092),)
 
 
 def test_several_plaintext_listeners() -> None:
     config = loaded(
         "listeners=A://:1,B://:2", "listener.security.protocol.map=A:PLAINTEXT,B:PLAINTEXT"
     ).config
-    assert [each.name for each in listeners_of(config)] == ["A", "B"]
-    assert advertised_of(config) is None
+    assert [each.name for each in broker_listeners(config)] == ["A", "B"]
+    assert advertised_listeners(config) is None
 
 
 def test_connection_overrides() -> None:
@@ -479,14 +479,14 @@ def test_connection_overrides() -> None:
 
 
 def test_data_dir_holds_logs_and_store() -> None:
-    paths = load(options=Options(data_dir="/d")).paths
+    paths = load(options=NamedOptions(data_dir="/d")).paths
     assert paths == (("/d/log",), "/d/zk")
-    loaded_config = load(environ={"KAFKA_LOG_DIRS": "/x"}, options=Options(data_dir="/d")).config
+    loaded_config = load(environ={"KAFKA_LOG_DIRS": "/x"}, options=NamedOptions(data_dir="/d")).config
     assert loaded_config.listing("log.dirs") == ["/d/log"]
 
 
 def test_setting_overridden_by_an_option_is_logged() -> None:
-    options = Options(data_dir="/d", broker_id="1", zookeeper="zk:2181")
+    options = NamedOptions(data_dir="/d", broker_id="1", zookeeper="zk:2181")
     sets = ["log.dir=/e", "node.id=1", "zookeeper.connect=other:2181"]
     assert load(sets=sets, options=options).notes.lines == (
         "Ignoring log.dir=/e (from --set): --data-dir sets log.dirs=/d/log",

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pykbroker.cli.quorum_plan import plan_metadata_ports
-from pykbroker.config.kraft_quorum import INITIAL_CONTROLLERS_FILE, SERVERS, QuorumPlan, place_of
+from pykbroker.config.kraft_quorum import INITIAL_CONTROLLERS_FILE, SERVERS, QuorumPlan, plan_quorum_role
 from pykbroker.config.loading import LoadedSettings, load
 from pykbroker.config.metadata_exposure import exposure_warnings
 from pykbroker.errors import ConfigError
@@ -36,7 +36,7 @@ def plan(
     node: int, roles: str = "broker,controller", voters: str = VOTERS, own_host: str = "", **more: str
 ) -> QuorumPlan:
     """Plan on a machine to which only the name `own_host` resolves."""
-    found = place_of(
+    found = plan_quorum_role(
         settings(node, roles, voters, **more).config, False, lambda bound, host: host == own_host
     )
     assert found is not None
@@ -103,7 +103,9 @@ def test_only_voter_at_a_loopback_address_listens_on_loopback() -> None:
     found = plan(1, voters="1@localhost:9093")
     assert (listeners(found), found.may_skip_listeners) == (["CONTROLLER://localhost:9193 PLAINTEXT"], True)
     assert found.settings == {}
-    assert place_of(settings(1, voters="1@localhost:9093", listeners="PLAINTEXT://:9092").config) is None
+    assert (
+        plan_quorum_role(settings(1, voters="1@localhost:9093", listeners="PLAINTEXT://:9092").config) is None
+    )
 
 
 def test_only_voter_serves_its_embedded_store() -> None:
@@ -188,7 +190,9 @@ def test_name_that_stands_for_several_machines_is_rejected(monkeypatch: pytest.M
     monkeypatch.setattr(network, "_addresses_of", lambda host: {"127.0.0.1", "192.0.2.1"})
     monkeypatch.setattr(network, "_is_own_address", lambda address: address.startswith("127."))
     with pytest.raises(ConfigError, match="resolves to this machine and to others"):
-        place_of(settings(1, voters="", **{SERVERS: "kafka:9193"}).config, True, network.reaches_listener)
+        plan_quorum_role(
+            settings(1, voters="", **{SERVERS: "kafka:9193"}).config, True, network.reaches_listener
+        )
 
 
 @pytest.mark.parametrize(

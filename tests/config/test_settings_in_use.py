@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from pykbroker.config.broker import BROKER, FAMILIES
+from pykbroker.config.broker import BROKER, SYNONYM_GROUPS
 from pykbroker.config.setting import Table
 from pykbroker.config.settings_document import page
-from pykbroker.config.topic import FOR_ALL_TOPICS, SYNONYMS, TOPIC
+from pykbroker.config.topic import BROKER_WIDE_FIELDS, SYNONYMS, TOPIC
 from pykbroker.config.topic_settings import TopicSettings
 
 ROOT = Path(__file__).parents[2]
@@ -72,8 +72,8 @@ def test_what_the_code_reads_is_marked_as_used() -> None:
 def test_what_is_marked_as_used_is_read() -> None:
     """Nobody shall turn a knob that is not connected."""
     code = _code()
-    behind_topics = {*SYNONYMS.values(), *FOR_ALL_TOPICS.values()} | {
-        member for family in FAMILIES for member in family
+    behind_topics = {*SYNONYMS.values(), *BROKER_WIDE_FIELDS.values()} | {
+        member for family in SYNONYM_GROUPS for member in family
     }
     unread = [
         name

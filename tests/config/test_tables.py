@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 import pytest
 
-from pykbroker.config.broker import BROKER, FAMILIES, PLUG_INS, BrokerConfig
+from pykbroker.config.broker import BROKER, PLUGIN_SETTINGS, SYNONYM_GROUPS, BrokerConfig
 from pykbroker.config.group import GROUP
-from pykbroker.config.setting import REASONS, REFUSALS, Setting, Table
+from pykbroker.config.setting import IGNORE_REASONS, REFUSAL_REASONS, Setting, Table
 from pykbroker.config.topic import TOPIC
 
 TABLES = {"broker": BROKER, "topic": TOPIC, "group": GROUP}
@@ -111,12 +111,12 @@ def test_defaults_of_ours_that_differ_are_these() -> None:
 
 
 def _all_rows() -> list[Setting]:
-    return [row for table in (*TABLES.values(), PLUG_INS) for row in table.rows()]
+    return [row for table in (*TABLES.values(), PLUGIN_SETTINGS) for row in table.rows()]
 
 
 def test_what_plug_ins_read_is_described_as_by_kafka() -> None:
     """As a name that nobody knows, whose value may be a secret."""
-    for name in PLUG_INS:
+    for name in PLUGIN_SETTINGS:
         assert name not in BROKER
         [row] = BrokerConfig({name: "x"}).describe([name])
         assert (row.value, row.type_code, row.sensitive) == (None, 0, True)
@@ -135,23 +135,23 @@ def test_every_row_says_what_it_does_and_how_it_is_handled() -> None:
         assert row.doc[0].isupper() or row.doc[0] == "`", row
         assert len(row.doc) <= 120, row
         if row.handling == "ignored":
-            assert row.why in REASONS, row
+            assert row.reason in IGNORE_REASONS, row
         elif row.handling == "refused":
-            assert row.why in REFUSALS, row
+            assert row.reason in REFUSAL_REASONS, row
         else:
             assert row.handling == "used", row
-            assert row.why == "", row
+            assert row.reason == "", row
 
 
 def test_families_are_of_known_settings() -> None:
-    for family in FAMILIES:
+    for family in SYNONYM_GROUPS:
         assert all(member in BROKER for member in family)
 
 
 def test_nearest_is_a_hint_and_not_a_guess() -> None:
-    assert BROKER.nearest("num.partitons") == "num.partitions"
-    assert BROKER.nearest("log.retention.mss") == "log.retention.ms"
-    assert BROKER.nearest("xyzzy") is None
+    assert BROKER.closest_name("num.partitons") == "num.partitions"
+    assert BROKER.closest_name("log.retention.mss") == "log.retention.ms"
+    assert BROKER.closest_name("xyzzy") is None
 
 
 def test_a_table_may_have_headings_and_blank_lines() -> None:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from pykbroker.config.broker import BrokerConfig
-from pykbroker.config.described import Described, Source, Synonym
-from pykbroker.config.topic import checked_overrides, describe_topic, resolve, topic_value
+from pykbroker.config.config_entry import ConfigEntry, ConfigSource, ConfigSynonym
+from pykbroker.config.topic import describe_topic, resolve, topic_value, validate_topic_overrides
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
@@ -14,7 +14,7 @@ from wire.errors import ErrorCode
 BROKER = BrokerConfig()
 
 
-def described(broker: BrokerConfig, overrides: dict[str, str], name: str) -> Described:
+def described(broker: BrokerConfig, overrides: dict[str, str], name: str) -> ConfigEntry:
     (row,) = describe_topic(broker, overrides, [name])
     return row
 
@@ -41,7 +41,7 @@ def test_units_of_the_broker_become_milliseconds() -> None:
         10_800_000,
     )
     assert described(broker, {}, "retention.ms").value == "3600000"
-    assert described(broker, {}, "retention.ms").source is Source.DEFAULT, "as Kafka tells it"
+    assert described(broker, {}, "retention.ms").source is ConfigSource.DEFAULT, "as Kafka tells it"
     assert resolve(BrokerConfig({"log.retention.hours": "-1"}), {}).retention_ms == -1
 
 
@@ -56,23 +56,23 @@ def test_describe_with_synonyms() -> None:
         broker={"log.segment.bytes": "3000000"}
     )
     row = described(broker, {"segment.bytes": " 4000000"}, "segment.bytes")
-    assert (row.value, row.source, row.read_only, row.type_code) == ("4000000", Source.TOPIC, False, 3)
+    assert (row.value, row.source, row.read_only, row.type_code) == ("4000000", ConfigSource.TOPIC, False, 3)
     assert row.synonyms == (
-        Synonym("segment.bytes", "4000000", Source.TOPIC),
-        Synonym("log.segment.bytes", "3000000", Source.DYNAMIC_BROKER),
-        Synonym("log.segment.bytes", "2000000", Source.STATIC_BROKER),
-        Synonym("log.segment.bytes", "1073741824", Source.DEFAULT),
+        ConfigSynonym("segment.bytes", "4000000", ConfigSource.TOPIC),
+        ConfigSynonym("log.segment.bytes", "3000000", ConfigSource.DYNAMIC_BROKER),
+        ConfigSynonym("log.segment.bytes", "2000000", ConfigSource.STATIC_BROKER),
+        ConfigSynonym("log.segment.bytes", "1073741824", ConfigSource.DEFAULT),
     )
 
 
 def test_default_is_described_as_in_kafka() -> None:
     row = described(BROKER, {}, "cleanup.policy")
-    assert (row.value, row.source) == ("delete", Source.DEFAULT)
-    assert row.synonyms == (Synonym("log.cleanup.policy", "delete", Source.DEFAULT),)
+    assert (row.value, row.source) == ("delete", ConfigSource.DEFAULT)
+    assert row.synonyms == (ConfigSynonym("log.cleanup.policy", "delete", ConfigSource.DEFAULT),)
     row = described(BROKER, {}, "retention.ms")
-    assert (row.value, row.source, row.synonyms) == ("604800000", Source.DEFAULT, ())
+    assert (row.value, row.source, row.synonyms) == ("604800000", ConfigSource.DEFAULT, ())
     row = described(BROKER, {}, "remote.storage.enable")
-    assert (row.value, row.source, row.synonyms) == ("false", Source.DEFAULT, ())
+    assert (row.value, row.source, row.synonyms) == ("false", ConfigSource.DEFAULT, ())
 
 
 def test_valid_overrides_are_accepted() -> None:
@@ -85,7 +85,7 @@ def test_valid_overrides_are_accepted() -> None:
         "leader.replication.throttled.replicas": "0:1,1:2",
         "remote.storage.enable": "false",
     }
-    assert checked_overrides(BROKER, configs) == configs
+    assert validate_topic_overrides(BROKER, configs) == configs
 
 
 @pytest.mark.parametrize(
@@ -120,10 +120,10 @@ def test_valid_overrides_are_accepted() -> None:
 )
 def test_invalid_overrides_are_rejected(name: str, value: str | None, said: str | None) -> None:
     if said is None:
-        checked_overrides(BROKER, {name: value})
+        validate_topic_overrides(BROKER, {name: value})
         return
     with pytest.raises(ApiError) as caught:
-        checked_overrides(BROKER, {"flush.ms": "1", name: value})
+        validate_topic_overrides(BROKER, {"flush.ms": "1", name: value})
     assert caught.value.code is ErrorCode.INVALID_CONFIG
     assert caught.value.message is not None
     assert said in caught.value.message
@@ -132,7 +132,7 @@ def test_invalid_overrides_are_rejected(name: str, value: str | None, said: str 
 def test_values_that_contradict_each_other_are_refused() -> None:
     broker = BrokerConfig({"log.cleaner.max.compaction.lag.ms": "5"})
     with pytest.raises(ApiError, match="above max") as caught:
-        checked_overrides(broker, {"min.compaction.lag.ms": "10"})
+        validate_topic_overrides(broker, {"min.compaction.lag.ms": "10"})
     assert caught.value.code is ErrorCode.INVALID_CONFIG
 
 

@@ -10,7 +10,7 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 
 from pykbroker.config import loading
 from pykbroker.config.jaas import PLAIN_MODULE
-from pykbroker.config.loading import Options, load
+from pykbroker.config.loading import NamedOptions, load
 from pykbroker.errors import ConfigError
 from pykbroker.testing import Broker
 from tests.broker.process import eventually
@@ -107,7 +107,7 @@ def test_sasl_to_zookeeper_stops_startup(tmp_path: Path) -> None:
 
 def test_listen_option_does_not_remove_security_silently() -> None:
     def warnings(listen: str, listeners: str) -> tuple[str, ...]:
-        return load(environ={"KAFKA_LISTENERS": listeners}, options=Options(listen)).notes.warnings
+        return load(environ={"KAFKA_LISTENERS": listeners}, options=NamedOptions(listen)).notes.warnings
 
     with pytest.raises(ConfigError, match=r"from KAFKA_LISTENERS.*give SASL_SSL://h:1, or PLAINTEXT://h:1"):
         warnings("h:1", "SASL_SSL://:2,CONTROLLER://:3")

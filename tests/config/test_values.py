@@ -114,7 +114,7 @@ def test_rules(rule: str, good: list[values.Value], bad: list[values.Value]) -> 
 
 
 def test_a_rule_in_words() -> None:
-    assert values.expected("int", ">=1") == "1 or more"
-    assert values.expected("int", "1..9 or -1") == "1 to 9, or -1"
-    assert values.expected("int", "") == "a whole number"
-    assert values.expected("boolean", "") == "true or false"
+    assert values.describe_valid_values("int", ">=1") == "1 or more"
+    assert values.describe_valid_values("int", "1..9 or -1") == "1 to 9, or -1"
+    assert values.describe_valid_values("int", "") == "a whole number"
+    assert values.describe_valid_values("boolean", "") == "true or false"

@@ -12,9 +12,9 @@ from pykbroker.core.fetch_sessions import (
     EVICTION_MS,
     MAX_EPOCH,
     FetchPlan,
-    FetchSessions,
+    FetchSessionCache,
     next_epoch,
-    partitions_of,
+    requested_partitions,
 )
 from wire.errors import ErrorCode
 
@@ -68,13 +68,13 @@ class Broker:
 
     def __init__(self, slots: int = 10) -> None:
         self.ids = count(100)
-        self.sessions = FetchSessions(slots, lambda: next(self.ids))
+        self.sessions = FetchSessionCache(slots, lambda: next(self.ids))
         self.now_ms = 0
         self.answers: dict[tuple[Any, int], Answer] = {}
 
     def begin(self, request: Request, topic_ids: bool = False, privileged: bool = False) -> FetchPlan:
         return self.sessions.begin(
-            request, partitions_of(request, topic_ids), topic_ids, privileged, self.now_ms
+            request, requested_partitions(request, topic_ids), topic_ids, privileged, self.now_ms
         )
 
     def finish(self, plan: FetchPlan, topic_ids: bool = False) -> tuple[ErrorCode, int, list[int]]:
@@ -274,7 +274,7 @@ def test_follower_evicts_a_young_consumer_but_no_young_follower() -> None:
 
 def test_session_id_is_nonzero_and_unique() -> None:
     ids = iter([0, 5, 5, 0, 1 << 31, 6 | 1 << 40])
-    sessions = FetchSessions(10, lambda: next(ids))
+    sessions = FetchSessionCache(10, lambda: next(ids))
     made = [
         sessions.finish(sessions.begin(full(0), {}, False, False, 0), [], False, 0)[1],
         sessions.finish(sessions.begin(full(0), {}, False, False, 0), [], False, 0)[1],
@@ -302,8 +302,8 @@ def test_partition_tracks_whether_its_request_was_reported() -> None:
     session = broker.open(0, 1, 2)
     broker.finish(broker.begin(Request(session, 1)))
     plan = broker.begin(Request(session, 2, [Topic("t", [Asked(1, fetch_offset=5)])]))
-    assert {each.index: each.is_told for each in plan.partitions} == {0: True, 1: False, 2: True}
+    assert {each.index: each.is_reported for each in plan.partitions} == {0: True, 1: False, 2: True}
     broker.answers["t", 2] = Answer(error_code=6)
     broker.finish(plan)
-    told = {each.index: each.is_told for each in broker.begin(Request(session, 3)).partitions}
+    told = {each.index: each.is_reported for each in broker.begin(Request(session, 3)).partitions}
     assert told == {0: True, 1: True, 2: False}

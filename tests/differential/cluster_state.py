@@ -21,7 +21,7 @@ from pykbroker.client.group_descriptions import all_groups
 from pykbroker.client.group_offsets import committed
 from pykbroker.client.quota_requests import TYPES, quotas_of
 from pykbroker.client.topic_lookup import EARLIEST, LATEST, all_topics, offsets_at
-from pykbroker.core.security.acls import Filter
+from pykbroker.core.security.acls import AclFilter
 
 
 def state_of(bootstrap: str) -> list[str]:
@@ -63,7 +63,7 @@ def rights(cluster: Cluster) -> Iterator[str]:
     for user, mechanisms in credentials.iterations_of(cluster).items():
         yield f"user {user}: {sorted(mechanisms.items())}"
     try:
-        for acl in acl_requests.acls_found(cluster, Filter()):
+        for acl in acl_requests.acls_found(cluster, AclFilter()):
             yield str(acl)
     except Failed:
         pass  # there is no authorizer

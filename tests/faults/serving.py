@@ -7,11 +7,11 @@ from typing import Any
 
 import trio
 
-from pykbroker.api.client_rights import ClientRights
-from pykbroker.api.gate import guard
+from pykbroker.api.authorization import authorization_wrapper
+from pykbroker.api.client_authorizer import ClientAuthorizer
 from pykbroker.broker import Broker
 from pykbroker.config.broker import BrokerConfig
-from pykbroker.testing.broker import SETTINGS
+from pykbroker.testing.broker import TEST_DEFAULTS
 from pykbroker.testing.client import Client
 from pykbroker.testing.faults import Faults
 from pykbroker.testing.requests import Requests
@@ -66,26 +66,26 @@ class Served:
 
 def serve(
     main: Callable[[Served], Awaitable[None]],
-    rights: ClientRights | None = None,
+    rights: ClientAuthorizer | None = None,
     settings: Mapping[str, str] | None = None,
 ) -> None:
     """Runs `main` beside a broker. rights: of a gate in front of the faults, which see what it lets through."""
     world = MemoryWorld()
     served, host = Served(world), world.host("b")
     config = BrokerConfig(
-        {"listeners": "PLAINTEXT://b:9092", "log.retention.ms": "-1"} | SETTINGS | dict(settings or {})
+        {"listeners": "PLAINTEXT://b:9092", "log.retention.ms": "-1"} | TEST_DEFAULTS | dict(settings or {})
     )
     around = [served.faults.wrap_handler]
     if rights is not None:
-        around.append(guard(rights))
-    broker = served.broker = Broker(config, PATHS, host.world, around=around)
+        around.append(authorization_wrapper(rights))
+    broker = served.broker = Broker(config, PATHS, host.world, wrappers=around)
 
     async def run() -> None:
         ready = trio.Event()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(broker.run, ready.set)
             await ready.wait()
-            broker.protection.rights = rights  # which a broker without an authorizer has not
+            broker.security.client_authorizer = rights  # which a broker without an authorizer has not
             async with await served.connect() as client:
                 for topic in TOPICS:
                     await create(client, topic)

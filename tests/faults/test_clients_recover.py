@@ -9,10 +9,10 @@ import pytest
 from confluent_kafka import Consumer
 
 from pykbroker.testing import Broker
+from pykbroker.testing.broker_faults import BROKER_FAULTS
 from pykbroker.testing.by_name import add
-from pykbroker.testing.incidents import INCIDENTS
-from pykbroker.testing.kinds import KINDS
-from tests.faults.test_incidents import PATIENCE_S, send
+from pykbroker.testing.kinds import REQUEST_FAULTS
+from tests.faults.test_broker_faults import PATIENCE_S, send
 
 ARGUMENTS: dict[str, dict[str, Any]] = {
     "fail": {"error": "COORDINATOR_NOT_AVAILABLE", "api": "FindCoordinator"},
@@ -73,7 +73,7 @@ def next_value(reader: Consumer) -> bytes | None:
             return message.value()
 
 
-@pytest.mark.parametrize("kind", sorted((KINDS.keys() | INCIDENTS.keys()) - FATAL))
+@pytest.mark.parametrize("kind", sorted((REQUEST_FAULTS.keys() | BROKER_FAULTS.keys()) - FATAL))
 def test_records_arrive(shared: Broker, kind: str) -> None:
     shared.clear()
     shared.create_topic("t")
@@ -82,11 +82,11 @@ def test_records_arrive(shared: Broker, kind: str) -> None:
     try:
         if kind in ("expire_session", "rebalance"):
             assert next_value(reader) == b"first"
-        given = ARGUMENTS.get(kind, {}) | ({"times": 3} if kind in KINDS else {})
+        given = ARGUMENTS.get(kind, {}) | ({"times": 3} if kind in REQUEST_FAULTS else {})
         shared.requests.clear()
         fault = add(shared.faults, kind, given)
         if fault is not None and kind in LASTING:
-            if kind in KINDS:
+            if kind in REQUEST_FAULTS:
                 shared.requests.wait()  # the consumer has met it
             fault.remove()
         assert send(shared, b"second", **{"reconnect.backoff.max.ms": 100}) is None

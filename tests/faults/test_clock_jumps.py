@@ -15,7 +15,7 @@ from kafka import KafkaConsumer, KafkaProducer
 
 from pykbroker.testing import Broker
 from tests.aiokafka_programs import run_program
-from tests.faults.test_incidents import PATIENCE_S, values
+from tests.faults.test_broker_faults import PATIENCE_S, values
 
 GROUP = {"group.id": "g", "auto.offset.reset": "earliest", "enable.auto.commit": False}
 
@@ -199,7 +199,7 @@ def expired(broker: Broker) -> None:
 
 
 def test_abort_times_out_if_it_cannot_be_written(broker: Broker, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pykbroker.testing.incidents.PATIENCE_S", 0.1)
+    monkeypatch.setattr("pykbroker.testing.broker_faults.ABORT_TIMEOUT_S", 0.1)
     producer = Producer({"bootstrap.servers": broker.bootstrap_servers, "transactional.id": "shop"})
     producer.init_transactions(PATIENCE_S)
     producer.begin_transaction()

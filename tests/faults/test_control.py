@@ -22,10 +22,10 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
 from pykbroker.cli.fault import fault
-from pykbroker.machine.web_server import LONGEST_HEAD, MOST_BODY_BYTES, MOST_CONNECTIONS
-from pykbroker.testing import Broker, Cluster, further_brokers, routes
+from pykbroker.machine.web_server import MAX_BODY_BYTES, MAX_CONNECTIONS, MAX_HEADER_BYTES
+from pykbroker.testing import Broker, Cluster, broker_pool, routes
 from pykbroker.testing.control import ControlPort
-from tests.faults.test_incidents import send
+from tests.faults.test_broker_faults import send
 from wire.framing import frame
 from wire.headers import build_request_header
 
@@ -162,7 +162,7 @@ def test_all_faults_are_removed_in_any_order(control: ControlPort) -> None:
 def test_record_listing_is_limited(
     broker: Broker, control: ControlPort, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(routes, "MOST_RECORDS", 2)
+    monkeypatch.setattr(routes, "MAX_RECORDS", 2)
     broker.produce("t", "a", "b")
     assert ask(control, "GET", "/records?topic=t")[0] == 200
     broker.produce("t", "c")
@@ -222,7 +222,7 @@ def connected(bootstrap_servers: str) -> Iterator[None]:
 
 
 def test_unused_brokers_are_evicted(control: ControlPort, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(further_brokers, "MOST_BROKERS", 2)
+    monkeypatch.setattr(broker_pool, "MAX_BROKERS", 2)
 
     def start() -> tuple[int, str]:
         status, answer = ask(control, "POST", "/brokers", {})
@@ -309,8 +309,8 @@ def raw(control: ControlPort, data: bytes) -> bytes:
 def test_malformed_http_is_rejected(control: ControlPort) -> None:
     host = f"Host: 127.0.0.1:{control.port}\r\n".encode()
     post = b"POST /reset HTTP/1.1\r\nContent-Type: application/json\r\n" + host
-    assert b" 413 " in raw(control, post + b"Content-Length: %d\r\n\r\n" % (MOST_BODY_BYTES + 1))
-    header = b"A: %s\r\n" % (b"a" * (LONGEST_HEAD // 16 - 5))
+    assert b" 413 " in raw(control, post + b"Content-Length: %d\r\n\r\n" % (MAX_BODY_BYTES + 1))
+    header = b"A: %s\r\n" % (b"a" * (MAX_HEADER_BYTES // 16 - 5))
     assert b" 431 " in raw(control, b"GET /health HTTP/1.1\r\n" + 16 * header)
     assert b" 413 " in raw(control, post + b"Content-Length: " + b"9" * 5000 + b"\r\n\r\n")
     assert b" 400 " in raw(control, post + b"Content-Length: -1\r\n\r\n")
@@ -334,7 +334,7 @@ CHUNKED = b"POST /reset HTTP/1.1\r\nContent-Type: application/json\r\nTransfer-E
         (b"\r\n-2\r\n{}\r\n0\r\n\r\n", 400),
         (b"\r\n2\r\n{}\r\n", 400),
         (b"\r\n2\r\n{}\r\n0\r\nMore: x\r\n\r\n", 400),
-        (b"\r\n2\r\n{}\r\n%x\r\n" % (MOST_BODY_BYTES - 1), 413),
+        (b"\r\n2\r\n{}\r\n%x\r\n" % (MAX_BODY_BYTES - 1), 413),
     ],
 )
 def test_a_body_may_come_in_chunks(control: ControlPort, body: bytes, status: int) -> None:
@@ -354,7 +354,7 @@ def test_response_is_sent_in_one_write(control: ControlPort) -> None:
 def test_many_connections_are_bounded(control: ControlPort) -> None:
     """Those that clients only keep make room for others."""
     address = ("127.0.0.1", control.port)
-    held = [socket.create_connection(address, PATIENCE_S) for _ in range(MOST_CONNECTIONS)]
+    held = [socket.create_connection(address, PATIENCE_S) for _ in range(MAX_CONNECTIONS)]
     for _ in range(2):
         assert ask(control, "GET", "/health")[0] == 200
     assert held[0].recv(1) == b""
@@ -369,10 +369,10 @@ def test_many_connections_are_bounded(control: ControlPort) -> None:
 )
 def test_stalled_requests_do_not_block_others(control: ControlPort, begun: bytes) -> None:
     address = ("127.0.0.1", control.port)
-    held = [socket.create_connection(address, PATIENCE_S) for _ in range(MOST_CONNECTIONS)]
+    held = [socket.create_connection(address, PATIENCE_S) for _ in range(MAX_CONNECTIONS)]
     for sock in held:
         sock.sendall(begun.replace(b"%d", b"%d" % control.port))
-    for _ in range(2 * MOST_CONNECTIONS):
+    for _ in range(2 * MAX_CONNECTIONS):
         assert ask(control, "GET", "/health")[0] == 200
     for sock in held:
         sock.close()

@@ -7,15 +7,15 @@ from pathlib import Path
 
 from pykbroker.cli.container import arguments_of
 from pykbroker.cli.dev import dev
-from pykbroker.testing.incidents import INCIDENTS
-from pykbroker.testing.kinds import KINDS
+from pykbroker.testing.broker_faults import BROKER_FAULTS
+from pykbroker.testing.kinds import REQUEST_FAULTS
 
 PAGE = Path(__file__).parents[2] / "docs" / "faults.md"
 
 
 def test_the_page_names_all_kinds() -> None:
-    assert [kind for kind in (*KINDS, *INCIDENTS) if f"`{kind}(" not in PAGE.read_text()] == []
-    assert len(KINDS) + len(INCIDENTS) >= 25
+    assert [kind for kind in (*REQUEST_FAULTS, *BROKER_FAULTS) if f"`{kind}(" not in PAGE.read_text()] == []
+    assert len(REQUEST_FAULTS) + len(BROKER_FAULTS) >= 25
 
 
 def test_the_container_opens_the_control_port() -> None:

@@ -7,7 +7,7 @@ import os
 import socket
 from pathlib import Path
 
-from pykbroker.program_log import PEACE_MS, LineHandler, Repetitions, ShortFormatter
+from pykbroker.program_log import REPETITION_RESET_MS, LineHandler, RepetitionCounter, ShortFormatter
 from pykbroker.testing import Broker
 from tests.server.memory import SteppingClock
 
@@ -86,20 +86,20 @@ def test_bad_format_arguments_are_logged_without_raising() -> None:
 
 def test_repetitions_are_logged_at_powers_of_ten() -> None:
     clock = SteppingClock(1)
-    repetitions = Repetitions(clock.monotonic_ms)
+    repetitions = RepetitionCounter(clock.monotonic_ms)
     assert [n for _ in range(2000) if (n := repetitions.count("fault"))] == [1, 10, 100, 1000]
     assert repetitions.count("another") == 1
-    clock.step_ms = PEACE_MS + 1
+    clock.step_ms = REPETITION_RESET_MS + 1
     assert repetitions.count("fault") == 1  # after some peace it is news
 
 
 def test_first_repetitions_are_always_logged() -> None:
-    repetitions = Repetitions(SteppingClock().monotonic_ms, freely=5)
+    repetitions = RepetitionCounter(SteppingClock().monotonic_ms, always_log=5)
     assert [n for _ in range(100) if (n := repetitions.count("host"))] == [1, 2, 3, 4, 5, 10, 100]
 
 
 def test_tracked_events_are_bounded() -> None:
-    repetitions = Repetitions(SteppingClock().monotonic_ms)
+    repetitions = RepetitionCounter(SteppingClock().monotonic_ms)
     assert all(repetitions.count(number) == 1 for number in range(5000))
     assert len(repetitions._seen) <= 1000
 

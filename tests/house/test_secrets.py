@@ -23,7 +23,7 @@ from confluent_kafka.admin import (
 from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, load_pem_private_key, pkcs12
 from cryptography.x509 import load_pem_x509_certificate
 
-from pykbroker.machine.dev_certificates import make
+from pykbroker.machine.dev_certificates import create_certificates
 from tests.broker.process import ENVIRON, Serve
 
 SECRETS = {
@@ -39,7 +39,7 @@ PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 
 
 def settings(folder: Path) -> dict[str, str]:
-    made = make(str(folder / "tls"))
+    made = create_certificates(str(folder / "tls"))
     pem = Path(made.broker).read_bytes()
     store = pkcs12.serialize_key_and_certificates(
         b"broker",

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 import pykbroker.api.handlers
+from pykbroker.api.api_table import APIS, Api
 from pykbroker.api.protocol_document import page
-from pykbroker.api.served_versions import APIS, Api
 
 ROOT = Path(__file__).parents[2]
 
@@ -36,9 +36,9 @@ def test_rows_are_in_order_and_unique() -> None:
 
 def test_every_api_says_what_it_does_to_which_resources() -> None:
     """Kafka answers six of these to everybody; those of tokens ask for themselves (tests/api/test_delegation_tokens.py).
-    tests/api/test_gate.py holds the others against what their requests name."""
+    tests/api/test_authorization.py holds the others against what their requests name."""
     tokens = {f"{verb}DelegationToken" for verb in ("Create", "Renew", "Expire", "Describe")}
-    assert {api.name for api in APIS if not api.needs} == {
+    assert {api.name for api in APIS if not api.permissions} == {
         "ApiVersions",
         "DescribeCluster",
         "GetTelemetrySubscriptions",

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from pykbroker.api.bound_apis import Bound, disagreement_closes
-from pykbroker.api.served_versions import BY_KEY
+from pykbroker.api.api_table import BY_KEY
+from pykbroker.api.bound_apis import BoundApi, close_on_mismatch
 from pykbroker.server.net.connection import ProtocolError
 from tests.broker.client import Client, batch, fetch_fields
 from tests.broker.process import Serve
@@ -110,7 +110,7 @@ def by_kafka_python(bootstrap: str) -> None:
 
 
 def checked(message: Message, wrong: Callable[..., Any]) -> Callable[..., Any]:
-    return disagreement_closes(check.checked_parser(message, 0, wrong))
+    return close_on_mismatch(check.checked_parser(message, 0, wrong))
 
 
 def test_mismatch_logs_one_line_and_closes_the_connection(caplog: pytest.LogCaptureFixture) -> None:
@@ -131,10 +131,10 @@ def test_mismatch_logs_one_line_and_closes_the_connection(caplog: pytest.LogCapt
 def test_check_costs_nothing_when_disabled(monkeypatch: pytest.MonkeyPatch) -> None:
     """What a version is bound to are the generated functions themselves."""
     monkeypatch.delenv("PYKBROKER_WIRE_CHECK", raising=False)
-    bound = Bound(BY_KEY[18], 3)
+    bound = BoundApi(BY_KEY[18], 3)
     request, response = bound.api.messages()
     assert bound.parse is request.parser(3)
     assert bound.build is response.builder(3)
     monkeypatch.setenv("PYKBROKER_WIRE_CHECK", "1")
-    other = Bound(BY_KEY[18], 3)
+    other = BoundApi(BY_KEY[18], 3)
     assert other.parse is not request.parser(3)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from pykbroker.log.compaction_pass import CompactionJob, look_at
+from pykbroker.log.compaction_pass import CompactionJob, plan_for_log
 from pykbroker.log.log import Log
 from wire.records.batch import BatchHeader, iterate_batches, verify_crc
 from wire.records.record import Record, read_records
@@ -19,14 +19,14 @@ def compact(
 ) -> CompactionJob | None:
     """One pass, or None if the log is not due."""
     upto = log.log_end_offset if stable_offset is None else stable_offset
-    due = look_at(log, upto, log.settings, now_ms)
+    due = plan_for_log(log, upto, log.settings, now_ms)
     if not due.is_due:
         return None
     log.flush()
     job = CompactionJob(log, due, log.settings, budget, now_ms, pace)
-    job.read_keys()
+    job.build_offset_map()
     while (new := job.write_next()) is not None:
-        aside = job.take_in(log, new)
+        aside = job.swap_in(log, new)
         assert aside is not None
         for path in aside:
             log.pool.files.unlink(path)

@@ -9,7 +9,7 @@ import pytest
 
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.errors import StartError
-from pykbroker.log.log_dirs import LogDirs
+from pykbroker.log.log_manager import LogManager
 from wire.records.record import Record, build_batch
 
 SETTINGS = TopicSettings()
@@ -17,14 +17,14 @@ BATCH = build_batch([Record(0, 1000, b"k", b"v" * 30)], producer_id=1, producer_
 TOPIC_ID = bytes(range(16))
 
 
-def wake_all(dirs: LogDirs, settings: TopicSettings = SETTINGS) -> None:
-    for key in list(dirs.resting):
+def wake_all(dirs: LogManager, settings: TopicSettings = SETTINGS) -> None:
+    for key in list(dirs.deferred):
         with suppress(OSError):
-            dirs.wake(key, settings, 1000)
+            dirs.open_deferred(key, settings, 1000)
 
 
-def start(files: Any, *paths: str, broker_id: int = 0, cluster_id: str = "abc") -> LogDirs:
-    dirs = LogDirs.open(files, paths or ("/data",))
+def start(files: Any, *paths: str, broker_id: int = 0, cluster_id: str = "abc") -> LogManager:
+    dirs = LogManager.open(files, paths or ("/data",))
     try:
         dirs.identify(broker_id, cluster_id)
         dirs.load()

@@ -26,12 +26,12 @@ def large(**more: Any) -> bytes:
 
 @pytest.fixture(autouse=True)
 def _soon_large(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pykbroker.log.log.LARGE", LARGE)
+    monkeypatch.setattr("pykbroker.log.log.LARGE_BATCH_BYTES", LARGE)
 
 
 def append(log: Log, records: bytes, now_ms: int = 2000) -> int:
     """As a handler does it; the base offset."""
-    checked = log.check_long(records, header_of(records), now_ms)
+    checked = log.validate_in_thread(records, header_of(records), now_ms)
     return log.append(records, 3, now_ms + 5, checked=checked).base_offset
 
 
@@ -93,7 +93,7 @@ def test_the_time_that_is_told_is_the_one_that_is_stored(
     """Time passes between the check and the append."""
     log = open_log(disk, message_timestamp_type="LogAppendTime")
     for records in (large(), SMALL):
-        checked = log.check_long(records, header_of(records), 2000)
+        checked = log.validate_in_thread(records, header_of(records), 2000)
         assert log.append(records, 3, 2005, checked=checked).log_append_time_ms == 2000
     assert [header.max_timestamp for _, header in iterate_batches(log.read(0, 1 << 20, 3))] == [2000, 2000]
 
@@ -106,7 +106,7 @@ def test_a_batch_that_is_refused_leaves_nothing(disk: MemoryDisk, open_log: Call
     assert append(log, first) == 0  # a duplicate
     with pytest.raises(ApiError, match="sent sequence 7"):
         append(log, large(producer_id=4, producer_epoch=0, base_sequence=7))
-    log.check_long(large(), header_of(large()), 2000)  # whoever asked for it has gone
+    log.validate_in_thread(large(), header_of(large()), 2000)  # whoever asked for it has gone
     assert (figures(log), names(disk)) == (before, files)
 
 
@@ -139,7 +139,7 @@ def test_a_name_that_the_disk_refuses(disk: MemoryDisk, open_log: Callable[..., 
 def test_what_a_crash_has_left_is_removed(disk: MemoryDisk, open_log: Callable[..., Log]) -> None:
     log = open_log(disk)
     append(log, SMALL)
-    checked = log.check_long(large(), header_of(large()), 2000)
+    checked = log.validate_in_thread(large(), header_of(large()), 2000)
     found = disk.after_kill()
     assert [name for name in names(found) if name.endswith(".tmp")]
     assert offsets(open_log(found)) == [0]
@@ -150,7 +150,7 @@ def test_what_a_crash_has_left_is_removed(disk: MemoryDisk, open_log: Callable[.
 def test_a_log_that_moved_meanwhile(disk: MemoryDisk, open_log: Callable[..., Log]) -> None:
     """It takes the batch from the memory."""
     old = open_log(disk)
-    checked = old.check_long(large(), header_of(large()), 2000)
+    checked = old.validate_in_thread(large(), header_of(large()), 2000)
     log = Log.open(disk, "/other/t-0", "t", 0, old.settings, 2000)
     assert log.append(large(), 3, 2000, checked=checked).base_offset == 0
     assert offsets(log) == [0]
@@ -159,15 +159,15 @@ def test_a_log_that_moved_meanwhile(disk: MemoryDisk, open_log: Callable[..., Lo
 def test_a_follower(disk: MemoryDisk, open_log: Callable[..., Log]) -> None:
     log = open_log(disk)
     run = b"".join(large(base_offset=base, leader_epoch=3) for base in (0, 2)) + SMALL[:-1]
-    file = log.write_run(run, 0)
+    file = log.write_large_batches(run, 0)
     log.append_as_follower(run, 2000, file)
     assert (offsets(log), log.epochs.latest, log.log_end_offset) == ([0, 2], 3, 4)
     run = large(base_offset=4, leader_epoch=3)
-    file = log.write_run(run, 4)
+    file = log.write_large_batches(run, 4)
     log.append_as_follower(run, 2000)
     with pytest.raises(ApiError, match="cannot follow"):
         log.append_as_follower(run, 2000, file)  # the log is another one since that was written
-    assert log.write_run(run, 6) is None
+    assert log.write_large_batches(run, 6) is None
 
 
 def test_a_follower_that_begins_with_a_gap(disk: MemoryDisk, open_log: Callable[..., Log]) -> None:
@@ -175,5 +175,5 @@ def test_a_follower_that_begins_with_a_gap(disk: MemoryDisk, open_log: Callable[
     log = open_log(disk, cleanup_policy=("compact",))
     for base in (40, 50):
         run = large(base_offset=base, leader_epoch=3)
-        log.append_as_follower(run, 2000, log.write_run(run, log.log_end_offset))
+        log.append_as_follower(run, 2000, log.write_large_batches(run, log.log_end_offset))
     assert (log.log_start_offset, bases(log), offsets(log)) == (0, [0, 42], [40, 50])

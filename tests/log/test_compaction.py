@@ -12,16 +12,16 @@ import pytest
 
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.log.compaction import (
-    KEY_COST,
-    MOST_SEGMENTS,
+    KEY_OVERHEAD_BYTES,
+    MAX_MERGED_SEGMENTS,
     OffsetMap,
-    Room,
     SealedSegment,
+    SegmentGroup,
     first_dirty_offset,
-    look,
+    plan_compaction,
 )
-from pykbroker.log.compaction_pass import CompactionJob, look_at
-from pykbroker.log.index import MAX_RELATIVE
+from pykbroker.log.compaction_pass import CompactionJob, plan_for_log
+from pykbroker.log.index import MAX_RELATIVE_OFFSET
 from pykbroker.log.log import Log
 from tests.log.compacting import compact, pairs
 from wire.records.batch import iterate_batches, read_header
@@ -47,32 +47,32 @@ def sources(*sizes: int, newest_ms: int = -1, first_ms: int = -1) -> list[Sealed
 
 def test_a_log_is_due_when_enough_of_it_is_dirty() -> None:
     segments = sources(50, 50, 50, 49)
-    due = look(segments, 20, 40, SETTINGS, 0)
+    due = plan_compaction(segments, 20, 40, SETTINGS, 0)
     assert (due.first_dirty, due.first_uncleanable, due.is_due) == (20, 40, False)
     assert due.ratio == 99 / 199
-    assert look(sources(50, 50, 50, 51), 20, 40, SETTINGS, 0).is_due
-    assert not look(segments, 40, 40, SETTINGS, 0).is_due
-    assert not look([], 0, 40, TopicSettings(min_cleanable_dirty_ratio=0.0), 0).is_due
+    assert plan_compaction(sources(50, 50, 50, 51), 20, 40, SETTINGS, 0).is_due
+    assert not plan_compaction(segments, 40, 40, SETTINGS, 0).is_due
+    assert not plan_compaction([], 0, 40, TopicSettings(min_cleanable_dirty_ratio=0.0), 0).is_due
 
 
 def test_nothing_above_the_stable_offset_is_cleaned() -> None:
-    assert look(sources(50, 50, 50), 0, 29, SETTINGS, 0).first_uncleanable == 20
-    assert look(sources(50, 50, 50), 0, 30, SETTINGS, 0).first_uncleanable == 30
-    assert not look(sources(50), 0, 9, SETTINGS, 0).is_due
+    assert plan_compaction(sources(50, 50, 50), 0, 29, SETTINGS, 0).first_uncleanable == 20
+    assert plan_compaction(sources(50, 50, 50), 0, 30, SETTINGS, 0).first_uncleanable == 30
+    assert not plan_compaction(sources(50), 0, 9, SETTINGS, 0).is_due
 
 
 def test_young_records_keep_their_segment_and_those_behind() -> None:
     settings = TopicSettings(min_compaction_lag_ms=100)
     old, young, old_again = (sources(50, 50, 50, newest_ms=ms)[n] for n, ms in enumerate((800, 901, 800)))
-    assert look([old, young, old_again], 0, 30, settings, 1000).first_uncleanable == 10
-    assert look([old, young, old_again], 0, 30, settings, 1001).first_uncleanable == 30
+    assert plan_compaction([old, young, old_again], 0, 30, settings, 1000).first_uncleanable == 10
+    assert plan_compaction([old, young, old_again], 0, 30, settings, 1001).first_uncleanable == 30
 
 
 def test_records_that_wait_too_long_make_a_log_due() -> None:
     settings = TopicSettings(max_compaction_lag_ms=100)
-    assert not look(sources(90, 10, first_ms=900), 10, 20, settings, 1000).is_due
-    assert look(sources(90, 10, first_ms=899), 10, 20, settings, 1000).is_due
-    assert not look(sources(90, 10, first_ms=-1), 10, 20, settings, 1000).is_due
+    assert not plan_compaction(sources(90, 10, first_ms=900), 10, 20, settings, 1000).is_due
+    assert plan_compaction(sources(90, 10, first_ms=899), 10, 20, settings, 1000).is_due
+    assert not plan_compaction(sources(90, 10, first_ms=-1), 10, 20, settings, 1000).is_due
 
 
 def test_a_checkpoint_outside_of_the_log_says_nothing() -> None:
@@ -89,8 +89,8 @@ def test_a_checkpoint_outside_of_the_log_says_nothing() -> None:
         ({"size": 61}, False),
         ({"index_size": 72}, True),
         ({"index_size": 73}, False),
-        ({"sources": MOST_SEGMENTS - 1}, True),
-        ({"sources": MOST_SEGMENTS}, False),
+        ({"sources": MAX_MERGED_SEGMENTS - 1}, True),
+        ({"sources": MAX_MERGED_SEGMENTS}, False),
         ({"first_base": 0}, True),
         ({"first_base": -1}, False),
     ],
@@ -98,8 +98,8 @@ def test_a_checkpoint_outside_of_the_log_says_nothing() -> None:
 def test_a_new_segment_is_filled_up_to_its_limits(limit: dict[str, int], fits: bool) -> None:
     """The following one has 40 bytes, 8 of index, and ends as far as a relative offset reaches from 0."""
     settings = TopicSettings(segment_bytes=100, segment_index_bytes=80)
-    following = SealedSegment(5, 40, MAX_RELATIVE + 1, -1, -1)
-    assert Room(0, 1, 10, 10)._replace(**limit).has(following, 8, settings) == fits
+    following = SealedSegment(5, 40, MAX_RELATIVE_OFFSET + 1, -1, -1)
+    assert SegmentGroup(0, 1, 10, 10)._replace(**limit).can_add(following, 8, settings) == fits
 
 
 def test_segments_are_joined_by_what_is_left_of_them(disk: Any, open_log: Callable[..., Log]) -> None:
@@ -117,15 +117,15 @@ def test_segments_are_joined_by_what_is_left_of_them(disk: Any, open_log: Callab
 
 
 def test_the_map_takes_whole_batches_until_its_memory_is_used_up() -> None:
-    offsets = OffsetMap(0, 2 * (KEY_COST + 1))
+    offsets = OffsetMap(0, 2 * (KEY_OVERHEAD_BYTES + 1))
     for base in range(0, 6, 2):
         assert not offsets.is_full
         batch = build_batch([Record(0, 0, b"%d" % base, b"v"), Record(0, 0, b"s", b"v")], base_offset=base)
-        offsets.take(batch, read_header(batch))
+        offsets.add_batch(batch, read_header(batch))
         if base:
             break
     assert offsets.is_full
-    found = {key: offset for part in offsets.parts for key, offset in part.items()}
+    found = {key: offset for part in offsets.shards for key, offset in part.items()}
     assert (found, offsets.end_offset, len(offsets)) == ({b"0": 0, b"2": 2, b"s": 3}, 4, 3)
 
 
@@ -303,14 +303,14 @@ def test_a_pass_ends_when_its_segments_are_gone(disk: Any, open_log: Callable[..
         append(log, f"a={number}")
         rolled(log)
     log.flush()
-    due = look_at(log, 4, log.settings, 1000)
+    due = plan_for_log(log, 4, log.settings, 1000)
     job = CompactionJob(log, due, log.settings, 1 << 20, 1000, lambda count: None)
-    job.read_keys()
+    job.build_offset_map()
     new = job.write_next()
     assert new is not None
     assert new.bases == [0, 1, 2, 3]
     if change == "advance":
-        log.advance_start(3)
+        log.increment_log_start_offset(3)
     else:
         log.truncate_to(2)
     if change == "cut and filled again":
@@ -320,7 +320,7 @@ def test_a_pass_ends_when_its_segments_are_gone(disk: Any, open_log: Callable[..
             rolled(log)
         assert [segment.base_offset for segment in log.segments] == [0, 1, 2, 3, 4]
     before = pairs(log)
-    assert job.take_in(log, new) is None
+    assert job.swap_in(log, new) is None
     job.discard(new)
     assert not [name for name in disk.names if name.endswith(".cleaned")]
     assert pairs(log) == before
@@ -350,7 +350,7 @@ def test_a_disk_that_fills_up_in_the_exchange_of_segments_costs_a_pass_and_no_mo
     disk.renames_left = None
     compact(log, 1000)
     assert pairs(log) == [*exchanged, (6, b"c", b"1")]
-    for path in log.aside:
+    for path in log.files_to_delete:
         disk.unlink(path)
     log.close()
     assert not [name for name in disk.names if name.endswith((".cleaned", ".swap", ".deleted"))]

@@ -127,7 +127,7 @@ class Run:
 
     def advance(self, offset: int) -> None:
         if self.log.log_start_offset < offset <= self.log.log_end_offset:
-            self.log.advance_start(offset)
+            self.log.increment_log_start_offset(offset)
             self.start = offset
 
     def close(self) -> None:

@@ -9,7 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from pykbroker.log.flush import close_logs, run_one_by_one
+from pykbroker.log.flush import close_logs, run_sequentially
 from pykbroker.log.log import Log
 from tests.batches import first_offsets
 from tests.log.figures import figures
@@ -123,7 +123,7 @@ def test_flush_without_file_descriptors_is_retriable_but_close_is_unclean(
     assert (log.recovery_point, log.append(BATCH, 0, 1000).base_offset) == (0, 3)
     log.flush()
     assert log.recovery_point == 6
-    assert close_logs([log], run_one_by_one) == [refusal]
+    assert close_logs([log], run_sequentially) == [refusal]
 
 
 def test_concurrent_flush_covers_the_records_at_its_start(disk: Any, open_log: Callable[..., Log]) -> None:

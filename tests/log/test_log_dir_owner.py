@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from pykbroker.errors import StartError
-from pykbroker.log.log_dirs import LogDirs
+from pykbroker.log.log_manager import LogManager
 from pykbroker.machine.files import DiskFiles
 from pykbroker.testing.disk import MemoryDisk
 from tests.log.log_directories import SETTINGS, TOPIC_ID, refused, start
@@ -89,9 +89,9 @@ def test_lock_excludes_a_second_process(tmp_path: Path) -> None:
     path = str(tmp_path / "data")
     dirs = start(DiskFiles(), path)
     code = (
-        "import sys\nfrom pykbroker.machine.files import DiskFiles\nfrom pykbroker.log.log_dirs import LogDirs\n"
+        "import sys\nfrom pykbroker.machine.files import DiskFiles\nfrom pykbroker.log.log_manager import LogManager\n"
         "from pykbroker.errors import StartError\n"
-        "try:\n    LogDirs.open(DiskFiles(), [sys.argv[1]])\nexcept StartError as e:\n    print(e)\n"
+        "try:\n    LogManager.open(DiskFiles(), [sys.argv[1]])\nexcept StartError as e:\n    print(e)\n"
     )
 
     def other() -> str:
@@ -100,7 +100,7 @@ def test_lock_excludes_a_second_process(tmp_path: Path) -> None:
 
     assert "another broker uses this directory" in other()
     with pytest.raises(StartError, match="another broker"):
-        LogDirs.open(DiskFiles(), [path])
+        LogManager.open(DiskFiles(), [path])
     assert "another broker uses this directory" in other()  # looking did not give the lock away
     dirs.close()
     assert other() == ""
@@ -109,9 +109,9 @@ def test_lock_excludes_a_second_process(tmp_path: Path) -> None:
 def test_directory_that_cannot_be_created_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "file").write_bytes(b"")
     with pytest.raises(StartError, match="cannot be used"):
-        LogDirs.open(DiskFiles(), [str(tmp_path / "file" / "data")])
+        LogManager.open(DiskFiles(), [str(tmp_path / "file" / "data")])
 
 
 def test_full_disk_is_not_reported_as_permission_error() -> None:
     with pytest.raises(StartError, match="; fix that, or use another directory"):
-        LogDirs.open(MemoryDisk(capacity=0), ["/data"])
+        LogManager.open(MemoryDisk(capacity=0), ["/data"])

@@ -20,7 +20,7 @@ from pykbroker.log.batch_file import BatchFile
 from pykbroker.log.log import Log
 from pykbroker.log.retention import delete_old_segments
 from pykbroker.log.timestamp_search import TimestampOffset
-from pykbroker.log.validate import AppendOrigin, Checked, check, header_of
+from pykbroker.log.validate import AppendOrigin, ValidatedBatch, header_of, validate_batch
 from wire.errors import ErrorCode
 from wire.records.batch import Codec, iterate_batches, verify_crc
 from wire.records.record import Record, build_batch, read_records
@@ -137,9 +137,9 @@ class Run:
             for i in range(size)
         ]
         records = build_batch(batch, codec=codec)
-        checked: Checked | None = None
+        checked: ValidatedBatch | None = None
         if is_large:
-            checked = check(records, header_of(records), self.log.rules, AppendOrigin.CLIENT, 1000)
+            checked = validate_batch(records, header_of(records), self.log.rules, AppendOrigin.CLIENT, 1000)
             checked = BatchFile(checked).write(self.disk, self.log.path)
         appended = self.log.append(records, self.model.epoch, 1000, checked=checked)
         assert (appended.base_offset, appended.last_offset) == (self.model.end, self.model.end + size - 1)
@@ -156,7 +156,7 @@ class Run:
 
     def advance(self, offset: int) -> None:
         if offset <= self.model.end:
-            self.log.advance_start(offset)
+            self.log.increment_log_start_offset(offset)
             self.model.start = max(self.model.start, offset)
 
     def retain(self, most_bytes: int, now_ms: int, high_watermark: int) -> None:
@@ -287,5 +287,5 @@ def test_earliest_and_latest_name_their_epochs(disk: Any, open_log: Callable[...
     run.append(2, Codec.NONE, 1)
     assert run.log.earliest() == TimestampOffset(-1, 0, 0)
     assert run.log.latest() == TimestampOffset(-1, 4, 1)
-    run.log.advance_start(3)
+    run.log.increment_log_start_offset(3)
     assert run.log.earliest() == TimestampOffset(-1, 3, 1)

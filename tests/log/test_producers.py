@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from pykbroker.errors import ApiError
-from pykbroker.log.log import Appended, Log
-from pykbroker.log.producers import REPEATED_MS, CorruptSnapshot, ProducerState
+from pykbroker.log.log import Log, LogAppendInfo
+from pykbroker.log.producers import RETRY_GRACE_MS, CorruptSnapshot, ProducerStateManager
 from pykbroker.log.validate import AppendOrigin
 from wire.errors import ErrorCode
 from wire.records.batch import CONTROL_BIT, TRANSACTIONAL_BIT
@@ -24,7 +24,7 @@ def batch(sequence: int, size: int = 1, producer: int = 7, epoch: int = 0, **mor
     return build_batch(records, producer_id=producer, producer_epoch=epoch, base_sequence=sequence, **more)
 
 
-def send(log: Log, sequence: int, size: int = 1, producer: int = 7, epoch: int = 0) -> Appended:
+def send(log: Log, sequence: int, size: int = 1, producer: int = 7, epoch: int = 0) -> LogAppendInfo:
     return log.append(batch(sequence, size, producer, epoch), 0, TIME)
 
 
@@ -42,7 +42,7 @@ def test_a_batch_sent_again_is_answered_as_the_first_time(disk: Any, open_log: C
     first = send(log, 0, 3)
     send(log, 3, 2)
     again = send(log, 0, 3)
-    assert again == Appended(first.base_offset, first.last_offset, TIME, 0, True)
+    assert again == LogAppendInfo(first.base_offset, first.last_offset, TIME, 0, True)
     assert log.log_end_offset == 5
 
 
@@ -167,7 +167,7 @@ def test_snapshots_stand_at_segment_bases_and_at_the_end(disk: Any, open_log: Ca
     assert snapshots() == [*bases[1:], 9]
     log = open_log(disk, segment_bytes=300, clean=True, recovery_point=9)
     send(log, 9)
-    log.advance_start(bases[-1])
+    log.increment_log_start_offset(bases[-1])
     log.close()
     log = open_log(disk, segment_bytes=300, clean=True, recovery_point=10)
     assert snapshots()[-1] == 10
@@ -189,7 +189,7 @@ def test_truncation_takes_producers_back(disk: Any, open_log: Callable[..., Log]
 
 def test_the_snapshot_format_is_kafkas() -> None:
     """version int16, crc uint32 of the rest, then an array of fixed entries (ProducerSnapshot.json, version 1)."""
-    state = ProducerState()
+    state = ProducerStateManager()
     from wire.records.batch import read_header
 
     state.replay(read_header(batch(5, 3, producer=1234, epoch=2)), b"")
@@ -203,18 +203,18 @@ def test_the_snapshot_format_is_kafkas() -> None:
         "00000002" + f"{TIME:016x}" + "ffffffff"
         "ffffffffffffffff"
     )
-    back = ProducerState.decode(data, 3)
+    back = ProducerStateManager.decode(data, 3)
     assert back.entries[1234].batches == state.entries[1234].batches
     assert back.encode() == data
-    assert ProducerState.decode(ProducerState().encode(), 3).entries == {}
+    assert ProducerStateManager.decode(ProducerStateManager().encode(), 3).entries == {}
 
 
 @pytest.mark.parametrize("damage", [b"", b"\0\1", b"\0\2" + bytes(8), b"\0\1" + bytes(8), None])
 def test_corrupt_snapshots_are_named(damage: bytes | None) -> None:
-    state = ProducerState()
+    state = ProducerStateManager()
     data = damage if damage is not None else state.encode() + b"x"
     with pytest.raises(CorruptSnapshot):
-        ProducerState.decode(data, 0)
+        ProducerStateManager.decode(data, 0)
 
 
 def test_silent_producers_are_forgotten(disk: Any, open_log: Callable[..., Log]) -> None:
@@ -241,7 +241,7 @@ def test_who_copies_old_records_may_repeat_one_after_a_restart(
     log = open_log(disk, clean=True, recovery_point=1)
     assert log.producers.remove_expired(now_ms + 1000, day_ms) == 0
     assert send(log, 0).duplicate
-    assert log.producers.remove_expired(now_ms + 1000 + REPEATED_MS, day_ms) == 1
+    assert log.producers.remove_expired(now_ms + 1000 + RETRY_GRACE_MS, day_ms) == 1
 
 
 def test_transactions_found_in_a_log_leave_their_mark(disk: Any, open_log: Callable[..., Log]) -> None:

@@ -12,8 +12,8 @@ import pytest
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.errors import ApiError
 from pykbroker.log.log import Log
-from pykbroker.log.retention import Breach, breaches, delete_old_segments, stays
-from pykbroker.log.segmented_log import REMOVED_AT_ONCE
+from pykbroker.log.retention import RetentionBreach, delete_old_segments, find_breaches, only_segment_stays
+from pykbroker.log.segmented_log import DELETE_BATCH_SIZE
 from tests.batches import first_offsets
 from wire.errors import ErrorCode
 from wire.records.record import Record, build_batch
@@ -34,9 +34,11 @@ class Old:
         return self.newest_ms
 
 
-def decide(segments: list[Old], *, start: int = 0, end: int = 40, upto: int = 40, **how: Any) -> list[Breach]:
+def decide(
+    segments: list[Old], *, start: int = 0, end: int = 40, upto: int = 40, **how: Any
+) -> list[RetentionBreach]:
     settings = TopicSettings(**{**UNBOUNDED, **how})
-    return breaches(segments, start, end, upto, settings, NOW_MS)
+    return find_breaches(segments, start, end, upto, settings, NOW_MS)
 
 
 def of_sizes(*sizes: int) -> list[Old]:
@@ -47,7 +49,7 @@ def of_ages(*days: float) -> list[Old]:
     return [Old(10 * number, 100, NOW_MS - int(age * DAY_MS)) for number, age in enumerate(days)]
 
 
-def went(found: list[Breach]) -> list[int]:
+def went(found: list[RetentionBreach]) -> list[int]:
     return [base for breach in found for base in breach.bases]
 
 
@@ -64,7 +66,7 @@ def test_a_glance_sees_what_a_closer_look_would(policy: str) -> None:
         only = Old(0, size, NOW_MS - 10, known_ms)
         bounds = {"retention_ms": ms, "retention_bytes": most_bytes, "cleanup_policy": policy}
         found = decide([only], **bounds)
-        seen.add(is_left := stays(only, TopicSettings(**bounds), NOW_MS))
+        seen.add(is_left := only_segment_stays(only, TopicSettings(**bounds), NOW_MS))
         assert not (is_left and found)
         assert is_left or found or known_ms < 0, "it could have been seen"
     assert seen == {True} | {policy == "compact"}
@@ -115,9 +117,9 @@ def test_an_empty_active_segment_stays() -> None:
 def test_reasons_come_one_after_the_other() -> None:
     found = decide(of_ages(2, 2, 2, 0), start=12, retention_bytes=200, retention_ms=DAY_MS)
     assert found == [
-        Breach((0,), 10, "log start offset 12 breach"),
-        Breach((10,), 20, "log retention size 200 breach"),
-        Breach((20,), 30, f"log retention time {DAY_MS}ms breach"),
+        RetentionBreach((0,), 10, "log start offset 12 breach"),
+        RetentionBreach((10,), 20, "log retention size 200 breach"),
+        RetentionBreach((20,), 30, f"log retention time {DAY_MS}ms breach"),
     ]
 
 
@@ -185,7 +187,7 @@ def test_an_idle_logs_indexes_are_looked_at_and_not_kept(disk: Any, open_log: Ca
     log.close()
     log = open_log(disk, clean=True, recovery_point=20, retention_ms=DAY_MS)
     assert delete_old_segments(log, 20, NOW_MS + DAY_MS + 19) == []
-    assert log.segments[0]._times is None
+    assert log.segments[0]._time_index is None
     assert first_offsets(log) == list(range(20))
     assert [breach.bases for breach in delete_old_segments(log, 20, NOW_MS + DAY_MS + 20)] == [(0,)]
 
@@ -276,15 +278,15 @@ def test_very_many_segments_go_in_parts(disk: Any, open_log: Callable[..., Log],
     """Whoever deletes them does something else in between; a deletion of records counts at once all the same."""
     one = batch(NOW_MS)
     log = open_log(disk, segment_bytes=len(one), **settings)
-    for _ in range(5 * REMOVED_AT_ONCE):
+    for _ in range(5 * DELETE_BATCH_SIZE):
         log.append(one, 0, NOW_MS)
     end = log.log_end_offset
-    log.advance_start(2 * REMOVED_AT_ONCE)
-    assert (log.log_start_offset, log.segments[0].base_offset) == (2 * REMOVED_AT_ONCE, REMOVED_AT_ONCE)
-    assert first_offsets(log)[0] == 2 * REMOVED_AT_ONCE
+    log.increment_log_start_offset(2 * DELETE_BATCH_SIZE)
+    assert (log.log_start_offset, log.segments[0].base_offset) == (2 * DELETE_BATCH_SIZE, DELETE_BATCH_SIZE)
+    assert first_offsets(log)[0] == 2 * DELETE_BATCH_SIZE
     parts = 0
     while found := delete_old_segments(log, end, NOW_MS + 10):
-        assert sum(len(breach.bases) for breach in found) <= REMOVED_AT_ONCE
+        assert sum(len(breach.bases) for breach in found) <= DELETE_BATCH_SIZE
         parts += 1
     assert parts == 4
     assert (log.log_start_offset, log.log_end_offset, len(log.segments)) == (end, end, 1)

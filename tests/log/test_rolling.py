@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pykbroker.errors import ApiError
-from pykbroker.log.flush import SEGMENTS_AT_ONCE
+from pykbroker.log.flush import MAX_SEGMENTS_PER_FLUSH
 from pykbroker.log.log import Log
 from wire.errors import ErrorCode
 from wire.records.batch import iterate_batches
@@ -140,23 +140,23 @@ def test_delete_records_removes_whole_segments(disk: Any, open_log: Callable[...
     for epoch in range(6):
         log.append(batch(1000), epoch, 1000)
     assert bases(log) == [0, 2, 4]
-    log.advance_start(3)
+    log.increment_log_start_offset(3)
     assert (bases(log), log.log_start_offset) == ([2, 4], 3)
     assert (log.epochs.epochs, log.epochs.starts) == ([3, 4, 5], [3, 4, 5])
     with pytest.raises(ApiError) as caught:
         log.read(2, 1000, 6)
     assert caught.value.code is ErrorCode.OFFSET_OUT_OF_RANGE
-    log.advance_start(1)
+    log.increment_log_start_offset(1)
     assert log.log_start_offset == 3
     with pytest.raises(ApiError):
-        log.advance_start(7)
-    log.advance_start(6)
+        log.increment_log_start_offset(7)
+    log.increment_log_start_offset(6)
     assert (bases(log), log.log_start_offset, log.log_end_offset) == ([4], 6, 6)
     left = {name[19:] for name, _ in disk.listdir("/d/t-0") if name[0] == "0" and name[19] in "02"}
     assert left == {
         f"{base}{suffix}.deleted" for base in (0, 2) for suffix in (".log", ".index", ".timeindex")
     }
-    assert left == {path.rsplit("/", 1)[1][19:] for path in log.aside}
+    assert left == {path.rsplit("/", 1)[1][19:] for path in log.files_to_delete}
     log.abandon()
     log = open_log(disk, log_start_offset=6)
     assert not [name for name, _ in disk.listdir("/d/t-0") if name[0] == "0" and name[19] in "02"]
@@ -166,7 +166,7 @@ def test_a_follower_starts_over(disk: Any, open_log: Callable[..., Log]) -> None
     log = open_log(disk, segment_bytes=250)
     for _ in range(6):
         log.append(batch(1000), 0, 1000)
-    log.restart_at(1000)
+    log.truncate_fully_and_start_at(1000)
     assert (log.log_start_offset, log.log_end_offset, bases(log), log.size_bytes) == (1000, 1000, [1000], 0)
     log.append(batch(1000), 5, 1000)
     log.close()
@@ -214,12 +214,12 @@ def test_a_flush_of_many_segments_goes_in_parts(disk: Any, open_log: Callable[..
         log.append(one, 0, 1000)
     points = [log.recovery_point]
     while (job := log.begin_flush()) is not None:
-        assert len(job.handles) <= 5 * SEGMENTS_AT_ONCE
+        assert len(job.handles) <= 5 * MAX_SEGMENTS_PER_FLUSH
         job.run()
         log.end_flush(job)
         points.append(log.recovery_point)
     assert points == sorted(set(points))
-    assert len(points) > 100 // SEGMENTS_AT_ONCE
+    assert len(points) > 100 // MAX_SEGMENTS_PER_FLUSH
     assert points[-1] == 100
 
 

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from pykbroker.log.file_pool import FEWEST_LOADED_BYTES
+from pykbroker.log.file_pool import MIN_SEGMENT_CHARGE_BYTES
 from pykbroker.log.index import ABORTED_ENTRY, AbortedTransaction, decode_aborted
 from pykbroker.log.log import Log
 from pykbroker.log.validate import AppendOrigin
@@ -55,7 +55,7 @@ def state(log: Log) -> Any:
             for start in range(end_offset)
             for stop in range(start, end_offset + 1)
         ],
-        dict(log.producers.open),
+        dict(log.producers.ongoing),
         log.producers.last_stable_offset(end_offset),
     )
 
@@ -90,7 +90,7 @@ def test_what_old_segments_know_of_aborted_transactions_stays_on_the_disk(
 ) -> None:
     """But for those that were used last: a week may have millions."""
     log = open_log(disk, segment_bytes=200)
-    log.pool.most_loaded_bytes = 64 * FEWEST_LOADED_BYTES
+    log.pool.max_index_bytes = 64 * MIN_SEGMENT_CHARGE_BYTES
     for _ in range(64):
         write(log, 1)
         end(log, 1, False)
@@ -135,7 +135,7 @@ def test_cut_off_markers_leave_the_index_too(disk: Any, open_log: Callable[..., 
     log.flush()
     log.truncate_to(9)
     assert log.aborted_transactions(0, 9) == [(1, 1)]
-    assert log.producers.open == {5: 3, 7: 1}
+    assert log.producers.ongoing == {5: 3, 7: 1}
     log.flush()
     log.abandon()
     again = open_log(disk, recovery_point=log.recovery_point)

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pykbroker.config.topic_settings import NEVER
-from pykbroker.errors import ApiError, BadRecords
+from pykbroker.errors import ApiError, RecordValidationError
 from pykbroker.log.log import Log
 from pykbroker.log.validate import AppendOrigin
 from tests.log.figures import figures
@@ -352,7 +352,7 @@ def test_bad_records_are_named_and_one_bad_time_makes_the_code(
 ) -> None:
     log = open_log(disk, cleanup_policy=("compact",), message_timestamp_after_max_ms=1000)
     records = [RECORDS[0], Record(0, NOW, None, b"v"), Record(0, NOW + 9000, b"k", b"v")]
-    with pytest.raises(BadRecords) as caught:
+    with pytest.raises(RecordValidationError) as caught:
         log.append(build_batch(records), 0, NOW)
     assert caught.value.code is ErrorCode.INVALID_TIMESTAMP
     assert [index for index, _ in caught.value.records] == [1, 2]

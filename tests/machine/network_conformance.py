@@ -151,7 +151,7 @@ async def _polled_transports(network: Network) -> None:
         assert server.receive(100) is None
         assert server.send([b"ans", b"wer"], 6) == 6
         assert await client.receive_some(100) == b"answer"
-        other = await network.reach(HOST, listening.port)
+        other = await network.connect_transport(HOST, listening.port)
         await _answered_over_transports(poller, other, await _accepted(listening, poller))
         await client.aclose()
         await ready.until(lambda: ready.ended)

@@ -15,9 +15,9 @@ def test_it_rings_once_at_the_earliest_time() -> None:
 
     async def main() -> None:
         for time in (7.0, 5.0, 5.0, 6.0):
-            alarm.ring_by(time)
+            alarm.schedule(time)
         await trio.sleep(10)
-        alarm.ring_by(7.0)  # as before, and past by now
+        alarm.schedule(7.0)  # as before, and past by now
         await trio.sleep(10)
 
     trio.run(main, clock=clock.for_trio)
@@ -29,7 +29,7 @@ def test_a_run_that_ended_before_leaves_nothing_behind() -> None:
     alarm = Alarm(lambda: rang.append(trio.current_time()))
 
     async def main(time: float) -> None:
-        alarm.ring_by(time)
+        alarm.schedule(time)
         await trio.sleep(1)
 
     trio.run(main, 2.0, clock=clock.for_trio)
@@ -45,7 +45,7 @@ def test_a_task_that_gives_up_at_the_same_time_does_so_first() -> None:
         for time in range(1, 20):
             rung = trio.Event()
             alarm = Alarm(rung.set)
-            alarm.ring_by(time)
+            alarm.schedule(time)
             with trio.move_on_at(time) as patience:
                 await rung.wait()
             assert patience.cancelled_caught

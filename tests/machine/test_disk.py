@@ -7,7 +7,7 @@ import random
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pykbroker.testing.disk import REMEMBERED, MemoryDisk
+from pykbroker.testing.disk import MAX_UNDO_ENTRIES, MemoryDisk
 
 write = st.tuples(st.just("write"), st.integers(0, 12), st.binary(min_size=1, max_size=6))
 cut = st.tuples(st.just("truncate"), st.integers(0, 16), st.just(b""))
@@ -103,6 +103,6 @@ def test_a_file_that_nobody_syncs_is_written_back_in_the_end() -> None:
     disk = MemoryDisk()
     file = disk.open("/f", create=True)
     disk.sync_directory("/")
-    for position in range(REMEMBERED + 5):
+    for position in range(MAX_UNDO_ENTRIES + 5):
         file.pwritev([b"x"], 1, position)
     assert disk.after_crash().size("/f") == 5

@@ -21,7 +21,7 @@ from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.errors import ConfigError
 from pykbroker.machine import keystores
 from pykbroker.machine.cipher_suites import openssl_name
-from pykbroker.machine.dev_certificates import DevCertificates, make
+from pykbroker.machine.dev_certificates import DevCertificates, create_certificates
 from pykbroker.machine.files import DiskFiles
 from pykbroker.machine.keystores import KeystoreError, read_identity, read_trusted
 from pykbroker.server.cluster import ensemble_store
@@ -30,13 +30,13 @@ from pykbroker.server.net.tls_settings import ListenerTls
 
 @pytest.fixture(scope="module")
 def made(tmp_path_factory: pytest.TempPathFactory) -> DevCertificates:
-    return make(str(tmp_path_factory.mktemp("certificates")), ["broker.example"])
+    return create_certificates(str(tmp_path_factory.mktemp("certificates")), ["broker.example"])
 
 
 def tls_of(**settings: str) -> ListenerTls:
     """settings: without ssl., with _ for dots."""
     given = {f"ssl.{name.replace('_', '.')}": value for name, value in settings.items()}
-    return ListenerTls(ListenerSettings(BrokerConfig(given), "X"), DiskFiles(), by_login=False)
+    return ListenerTls(ListenerSettings(BrokerConfig(given), "X"), DiskFiles(), uses_sasl=False)
 
 
 def shake_hands(broker: ssl.SSLContext, client: ssl.SSLContext, name: str) -> ssl.SSLObject:
@@ -187,8 +187,8 @@ def test_private_files_are_private(made: DevCertificates) -> None:
 
 def test_the_ca_is_reused(tmp_path: Path) -> None:
     """A certificate for another name is trusted by whom trusts the first."""
-    before = Path(make(str(tmp_path)).ca).read_bytes()
-    again = make(str(tmp_path), ["other.example"])
+    before = Path(create_certificates(str(tmp_path)).ca).read_bytes()
+    again = create_certificates(str(tmp_path), ["other.example"])
     assert Path(again.ca).read_bytes() == before
     client = ssl.create_default_context(cafile=again.ca)
     shake_hands(tls_of(keystore_location=again.broker).context, client, "other.example")
@@ -243,12 +243,12 @@ def test_zookeeper_stores_accept_any_format(made: DevCertificates) -> None:
         "zookeeper.ssl.truststore.location": made.java_trust,
         "zookeeper.ssl.truststore.password": made.password,
     }
-    client = ensemble_store.tls_of(BrokerConfig(given), DiskFiles())
+    client = ensemble_store.client_tls_context(BrokerConfig(given), DiskFiles())
     assert client is not None
     broker = tls_of(keystore_location=made.broker, truststore_location=made.ca, client_auth="required")
     assert broker.principal_of(shake_hands(broker.context, client, "localhost")).name == "CN=client"
     with pytest.raises(ConfigError, match=r"zookeeper\.ssl\.keystore\.location=.*password"):
-        ensemble_store.tls_of(
+        ensemble_store.client_tls_context(
             BrokerConfig(given | {"zookeeper.ssl.keystore.password": "hunter2"}), DiskFiles()
         )
 

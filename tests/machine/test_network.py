@@ -130,7 +130,7 @@ def test_one_connection_stands_still_while_others_go_on() -> None:
     async def main() -> None:
         network = MemoryNetwork()
         near, far = await pair(network.host("a"), network.host("b"))
-        near.transport.hold_up(40)
+        near.transport.stall(40)
         await near.send_all(b"late")
         other, end = await pair(network.host("a"), network.host("b"))
         await other.send_all(b"in time")
@@ -174,7 +174,7 @@ def test_what_a_killed_process_has_sent_arrives_after_its_end() -> None:
     async def main() -> None:
         network = MemoryNetwork()
         near, far = await pair(network.host("a"), network.host("b"))
-        near.transport.hold_up(5)
+        near.transport.stall(5)
         await near.send_all(b"last words")
         network.host("a").crash()
         assert await far.receive_some() == b"last words"

@@ -179,7 +179,7 @@ async def test_reschedule_calls_back_again(
         for _ in range(3):
             await calls.wait()
             calls = trio.Event()
-            poller.again(pair[0].fileno())
+            poller.reschedule(pair[0].fileno())
         nursery.cancel_scope.cancel()
 
 
@@ -279,7 +279,7 @@ async def test_deferred_call_runs_after_all_ready_sockets(count: int, connect: C
         with suppress(BlockingIOError):
             ours.recv(1)
             order.append("served")
-            if not poller.after_others(lambda: order.append("after others")):
+            if not poller.defer(lambda: order.append("after others")):
                 order.append("at once")
             if order.count("served") == 2 * count:
                 done.set()
@@ -294,7 +294,7 @@ async def test_deferred_call_runs_after_all_ready_sockets(count: int, connect: C
         while order.count("served") < count:
             await trio.lowlevel.checkpoint()
         for ours, _ in pairs:
-            poller.again(ours.fileno())
+            poller.reschedule(ours.fileno())
         await done.wait()
         nursery.cancel_scope.cancel()
     assert order == (["served", "at once"] * 2 if count == 1 else (["served"] * 3 + ["after others"] * 3) * 2)
@@ -307,7 +307,7 @@ async def test_deferred_call_waits_at_most_a_millisecond(connect: Connect) -> No
 
     def serve(_ended: bool) -> bool:
         order.append("served")
-        poller.after_others(lambda: order.append("after others"))
+        poller.defer(lambda: order.append("after others"))
         if order.count("served") == len(pairs):
             done.set()
         return False
@@ -342,7 +342,7 @@ async def test_callback_exception_does_not_stop_the_poller(
         if place == "handling a socket":
             answer(number)
         else:
-            poller.after_others(partial(answer, number))
+            poller.defer(partial(answer, number))
         return False
 
     async with trio.open_nursery() as nursery:

@@ -8,25 +8,25 @@ import sys
 
 import pytest
 
-from pykbroker.machine.programs import is_running, quoted, words_of
+from pykbroker.machine.programs import is_running, quote_argument, split_command
 
 
 @pytest.mark.parametrize(
     "word", ["broker", "with a space", 'says "hello"', "a>b&c", "--port={port}", "C:\\data\\x", "it's", "é"]
 )
 def test_a_word_in_quotes_is_that_word(word: str) -> None:
-    assert words_of(f"broker {quoted(word)} {quoted(word)}") == ["broker", word, word]
+    assert split_command(f"broker {quote_argument(word)} {quote_argument(word)}") == ["broker", word, word]
 
 
 def test_no_words() -> None:
-    assert words_of(" ") == []
+    assert split_command(" ") == []
 
 
 @pytest.mark.skipif(
     sys.platform != "win32", reason="elsewhere a backslash takes away the next letter's meaning"
 )
 def test_paths_of_windows() -> None:
-    assert words_of(r'C:\broker\run.bat --data "D:\my data"') == [
+    assert split_command(r'C:\broker\run.bat --data "D:\my data"') == [
         r"C:\broker\run.bat",
         "--data",
         r"D:\my data",

@@ -10,9 +10,9 @@ import pytest
 import trio
 import trustme
 
-from pykbroker.machine.tls import MAX_ENCRYPT_BYTES, TlsTransport, shake_hands
+from pykbroker.machine.tls import MAX_ENCRYPT_BYTES, TlsTransport, handshake
 from pykbroker.server.net.connection import RECEIVE_BYTES, Connection
-from pykbroker.server.net.memory_budget import Budget
+from pykbroker.server.net.memory_budget import MemoryBudget
 from pykbroker.testing.clock import VirtualClock
 from pykbroker.testing.network import MemoryNetwork
 from pykbroker.testing.sockets import WINDOW_BYTES, MemoryStream
@@ -33,13 +33,13 @@ async def pair(network: MemoryNetwork, nursery: trio.Nursery) -> tuple[TlsTransp
     poller = broker.new_poller(VirtualClock())
     nursery.start_soon(poller.run)
     async with broker.listen("", 0) as listening:
-        near = await client.reach("broker", listening.port)
+        near = await client.connect_transport("broker", listening.port)
         far = await listening.accept()
     assert isinstance(far, MemoryStream)
     found: dict[str, TlsTransport] = {}
 
     async def shake(who: str, *arguments: Any, **more: Any) -> None:
-        found[who] = await shake_hands(*arguments, poller, InlineThreads().run, **more)  # type: ignore[call-arg]
+        found[who] = await handshake(*arguments, poller, InlineThreads().run, **more)  # type: ignore[call-arg]
 
     async with trio.open_nursery() as both:
         both.start_soon(lambda: shake("client", near, CLIENT, server_name="broker"))
@@ -134,9 +134,9 @@ def test_a_connection_notices_nothing(delay: Callable[[str, str], float] | None)
             nursery.start_soon(poller.run)
             service = Echo()
             connection = Connection(
-                broker, service, nursery.start_soon, "TEST", 1 << 30, clock, Budget(-1, clock)
+                broker, service, nursery.start_soon, "TEST", 1 << 30, clock, MemoryBudget(-1, clock)
             )
-            connection.on_more = lambda each: poller.again(each.transport.fileno())
+            connection.on_more = lambda each: poller.reschedule(each.transport.fileno())
             poller.add(broker.fileno(), connection.on_ready)
             bodies = [bytes([size % 251]) * size for size in (0, 1, 16_384, 70_000, 1_000_000, 3, 300_000)]
             left, got = memoryview(b"".join(map(frame, bodies))), b""

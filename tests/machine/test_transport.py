@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.log.file_pool import FilePool, Handle
+from pykbroker.log.file_pool import FileHandle, FilePool
 from pykbroker.log.file_slice import FileSlice
 from pykbroker.machine.files import DiskFiles
-from pykbroker.machine.transport import SocketTransport, drop
+from pykbroker.machine.transport import SocketTransport, skip_bytes
 from tests.machine.transport_conformance import InMemory, check_transport
 from tests.server.memory import MemoryTransport
 
@@ -56,15 +56,15 @@ def test_memory_transport() -> None:
 
 
 def test_drop_copies_nothing_and_keeps_order() -> None:
-    assert b"".join(drop([b"abc", b"def", b"gh"], 4)) == b"efgh"
-    assert drop([b"abc"], 3) == []
+    assert b"".join(skip_bytes([b"abc", b"def", b"gh"], 4)) == b"efgh"
+    assert skip_bytes([b"abc"], 3) == []
 
 
 def test_file_region_is_sent(tmp_path: Path) -> None:
     """And a file that has become shorter is an error, not an endless wait."""
     file = DiskFiles().open(str(tmp_path / "file"), create=True)
     file.pwritev([b"0123456789"], 10, 0)
-    handle = Handle(FilePool(DiskFiles()), str(tmp_path / "file"))
+    handle = FileHandle(FilePool(DiskFiles()), str(tmp_path / "file"))
     with (
         socket.create_server(("127.0.0.1", 0)) as server,
         socket.create_connection(server.getsockname()) as peer,
@@ -87,7 +87,7 @@ def test_file_is_read_if_sendfile_is_unsupported(tmp_path: Path) -> None:
     """Some file systems refuse sendfile; here a directory does."""
 
     class Refused(InMemory):
-        def place(self) -> tuple[int, int]:  # type: ignore[override]
+        def file_position(self) -> tuple[int, int]:  # type: ignore[override]
             return refused, 0
 
     refused = os.open(tmp_path, os.O_RDONLY)

@@ -1,4 +1,4 @@
-"""`OpenPort` on each kind of address, and a `WebServer` that runs out of threads."""
+"""`LazyPort` on each kind of address, and a `WebServer` that runs out of threads."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from urllib.parse import urlsplit
 import pytest
 
 from pykbroker.machine import web_server
-from pykbroker.machine.open_port import OpenPort
+from pykbroker.machine.lazy_port import LazyPort
 from pykbroker.machine.web_server import WebHandler, WebServer
 
 TIMEOUT_S = 60.0
 
 
 class FewConnections(WebServer):
-    most_connections = 2
+    max_connections = 2
 
 
 class Echo(WebHandler):
@@ -28,15 +28,15 @@ class Echo(WebHandler):
         self.send_json(200, self.path)
 
 
-def serve(port: OpenPort) -> None:
-    FewConnections(port, Echo).answer_all()
+def serve(port: LazyPort) -> None:
+    FewConnections(port, Echo).serve()
 
 
 @pytest.fixture
-def port() -> Iterator[OpenPort]:
-    opened = OpenPort("127.0.0.1", 0, serve, "test")
+def port() -> Iterator[LazyPort]:
+    opened = LazyPort("127.0.0.1", 0, serve, "test")
     yield opened
-    if not opened.is_over:
+    if not opened.is_closed:
         opened.close()
 
 
@@ -64,7 +64,7 @@ def has_ipv6() -> bool:
     + [("::1", "http://[::1]:"), ("::", "http://[::1]:")] * has_ipv6(),
 )
 def test_port_opens_on_any_address(host: str, url: str) -> None:
-    port = OpenPort(host, 0, serve, "test")
+    port = LazyPort(host, 0, serve, "test")
     try:
         assert port.url.startswith(url)
         assert get(port.url) == "/"
@@ -73,7 +73,7 @@ def test_port_opens_on_any_address(host: str, url: str) -> None:
 
 
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="no fork")
-def test_forked_process_does_not_keep_the_port(port: OpenPort) -> None:
+def test_forked_process_does_not_keep_the_port(port: LazyPort) -> None:
     """A test may leave a forked worker running."""
     assert get(port.url) == "/"
     child = os.fork()
@@ -83,19 +83,19 @@ def test_forked_process_does_not_keep_the_port(port: OpenPort) -> None:
         port.close()
         with pytest.raises(ConnectionRefusedError):
             get(port.url)
-        OpenPort(port.host, port.number, serve, "test").close()
+        LazyPort(port.host, port.number, serve, "test").close()
     finally:
         os.kill(child, signal.SIGKILL)
         os.waitpid(child, 0)
 
 
-def test_unencoded_path_is_read_as_utf8(port: OpenPort) -> None:
+def test_unencoded_path_is_read_as_utf8(port: LazyPort) -> None:
     with socket.create_connection((port.host, port.number)) as stream:
         stream.sendall("GET /größe/你 HTTP/1.1\r\nConnection: close\r\n\r\n".encode())
         assert stream.makefile().read().endswith('"/gr%C3%B6%C3%9Fe/%E4%BD%A0"\n')
 
 
-def test_connection_without_a_thread_frees_its_slot(port: OpenPort, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_connection_without_a_thread_frees_its_slot(port: LazyPort, monkeypatch: pytest.MonkeyPatch) -> None:
     assert get(port.url) == "/"
 
     class NoThread:
@@ -105,8 +105,8 @@ def test_connection_without_a_thread_frees_its_slot(port: OpenPort, monkeypatch:
             raise RuntimeError("can't start new thread")
 
     with monkeypatch.context() as patched:
-        patched.setattr(web_server, "OwnThread", NoThread)
-        for _ in range(FewConnections.most_connections + 1):
+        patched.setattr(web_server, "DaemonThread", NoThread)
+        for _ in range(FewConnections.max_connections + 1):
             with pytest.raises(ConnectionError):
                 get(port.url)
     assert get(port.url) == "/"

@@ -22,7 +22,7 @@ class InMemory:
     def after(self, count: int) -> InMemory:
         return InMemory(self._data[count:])
 
-    def place(self) -> None:
+    def file_position(self) -> None:
         return None
 
 

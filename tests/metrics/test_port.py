@@ -17,8 +17,8 @@ import trustme
 from pykbroker.core.cluster.image import ClusterImage, PartitionImage, TopicImage
 from pykbroker.errors import ConfigError
 from pykbroker.metrics.changes import PartitionChanges
-from pykbroker.metrics.exposition import LONGEST_VALUE, LOOKS_EACH, Family, pieces
-from pykbroker.metrics.http import ANSWER_S, LONGEST_HEAD, MOST_CONNECTIONS, takes_gzip
+from pykbroker.metrics.exposition import CLOCK_CHECK_LINES, MAX_LABEL_CHARS, Family, encode_chunks
+from pykbroker.metrics.http import MAX_CONNECTIONS, MAX_HEADER_BYTES, SEND_TIMEOUT_S, accepts_gzip
 from pykbroker.testing.client import Client
 from pykbroker.testing.world import MemoryWorld
 from tests.metrics.scraping import PORT, Metrics, Page, get, read, rest_of, scrape
@@ -101,8 +101,8 @@ def test_a_piece_of_the_text_takes_no_long() -> None:
     """Whatever it costs to make a line: here a millisecond."""
     now_ms = iter(range(1_000_000)).__next__
     families = [Family("a", "gauge", "", [("", 1)] * 10_000)]
-    longest = max(piece.count(b"\n") for piece in pieces(families, now_ms))
-    assert longest <= LOOKS_EACH + 1  # the heading is two
+    longest = max(piece.count(b"\n") for piece in encode_chunks(families, now_ms))
+    assert longest <= CLOCK_CHECK_LINES + 1  # the heading is two
 
 
 def test_what_happens_to_partitions_is_counted() -> None:
@@ -120,7 +120,7 @@ def test_what_happens_to_partitions_is_counted() -> None:
     for broker_id, expected in ((0, (0, 1, 1)), (1, (1, 0, 0))):
         counted = PartitionChanges(broker_id)
         for old, new in ((ClusterImage(), before), (before, after), (after, after)):
-            counted.note(old, new)
+            counted.record(old, new)
         assert (counted.unclean_elections, counted.isr_shrinks, counted.isr_expands) == expected
 
 
@@ -149,7 +149,7 @@ async def test_openmetrics(world: MemoryWorld) -> None:
     ],
 )
 def test_who_is_answered_in_gzip(accepted: str, expected: bool) -> None:
-    assert takes_gzip(accepted) is expected
+    assert accepts_gzip(accepted) is expected
 
 
 @in_world()
@@ -235,7 +235,7 @@ WRONG = {
     "another method": (b"DELETE /metrics HTTP/1.1\r\nHost: b0\r\n\r\n", 405),
     "a body": (b"GET /live HTTP/1.1\r\nHost: b0\r\nContent-Length: 9999999999\r\n\r\n", 413),
     "a client of Kafka's": (b"\0\0\0\x12\0\x12\0\x03\0\0\0\0\0\x04test\0\x02a\x02b\0\r\n\r\n", 400),
-    "a head without end": (b"GET /live HTTP/1.1\r\n" + b"a: b\r\n" * LONGEST_HEAD, 431),
+    "a head without end": (b"GET /live HTTP/1.1\r\n" + b"a: b\r\n" * MAX_HEADER_BYTES, 431),
 }
 
 
@@ -270,7 +270,7 @@ async def first_of(stream: trio.abc.Stream) -> Page:
 async def test_a_probe_gets_in_however_many_connections_are_kept(world: MemoryWorld) -> None:
     network = world.host("client").world.network
     async with running(world.host("b0"), **LISTENS):
-        streams = [await network.connect("b0", PORT) for _ in range(MOST_CONNECTIONS)]
+        streams = [await network.connect("b0", PORT) for _ in range(MAX_CONNECTIONS)]
         for stream in streams * 2:
             await stream.send_all(b"HEAD /ready HTTP/1.1\r\nHost: b0\r\n\r\n")
             assert (await first_of(stream))[::2] == (200, "")
@@ -294,7 +294,7 @@ async def test_who_does_not_read_loses_the_connection(world: MemoryWorld) -> Non
         await client.ask("CreateTopics", topics=[wide], timeout_ms=10_000)
         async with await network.connect("b0", PORT) as stream:
             await stream.send_all(b"GET /metrics HTTP/1.1\r\nHost: b0\r\n\r\n")
-            await trio.sleep(ANSWER_S + 1)
+            await trio.sleep(SEND_TIMEOUT_S + 1)
             assert not (await rest_of(stream)).endswith(b"0\r\n\r\n")  # the end of a whole answer
         assert broker.unready() is None
 
@@ -309,9 +309,9 @@ async def test_names_stay_text(world: MemoryWorld) -> None:
             await commit(client, name, "orders", 0)
         found = await scrape(world.host("client").world.network, "b0")
     told = found.names_of("kafka_consumergroup_lag", "consumergroup")
-    assert told > {name for name in names if len(name) < LONGEST_VALUE}
+    assert told > {name for name in names if len(name) < MAX_LABEL_CHARS}
     assert len(told) == len(names)
-    assert max(map(len, told)) <= LONGEST_VALUE
+    assert max(map(len, told)) <= MAX_LABEL_CHARS
     assert found.value("kafka_brokers") == 1
 
 

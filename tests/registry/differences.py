@@ -16,8 +16,8 @@ from itertools import count
 from random import Random
 from typing import Any, NamedTuple
 
-from tests.registry.asking import ask
 from tests.registry.history import record
+from tests.registry.rest_client import send
 
 SUBJECTS = ("a", "b")
 REQUESTS_PER_ROUND = 50
@@ -96,9 +96,9 @@ def requests(rng: Random) -> Iterator[Request]:
         )[0]
 
 
-def send(url: str, request: Request) -> tuple[int, Any]:
+def try_send(url: str, request: Request) -> tuple[int, Any]:
     try:
-        return ask(url, *request)
+        return send(url, *request)
     except json.JSONDecodeError:
         return 0, "not JSON"
 
@@ -137,7 +137,7 @@ def main() -> None:
     options = parser.parse_args()
     kinds: Counter[str] = Counter()
     for number, request in zip(range(options.count), requests(Random(options.seed)), strict=False):
-        first, second = (send(url, request) for url in options.urls)
+        first, second = (try_send(url, request) for url in options.urls)
         responses = comparable(first[1]), comparable(second[1])
         if first[0] != second[0] or differs(*responses):
             path = "/".join(

@@ -27,7 +27,7 @@ from pykbroker.registry.http.routes import ROUTES
 from pykbroker.registry.schemas import TYPES, InvalidSchema, Schema, parse
 from pykbroker.registry.schemas.json_schema.keywords import ALL_KEYWORDS, DRAFTS
 from pykbroker.testing import Broker
-from tests.registry.asking import ask
+from tests.registry.rest_client import send
 
 MAX_CPU_S = 1.0
 MAX_MEMORY_BYTES = 3 * 2**30
@@ -188,7 +188,7 @@ def schema_cases(schema_type: str, rng: Random) -> Iterator[Case]:
         with suppress(InvalidSchema) if is_stored else ExitStack():
             parse(schema_type, schema.normalized, is_stored=True)
         with suppress(InvalidSchema):
-            assert None not in (schema.whole, schema.serialized, schema.without_extensions)
+            assert None not in (schema.resolved_text, schema.serialized, schema.without_extensions)
             for other in previous:
                 schema.incompatibilities(other)
                 other.incompatibilities(schema, is_lenient=True)
@@ -234,7 +234,7 @@ def random_request(rng: Random, subjects: list[str]) -> tuple[str, str, Any]:
 def http_cases(url: str, rng: Random) -> Iterator[Case]:
     def check(method: str, path: str, body: Any) -> str:
         try:
-            status, response = ask(url, method, path, body)
+            status, response = send(url, method, path, body)
         except ValueError:  # The /schema routes return a schema's text, which need not be JSON.
             assert "/schema?" in path
             return "200"

@@ -7,7 +7,7 @@ from typing import Any
 
 from pykbroker.registry.decisions.commands import Command, Register, SchemaRequest
 from pykbroker.registry.decisions.decide import decide
-from pykbroker.registry.stored import Version, read_key, read_value, written, written_key
+from pykbroker.registry.records import Version, parse_key, parse_value, serialize_key, serialize_value
 from pykbroker.registry.subjects import Subjects
 
 Log = dict[int, tuple[bytes, bytes | None]]
@@ -33,9 +33,9 @@ class History:
     def execute(self, command: Command) -> Any:
         decision = decide(self.subjects, command)
         for key, value in decision.changes:
-            written_value = None if value is None else written(value)
-            self.log[len(self.log)] = written_key(key), written_value
-            self.subjects.apply(*read(written_key(key), written_value))
+            written_value = None if value is None else serialize_value(value)
+            self.log[len(self.log)] = serialize_key(key), written_value
+            self.subjects.apply(*read(serialize_key(key), written_value))
         assert all(self.subjects.reflects(change) for change in decision.changes)
         return decision.result
 
@@ -45,7 +45,7 @@ class History:
 
 
 def read(key: bytes, value: bytes | None) -> tuple[Any, Any]:
-    return read_key(key), read_value(value)
+    return parse_key(key), parse_value(value)
 
 
 def replayed(log: Log) -> Subjects:

@@ -19,7 +19,7 @@ from typing import Any
 from urllib.parse import urlsplit
 from uuid import uuid4
 
-from tests.registry.asking import JSON, ask
+from tests.registry.rest_client import JSON, send
 
 
 def body(schema_type: str, schema: Any, **fields: Any) -> dict[str, Any]:
@@ -78,7 +78,7 @@ def longest_response_s(stop: Event, url: str, method: str, path: str, request: A
     longest_s = 0.0
     while not stop.wait(0.01) or not longest_s:
         start_s = time.perf_counter()
-        assert ask(url, method, path, request)[0] == 200
+        assert send(url, method, path, request)[0] == 200
         longest_s = max(longest_s, time.perf_counter() - start_s)
     return longest_s
 

@@ -8,21 +8,22 @@ from pathlib import Path
 import pytest
 
 from pykbroker.client.settings import ClientSettings
-from pykbroker.registry.registry import Place, Registry, Way
+from pykbroker.registry.registry import ClusterAccess, HttpListener, Registry
 from pykbroker_conformance.frame import eventually
 from pykbroker_conformance.reference.kafka import VERSIONS
-from tests.registry.asking import ask, register
 from tests.registry.history import record
+from tests.registry.rest_client import register, send
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("version", VERSIONS)
 def test_no_id_twice_on_apache_kafka(version: str, tmp_path: Path) -> None:
     with VERSIONS[version](tmp_path) as kafka, ExitStack() as stack:
-        way = Way(kafka.bootstrap, ClientSettings({}))
+        way = ClusterAccess(kafka.bootstrap, ClientSettings({}))
         urls = [
-            stack.enter_context(Registry(way, Place("127.0.0.1", 0), is_alone=True)).url for _ in range(2)
+            stack.enter_context(Registry(way, HttpListener("127.0.0.1", 0), is_alone=True)).url
+            for _ in range(2)
         ]
         ids = [register(urls[number % 2], f"s{number}", record(f"R{number}")) for number in range(10)]
         assert ids == [*range(1, 11)]
-        eventually(lambda: ask(urls[0], "GET", "/subjects") == ask(urls[1], "GET", "/subjects"))
+        eventually(lambda: send(urls[0], "GET", "/subjects") == send(urls[1], "GET", "/subjects"))

@@ -16,8 +16,8 @@ from itertools import cycle, islice
 import pytest
 
 from pykbroker.testing import Broker
-from tests.registry.asking import ask
 from tests.registry.history import record
+from tests.registry.rest_client import send
 
 TIMEOUT_S = 120.0
 POLL_INTERVAL_S = 0.1
@@ -50,7 +50,7 @@ def registries(broker: Broker, count: int) -> Iterator[list[RegistryProcess]]:
         for _ in range(count):
             instances.append(RegistryProcess(broker))
             stack.callback(instances[-1].kill)
-            assert ask(instances[0].url, "POST", "/subjects/first/versions", {"schema": '"int"'})[0] == 200
+            assert send(instances[0].url, "POST", "/subjects/first/versions", {"schema": '"int"'})[0] == 200
         yield instances
 
 
@@ -66,7 +66,7 @@ def test_failover_loses_no_schema_and_assigns_no_id_twice(kafka_broker: Broker, 
             body = {"schema": record(f"R{number}")}
             for each in islice(cycle(instances), number % 3, None):
                 with suppress(OSError, HTTPException):
-                    status, response = ask(each.url, "POST", f"/subjects/s{number}/versions", body)
+                    status, response = send(each.url, "POST", f"/subjects/s{number}/versions", body)
                     if status == 200:
                         ids[number] = response["id"]
                         return
@@ -91,4 +91,4 @@ def test_failover_loses_no_schema_and_assigns_no_id_twice(kafka_broker: Broker, 
         assert sorted(ids) == [*range(writers)]
         assert len({*ids.values(), 1}) == writers + 1
         for number, schema_id in ids.items():
-            assert ask(survivor.url, "GET", f"/schemas/ids/{schema_id}")[1]["schema"] == record(f"R{number}")
+            assert send(survivor.url, "GET", f"/schemas/ids/{schema_id}")[1]["schema"] == record(f"R{number}")

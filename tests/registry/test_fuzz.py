@@ -11,7 +11,7 @@ import pytest
 
 from pykbroker.registry.schemas import parse
 from pykbroker.registry.schemas.avro.schema import AvroSchema
-from pykbroker.registry.values.avro_data import AvroReader
+from pykbroker.registry.values.avro_reader import AvroReader
 from pykbroker.testing import Broker
 from tests.registry.fuzz import AVRO, http_cases, schema_cases
 
@@ -37,7 +37,7 @@ def test_random_avro_data_is_decoded_or_rejected() -> None:
     for _ in range(3000):
         data = bytes(rng.choice((0, 0, 2, 4, rng.randrange(256))) for _ in range(rng.randrange(40)))
         try:
-            json.dumps(AvroReader(data).whole(schema.root))
+            json.dumps(AvroReader(data).read(schema.root))
         except ValueError:
             rejected += 1
     assert 0 < rejected < 3000

@@ -15,10 +15,10 @@ from pathlib import Path
 import pytest
 
 from pykbroker.cli.registry_process import RegistryProcess
-from pykbroker.machine.dev_certificates import make
+from pykbroker.machine.dev_certificates import create_certificates
 from pykbroker.testing import Broker
 from pykbroker_conformance.harness.process import free_port
-from tests.registry.asking import PATIENCE_S, ask, register
+from tests.registry.rest_client import TIMEOUT_S, register, send
 
 SCHEMA = {"schema": '"int"'}
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
@@ -35,7 +35,7 @@ def running(*arguments: str, **variables: str) -> Iterator[subprocess.Popen[str]
             yield process
         finally:
             process.terminate()
-            print(*process.communicate(timeout=PATIENCE_S))  # pytest shows the log if the test fails
+            print(*process.communicate(timeout=TIMEOUT_S))  # pytest shows the log if the test fails
 
 
 def ready_line(process: subprocess.Popen[str]) -> str:
@@ -81,7 +81,7 @@ def test_registry_ignores_the_advertised_address_of_its_own_broker(tmp_path: Pat
 
 
 def test_registry_uses_the_certificate_and_users_of_a_secured_broker(tmp_path: Path) -> None:
-    port, certificates = free_port(), make(str(tmp_path / "tls"))
+    port, certificates = free_port(), create_certificates(str(tmp_path / "tls"))
     settings = {
         "listeners": f"SASL_SSL://127.0.0.1:{free_port()}",
         "ssl.keystore.location": certificates.broker,
@@ -96,10 +96,10 @@ def test_registry_uses_the_certificate_and_users_of_a_secured_broker(tmp_path: P
     url, path = f"http://127.0.0.1:{port}", "/subjects/orders/versions"
     with running(*serve(tmp_path, port, settings)) as process:
         ready_line(process)
-        assert ask(url, "POST", path, SCHEMA)[0] == 401
-        assert ask(url, "POST", path, SCHEMA, Authorization=basic("app:two"))[0] == 401
-        assert ask(url, "POST", path, SCHEMA, Authorization=basic("app:one"))[0] == 200
-        assert ask(url, "GET", path, Authorization=basic("alice:three")) == (200, [1])
+        assert send(url, "POST", path, SCHEMA)[0] == 401
+        assert send(url, "POST", path, SCHEMA, Authorization=basic("app:two"))[0] == 401
+        assert send(url, "POST", path, SCHEMA, Authorization=basic("app:one"))[0] == 200
+        assert send(url, "GET", path, Authorization=basic("alice:three")) == (200, [1])
 
 
 def test_cluster_with_sasl_needs_client_settings_for_its_registry(tmp_path: Path) -> None:
@@ -118,21 +118,21 @@ def test_cluster_with_sasl_needs_client_settings_for_its_registry(tmp_path: Path
         f"--set=listener.name.sasl_plaintext.plain.sasl.jaas.config={jaas}",
     )
     with running(*arguments) as process:
-        assert process.wait(PATIENCE_S) == 78
+        assert process.wait(TIMEOUT_S) == 78
         assert process.stderr is not None
         assert process.stderr.read().endswith("set PYKBROKER_COMMAND_CONFIG=FILE\n")
     assert not (tmp_path / "data").exists()
     url, path = f"http://127.0.0.1:{port}", "/subjects/orders/versions"
     with running(*arguments, PYKBROKER_COMMAND_CONFIG=str(client)) as process:
         ready_line(process)
-        assert ask(url, "POST", path, SCHEMA)[0] == 401
-        assert ask(url, "POST", path, SCHEMA, Authorization=basic("app:one"))[0] == 200
+        assert send(url, "POST", path, SCHEMA)[0] == 401
+        assert send(url, "POST", path, SCHEMA, Authorization=basic("app:one"))[0] == 200
 
 
 def test_registry_error_stops_the_broker_before_it_starts(tmp_path: Path) -> None:
     arguments = serve(tmp_path, free_port(), {"listeners": f"PLAINTEXT://127.0.0.1:{free_port()}"})
     with running(*arguments, SCHEMA_REGISTRY_AUTHENTICATION_METHOD="BASIC") as process:
-        assert process.wait(PATIENCE_S) == 78
+        assert process.wait(TIMEOUT_S) == 78
         assert process.stderr is not None
         assert process.stderr.readlines()[-1].startswith(
             "pykbroker: SCHEMA_REGISTRY_AUTHENTICATION_METHOD=BASIC: "
@@ -152,7 +152,7 @@ def test_registry_waits_for_a_broker_that_starts_later() -> None:
 def test_registry_gives_up_after_the_timeout() -> None:
     arguments = "registry", "--port=0", f"--bootstrap-server=127.0.0.1:{free_port()}"
     with running(*arguments, SCHEMA_REGISTRY_CUB_KAFKA_TIMEOUT="0") as process:
-        assert process.wait(PATIENCE_S) == 69
+        assert process.wait(TIMEOUT_S) == 69
 
 
 @pytest.mark.skipif(

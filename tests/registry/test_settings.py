@@ -18,7 +18,7 @@ import pytest
 
 from pykbroker.client.settings import ClientSettings
 from pykbroker.errors import StartError
-from pykbroker.machine.dev_certificates import DevCertificates, make
+from pykbroker.machine.dev_certificates import DevCertificates, create_certificates
 from pykbroker.registry import settings as settings_module
 from pykbroker.registry.registry import Registry
 from pykbroker.registry.settings import (
@@ -28,7 +28,7 @@ from pykbroker.registry.settings import (
     reject_security_variables,
 )
 from pykbroker.testing import Broker
-from tests.registry.asking import JSON, PATIENCE_S, ask, register
+from tests.registry.rest_client import JSON, TIMEOUT_S, register, send
 
 SECRET = "planted-secret"
 JAAS = f'org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="{SECRET}";'
@@ -51,7 +51,7 @@ def registry(broker: Broker, **values: str) -> Iterator[Registry]:
 
 @pytest.fixture(scope="module")
 def certificates(tmp_path_factory: pytest.TempPathFactory) -> DevCertificates:
-    return make(str(tmp_path_factory.mktemp("tls")))
+    return create_certificates(str(tmp_path_factory.mktemp("tls")))
 
 
 def basic_authentication(folder: Path, users: str, module: str = "PropertyFileLoginModule") -> dict[str, str]:
@@ -63,14 +63,14 @@ def basic_authentication(folder: Path, users: str, module: str = "PropertyFileLo
 
 
 def status_as(url: str, credentials: str) -> int:
-    return ask(url, "GET", "/subjects", Authorization=f"Basic {b64encode(credentials.encode()).decode()}")[0]
+    return send(url, "GET", "/subjects", Authorization=f"Basic {b64encode(credentials.encode()).decode()}")[0]
 
 
 def post_over_tls(url: str, certificates: DevCertificates, client: str | None) -> Any:
     context = ssl.create_default_context(cafile=certificates.ca)
     if client is not None:
         context.load_cert_chain(client)
-    connection = HTTPSConnection(urlsplit(url).netloc, timeout=PATIENCE_S, context=context)
+    connection = HTTPSConnection(urlsplit(url).netloc, timeout=TIMEOUT_S, context=context)
     try:
         connection.request("POST", "/subjects/orders/versions", json.dumps({"schema": '"int"'}), JSON)
         return json.loads(connection.getresponse().read())
@@ -204,8 +204,8 @@ def test_topic_group_and_defaults_take_effect(kafka_broker: Broker) -> None:
     given = {"KAFKASTORE_TOPIC": "_team", "SCHEMA_REGISTRY_GROUP_ID": "team", "MODE_MUTABILITY": "false"}
     with registry(kafka_broker, **given, SCHEMA_COMPATIBILITY_LEVEL="none") as opened:
         assert [register(opened.url, "orders", text) for text in ('"int"', '"string"')] == [1, 2]
-        assert ask(opened.url, "GET", "/config")[1]["compatibilityLevel"] == "NONE"
-        assert ask(opened.url, "PUT", "/mode", {"mode": "READONLY"})[1]["error_code"] == 42205
+        assert send(opened.url, "GET", "/config")[1]["compatibilityLevel"] == "NONE"
+        assert send(opened.url, "PUT", "/mode", {"mode": "READONLY"})[1]["error_code"] == 42205
         assert opened.cluster_ids()[1] == "team"
     assert [*kafka_broker.topics] == ["_team"]
 
@@ -218,7 +218,7 @@ def test_basic_authentication_checks_password_and_role(kafka_broker: Broker, tmp
     with registry(
         kafka_broker, **basic_authentication(tmp_path, users), AUTHENTICATION_ROLES="admin"
     ) as opened:
-        assert ask(opened.url, "GET", "/subjects")[0] == 401
+        assert send(opened.url, "GET", "/subjects")[0] == 401
         expected = {"plain:one": 200, "obfuscated:password": 200, "hashed:three": 200, "guest:four": 403}
         expected |= {"plain:two": 401, "plain:one,admin": 401, "hashed:": 401, "unknown:one": 401, "": 401}
         assert {credentials: status_as(opened.url, credentials) for credentials in expected} == expected
@@ -275,13 +275,13 @@ def test_mutual_tls_is_enforced_and_used_to_forward_writes(
         with pytest.raises(OSError):  # noqa: PT011 - a TLS alert or a reset, whichever arrives first
             post_over_tls(leader.url, certificates, None)
         assert register(other.urls[1], "bills", '"long"') == 2
-        assert other.start().election.writer == leader.identity
+        assert other.start().election.leader == leader.identity
 
 
 def test_expect_100_continue_is_answered_before_the_body(kafka_broker: Broker) -> None:
     with (
         registry(kafka_broker) as opened,
-        socket.create_connection(opened.identity[:2], PATIENCE_S) as client,
+        socket.create_connection(opened.identity[:2], TIMEOUT_S) as client,
     ):
         client.sendall(b"POST /subjects/a HTTP/1.1\r\nContent-Length: 2\r\nExpect: 100-continue\r\n\r\n")
         assert client.recv(100).startswith(b"HTTP/1.1 100 Continue")

@@ -14,8 +14,8 @@ from pykbroker.registry import schemas
 from pykbroker.registry.decisions import request_cache
 from pykbroker.registry.decisions.loader import LARGE_LENGTH
 from pykbroker.testing import Broker
-from tests.registry.asking import PATIENCE_S, ask, register
 from tests.registry.history import record
+from tests.registry.rest_client import TIMEOUT_S, register, send
 
 LARGE_NAME = "A" * LARGE_LENGTH
 
@@ -30,10 +30,10 @@ class Gate:
     def pause(self) -> None:
         self.calls += 1
         self._entered.release()
-        assert self._permits.acquire(timeout=PATIENCE_S)
+        assert self._permits.acquire(timeout=TIMEOUT_S)
 
     def wait_for_call(self) -> None:
-        assert self._entered.acquire(timeout=PATIENCE_S)
+        assert self._entered.acquire(timeout=TIMEOUT_S)
 
     def open(self, calls: int = 1) -> None:
         self._permits.release(calls)
@@ -71,7 +71,7 @@ def test_schema_is_parsed_once_outside_the_write_lock(
 ) -> None:
     url = kafka_broker.schema_registry_url
     slow = threads.submit(
-        ask, url, "POST", "/subjects/large/versions", {"schema": record(LARGE_NAME, a=field_type)}
+        send, url, "POST", "/subjects/large/versions", {"schema": record(LARGE_NAME, a=field_type)}
     )
     gate.wait_for_call()
     assert register(url, "small", '"long"') == 1
@@ -110,6 +110,6 @@ def test_too_many_large_schemas_get_429(
     url, text = kafka_broker.schema_registry_url, record(LARGE_NAME)
     first = threads.submit(register, url, "first", text)
     gate.wait_for_call()
-    assert ask(url, "POST", "/subjects/second/versions", {"schema": text})[0] == 429
+    assert send(url, "POST", "/subjects/second/versions", {"schema": text})[0] == 429
     gate.open(100)
     assert first.result() == register(url, "second", text) == 1

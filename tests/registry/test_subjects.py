@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pykbroker.registry.stored import Key, Version
+from pykbroker.registry.records import Key, Version
 from pykbroker.registry.subjects import Subjects
 
 ROUNDS = 300
@@ -33,7 +33,7 @@ def test_reader_sees_no_half_applied_record() -> None:
     def change() -> None:
         while not stop.is_set():
             for number, name in enumerate(NAMES):
-                subjects.apply(*Version(name, 1, number + 1, f'"{number}"').change())
+                subjects.apply(*Version(name, 1, number + 1, f'"{number}"').to_record())
             for name in NAMES:
                 subjects.apply(Key("SCHEMA", name, 1), None)
 
@@ -62,6 +62,6 @@ def test_reader_sees_no_half_applied_record() -> None:
 )
 def test_malformed_record_is_skipped(fields: Any) -> None:
     subjects = Subjects()
-    key, value = Version("orders", 1, 1, '"int"').change()
+    key, value = Version("orders", 1, 1, '"int"').to_record()
     subjects.apply(key, {**(value or {}), **fields})
     assert subjects.names(include_deleted=True) == []

@@ -10,16 +10,18 @@ from pykbroker.client.cluster import Cluster
 from pykbroker.client.config_requests import TOPIC as KIND
 from pykbroker.client.config_requests import configs_of
 from pykbroker.client.settings import ClientSettings
-from pykbroker.registry import writing
-from pykbroker.registry.registry import Place, Registry, Way
-from pykbroker.registry.stored import TOPIC, Version, written, written_key
+from pykbroker.registry import store_writer
+from pykbroker.registry.records import TOPIC, Version, serialize_key, serialize_value
+from pykbroker.registry.registry import ClusterAccess, HttpListener, Registry
 from pykbroker.testing import Broker
-from tests.registry.asking import ask, register
+from tests.registry.rest_client import register, send
 
 
 def registry_of(broker: Broker) -> Registry:
     return Registry(
-        Way(broker.bootstrap_servers, ClientSettings({}), "registry"), Place("127.0.0.1", 0), is_alone=True
+        ClusterAccess(broker.bootstrap_servers, ClientSettings({}), "registry"),
+        HttpListener("127.0.0.1", 0),
+        is_alone=True,
     )
 
 
@@ -38,7 +40,7 @@ def test_error_names_the_fix_if_the_policy_cannot_be_changed(kafka_broker: Broke
     kafka_broker.create_topic(TOPIC, 1, config={"cleanup.policy": "delete"})
     kafka_broker.faults.on(api="IncrementalAlterConfigs").fail("TOPIC_AUTHORIZATION_FAILED")
     with registry_of(kafka_broker) as registry:
-        status, answer = ask(registry.url, "POST", "/subjects/orders/versions", {"schema": '"int"'})
+        status, answer = send(registry.url, "POST", "/subjects/orders/versions", {"schema": '"int"'})
         assert (status, answer["error_code"]) == (500, 50001)
         assert "set cleanup.policy=compact" in answer["message"]
 
@@ -53,8 +55,8 @@ def test_rejected_write_reports_the_cause(
     with registry_of(kafka_broker) as registry:
         register(registry.url, "orders", '"int"')
         with monkeypatch.context() as patched, kafka_broker.faults.on(api="Produce").fail(code):
-            patched.setattr(writing, "PATIENCE_MS", 1)
-            status, answer = ask(registry.url, "POST", "/subjects/bills/versions", {"schema": '"long"'})
+            patched.setattr(store_writer, "WRITE_TIMEOUT_MS", 1)
+            status, answer = send(registry.url, "POST", "/subjects/bills/versions", {"schema": '"long"'})
             assert status == 500
             assert expected in answer["message"]
         assert register(registry.url, "bills", '"long"') == 2
@@ -68,8 +70,8 @@ def test_recreated_topic_is_read_from_its_beginning(kafka_broker: Broker) -> Non
             kafka_broker.delete_topic(TOPIC)
             kafka_broker.create_topic(TOPIC, 1, config={"cleanup.policy": "compact"})
             for number in range(1, 11):
-                key, value = Version(f"s{number}", 1, number, json.dumps("long")).change()
+                key, value = Version(f"s{number}", 1, number, json.dumps("long")).to_record()
                 assert value is not None
-                kafka_broker.produce(TOPIC, written(value), key=written_key(key))
+                kafka_broker.produce(TOPIC, serialize_value(value), key=serialize_key(key))
         assert register(registry.url, "new", '"string"') == 11
-        assert len(ask(registry.url, "GET", "/subjects")[1]) == 11
+        assert len(send(registry.url, "GET", "/subjects")[1]) == 11

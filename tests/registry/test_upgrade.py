@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 
 from pykbroker.client.settings import ClientSettings
-from pykbroker.registry.registry import Place, Registry, Way
-from pykbroker.registry.stored import TOPIC
+from pykbroker.registry.records import TOPIC
+from pykbroker.registry.registry import ClusterAccess, HttpListener, Registry
 from pykbroker.testing import Broker
-from tests.registry.asking import ask, register
+from tests.registry.rest_client import register, send
 
 DATA = json.loads((Path(__file__).with_name("earlier_data") / "0354a9da.json").read_text(encoding="utf-8"))
 HIGHEST_ID = 11  # It was hard-deleted.
@@ -26,26 +26,26 @@ def url(kafka_broker: Broker) -> Iterator[str]:
     kafka_broker.create_topic(TOPIC, 1, config={"cleanup.policy": "compact"})
     for key, value in DATA["records"]:
         kafka_broker.produce(TOPIC, value, key=key)
-    way = Way(kafka_broker.bootstrap_servers, ClientSettings({}))
-    with Registry(way, Place("127.0.0.1", 0), is_alone=True) as registry:
+    way = ClusterAccess(kafka_broker.bootstrap_servers, ClientSettings({}))
+    with Registry(way, HttpListener("127.0.0.1", 0), is_alone=True) as registry:
         yield registry.url
 
 
 def assert_registrations_unchanged(url: str) -> None:
     for old in DATA["registrations"]:
-        status, again = ask(url, "POST", old["path"], old["body"])
+        status, again = send(url, "POST", old["path"], old["body"])
         assert status == 200, again
         assert [again[name] for name in ("id", "version", "guid")] == [old["id"], old["version"], old["guid"]]
-        assert ask(url, "GET", f"/schemas/guids/{old['guid']}")[1]["schema"] == old["schema"]
+        assert send(url, "GET", f"/schemas/guids/{old['guid']}")[1]["schema"] == old["schema"]
 
 
 def test_schemas_keep_their_ids_versions_and_guids(url: str) -> None:
     assert_registrations_unchanged(url)
-    assert ask(url, "GET", "/subjects?deletedOnly=true")[1] == ["soft"]
-    assert ask(url, "GET", "/subjects/money/versions/1/referencedby")[1] == [2]
-    assert ask(url, "GET", "/subjects/metadata/metadata?key=major&value=1")[1]["metadata"]["other"] == [1]
-    assert ask(url, "GET", "/config/defaults")[1]["compatibilityLevel"] == "FULL"
-    assert ask(url, "GET", "/mode/frozen")[1] == {"mode": "READONLY"}
+    assert send(url, "GET", "/subjects?deletedOnly=true")[1] == ["soft"]
+    assert send(url, "GET", "/subjects/money/versions/1/referencedby")[1] == [2]
+    assert send(url, "GET", "/subjects/metadata/metadata?key=major&value=1")[1]["metadata"]["other"] == [1]
+    assert send(url, "GET", "/config/defaults")[1]["compatibilityLevel"] == "FULL"
+    assert send(url, "GET", "/mode/frozen")[1] == {"mode": "READONLY"}
     assert register(url, "new", '"bytes"') == HIGHEST_ID + 1
 
 

@@ -13,25 +13,25 @@ from collections.abc import Iterator
 from typing import Any
 
 from pykbroker.core.security.acls import ALL, ALLOW, DENY, LITERAL, PREFIXED
-from pykbroker.core.security.operations import AclOperation, Kind
+from pykbroker.core.security.operations import AclOperation, ResourceType
 
 PREFIX = "m-"
 PASSWORD = "secret"
 
 OPERATIONS = {
-    Kind.TOPIC: "READ WRITE CREATE DELETE ALTER DESCRIBE DESCRIBE_CONFIGS ALTER_CONFIGS",
-    Kind.GROUP: "READ DELETE DESCRIBE DESCRIBE_CONFIGS ALTER_CONFIGS",
-    Kind.CLUSTER: "CREATE ALTER DESCRIBE CLUSTER_ACTION DESCRIBE_CONFIGS ALTER_CONFIGS IDEMPOTENT_WRITE",
-    Kind.TRANSACTIONAL_ID: "DESCRIBE WRITE",
+    ResourceType.TOPIC: "READ WRITE CREATE DELETE ALTER DESCRIBE DESCRIBE_CONFIGS ALTER_CONFIGS",
+    ResourceType.GROUP: "READ DELETE DESCRIBE DESCRIBE_CONFIGS ALTER_CONFIGS",
+    ResourceType.CLUSTER: "CREATE ALTER DESCRIBE CLUSTER_ACTION DESCRIBE_CONFIGS ALTER_CONFIGS IDEMPOTENT_WRITE",
+    ResourceType.TRANSACTIONAL_ID: "DESCRIBE WRITE",
 }
 """That each kind supports (org.apache.kafka.security.authorizer.AclEntry)."""
 
 
-def name_of(rule: str, kind: Kind, operation: str) -> str:
+def name_of(rule: str, kind: ResourceType, operation: str) -> str:
     return f"{rule}-{kind.name}-{operation}".lower().replace("_", ".")
 
 
-def profiles() -> dict[str, list[tuple[Kind, int, int]]]:
+def profiles() -> dict[str, list[tuple[ResourceType, int, int]]]:
     """By name the ACLs of each: kind, operation, permission."""
     everything = [(kind, ALL, ALLOW) for kind in OPERATIONS]
     found = {"all": everything, "none": []}
@@ -48,7 +48,7 @@ def creations() -> Iterator[dict[str, Any]]:
     """The rows of a CreateAcls request for all of them."""
     for name, acls in profiles().items():
         for kind, operation, permission in acls:
-            is_cluster = kind is Kind.CLUSTER
+            is_cluster = kind is ResourceType.CLUSTER
             yield {
                 "resource_type": int(kind),
                 "resource_name": "kafka-cluster" if is_cluster else PREFIX,

@@ -10,12 +10,12 @@ from typing import Any
 
 import trio
 
-from pykbroker.api.served_versions import APIS
+from pykbroker.api.api_table import APIS
 from pykbroker_conformance.harness.rawwire import parse_address
 from pykbroker_conformance.reference.kafka import VERSIONS
 from tests.rights.matrix import ADMIN, MESSAGES, cells, collect, write
 from tests.rights.profiles import PASSWORD, profiles
-from wire.client_side import ClientSide
+from wire.client_protocol import ClientProtocol
 
 LARGEST_FRAME = 64 * 1024 * 1024
 LOGIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
@@ -39,14 +39,14 @@ class Connection:
 
     def __init__(self, stream: trio.SocketStream) -> None:
         self._stream = stream
-        self._side = ClientSide("rights", LARGEST_FRAME)
+        self._side = ClientProtocol("rights", LARGEST_FRAME)
 
     async def ask(self, request: Any, version: int) -> Any:
         """None if the connection ends instead of an answer."""
         message, answer = MESSAGES[request._group.name.removesuffix("Request")]
-        await self._stream.send_all(self._side.ask(message, version, request))
+        await self._stream.send_all(self._side.encode_request(message, version, request))
         while data := await self._stream.receive_some():
-            if (found := self._side.hear(data, answer, version)) is not None:
+            if (found := self._side.receive_response(data, answer, version)) is not None:
                 return found
         return None
 

@@ -13,13 +13,13 @@ from typing import Any, NamedTuple
 import pytest
 import trio
 
-from pykbroker.api.bound_apis import Bound
+from pykbroker.api.api_table import APIS
+from pykbroker.api.bound_apis import BoundApi
 from pykbroker.api.context import Context
-from pykbroker.api.served_versions import APIS
 from pykbroker.broker import Broker
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.security.principals import Principal
-from pykbroker.testing.broker import SETTINGS
+from pykbroker.testing.broker import TEST_DEFAULTS
 from pykbroker.testing.client import Client
 from pykbroker.testing.world import MemoryWorld
 from tests.rights import matrix
@@ -39,7 +39,7 @@ AUTHORIZER = {
 }
 
 
-def named(bound: Bound) -> Callable[..., Any]:
+def named(bound: BoundApi) -> Callable[..., Any]:
     """Whoever asks for ApiVersions is from then on the user that his client id names."""
     handle = bound.handle
 
@@ -77,8 +77,8 @@ class InMemory:
 def answers(asked: Callable[[str], set[int]]) -> Results:
     """Of a fresh broker."""
     world = MemoryWorld()
-    config = BrokerConfig(SETTINGS | AUTHORIZER)
-    broker = Broker(config, PATHS, world.host("b").world, around=[named])
+    config = BrokerConfig(TEST_DEFAULTS | AUTHORIZER)
+    broker = Broker(config, PATHS, world.host("b").world, wrappers=[named])
     results: Results = {}
 
     async def main() -> None:
@@ -212,6 +212,6 @@ def test_differences_are_explained() -> None:
 def test_every_api_is_asked() -> None:
     """An API that asks for rights has an answer of Kafka's to be held against."""
     asked = {*versions(matrix.read(NEWEST)), *versions(matrix.read(WITH_ZOOKEEPER))}
-    missing = {api.name for api in APIS if api.needs} - asked
+    missing = {api.name for api in APIS if api.permissions} - asked
     assert not missing, "give them a Case in requests.py, and record Kafka's answers: see record.py"
     assert matrix.cells(matrix.read(NEWEST)) >= LEAST_CELLS

@@ -17,7 +17,7 @@ from pykbroker.machine.files import DiskFiles
 from pykbroker.server.cluster import broker_registration
 from pykbroker.server.cluster.metadata_cache import MetadataCache, Subscriber
 from pykbroker.server.controller.controller import Controller
-from pykbroker.server.controller.topic_admin import LogMaker
+from pykbroker.server.controller.topic_admin import LocalLogs
 from tests.clocks import CountingClock
 from wire.errors import ErrorCode
 from zk.embedded import EmbeddedStore
@@ -34,7 +34,7 @@ class NoLogs:
 
     ignore_case = False
 
-    def making_logs(self, topic: TopicImage, partitions: object) -> AbstractContextManager[None]:
+    def creating_logs(self, topic: TopicImage, partitions: object) -> AbstractContextManager[None]:
         return nullcontext()
 
     async def delete_logs(self, topic: str, indexes: object) -> None:
@@ -46,7 +46,7 @@ class NoLogs:
     def log_ends(self, places: object) -> dict[tuple[str, int], tuple[int, int]]:
         return {}
 
-    def offline(self) -> list[tuple[str, int]]:
+    def offline_replicas(self) -> list[tuple[str, int]]:
         return []
 
 
@@ -112,7 +112,7 @@ async def cluster_at(
     other_brokers: tuple[BrokerImage, ...] = (),
     files: Files | None = None,
     subscriber: Subscriber | None = None,
-    logs: LogMaker | None = None,
+    logs: LocalLogs | None = None,
 ) -> AsyncIterator[Cluster]:
     """The controller after its start.
 
@@ -121,7 +121,7 @@ async def cluster_at(
     """
     clock = CountingClock()
     async with store_at(directory / "zk", clock, files) as store:
-        cluster_id = await broker_registration.prepare(store, None, clock)
+        cluster_id = await broker_registration.prepare_cluster(store, None, clock)
         others = store.database.connect()
         for broker in other_brokers:
             await others.create(
@@ -140,7 +140,7 @@ async def cluster_at(
         if subscriber is not None:
             metadata.subscribe(subscriber)
         cluster.broker = await cluster.controller.start(
-            cluster_id, BrokerImage(BROKER_ID, 0, ENDPOINTS, life=1)
+            cluster_id, BrokerImage(BROKER_ID, 0, ENDPOINTS, incarnation=1)
         )
         yield cluster
 

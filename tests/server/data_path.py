@@ -16,17 +16,17 @@ import pytest
 from pykbroker.api.context import Context
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage, Endpoint, PartitionImage, TopicImage
-from pykbroker.core.replication.replica_orders import orders_for
+from pykbroker.core.replication.replica_commands import commands_for
 from pykbroker.errors import ApiError
-from pykbroker.log.log_dirs import LogDirs
+from pykbroker.log.log_manager import LogManager
 from pykbroker.log.validate import AppendOrigin
 from pykbroker.machine.files import Buffer, DiskFile, DiskFiles
 from pykbroker.machine.threads import Threads, WorkerThreads
 from pykbroker.server.cluster.image_loading import deletion_of
 from pykbroker.server.cluster.metadata_cache import MetadataCache
-from pykbroker.server.partitions.fetches import Fetches
+from pykbroker.server.partitions.fetch_manager import FetchManager
 from pykbroker.server.partitions.partition import Partition
-from pykbroker.server.partitions.replicas import Replicas
+from pykbroker.server.partitions.replica_manager import ReplicaManager
 from pykbroker.server.upkeep.upkeep import Upkeep
 from tests.batches import records_in
 from tests.clocks import CountingClock
@@ -105,7 +105,7 @@ class DataPath:
 
     def __post_init__(self) -> None:
         self.id = BROKER_ID
-        self.advertises, self.gate, self.rights = True, None, None
+        self.advertises, self.gate, self.client_authorizer = True, None, None
         self.config = BrokerConfig(self.settings)
         brokers = {
             number: BrokerImage(
@@ -118,13 +118,13 @@ class DataPath:
 
     def start(self) -> None:
         paths = [str(self.path / f"log{number}") for number in range(self.dirs)]
-        log_dirs = LogDirs.open(self.files, paths)
+        log_dirs = LogManager.open(self.files, paths)
         log_dirs.identify(BROKER_ID, "c")
         self.log_dirs = log_dirs
-        self.replicas = Replicas(
+        self.replicas = ReplicaManager(
             log_dirs, self.config, self.clock, self.threads, BROKER_ID, lambda: self.metadata.image
         )
-        self.fetches = Fetches(self.config, self.clock)
+        self.fetches = FetchManager(self.config, self.clock)
         self.upkeep = Upkeep(self.replicas, log_dirs, lambda: self.config, self.clock, self.threads)
         self.replicas.load(self.metadata.image)
 
@@ -148,7 +148,7 @@ class DataPath:
         """The cluster is another one, and this broker gets the orders that follow."""
         old = self.metadata.image
         self.metadata.swap(image)
-        self.replicas.follow(orders_for(BROKER_ID, old, image))
+        self.replicas.apply_commands(commands_for(BROKER_ID, old, image))
 
     def partition(self, name: str = "t", index: int = 0) -> Partition:
         return self.replicas.partition(name, index)

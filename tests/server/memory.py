@@ -7,9 +7,9 @@ import struct
 from collections.abc import Sequence
 from typing import Any
 
-from pykbroker.machine.transport import Buffer, Stored
+from pykbroker.machine.transport import Buffer, FileRegion
 from pykbroker.server.net.connection import Connection, ProtocolError
-from pykbroker.server.net.memory_budget import Budget
+from pykbroker.server.net.memory_budget import MemoryBudget
 
 
 class MemoryTransport:
@@ -59,7 +59,7 @@ class MemoryTransport:
         self._outbox += data
         return len(data)
 
-    def send_stored(self, stored: Stored, count: int) -> int:
+    def send_stored(self, stored: FileRegion, count: int) -> int:
         return self.send([stored.read(count)], count)
 
     def fileno(self) -> int:
@@ -120,12 +120,12 @@ class Peer:
     """A connection over a memory pipe, with parked requests under the test's control."""
 
     def __init__(
-        self, limit: int = 100 * 1024 * 1024, room: int = 1 << 30, budget: Budget | None = None
+        self, limit: int = 100 * 1024 * 1024, room: int = 1 << 30, budget: MemoryBudget | None = None
     ) -> None:
         self.transport = MemoryTransport(room)
         self.service = Echo()
         self.clock = SteppingClock()
-        self.budget = budget or Budget(-1, self.clock)
+        self.budget = budget or MemoryBudget(-1, self.clock)
         self.parked: list[tuple[Any, Any]] = []
         self.connection = Connection(
             self.transport,

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.errors import ApiError
-from pykbroker.log.log import Appended
-from pykbroker.log.producers import ProducerState
+from pykbroker.log.log import LogAppendInfo
+from pykbroker.log.producers import ProducerStateManager
 from pykbroker.log.validate import AppendOrigin
 from pykbroker.server.partitions.disk_faults import DiskFaults
-from pykbroker.server.partitions.fetch_waiters import PartitionWaiters
+from pykbroker.server.partitions.waiters import PartitionWaiters
 from wire.errors import ErrorCode
 from wire.records.batch import PREFIX, iterate_batches, read_header
 from wire.records.record import Record, read_records
@@ -21,7 +21,7 @@ class MemoryLog:
         self.batches: list[bytes] = []
         self.log_start_offset = 0
         self.log_end_offset = 0
-        self.producers = ProducerState()
+        self.producers = ProducerStateManager()
         self.broken: Exception | None = None
 
     def read(self, offset: int, max_bytes: int, upto_offset: int, min_one: bool = True) -> bytes:
@@ -57,7 +57,9 @@ class MemoryPartition:
         self.waiters = PartitionWaiters()
         self._lost = False
 
-    def append_as_leader(self, records: bytes, origin: AppendOrigin, required_acks: int = -1) -> Appended:
+    def append_as_leader(
+        self, records: bytes, origin: AppendOrigin, required_acks: int = -1
+    ) -> LogAppendInfo:
         assert origin is AppendOrigin.COORDINATOR
         assert required_acks == -1
         self.faults.write_failed = isinstance(self.fails_with, OSError)
@@ -73,7 +75,7 @@ class MemoryPartition:
         self.log.producers.replay(read_header(written), written)
         if self.replicates:
             self.replicate()
-        return Appended(base, self.log.log_end_offset - 1, -1, 0, False)
+        return LogAppendInfo(base, self.log.log_end_offset - 1, -1, 0, False)
 
     def check_min_insync_replicas(self) -> None:
         if not self.in_sync:

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import trio
 
-from pykbroker.api.served_versions import BY_KEY
+from pykbroker.api.api_table import BY_KEY
 from pykbroker.core.cluster.topics import SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC
 from pykbroker.testing.sockets import MemoryTransport
 from tests.simulation.committed import is_needed, partition_states, state_of
@@ -75,9 +75,9 @@ class Ambush:
         late_s, fate = self._rng.choice(LATE_S), self._rng.choice(FATES)
         if self._rng.random() < TYPICAL:
             fate = TYPICAL_FATES.get(api.name, fate)
-        (sender if fate == IS_LATE else sender.far).hold_up(late_s)
+        (sender if fate == IS_LATE else sender.far).stall(late_s)
         if fate == HAS_NO_ANSWER:
-            sender.far.break_off_far_end()
+            sender.far.reset_far_end()
         self._links.held_until = max(self._links.held_until, trio.current_time() + late_s)
         self._say(f"--- {api.name} from {start} to {end} {fate}: {late_s:g} s")
         self._sender = HOSTS.index(start)

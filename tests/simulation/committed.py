@@ -219,7 +219,7 @@ def parsed(data: bytes | None) -> State:
 def log_lives(cluster: Cluster) -> dict[int, int]:
     """Of the brokers that run: the life of its logs with which each has registered."""
     registered = ((each, broker.registration.current) for each, broker in cluster.alive.items())
-    return {each: image.log_life for each, image in registered if image is not None}
+    return {each: image.log_incarnation for each, image in registered if image is not None}
 
 
 def is_whole(state: State, broker_id: int, lives: Mapping[int, int]) -> bool:

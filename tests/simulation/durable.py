@@ -14,7 +14,7 @@ from pykbroker.testing.disk import MemoryDisk
 from tests.simulation.scenes import Surprise
 from tests.world.cluster import Cluster
 from zk.database import Database
-from zk.storage import numbered
+from zk.storage import files_by_zxid
 
 
 class DurableWatch:
@@ -39,9 +39,11 @@ def check_znodes(znodes: Database) -> None:
     disk, directory = znodes.storage._files, znodes.storage._data
     assert isinstance(disk, MemoryDisk)
     names = [name for name, _ in disk.listdir(directory)]
-    snapshots = (zxid for zxid, name in numbered(names, "snapshot.") if disk.is_synced(f"{directory}/{name}"))
+    snapshots = (
+        zxid for zxid, name in files_by_zxid(names, "snapshot.") if disk.is_synced(f"{directory}/{name}")
+    )
     known, durable = max(snapshots, default=0), znodes.durable_zxid
-    logs = numbered(names, "log.")
+    logs = files_by_zxid(names, "log.")
     ends = [*(zxid - 1 for zxid, _ in logs[1:]), znodes.tree.zxid]
     for end, (_, name) in zip(ends, logs, strict=True):
         if known < end <= durable and not disk.is_synced(f"{directory}/{name}"):

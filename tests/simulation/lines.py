@@ -28,7 +28,7 @@ class Lines(MemoryHost):
         self.pace = pace
 
     async def connect(self, host: str, port: int) -> trio.abc.Stream:
-        return Line(await self.reach(host, port), self)
+        return Line(await self.connect_transport(host, port), self)
 
 
 class Line(MemoryStream):

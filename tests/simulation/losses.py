@@ -106,7 +106,7 @@ class Losses(Troubles):
         images: list[object] = []
         while images != (images := [each.metadata.image for each in self._cluster.brokers.values()]):
             for each in list(self._cluster.brokers.values()):
-                await each.znodes_check.note()
+                await each.metadata_recovery.update_local_copy()
 
     async def _restore_znodes(self) -> None:
         self._scene.took_back = True

@@ -39,5 +39,5 @@ async def refuse(
     if isinstance(who, int) and who in cluster.brokers and dice.random() < HAS_FEW_FILES:
         # From now on it opens its files again and again, as a broker with thousands of other logs does.
         pool = cluster.brokers[who].log_dirs.pool
-        pool.limit, pool.most_loaded_bytes = FEW_FILES, 0
+        pool.limit, pool.max_index_bytes = FEW_FILES, 0
     await trio.sleep_until(until)

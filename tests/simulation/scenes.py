@@ -9,7 +9,7 @@ from typing import Protocol
 
 import trio
 
-from pykbroker.core.cluster.image import NOTHING
+from pykbroker.core.cluster.image import EMPTY_MAP
 from tests.world.cluster import Cluster
 
 TOPIC = "t"  # to which somebody writes in each run
@@ -56,7 +56,7 @@ class Scene:
     took_back: bool = False
 
     async def create(
-        self, topic: str, partitions: int = 1, replicas: int = 3, settings: Mapping[str, str] = NOTHING
+        self, topic: str, partitions: int = 1, replicas: int = 3, settings: Mapping[str, str] = EMPTY_MAP
     ) -> None:
         """Returns when all brokers know it. Answers may be lost on the way, also before the first trouble."""
         with trio.fail_after(MADE_S):

@@ -246,7 +246,7 @@ class Simulation:
                         found += [each for each in known if each.state not in IDLE]
                 except ApiError as error:  # the coordinator moves just now
                     found.append(error)
-                found += [each for each in broker.replicas if each.log.producers.open]
+                found += [each for each in broker.replicas if each.log.producers.ongoing]
             return found
 
         with trio.move_on_after(2 * TIMEOUT_S) as scope:

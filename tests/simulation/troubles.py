@@ -302,8 +302,8 @@ class Troubles:
         for _ in range(self._rng.choice((2, 10, 30))):
             for each, far in self._connections():
                 if self._rng.random() < RESET:
-                    each.break_off()
-                    far.break_off()
+                    each.reset()
+                    far.reset()
             await trio.sleep(self._rng.uniform(0, 1))
 
     def _connections(self) -> list[tuple[MemoryTransport, MemoryTransport]]:
@@ -328,7 +328,7 @@ class Troubles:
         while (left_s := until - trio.current_time()) > AT_WORK_S:
             for each, _far in self._connections():
                 if each not in known and each.owner.host_name in senders and self._rng.random() < share:
-                    each.hold_up(left_s)
+                    each.stall(left_s)
                 known.add(each)
             await trio.sleep(1)
         self._scene.pace.hurry()  # what is late is to meet those that are at work

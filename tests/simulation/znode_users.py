@@ -15,8 +15,8 @@ import trio
 from tests.simulation.patient import PAUSE_S
 from tests.simulation.scenes import Scene, Surprise
 from zk.client import ClientStore
+from zk.client_session import Connect
 from zk.errors import BadVersion, ConnectionLoss, MultiError, NoNode, SessionExpired, ZkError
-from zk.link import Connect
 from zk.operations import Check, SetData
 
 COUNTER, ITEMS = "/others/counter", "/others/items"

@@ -8,7 +8,7 @@ from contextlib import suppress
 
 import pytest
 
-from pykbroker.machine.programs import quoted
+from pykbroker.machine.programs import quote_argument
 from pykbroker_conformance.harness.given_process import GivenProcess, check_starts
 from pykbroker_conformance.harness.process import StartFailed
 
@@ -26,7 +26,7 @@ while True:
 
 def python(program: str, *arguments: object) -> str:
     """Return the command line that runs this program."""
-    return " ".join([*map(quoted, (sys.executable, "-c", program, *map(str, arguments))), "{port}"])
+    return " ".join([*map(quote_argument, (sys.executable, "-c", program, *map(str, arguments))), "{port}"])
 
 
 @pytest.mark.parametrize(

@@ -268,7 +268,7 @@ def test_kill_fails_a_pending_call(broker: Broker) -> None:
             await trio.testing.wait_all_tasks_blocked()
             await supervisor.kill()
 
-    broker._ask(killed_meanwhile, timeout=PATIENCE_S)
+    broker._call(killed_meanwhile, timeout=PATIENCE_S)
     broker.faults.restart()
 
 

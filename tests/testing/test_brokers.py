@@ -16,7 +16,7 @@ import trio
 
 from pykbroker.broker import Broker
 from pykbroker.config.broker import BrokerConfig
-from pykbroker.config.paths import of_data_dir
+from pykbroker.config.paths import from_data_dir
 from pykbroker.errors import StartError
 from pykbroker.testing.client import Client
 from pykbroker.testing.world import MemoryWorld
@@ -117,7 +117,7 @@ async def test_starts_and_stops_leave_nothing_behind(world: MemoryWorld) -> None
 def test_the_same_on_sockets_and_a_real_disk(tmp_path: Path) -> None:
     async def start_and_stop() -> None:
         ready = trio.Event()
-        broker = Broker(BrokerConfig({"listeners": "PLAINTEXT://127.0.0.1:0"}), of_data_dir(str(tmp_path)))
+        broker = Broker(BrokerConfig({"listeners": "PLAINTEXT://127.0.0.1:0"}), from_data_dir(str(tmp_path)))
         async with trio.open_nursery() as nursery:
             nursery.start_soon(broker.run, ready.set)
             await ready.wait()

@@ -11,7 +11,7 @@ from urllib.request import Request, urlopen
 import pytest
 
 from pykbroker.testing import Broker
-from pykbroker.testing.logins import certificates
+from pykbroker.testing.security import certificates
 
 INT = b'{"schema": "\\"int\\""}'
 

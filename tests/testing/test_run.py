@@ -17,7 +17,7 @@ import pytest
 
 from pykbroker.cli import main
 from pykbroker.config.broker import BrokerConfig
-from pykbroker.config.loading import listeners_of
+from pykbroker.config.loading import broker_listeners
 from pykbroker.testing.stack.spec import spec_of_options
 
 RUN = [sys.executable, "-m", "pykbroker", "run"]
@@ -112,7 +112,7 @@ def test_listeners_keep_their_security_and_bind_to_loopback() -> None:
     }
     first, second = spec_of_options(settings, 2, 7000).clusters[0].brokers
     assert first.settings["listeners"] == "SASL_SSL://127.0.0.1:7000,PLAINTEXT://127.0.0.1:9092"
-    assert [each.port for each in listeners_of(BrokerConfig(second.settings))] == [7001, 0]
+    assert [each.port for each in broker_listeners(BrokerConfig(second.settings))] == [7001, 0]
     assert second.settings["advertised.listeners"] == "SASL_SSL://localhost:0,PLAINTEXT://localhost:0"
 
 

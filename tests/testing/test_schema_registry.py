@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from pykbroker.testing import Broker
-from tests.registry.asking import ask, register
+from tests.registry.rest_client import register, send
 
 
 def test_registry_starts_on_demand(kafka_broker: Broker) -> None:
@@ -27,7 +27,7 @@ def test_clear_empties_the_registry(kafka_broker: Broker) -> None:
     for text in '"int"', '"string"':
         assert register(url, "orders", text) == 1
         kafka_broker.clear()
-        assert ask(url, "GET", "/subjects") == (200, [])
+        assert send(url, "GET", "/subjects") == (200, [])
 
 
 def test_registry_survives_a_restart(kafka_broker: Broker) -> None:
@@ -35,15 +35,15 @@ def test_registry_survives_a_restart(kafka_broker: Broker) -> None:
     register(url, "orders", '"int"')
     kafka_broker.faults.restart()
     assert register(url, "bills", '"string"') == 2
-    assert ask(url, "GET", "/subjects") == (200, ["bills", "orders"])
+    assert send(url, "GET", "/subjects") == (200, ["bills", "orders"])
 
 
 def test_registry_fails_fault(kafka_broker: Broker) -> None:
     url = kafka_broker.schema_registry_url
     with kafka_broker.faults.registry_fails(503, method="post", times=1):
-        assert ask(url, "GET", "/subjects")[0] == 200
-        assert ask(url, "POST", "/subjects/orders", {"schema": '"int"'})[0] == 503
-        assert ask(url, "POST", "/subjects/orders", {"schema": '"int"'})[0] == 404
+        assert send(url, "GET", "/subjects")[0] == 200
+        assert send(url, "POST", "/subjects/orders", {"schema": '"int"'})[0] == 503
+        assert send(url, "POST", "/subjects/orders", {"schema": '"int"'})[0] == 404
     with pytest.raises(ValueError, match="between 400 and 599"):
         kafka_broker.faults.registry_fails(200)
 
@@ -53,7 +53,7 @@ def test_registry_hangs_fault(kafka_broker: Broker) -> None:
     with ThreadPoolExecutor() as threads:
         with kafka_broker.faults.registry_hangs("POST"):
             registering = threads.submit(register, url, "orders", '"int"')
-            assert ask(url, "GET", "/subjects") == (200, [])
+            assert send(url, "GET", "/subjects") == (200, [])
             assert not registering.done()
         assert registering.result() == 1
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pykbroker.text.addresses import address_of, addresses_of
+from pykbroker.text.addresses import parse_addresses, parse_host_port
 
 TWO = [("a", 9092), ("b", 9093)]
 
@@ -13,15 +13,15 @@ TWO = [("a", 9092), ("b", 9093)]
     "text", ["a:9092,b:9093", "a:9092, b:9093,", "a:9092 b:9093", "a:9092;b:9093", "['a:9092', 'b:9093']"]
 )
 def test_address_lists_are_parsed(text: str) -> None:
-    assert addresses_of(text) == TWO
+    assert parse_addresses(text) == TWO
 
 
 def test_single_addresses_are_parsed() -> None:
-    assert address_of("[::1]:9092") == ("::1", 9092)
-    assert address_of("PLAINTEXT://a:9092") == address_of("kafka://a:9092/") == ("a", 9092)
-    assert address_of("SSL://a:9092", "SSL") == ("a", 9092)
-    assert address_of("a", port=9092) == ("a", 9092)
-    assert address_of("9092", host="::1") == ("::1", 9092)
+    assert parse_host_port("[::1]:9092") == ("::1", 9092)
+    assert parse_host_port("PLAINTEXT://a:9092") == parse_host_port("kafka://a:9092/") == ("a", 9092)
+    assert parse_host_port("SSL://a:9092", "SSL") == ("a", 9092)
+    assert parse_host_port("a", port=9092) == ("a", 9092)
+    assert parse_host_port("9092", host="::1") == ("::1", 9092)
 
 
 @pytest.mark.parametrize(
@@ -39,4 +39,4 @@ def test_single_addresses_are_parsed() -> None:
 )
 def test_invalid_addresses_are_rejected(text: str, said: str) -> None:
     with pytest.raises(ValueError, match=said):
-        addresses_of(text)
+        parse_addresses(text)

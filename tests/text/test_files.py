@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from pykbroker.errors import StartError
-from pykbroker.text.files import first_line, read_json, read_text
+from pykbroker.text.files import read_first_line, read_json, read_text
 
 ENCODINGS = ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"]
 
@@ -61,19 +61,19 @@ def test_pipe_is_read(tmp_path: Path) -> None:
 def test_password_is_read_from_the_first_line(tmp_path: Path) -> None:
     file = tmp_path / "a"
     file.write_bytes(b"\xef\xbb\xbfsecret 42\r\nanother line")
-    assert first_line(str(file), "--password-file") == "secret 42"
+    assert read_first_line(str(file), "--password-file") == "secret 42"
     file.write_bytes(b"secret \r\n")
     with pytest.raises(StartError, match="begins or ends with a space"):
-        first_line(str(file), "--password-file")
+        read_first_line(str(file), "--password-file")
     file.write_bytes(b"\r\nsecret")
     with pytest.raises(StartError, match="its first line is empty"):
-        first_line(str(file), "--password-file")
+        read_first_line(str(file), "--password-file")
 
 
 def test_a_password_from_a_pipe_that_stays_open() -> None:
     reading, writing = os.pipe()
     os.write(writing, b"secret\n")
-    assert first_line(f"/dev/fd/{reading}", "--password-file") == "secret"
+    assert read_first_line(f"/dev/fd/{reading}", "--password-file") == "secret"
     os.close(writing)
     os.close(reading)
 

@@ -11,8 +11,8 @@ from typing import NamedTuple
 import pytest
 
 from pykbroker.core.security.certificate_names import parse_rules
-from pykbroker.text.bounded_match import BoundedPattern, TooLong
-from pykbroker.text.java_patterns import compiled, parse
+from pykbroker.text.bounded_match import BoundedPattern, MatchLimitError
+from pykbroker.text.java_patterns import compile_pattern, parse
 
 NOT_SERVED = {
     r"(?U)\w": "(?U",
@@ -68,12 +68,12 @@ def test_patterns_match_as_in_java(case: Case) -> None:
             with pytest.raises(ValueError, match=re.escape(NOT_SERVED.get(case.pattern, "")) or "."):
                 parse(case.pattern)
         return
-    replaced = BoundedPattern(parse(case.pattern)).replaced(case.text, lambda _text, _found: "x")
+    replaced = BoundedPattern(parse(case.pattern)).replace_all(case.text, lambda _text, _found: "x")
     assert (replaced is not None) is case.answer.startswith("fits")
     if case.replacement == "x" and replaced is not None:
         assert f"fits {replaced}" == case.answer
     if "(?<=a" not in case.pattern and "(?<!a{" not in case.pattern:
-        assert (compiled(case.pattern).fullmatch(case.text) is not None) is (replaced is not None)
+        assert (compile_pattern(case.pattern).fullmatch(case.text) is not None) is (replaced is not None)
 
 
 @pytest.mark.parametrize(
@@ -95,7 +95,7 @@ def test_replacements_match_java(case: Case) -> None:
 
 def test_variable_length_lookbehind_needs_the_bounded_matcher() -> None:
     with pytest.raises(ValueError, match="look-behind"):
-        compiled("(?<=a+)b")
+        compile_pattern("(?<=a+)b")
 
 
 @pytest.mark.parametrize(
@@ -110,13 +110,13 @@ def test_variable_length_lookbehind_needs_the_bounded_matcher() -> None:
 )
 def test_matching_work_is_bounded(pattern: str, text: str) -> None:
     """With `re` each of these outlives whoever waits for it."""
-    with suppress(TooLong):
-        assert BoundedPattern(parse(pattern)).replaced(text, lambda _text, _found: "") is None
+    with suppress(MatchLimitError):
+        assert BoundedPattern(parse(pattern)).replace_all(text, lambda _text, _found: "") is None
 
 
 def test_backreferences_stop_at_the_step_limit() -> None:
-    with pytest.raises(TooLong):
-        BoundedPattern(parse(r"(a*)(a*)(a*)(a*)\1\2\3\4b")).replaced("a" * 200, lambda _text, _found: "")
+    with pytest.raises(MatchLimitError):
+        BoundedPattern(parse(r"(a*)(a*)(a*)(a*)\1\2\3\4b")).replace_all("a" * 200, lambda _text, _found: "")
 
 
 def test_too_many_repetitions_are_rejected() -> None:

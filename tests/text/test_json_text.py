@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pykbroker.text.json_text import json_of
+from pykbroker.text.json_text import parse_json
 
 
 @pytest.mark.parametrize(
@@ -31,8 +31,8 @@ from pykbroker.text.json_text import json_of
 )
 def test_common_mistakes_are_explained(text: str, said: str) -> None:
     with pytest.raises(ValueError, match=said):
-        json_of(text)
+        parse_json(text)
 
 
 def test_valid_json_is_parsed() -> None:
-    assert json_of('\n{"a": [1, null, "“x”"]}\n') == {"a": [1, None, "“x”"]}
+    assert parse_json('\n{"a": [1, null, "“x”"]}\n') == {"a": [1, None, "“x”"]}

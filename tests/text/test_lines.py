@@ -19,7 +19,7 @@ def lines_of(data: bytes, piece: int = 1 << 20) -> list[bytes]:
     lines = InputLines(read_in(data, piece))
     found = []
     while not lines.is_at_end:
-        found += lines.more()
+        found += lines.read_lines()
     assert lines.count == len(found)
     return found
 
@@ -64,21 +64,21 @@ def test_concatenated_files_lose_each_bom() -> None:
 
 def test_typed_line_is_returned_immediately() -> None:
     lines = InputLines(read_in(b"a\nb\n", 2))
-    assert lines.more() == [b"a"]
+    assert lines.read_lines() == [b"a"]
     assert not lines.is_at_end
-    assert lines.more() == [b"b"]
+    assert lines.read_lines() == [b"b"]
 
 
 def test_line_length_is_limited() -> None:
-    lines = InputLines(lambda most: b"a" * most, longest=1 << 20)
+    lines = InputLines(lambda most: b"a" * most, max_line_bytes=1 << 20)
     with pytest.raises(ValueError, match="line 1 is longer than 1048576 bytes"):  # noqa: PT012
         while True:
-            lines.more()
+            lines.read_lines()
 
 
 def test_utf16_followed_by_another_encoding_is_rejected() -> None:
     lines = InputLines(read_in("a\n".encode("utf-16") + b"abc", 6))
-    assert lines.more() == [b"a"]
+    assert lines.read_lines() == [b"a"]
     with pytest.raises(ValueError, match="line 2: the input starts in UTF-16 but does not continue in it"):  # noqa: PT012
         while not lines.is_at_end:
-            lines.more()
+            lines.read_lines()

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.text.paths import HAS_DRIVES, check_windows_path, is_within, path_of
+from pykbroker.text.paths import HAS_DRIVES, check_windows_path, is_within, parse_path
 
 
 @pytest.mark.parametrize(
@@ -15,14 +15,14 @@ from pykbroker.text.paths import HAS_DRIVES, check_windows_path, is_within, path
 def test_home_directory_is_expanded(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
     monkeypatch.setenv("HOME", "/home/a")
     monkeypatch.setenv("USERPROFILE", "/home/a")
-    assert path_of(text) == "/home/a/kafka"
+    assert parse_path(text) == "/home/a/kafka"
 
 
 def test_existing_literal_path_wins(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.chdir(tmp_path)
     (tmp_path / "~").mkdir()
-    assert path_of("~") == "~"
-    assert path_of("a b~") == "a b~"
+    assert parse_path("~") == "~"
+    assert parse_path("a b~") == "a b~"
 
 
 @pytest.mark.parametrize("text", ["$NOBODY_HAS_SET_IT/kafka", "~nobody-is-called-so/kafka", "%NOBODY%/kafka"])
@@ -30,12 +30,12 @@ def test_unexpanded_variable_is_rejected(text: str) -> None:
     if HAS_DRIVES and text[0] == "~":
         pytest.skip("Windows has such a folder for each name")
     with pytest.raises(ValueError, match="write the full path"):
-        path_of(text)
+        parse_path(text)
 
 
 def test_unmatched_quote_is_rejected() -> None:
     with pytest.raises(ValueError, match="it begins or ends with a quote"):
-        path_of("'/data")
+        parse_path("'/data")
 
 
 @pytest.mark.parametrize(
@@ -47,11 +47,11 @@ def test_unmatched_quote_is_rejected() -> None:
 )
 def test_windows_path_is_rejected_elsewhere(text: str, said: str) -> None:
     if HAS_DRIVES:
-        assert path_of(text) == path_of(f'"{text}"') == text
-        assert path_of("file:///C:/a%20b") == "C:/a b"
+        assert parse_path(text) == parse_path(f'"{text}"') == text
+        assert parse_path("file:///C:/a%20b") == "C:/a b"
         return
     with pytest.raises(ValueError, match=said):
-        path_of(text)
+        parse_path(text)
 
 
 @pytest.mark.parametrize(

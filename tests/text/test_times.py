@@ -6,7 +6,7 @@ from datetime import UTC
 
 import pytest
 
-from pykbroker.text.times import ms_of, time_of
+from pykbroker.text.times import epoch_to_ms, parse_time
 
 NOW_MS = 1_800_000_000_000
 FEBRUARY_MS = 1_769_940_000_000  # 2026-02-01 10:00 UTC
@@ -32,7 +32,7 @@ FEBRUARY_MS = 1_769_940_000_000  # 2026-02-01 10:00 UTC
     ],
 )
 def test_formats_of_the_same_time(text: str) -> None:
-    assert time_of(text, NOW_MS, UTC) == FEBRUARY_MS
+    assert parse_time(text, NOW_MS, UTC) == FEBRUARY_MS
 
 
 @pytest.mark.parametrize(
@@ -47,17 +47,17 @@ def test_formats_of_the_same_time(text: str) -> None:
     ],
 )
 def test_relative_times(text: str, before_s: int) -> None:
-    assert time_of(text, NOW_MS) == NOW_MS - before_s * 1000
+    assert parse_time(text, NOW_MS) == NOW_MS - before_s * 1000
 
 
 def test_date_with_the_day_first() -> None:
     assert (
-        time_of("13/02/2026", NOW_MS, UTC)
-        == time_of("02/13/2026", NOW_MS, UTC)
-        == time_of("2026-02-13", NOW_MS, UTC)
+        parse_time("13/02/2026", NOW_MS, UTC)
+        == parse_time("02/13/2026", NOW_MS, UTC)
+        == parse_time("2026-02-13", NOW_MS, UTC)
     )
     with pytest.raises(ValueError, match="it could mean 2026-02-01 or 2026-01-02; write one of these"):
-        time_of("01/02/2026 10:00", NOW_MS)
+        parse_time("01/02/2026 10:00", NOW_MS)
 
 
 @pytest.mark.parametrize(
@@ -65,14 +65,14 @@ def test_date_with_the_day_first() -> None:
 )
 def test_invalid_times_are_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="not a time; give one such as"):
-        time_of(text, NOW_MS)
+        parse_time(text, NOW_MS)
 
 
 def test_numbers_outside_the_timestamp_range() -> None:
-    assert [ms_of(number) for number in (0, 42, 20_260_201, 10**11, 10**14)] == [None] * 5
-    assert ms_of(1_769_940_000.25) == FEBRUARY_MS + 250
+    assert [epoch_to_ms(number) for number in (0, 42, 20_260_201, 10**11, 10**14)] == [None] * 5
+    assert epoch_to_ms(1_769_940_000.25) == FEBRUARY_MS + 250
 
 
 def test_upper_case_m_is_ambiguous() -> None:
     with pytest.raises(ValueError, match="it could mean 5 minutes or months; write 5min, or a date"):
-        time_of("5M ago", NOW_MS)
+        parse_time("5M ago", NOW_MS)

@@ -106,12 +106,12 @@ def outcome(target: Target, data: Any, valid: Valid, both: bool) -> bool:
 
 @contextmanager
 def explaining(wanted: bool) -> Iterator[None]:
-    usual = reference.EXPLAIN_BYTES
-    reference.EXPLAIN_BYTES = usual if wanted else -1
+    usual = reference.MAX_EXPLAIN_BYTES
+    reference.MAX_EXPLAIN_BYTES = usual if wanted else -1
     try:
         yield
     finally:
-        reference.EXPLAIN_BYTES = usual
+        reference.MAX_EXPLAIN_BYTES = usual
 
 
 @contextmanager

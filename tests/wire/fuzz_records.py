@@ -16,7 +16,7 @@ from wire.records.compression import compress
 from wire.records.convert import batch_to_messages, messages_to_batch
 from wire.records.legacy import build_wrapper, open_wrapper, read_messages, write_message
 from wire.records.parsing import summarize_records
-from wire.records.record import Record, build_batch, read_records, unpack_records
+from wire.records.record import Record, build_batch, decompress_records, read_records
 
 UNPACKED_BYTES = 256 * 1024
 NOW_MS = 1_700_000_000_000
@@ -85,7 +85,7 @@ def read_batches(data: Any) -> None:
         try_all(
             lambda at, head: verify_crc(data, head, at),
             lambda at, head: read_records(data, head, at, UNPACKED_BYTES),
-            lambda at, head: summarize_records(unpack_records(data, head, at, UNPACKED_BYTES), head),
+            lambda at, head: summarize_records(decompress_records(data, head, at, UNPACKED_BYTES), head),
             lambda at, head: batch_to_messages(data, head, at, 0, limit=UNPACKED_BYTES),
             lambda at, head: batch_to_messages(data, head, at, 1, limit=UNPACKED_BYTES),
             arguments=(pos, header),

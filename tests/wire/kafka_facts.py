@@ -13,7 +13,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from wire.schema import versions_of
+from wire.schema import parse_versions
 
 CURRENT, OLD = "4.4.0", "3.9.2"
 
@@ -40,7 +40,7 @@ def kafka(line: str) -> dict[str, Any]:
 
 
 def versions(message: dict[str, Any]) -> range:
-    first, last = versions_of(message["validVersions"])
+    first, last = parse_versions(message["validVersions"])
     return range(first, last + 1)
 
 

@@ -21,7 +21,7 @@ from wire.messages.produce import (
     TopicProduceData,
     TopicProduceResponse,
 )
-from wire.runtime import JOINED_AT_ONCE
+from wire.runtime import MAX_JOINED_PIECES
 from wire.schema import Field, Int32, Message
 
 every_message = pytest.mark.parametrize("message", MESSAGES, ids=lambda message: message.name)
@@ -170,7 +170,7 @@ def test_records_are_a_view_of_the_input_and_are_never_copied_on_the_way_out() -
 
 @pytest.mark.parametrize("records", [None, b"records"])
 def test_very_many_pieces_are_joined_some_at_a_time_and_stay_in_order(records: bytes | None) -> None:
-    count = 2 * JOINED_AT_ONCE
+    count = 2 * MAX_JOINED_PIECES
     data = [PartitionProduceData(index=index) for index in range(count)]
     data[count // 2].records = records
     made = ProduceRequest(topic_data=[TopicProduceData(name="t", partition_data=data)])
@@ -282,8 +282,8 @@ def test_the_debug_switch_runs_both_paths(monkeypatch: pytest.MonkeyPatch) -> No
         with pytest.raises(WireError):
             wrong()
     liar = check.checked_parser(message, 0, lambda buf, pos, end: (message(n=8), 4))
-    with pytest.raises(check.Disagreement):
+    with pytest.raises(check.CodecMismatchError):
         liar(b"\0\0\0\x07")
     other = check.checked_builder(message, 0, lambda obj: [b"\0\0\0\x08"])
-    with pytest.raises(check.Disagreement):
+    with pytest.raises(check.CodecMismatchError):
         other(message(n=7))

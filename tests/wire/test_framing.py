@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from wire.errors import FrameError
-from wire.framing import FrameReader, foreign_protocol, frame
+from wire.framing import FrameReader, describe_foreign_protocol, frame
 
 
 @given(st.lists(st.binary(max_size=40), max_size=8), st.lists(st.integers(1, 60), max_size=30))
@@ -75,8 +75,8 @@ def test_an_announced_length_allocates_nothing() -> None:
     ],
 )
 def test_other_protocols_are_recognised_by_their_first_bytes(start: bytes, name: str) -> None:
-    assert name in foreign_protocol(start)
-    assert bool(foreign_protocol(start)) == bool(name)
+    assert name in describe_foreign_protocol(start)
+    assert bool(describe_foreign_protocol(start)) == bool(name)
     if name:
         reader = FrameReader(limit=104857600)
         reader.feed(start)

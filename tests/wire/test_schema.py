@@ -9,22 +9,22 @@ import pytest
 
 from tests.wire.declared import MESSAGES, by_name
 from wire.messages.fetch import FetchRequest, FetchTopic, PartitionData, ReplicaState
-from wire.schema import Array, Field, Group, Int32, Message, String, Versions, versions_of
+from wire.schema import Array, Field, Group, Int32, Message, String, Versions, parse_versions
 
 
 @pytest.mark.parametrize(
     ("text", "first", "last"), [("0+", 0, 0x7FFF), ("3-7", 3, 7), ("5", 5, 5), ("12+", 12, 0x7FFF)]
 )
 def test_versions_read_kafkas_text_and_print_it(text: str, first: int, last: int) -> None:
-    assert versions_of(text) == Versions(first, last)
-    assert str(versions_of(text)) == text
-    assert first in versions_of(text)
-    assert first - 1 not in versions_of(text)
+    assert parse_versions(text) == Versions(first, last)
+    assert str(parse_versions(text)) == text
+    assert first in parse_versions(text)
+    assert first - 1 not in parse_versions(text)
 
 
 def test_no_version() -> None:
-    assert 0 not in versions_of("none")
-    assert str(versions_of("none")) == "none"
+    assert 0 not in parse_versions("none")
+    assert str(parse_versions("none")) == "none"
 
 
 def test_every_field_has_kafkas_default() -> None:

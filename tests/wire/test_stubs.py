@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from wire.messages.fetch import FetchRequest, FetchTopic, ReplicaState
-from wire.stubs import declaring, stub_of
+from wire.stubs import declaration_modules, render_stub
 
 ROOT = Path(__file__).parents[2]
 
@@ -17,8 +17,8 @@ ROOT = Path(__file__).parents[2]
 @pytest.mark.parametrize("modules", [[], ["zk.schemas"]], ids=["Kafka", "ZooKeeper"])
 def test_each_stub_is_what_its_declarations_say(modules: list[str]) -> None:
     others = []
-    for name in modules or declaring():
-        path, text = stub_of(name)
+    for name in modules or declaration_modules():
+        path, text = render_stub(name)
         if not path.exists() or path.read_text() != text:
             others.append(name)
     assert not others, f"declarations were changed: run {' '.join(['python -m wire.stubs', *modules])}"

@@ -15,7 +15,7 @@ import trio.lowlevel
 from pykbroker.broker import Broker
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.paths import DataPaths
-from pykbroker.core.cluster.image import NOTHING, PartitionImage
+from pykbroker.core.cluster.image import EMPTY_MAP, PartitionImage
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.server.cluster.broker_stores import open_database
 from pykbroker.server.partitions.partition import Partition
@@ -93,7 +93,7 @@ class Cluster:
         self.out_of_order: Exception | None = None  # offsets of a partition were, and that has ended all
         self.watch = Watch(self.alive, self._end_with)
         assert isinstance(world.clock.for_trio, JumpingClock)
-        world.clock.for_trio.at_rest = self.watch.look
+        world.clock.for_trio.on_idle = self.watch.look
 
     def partitions(self) -> Iterator[Partition]:
         """Of all brokers that run."""
@@ -264,7 +264,7 @@ class Cluster:
         return await self.ask(self.controller, api, version, **fields)
 
     async def create(
-        self, topic: str, partitions: int = 1, replicas: int = 3, settings: Mapping[str, str] = NOTHING
+        self, topic: str, partitions: int = 1, replicas: int = 3, settings: Mapping[str, str] = EMPTY_MAP
     ) -> None:
         configs = [CreatableTopicConfig(name=name, value=value) for name, value in settings.items()]
         wanted = CreatableTopic(

@@ -43,7 +43,7 @@ def check_offsets(partition: Partition) -> None:
 
 def stable_offset(partition: Partition) -> int:
     """The last stable offset. Asking for it makes the partition forget transactions whose end is committed: not so here."""
-    ended = partition.log.producers.ended
+    ended = partition.log.producers.unreplicated
     if not ended:
         return partition.last_stable_offset
     before = dict(ended)

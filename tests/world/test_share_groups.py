@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from pykbroker.core.share_state.commands import StateCommand, WriteState
-from pykbroker.server.coordinators.share_states import ShareStates
+from pykbroker.server.coordinators.share_states import ShareStatePersister
 from pykbroker.testing.client import Client
 from pykbroker.testing.contents import records
 from tests.world.cluster import Cluster
@@ -237,16 +237,16 @@ async def test_records_in_the_place_of_lost_ones_are_delivered(
 async def test_they_are_delivered_though_the_first_leader_could_not_say_what_was_lost(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def refused(_: ShareStates, commands: Sequence[StateCommand]) -> list[Any]:
+    async def refused(_: ShareStatePersister, commands: Sequence[StateCommand]) -> list[Any]:
         if any(isinstance(each, WriteState) for each in commands):
             return [ErrorCode.COORDINATOR_NOT_AVAILABLE for _ in commands]
         return await ask(_, commands)
 
     member = await elected_uncleanly(cluster, (0, 2))
     assert await cluster.produce("t", b"new", b"newer") == 1
-    ask = ShareStates.ask
+    ask = ShareStatePersister.submit_all
     with monkeypatch.context() as patched, trio.fail_after(60):
-        patched.setattr(ShareStates, "ask", refused)
+        patched.setattr(ShareStatePersister, "submit_all", refused)
         found: list[tuple[int, int]] = []
         while not found:
             await trio.sleep(0.1)

@@ -14,7 +14,7 @@ import trio
 
 from pykbroker.broker import Broker
 from pykbroker.config.broker import BrokerConfig
-from pykbroker.config.kraft_quorum import place_of
+from pykbroker.config.kraft_quorum import plan_quorum_role
 from pykbroker.server.cluster.voter import QuorumVoter, VoterStore
 from pykbroker.testing.world import MemoryWorld
 from tests.world.cluster import KEEPS_ALL, Cluster
@@ -49,14 +49,14 @@ class VotingCluster(Cluster):
         }
         given |= self.overrides | self.node_overrides.get(broker_id, {})
         given = {key: value.replace("{id}", str(broker_id)) for key, value in given.items()}
-        plan = place_of(BrokerConfig(given))
+        plan = plan_quorum_role(BrokerConfig(given))
         assert plan is not None
         return Broker(
             BrokerConfig(given | plan.settings), self.paths, self.world.host(name).world, quorum=plan
         )
 
     def voter(self, broker_id: int) -> QuorumVoter:
-        store = self.alive[broker_id].znodes
+        store = self.alive[broker_id].metadata_store
         assert isinstance(store, VoterStore)
         return store.voter
 
@@ -65,14 +65,14 @@ class VotingCluster(Cluster):
         peers = {
             each: self.voter(each).peer
             for each in self.alive
-            if isinstance(self.alive[each].znodes, VoterStore)
+            if isinstance(self.alive[each].metadata_store, VoterStore)
         }
         return next((each for each, peer in peers.items() if peer is not None and peer.is_leader), None)
 
     @property
     def znodes(self) -> Database:
         """As the member knows them that has the latest ones; while none runs, as the last one knew them."""
-        found = [each.znodes for each in self.alive.values()]
+        found = [each.metadata_store for each in self.alive.values()]
         replicas = [each.voter.replica for each in found if isinstance(each, VoterStore)]
         if replicas:
             latest = max(replicas, key=lambda each: (each.current_epoch, each.last_zxid))

@@ -16,7 +16,7 @@ import trio
 from pykbroker.cli.copy_metadata import copy
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.machine.files import DiskFiles
-from pykbroker.machine.world import machine
+from pykbroker.machine.world import real_world
 from pykbroker_conformance.harness.fetched import Unavailable
 from pykbroker_conformance.reference.kafka import ApacheKafkaWithZooKeeper, ZooKeeperServer
 from tests.broker.client import Client, batch
@@ -106,7 +106,7 @@ async def test_a_directory_goes_from_one_to_the_other_and_back(tmp_path: Path) -
 async def test_a_cluster_moves_to_apache_s_server_and_on_to_another_one(tmp_path: Path) -> None:
     """By `pykbroker copy-metadata`: into one that runs, and into the directory of one that does not."""
     first, second = (ZooKeeperServer(tmp_path / name, "3.9.3") for name in ("first", "second"))
-    world, defaults = machine(), BrokerConfig({})
+    world, defaults = real_world(), BrokerConfig({})
     broker = Serve(tmp_path / "broker").start()
     try:
         try:

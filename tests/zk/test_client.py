@@ -11,9 +11,9 @@ import trio.testing
 from tests.zk.network import open_house
 from tests.zk.store_conformance import CHECKS, Heard, StoreCheck
 from zk.client import parse_connect
+from zk.client_session import Address, Credential
 from zk.data import Acl, EventType, KeeperState, Perms, WatchEvent
 from zk.errors import ConnectionLoss, NoAuth, SessionExpired
-from zk.link import Address, Credential
 from zk.operations import CloseSession
 
 
@@ -86,12 +86,12 @@ async def test_a_session_is_renewed_also_when_it_is_given_up_meanwhile(autojump_
         store = house.client(timeout_ms=6000)
         await store.create("/e", ephemeral=True)
         house.network.is_open = False
-        store.give_up()
+        store.abandon_session()
 
         @nursery.start_soon
         async def once_more() -> None:
             await trio.sleep(1)
-            store.give_up()
+            store.abandon_session()
             house.network.is_open = True
 
         await store.renew()

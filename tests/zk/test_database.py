@@ -70,8 +70,8 @@ async def test_silent_network_sessions_expire_and_those_of_the_process_do_not(au
     async with trio.open_nursery() as nursery:
         nursery.start_soon(database.run)
         await trio.sleep(1)
-        short = database.begin_network_session(1, 5_000)
-        long = database.begin_network_session(1, 20_000)
+        short = database.create_network_session(1, 5_000)
+        long = database.create_network_session(1, 20_000)
         database.submit(Create("/short", ephemeral=True), short)
         database.submit(Create("/long", ephemeral=True), long)
         await trio.sleep(4.9)
@@ -87,7 +87,7 @@ async def test_silent_network_sessions_expire_and_those_of_the_process_do_not(au
 async def test_network_sessions_live_on_over_a_restart_with_their_whole_time(autojump_clock: Any) -> None:
     disk = MemoryDisk()
     former = open_on(disk)
-    session_id = former.begin_network_session(1, 5_000)
+    session_id = former.create_network_session(1, 5_000)
     former.submit(Create("/e", ephemeral=True), session_id)
     await former.close()
     await trio.sleep(60)

@@ -132,7 +132,7 @@ async def test_clients_that_do_not_read_share_a_bounded_room(monkeypatch: pytest
             assert house.server.unsent_bytes < 30_000
         assert len(house.server.connections) < 11
         for connection in tuple(house.server.connections):
-            connection.hang_up()
+            connection.close()
         assert house.server.unsent_bytes == 0
 
 

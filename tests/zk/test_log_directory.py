@@ -31,7 +31,7 @@ def fill(database: Database, snapshots: int = 1) -> None:
     for number in range(snapshots):
         database.submit(Create(f"/{number}", b""), 1)
         database.storage.begin_snapshot()
-        database.storage.write_snapshot(database.picture())
+        database.storage.write_snapshot(database.capture_snapshot())
     database.submit(Create("/last", b""), 1)
 
 

@@ -15,7 +15,7 @@ RESERVE = 64 * 1024
 
 def reserving(disk: MemoryDisk) -> Machine:
     machine = Machine(disk)
-    machine.storage.keep_reserve(RESERVE)
+    machine.storage.allocate_reserve(RESERVE)
     return machine
 
 

@@ -9,9 +9,9 @@ import pytest
 
 from pykbroker.testing.disk import MemoryDisk
 from zk import txnlog
-from zk.decisions import decide
 from zk.errors import CorruptStore, DirectoryInUse, ForeignDirectory, NodeExists, ZkError
 from zk.operations import Create, Delete, Multi, Operation, SetData
+from zk.preparation import prepare_txn
 from zk.snapshot import Snapshot
 from zk.storage import Recovery, Storage
 from zk.transactions import Txn
@@ -43,7 +43,7 @@ class Machine:
 
     def do(self, *operations: Operation) -> None:
         for operation in operations:
-            txn = decide(self.tree, operation, 7, 1000)
+            txn = prepare_txn(self.tree, operation, 7, 1000)
             self.storage.append(txn)
             self.tree.apply(txn)
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from zk.data import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, Acl, check_path
-from zk.decisions import decide
 from zk.errors import (
     BadArguments,
     BadVersion,
@@ -29,6 +28,7 @@ from zk.operations import (
     SetAcl,
     SetData,
 )
+from zk.preparation import prepare_txn
 from zk.transactions import CreateSessionTxn, ErrorTxn, MultiTxn, SetDataTxn, Txn
 from zk.tree import Result, Tree
 
@@ -36,7 +36,7 @@ SESSION = 0x7E_0000_0000_0000_01
 
 
 def do(tree: Tree, operation: Operation, now_ms: int = 1000) -> tuple[Result, ...]:
-    return tree.apply(decide(tree, operation, SESSION, now_ms)).results
+    return tree.apply(prepare_txn(tree, operation, SESSION, now_ms)).results
 
 
 @pytest.fixture
@@ -124,7 +124,7 @@ def test_the_order_of_checks_decides_the_error(
     tree: Tree, operation: Operation, error: type[ZkError]
 ) -> None:
     with pytest.raises(error):
-        decide(tree, operation, SESSION, 1)
+        prepare_txn(tree, operation, SESSION, 1)
 
 
 def test_a_new_tree_is_zookeepers() -> None:
@@ -145,7 +145,7 @@ def test_the_root_takes_data(tree: Tree) -> None:
 
 
 def test_a_session_that_ends_takes_its_ephemerals_and_only_those(tree: Tree) -> None:
-    tree.apply(decide(tree, Create("/other", ephemeral=True), 2, 1))
+    tree.apply(prepare_txn(tree, Create("/other", ephemeral=True), 2, 1))
     do(tree, Create("/e2", ephemeral=True))
     do(tree, Delete("/e2"))
     do(tree, CloseSession())
@@ -156,7 +156,7 @@ def test_a_session_that_ends_takes_its_ephemerals_and_only_those(tree: Tree) -> 
 def test_an_ephemeral_can_be_made_again_after_its_session_and_has_a_new_czxid(tree: Tree) -> None:
     before = tree.node("/e").czxid
     do(tree, CloseSession())
-    tree.apply(decide(tree, Create("/e", ephemeral=True), 2, 1))
+    tree.apply(prepare_txn(tree, Create("/e", ephemeral=True), 2, 1))
     assert tree.node("/e").czxid == tree.zxid > before
 
 
@@ -182,7 +182,7 @@ def test_steps_of_a_multi_see_the_steps_before(tree: Tree) -> None:
 
 def test_a_multi_under_its_own_ephemeral_fails(tree: Tree) -> None:
     with pytest.raises(MultiError) as raised:
-        decide(tree, Multi((Create("/f", ephemeral=True), Create("/f/g"), Delete("/f"))), SESSION, 1)
+        prepare_txn(tree, Multi((Create("/f", ephemeral=True), Create("/f/g"), Delete("/f"))), SESSION, 1)
     assert (raised.value.index, raised.value.results) == (1, (0, -108, -2))
     assert raised.value.code == NoChildrenForEphemerals.code
 
@@ -196,7 +196,7 @@ def test_a_failed_multi_in_a_zookeepers_log_does_nothing(tree: Tree) -> None:
 
 def test_sessions_are_in_the_log_too() -> None:
     tree = Tree()
-    txn = decide(tree, CreateSession(18_000), SESSION, 5)
+    txn = prepare_txn(tree, CreateSession(18_000), SESSION, 5)
     assert txn == Txn(SESSION, 0, 1, 5, CreateSessionTxn(18_000))
     tree.apply(txn)
     assert tree.zxid == 1

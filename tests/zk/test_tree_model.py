@@ -7,9 +7,9 @@ from hypothesis import given, settings
 
 from tests.zk.model import Model
 from zk import snapshot
-from zk.decisions import decide
 from zk.errors import MultiError, ZkError
 from zk.operations import Check, CloseSession, Create, Delete, Multi, Operation, SetData
+from zk.preparation import prepare_txn
 from zk.transactions import Txn, decode, encode
 from zk.tree import SYSTEM_PATHS, Tree
 
@@ -44,7 +44,7 @@ def play(history: list[tuple[Operation, int]], tree: Tree, model: Model) -> list
     log = []
     for now_ms, (operation, session_id) in enumerate(history, start=1000):
         try:
-            txn = decide(tree, operation, session_id, now_ms)
+            txn = prepare_txn(tree, operation, session_id, now_ms)
             error = None
         except ZkError as raised:
             error = type(raised.error if isinstance(raised, MultiError) else raised)

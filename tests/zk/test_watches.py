@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from zk.data import EventType, WatchEvent
-from zk.decisions import decide
 from zk.operations import CloseSession, Create, Delete, Multi, Operation, SetAcl, SetData
+from zk.preparation import prepare_txn
 from zk.tree import Tree
 from zk.watches import Mode, Watches
 
@@ -19,7 +19,7 @@ SESSION = 7
 
 
 def do(tree: Tree, operation: Operation) -> tuple[WatchEvent, ...]:
-    return tree.apply(decide(tree, operation, SESSION, 1)).events
+    return tree.apply(prepare_txn(tree, operation, SESSION, 1)).events
 
 
 @pytest.fixture

@@ -43,7 +43,7 @@ from wire.records.legacy import (
     write_message,
 )
 from wire.records.parsing import decode_records
-from wire.records.record import Record, unpack_records, write_record
+from wire.records.record import Record, decompress_records, write_record
 
 MAX_DELTA = (1 << 63) - 1  # the largest timestamp delta of a record
 FAST_GZIP = 1  # three times as fast as the default level; the wrapper is compressed again for each fetch
@@ -177,7 +177,7 @@ def batch_to_messages(
     codec = header.codec
     if codec == Codec.ZSTD:
         raise UnsupportedCodec(f"message format v{magic} does not support zstd")
-    data = unpack_records(batch, header, pos, limit)
+    data = decompress_records(batch, header, pos, limit)
     if len(data) + header.count * OVERHEADS[magic] > limit:
         raise TooLarge(limit)
     attributes = TIMESTAMP_TYPE_BIT if magic and header.is_log_append_time else 0

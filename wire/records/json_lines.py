@@ -15,15 +15,17 @@ from typing import Any
 
 from wire.records.record import Header, Record
 
-CREATED, APPENDED = "CreateTime", "LogAppendTime"
+CREATE_TIME, LOG_APPEND_TIME = "CreateTime", "LogAppendTime"
 FIELDS = frozenset(["topic", "partition", "offset", "timestamp", "timestamp_type", "key", "value", "headers"])
 IGNORED_FIELDS = frozenset(["decoded_key", "decoded_value", "key_not_decoded", "value_not_decoded"])
 """Fields that a line may have for its readers, and that are ignored when the record is restored."""
-MOST = (1 << 63) - 1
-MOST_PARTITION = (1 << 31) - 1
+MAX_INT64 = (1 << 63) - 1
+MAX_PARTITION = (1 << 31) - 1
 
 
-def line_of(topic: str, partition: int, record: Record, is_append_time: bool, beside: str = "") -> str:
+def to_json_line(
+    topic: str, partition: int, record: Record, is_append_time: bool, extra_fields: str = ""
+) -> str:
     """Return the record's JSON line. This runs for each record of an export, and `json.dumps` would take four times as long.
 
     Args:
@@ -31,7 +33,7 @@ def line_of(topic: str, partition: int, record: Record, is_append_time: bool, be
         beside: Further fields as JSON text, each preceded by a comma.
     """
     offset, timestamp, key, value, headers = record
-    kind = APPENDED if is_append_time else CREATED
+    kind = LOG_APPEND_TIME if is_append_time else CREATE_TIME
     encoded_headers = [
         f'{{"name": {json_of(name.encode("utf-8", "surrogateescape"))}, "value": {json_of(content)}}}'
         for name, content in headers
@@ -39,7 +41,7 @@ def line_of(topic: str, partition: int, record: Record, is_append_time: bool, be
     return (
         f'{{"topic": {quoted(topic)}, "partition": {partition}, "offset": {offset}, "timestamp": {timestamp}, '
         f'"timestamp_type": "{kind}", "key": {json_of(key)}, "value": {json_of(value)}, '
-        f'"headers": [{", ".join(encoded_headers)}]{beside}}}\n'
+        f'"headers": [{", ".join(encoded_headers)}]{extra_fields}}}\n'
     )
 
 
@@ -52,7 +54,7 @@ def json_of(data: bytes | None) -> str:
         return f'{{"base64": "{b2a_base64(data, newline=False).decode()}"}}'
 
 
-def plain_of(data: bytes | None) -> str | dict[str, str] | None:
+def to_json_value(data: bytes | None) -> str | dict[str, str] | None:
     """Return the value that `json.dumps` encodes like `json_of(data)`."""
     if data is None:
         return None
@@ -62,7 +64,7 @@ def plain_of(data: bytes | None) -> str | dict[str, str] | None:
         return {"base64": b2a_base64(data, newline=False).decode()}
 
 
-def record_of(document: Any, now_ms: int) -> tuple[int | None, Record, bool]:
+def record_from_json(document: Any, now_ms: int) -> tuple[int | None, Record, bool]:
     """Restore a record from a parsed JSON line. A missing timestamp becomes `now_ms`, and a missing offset -1.
 
     Returns:
@@ -78,22 +80,22 @@ def record_of(document: Any, now_ms: int) -> tuple[int | None, Record, bool]:
         raise ValueError(f"unknown field {unknown!r}; the fields of a record are {', '.join(sorted(FIELDS))}")
     partition = document.get("partition")
     if partition is not None:
-        partition = whole_number(partition, "partition", 0, MOST_PARTITION)
-    timestamp = whole_number(document.get("timestamp", now_ms), "timestamp", -1, MOST)
+        partition = require_integer(partition, "partition", 0, MAX_PARTITION)
+    timestamp = require_integer(document.get("timestamp", now_ms), "timestamp", -1, MAX_INT64)
     headers = document.get("headers") or []
     if not isinstance(headers, list):
         raise ValueError("headers must be a list")
     record = Record(
-        whole_number(document.get("offset", -1), "offset", -1, MOST),
+        require_integer(document.get("offset", -1), "offset", -1, MAX_INT64),
         timestamp,
         bytes_of(document.get("key"), "key"),
         bytes_of(document["value"], "value"),
         tuple(map(header_of, headers)),
     )
-    return partition, record, document.get("timestamp_type") == APPENDED
+    return partition, record, document.get("timestamp_type") == LOG_APPEND_TIME
 
 
-def whole_number(value: Any, name: str, lowest: int, highest: int) -> int:
+def require_integer(value: Any, name: str, lowest: int, highest: int) -> int:
     if type(value) is not int or not lowest <= value <= highest:
         raise ValueError(f"{name} must be an integer from {lowest} to {highest}")
     return value

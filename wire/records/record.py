@@ -50,7 +50,7 @@ def write_varint(out: bytearray, value: int) -> None:
     out.append(raw)
 
 
-def unpack_records(batch: Buffer, header: BatchHeader, pos: int = 0, limit: int = DEFAULT_LIMIT) -> bytes:
+def decompress_records(batch: Buffer, header: BatchHeader, pos: int = 0, limit: int = DEFAULT_LIMIT) -> bytes:
     """Return the decompressed records of the batch at `batch[pos:]` as bytes, at most `limit` of them.
 
     Raises:
@@ -74,7 +74,7 @@ def read_records(
     if header is None:
         header = batches.read_header(batch, pos)
     records: list[Record] = []
-    decode_records(unpack_records(batch, header, pos, limit), header, records.append)
+    decode_records(decompress_records(batch, header, pos, limit), header, records.append)
     return records
 
 

@@ -42,7 +42,7 @@ def visible_batches(data: bytes, aborted: Iterable[tuple[int, int]] = ()) -> Ite
     position, end = 0, len(data)
     while (size := peek_size(data, position, end)) is not None and position + size <= end:
         if data[position + MAGIC_OFFSET] < MAGIC_V2:
-            yield from older_batches(data[position : position + size])
+            yield from legacy_batches(data[position : position + size])
             position += size
             continue
         require_v2(data, position, size)
@@ -59,7 +59,7 @@ def visible_batches(data: bytes, aborted: Iterable[tuple[int, int]] = ()) -> Ite
         position += size
 
 
-def older_batches(data: bytes) -> Iterator[VisibleBatch]:
+def legacy_batches(data: bytes) -> Iterator[VisibleBatch]:
     """Yield each message of format v0 or v1 as a batch. A wrapper's batch has its inner messages."""
     from wire.records.legacy import open_wrapper, read_messages
 

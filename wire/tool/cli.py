@@ -16,13 +16,13 @@ from typing import Any
 from wire.catalog import all_messages
 from wire.describe import schema
 from wire.errors import WireError
-from wire.saved_text import text_of
 from wire.schema import Message
+from wire.text_encoding import decode_text
 from wire.tool import layout, table
-from wire.tool.decoding import FRAMED, Decoded, decode_body, decode_request, decode_response, faults
-from wire.tool.hexinput import read_hex, read_input
-from wire.tool.jsonform import to_bytes, to_json
-from wire.tool.streams import Replies, exchanges
+from wire.tool.decoding import FRAMED, Decoded, collect_errors, decode_body, decode_request, decode_response
+from wire.tool.hex_input import read_hex, read_input
+from wire.tool.json_format import to_bytes, to_json
+from wire.tool.streams import ResponseIndex, exchanges
 
 EXAMPLES = """\
 examples:
@@ -135,7 +135,7 @@ def print_apis(options: argparse.Namespace) -> int:
 
 
 def print_messages(options: argparse.Namespace) -> int:
-    found = layout.find(options.name)
+    found = layout.find_messages(options.name)
     for index, message in enumerate(found):
         if index:
             print()
@@ -147,7 +147,7 @@ def print_messages(options: argparse.Namespace) -> int:
 
 
 def print_schema(options: argparse.Namespace) -> int:
-    found = [message for name in options.name for message in layout.find(name)] or all_messages()
+    found = [message for name in options.name for message in layout.find_messages(name)] or all_messages()
     if options.json:
         print_json(schema(found))
         return 0
@@ -177,14 +177,14 @@ def _decode_input(data: bytes, options: argparse.Namespace) -> Decoded:
 
 
 def _find_message(name: str) -> Message:
-    found = layout.find(name)
+    found = layout.find_messages(name)
     if len(found) > 1:
         raise WireError(f"{name} is ambiguous; use {found[0].name} or {found[1].name}")
     return found[0]
 
 
 def _find_response(name: str) -> Message:
-    found = layout.find(name)[-1]
+    found = layout.find_messages(name)[-1]
     if found.kind != "response":
         raise WireError(f"{found.name} is not a response")
     return found
@@ -201,14 +201,16 @@ def _body_version(options: argparse.Namespace) -> int | None:
 
 def decode_stream(options: argparse.Namespace) -> int:
     code, number = 0, 0
-    replies = Replies(read_input(read_file(options.replies))) if options.replies else None
+    replies = ResponseIndex(read_input(read_file(options.replies))) if options.replies else None
     for number, exchange in enumerate(exchanges(read_input(read_file(options.stream)), replies), 1):
         code |= show(exchange.request, options, f"#{number} at byte {exchange.request_at}: ")
-        if exchange.reply:
-            code |= show(exchange.reply, options, f"response to #{number} at byte {exchange.reply_at}: ")
+        if exchange.response:
+            code |= show(
+                exchange.response, options, f"response to #{number} at byte {exchange.response_at}: "
+            )
         elif replies and not options.json:
             print(f"no response to #{number}\n")
-    for frame in replies.left() if replies else ():
+    for frame in replies.unmatched() if replies else ():
         code = 1
         text = (
             f"response at byte {frame.at}: correlation ID {frame.correlation_id} matches no pending request"
@@ -220,11 +222,11 @@ def decode_stream(options: argparse.Namespace) -> int:
 def show(decoded: Decoded, options: argparse.Namespace, prefix: str = "") -> int:
     """Print one message. Return 1 if it has errors, and 0 otherwise."""
     problems = [(decoded.error, decoded.data)] if decoded.error else []
-    problems += faults(decoded)  # type: ignore[arg-type]
+    problems += collect_errors(decoded)  # type: ignore[arg-type]
     if options.json:
         print(json.dumps(to_json(decoded), indent=None if prefix else 1, ensure_ascii=False))
     else:
-        lines = table.lines_of(decoded, options.paths)
+        lines = table.message_table(decoded, options.paths)
         print(prefix + next(lines))
         print_lines(lines)
     sys.stdout.flush()  # Keep the errors after the table on a terminal.
@@ -251,7 +253,7 @@ def _documents(data: bytes) -> Iterator[Any]:
     """Yield consecutive JSON values, flattening top-level arrays."""
     decoder = json.JSONDecoder()
     try:
-        text = text_of(data)
+        text = decode_text(data)
         pos = len(text) - len(text.lstrip())
         while pos < len(text):
             value, pos = decoder.raw_decode(text, pos)

@@ -10,12 +10,12 @@ from dataclasses import dataclass, field
 
 from wire.catalog import apis
 from wire.errors import ErrorCode, WireError
-from wire.framing import foreign_protocol
+from wire.framing import describe_foreign_protocol
 from wire.headers import API_VERSIONS, request_header_version, response_header_version
 from wire.messages.headers import RequestHeader, ResponseHeader
 from wire.schema import Message
-from wire.tool.trace import Piece, TraceError, trace
-from wire.tool.unfold import Unfolder
+from wire.tool.record_batches import RecordsExpander
+from wire.tool.trace import TraceError, TraceNode, trace
 
 LENGTH_BYTES = 4
 FRAMED = {"auto": None, "yes": True, "no": False}
@@ -31,18 +31,18 @@ class Decoded:
     """
 
     data: bytes
-    parts: list[Piece] = field(default_factory=list)
+    parts: list[TraceNode] = field(default_factory=list)
     message: Message | None = None
     version: int = -1
     error: TraceError | None = None
 
-    def part(self, name: str) -> Piece | None:
+    def part(self, name: str) -> TraceNode | None:
         return next((part for part in self.parts if part.name == name), None)
 
     def value(self, name: str) -> object:
         """Return the value of a header field."""
         header = self.part("header")
-        return next((node.value for node in header.inner if node.name == name), None) if header else None
+        return next((node.value for node in header.children if node.name == name), None) if header else None
 
     @property
     def title(self) -> str:
@@ -56,7 +56,7 @@ class _Reader:
         self.result = Decoded(data)
         self.pos = 0
         self.end = len(data)  # The end of the frame.
-        self.expand = Unfolder()
+        self.expand = RecordsExpander()
 
     def fail(self, text: str, start: int, end: int, path: str = "") -> None:
         raise TraceError(text, path, start, end)
@@ -67,10 +67,10 @@ class _Reader:
         if len(data) < LENGTH_BYTES:
             self.fail(f"{len(data)} bytes cannot hold the length prefix", 0, len(data))
         stated = int.from_bytes(data[:LENGTH_BYTES], "big", signed=True)
-        node = Piece("length", "int32", "value", 0, LENGTH_BYTES, LENGTH_BYTES, stated)
+        node = TraceNode("length", "int32", "value", 0, LENGTH_BYTES, LENGTH_BYTES, stated)
         self.result.parts.append(node)
         self.pos = LENGTH_BYTES
-        if foreign := foreign_protocol(data[:LENGTH_BYTES]):
+        if foreign := describe_foreign_protocol(data[:LENGTH_BYTES]):
             self.fail(foreign, 0, LENGTH_BYTES, "length")
         if stated < 0:
             self.fail("a negative length", 0, LENGTH_BYTES, "length")
@@ -78,13 +78,13 @@ class _Reader:
             node.note = f"{len(data) - LENGTH_BYTES} bytes follow"
             self.end = min(self.end, LENGTH_BYTES + stated)
 
-    def declared_part(self, name: str, message: Message, version: int) -> Piece:
+    def declared_part(self, name: str, message: Message, version: int) -> TraceNode:
         """Read a header or body."""
         if version not in message.versions:
             self.fail(
                 f"{message.name} has no version {version} (valid: {message.versions})", self.pos, self.pos
             )
-        part = Piece(name, f"{message.name} v{version}", "struct", self.pos, self.pos, self.pos, 1)
+        part = TraceNode(name, f"{message.name} v{version}", "struct", self.pos, self.pos, self.pos, 1)
         self.result.parts.append(part)
         self.pos = trace(message, version, self.result.data[: self.end], self.pos, part, self.expand)
         return part
@@ -98,7 +98,7 @@ class _Reader:
         data = self.result.data
         if self.pos < len(data):
             end = len(data)
-            trailing = Piece("rest", "bytes", "value", self.pos, end, end, data[self.pos :])
+            trailing = TraceNode("rest", "bytes", "value", self.pos, end, end, data[self.pos :])
             trailing.note = f"{end - self.pos} bytes after the message"
             self.result.parts.append(trailing)
 
@@ -139,7 +139,7 @@ class _Reader:
             self.fail(f"{len(data) - start} bytes cannot hold a version", start, len(data), "version")
         version = int.from_bytes(data[start : start + 2], "big", signed=True)
         self.pos += 2
-        self.result.parts.append(Piece("version", "int16", "value", start, self.pos, self.pos, version))
+        self.result.parts.append(TraceNode("version", "int16", "value", start, self.pos, self.pos, version))
         if version not in message.versions:
             text = f"{message.name} has no version {version} (valid: {message.versions})"
             self.fail(text, start, self.pos, "version")
@@ -196,15 +196,15 @@ def starts_like_request(data: bytes) -> bool:
     return api is not None and int.from_bytes(data[2:4], "big", signed=True) in api[0].versions
 
 
-def faults(decoded: Decoded) -> list[tuple[WireError, bytes]]:
+def collect_errors(decoded: Decoded) -> list[tuple[WireError, bytes]]:
     """Return the non-fatal errors with their full paths, each with the buffer that its position refers to."""
     errors: list[tuple[WireError, bytes]] = []
 
-    def visit(node: Piece, data: bytes, path: str) -> None:
+    def visit(node: TraceNode, data: bytes, path: str) -> None:
         inner = data if node.data is None else node.data
-        if node.fault:
-            errors.append((WireError(node.fault.message, path, node.fault.position), inner))
-        for child in node.inner:
+        if node.error:
+            errors.append((WireError(node.error.message, path, node.error.position), inner))
+        for child in node.children:
             step = child.name if child.name.startswith("[") or not path else f".{child.name}"
             visit(child, inner, path if child.shape in ("tag", "tags") else path + step)
 

@@ -12,7 +12,7 @@ from wire.headers import request_header_version, response_header_version
 from wire.messages.headers import RequestHeader, ResponseHeader
 from wire.primitives import Array, GroupStruct, NullableStruct, Sized, String, TagSection, Uuid
 from wire.schema import Field, Group, Message, Versions
-from wire.tool.jsonform import nearest
+from wire.tool.json_format import suggest_name
 from wire.tool.table import columns
 from wire.tool.trace import type_name
 
@@ -55,7 +55,7 @@ def api_lines() -> Iterator[str]:
     yield from columns([headings, *cells], right=1)
 
 
-def find(name: str) -> list[Message]:
+def find_messages(name: str) -> list[Message]:
     """Look up a message by name, or a request and response by API name or key. Raises WireError if there is none."""
     folded = {message.name.lower(): message for message in all_messages()}
     if name.lower() in folded:
@@ -66,7 +66,7 @@ def find(name: str) -> list[Message]:
     if not both:
         names = [message.name for message in all_messages()]
         names += [known.removesuffix("Request") for known in names if known.endswith("Request")]
-        raise WireError(f"no such message: {name}{nearest(name, names)}")
+        raise WireError(f"no such message: {name}{suggest_name(name, names)}")
     return both
 
 

@@ -34,8 +34,8 @@ class Exchange(NamedTuple):
 
     request_at: int
     request: Decoded
-    reply_at: int
-    reply: Decoded | None
+    response_at: int
+    response: Decoded | None
 
 
 def frames(data: bytes) -> Iterator[Frame]:
@@ -52,7 +52,7 @@ def frames(data: bytes) -> Iterator[Frame]:
         pos = end
 
 
-class Replies:
+class ResponseIndex:
     """The responses of a connection, by correlation ID."""
 
     def __init__(self, data: bytes) -> None:
@@ -70,7 +70,7 @@ class Replies:
         message = apis()[key][1]
         return frame.at, decode_response(frame.data, message, min(version, message.versions.last), True)
 
-    def left(self) -> list[Frame]:
+    def unmatched(self) -> list[Frame]:
         """Return the unmatched responses in stream order."""
         return sorted(frame for waiting in self.waiting.values() for frame in waiting)
 
@@ -78,7 +78,7 @@ class Replies:
 _HEADER_FIELDS = ("request_api_key", "request_api_version", "correlation_id")
 
 
-def exchanges(requests: bytes, replies: Replies | None) -> Iterator[Exchange]:
+def exchanges(requests: bytes, replies: ResponseIndex | None) -> Iterator[Exchange]:
     for frame in frames(requests):
         request = decode_request(frame.data, True)
         yield Exchange(frame.at, request, *(replies.take(request) if replies else (-1, None)))

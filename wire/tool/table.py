@@ -12,9 +12,9 @@ from typing import Any, NamedTuple
 
 from wire.errors import WireError
 from wire.tool.decoding import Decoded
-from wire.tool.jsonform import uuid_text
-from wire.tool.meaning import meaning
-from wire.tool.trace import Piece, TraceError
+from wire.tool.json_format import uuid_text
+from wire.tool.notes import annotate
+from wire.tool.trace import TraceError, TraceNode
 
 MAX_SHOWN_BYTES = 8
 MAX_VALUE_CHARS = 60
@@ -33,9 +33,9 @@ class TableRow(NamedTuple):
 HEADINGS = TableRow("offset", "bytes", "field", "type", "value")
 
 
-def lines_of(decoded: Decoded, paths: bool = False) -> Iterator[str]:
+def message_table(decoded: Decoded, paths: bool = False) -> Iterator[str]:
     """Yield the title and table of a message. With `paths`, show full field paths instead of indenting."""
-    yield f"{decoded.title}, {count(len(decoded.data), 'byte')}"
+    yield f"{decoded.title}, {count_text(len(decoded.data), 'byte')}"
     yield from columns([HEADINGS, *_parts(decoded, paths)], right=1)
 
 
@@ -54,13 +54,13 @@ def _parts(decoded: Decoded, paths: bool) -> Iterator[TableRow]:
     for part in decoded.parts:
         if part.name in ("header", "body"):
             yield TableRow(str(part.start), "", part.type, "", f"({part.note})" if part.note else "")
-            for inner in part.inner:
+            for inner in part.children:
                 yield from _rows(inner, decoded.data, "", "" if paths else "  ", paths)
         else:
             yield from _rows(part, decoded.data, "", "", paths)
 
 
-def _rows(node: Piece, data: bytes, plus: str, prefix: str, paths: bool) -> Iterator[TableRow]:
+def _rows(node: TraceNode, data: bytes, plus: str, prefix: str, paths: bool) -> Iterator[TableRow]:
     """Yield the rows of a node and its children. `prefix` is the parent's path or the indentation."""
     name = f"tag {node.name}" if node.shape == "tag" else node.name
     if paths:
@@ -74,7 +74,7 @@ def _rows(node: Piece, data: bytes, plus: str, prefix: str, paths: bool) -> Iter
     child_prefix = name if paths else prefix + "  "
     if paths and node.shape in ("tag", "tags"):
         child_prefix = prefix  # Tagged fields belong to their struct.
-    for inner in node.inner:
+    for inner in node.children:
         yield from _rows(inner, data, plus, child_prefix, paths)
 
 
@@ -82,29 +82,29 @@ def hex_text(data: bytes) -> str:
     return data[:MAX_SHOWN_BYTES].hex(" ") + (" .." if len(data) > MAX_SHOWN_BYTES else "")
 
 
-def value_text(node: Piece) -> str:
+def value_text(node: TraceNode) -> str:
     text = _shape_text(node)
-    note = node.note or meaning(node)
-    parts = [text, f"({note})" if note else "", f"<-- {node.fault.message}" if node.fault else ""]
+    note = node.note or annotate(node)
+    parts = [text, f"({note})" if note else "", f"<-- {node.error.message}" if node.error else ""]
     return "  ".join(part for part in parts if part)
 
 
-def _shape_text(node: Piece) -> str:
+def _shape_text(node: TraceNode) -> str:
     value = node.value
     if value is None:
         return "null"
     if node.shape == "struct":
         return ""
     if node.shape == "list":
-        return count(value, "element")
+        return count_text(value, "element")
     if node.shape == "tags":
-        return count(value, "field") if value else "none"
+        return count_text(value, "field") if value else "none"
     if node.shape == "tag":
-        return count(value[1], "byte")
+        return count_text(value[1], "byte")
     if node.shape == "batches":
-        return f"{count(len(value), 'byte')}, {count(len(node.inner), 'batch', 'batches')}"
+        return f"{count_text(len(value), 'byte')}, {count_text(len(node.children), 'batch', 'batches')}"
     if node.shape == "messages":
-        return count(len(node.inner), "message")
+        return count_text(len(node.children), "message")
     return _scalar_text(node.type, value)
 
 
@@ -127,7 +127,7 @@ def _scalar_text(type_: str, value: Any) -> str:
             if text.isprintable()
             else f"0x{value[:MAX_VALUE_CHARS].hex()}"
         )
-        return shorten(shown, f", {count(len(value), 'byte')}")
+        return shorten(shown, f", {count_text(len(value), 'byte')}")
     return str(value)
 
 
@@ -136,7 +136,7 @@ def shorten(text: str, suffix: str = "") -> str:
     return text if len(text) <= MAX_VALUE_CHARS else f"{text[: MAX_VALUE_CHARS - 3]}...{suffix}"
 
 
-def count(number: int, singular: str, plural: str = "") -> str:
+def count_text(number: int, singular: str, plural: str = "") -> str:
     """Format a count with its noun: "1 byte", "2 bytes"."""
     return f"{number} {singular if number == 1 else plural or singular + 's'}"
 

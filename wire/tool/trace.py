@@ -43,11 +43,11 @@ NUMBERS = {
     "d": "float64",
 }
 
-Unfold = Callable[["Piece"], None]
+ExpandRecords = Callable[["TraceNode"], None]
 
 
 @dataclass(slots=True)
-class Piece:
+class TraceNode:
     """A node of the decoded tree, covering `data[start:end]`.
 
     Attributes:
@@ -66,10 +66,10 @@ class Piece:
     head: int
     end: int
     value: Any = None
-    inner: list[Piece] = field(default_factory=list)
+    children: list[TraceNode] = field(default_factory=list)
     data: bytes | None = None
     note: str = ""
-    fault: WireError | None = None
+    error: WireError | None = None
 
 
 class TraceError(WireError):
@@ -81,7 +81,12 @@ class TraceError(WireError):
 
 
 def trace(
-    message: Message, version: int, data: bytes, pos: int, into: Piece, expand: Unfold | None = None
+    message: Message,
+    version: int,
+    data: bytes,
+    pos: int,
+    into: TraceNode,
+    expand: ExpandRecords | None = None,
 ) -> int:
     """Add the fields of the message at `data[pos:]` to `into`, and return the end position.
 
@@ -99,7 +104,7 @@ def trace(
 
 
 class _Tracer:
-    def __init__(self, data: bytes, pos: int, expand: Unfold | None) -> None:
+    def __init__(self, data: bytes, pos: int, expand: ExpandRecords | None) -> None:
         self.stream = io.BytesIO(data)
         self.stream.seek(pos)
         self.path: list[str] = []
@@ -120,23 +125,23 @@ class _Tracer:
         self.start = self.stream.tell()
         return codec._parsereport(self.stream, None, "")
 
-    def struct(self, tree: GroupStruct, into: Piece) -> None:
+    def struct(self, tree: GroupStruct, into: TraceNode) -> None:
         for sub in tree.subcons:
             if isinstance(sub.subcon, TagSection):
                 self.tags(sub.subcon, into)
             else:
-                into.inner.append(self.named(f".{sub.name}", sub.name, sub.subcon, into))
+                into.children.append(self.named(f".{sub.name}", sub.name, sub.subcon, into))
 
-    def named(self, step: str, name: str, codec: Any, parent: Piece) -> Piece:
+    def named(self, step: str, name: str, codec: Any, parent: TraceNode) -> TraceNode:
         """Read a named node. After an error, `path` still includes it."""
         self.path.append(step)
         node = self.read_node(name, codec, parent)
         self.path.pop()
         return node
 
-    def read_node(self, name: str, codec: Any, parent: Piece) -> Piece:
+    def read_node(self, name: str, codec: Any, parent: TraceNode) -> TraceNode:
         start = self.stream.tell()
-        node = Piece(name, type_name(codec), "value", start, start, start)
+        node = TraceNode(name, type_name(codec), "value", start, start, start)
         if isinstance(codec, GroupStruct | NullableStruct):
             self.group(codec, node, parent)
         elif isinstance(codec, Array):
@@ -151,7 +156,7 @@ class _Tracer:
         node.end = self.stream.tell()
         return node
 
-    def group(self, codec: GroupStruct | NullableStruct, node: Piece, parent: Piece) -> None:
+    def group(self, codec: GroupStruct | NullableStruct, node: TraceNode, parent: TraceNode) -> None:
         node.shape, node.value = "struct", 1
         if isinstance(codec, NullableStruct):
             if self.read(codec.marker) < codec.tagged:
@@ -161,11 +166,11 @@ class _Tracer:
         if node.value is not None:
             self.read_children(parent, node, lambda: self.struct(codec, node))
 
-    def array(self, codec: Array, node: Piece, parent: Piece) -> None:
+    def array(self, codec: Array, node: TraceNode, parent: TraceNode) -> None:
         self.start = node.start
         count = node.value = codec._read_length(self.stream, None, "")
         node.head = self.stream.tell()
-        if count is not None and count * codec.smallest > remaining(self.stream):
+        if count is not None and count * codec.min_element_size > remaining(self.stream):
             raise WireError(f"{count} elements cannot fit into {remaining(self.stream)} bytes")
         if isinstance(codec.subcon, FormatField):
             node.value = count if count is None else self.numbers(codec.subcon, count)
@@ -183,23 +188,23 @@ class _Tracer:
             self.path.pop()
         return values
 
-    def elements(self, codec: Any, count: int, node: Piece) -> None:
+    def elements(self, codec: Any, count: int, node: TraceNode) -> None:
         for index in range(count):
             step = f"[{index}]"
-            node.inner.append(self.named(step, step, codec, node))
+            node.children.append(self.named(step, step, codec, node))
 
-    def read_children(self, parent: Piece, node: Piece, action: Callable[[], None]) -> None:
+    def read_children(self, parent: TraceNode, node: TraceNode, action: Callable[[], None]) -> None:
         """Read a node's children. If that fails, keep the partial node in `parent`."""
         try:
             action()
         except FAILURES:
             node.end = self.stream.tell()
-            parent.inner.append(node)
+            parent.children.append(node)
             raise
 
-    def tags(self, section: TagSection, into: Piece) -> None:
+    def tags(self, section: TagSection, into: TraceNode) -> None:
         start = self.stream.tell()
-        node = Piece(TAGS, "uvarint", "tags", start, start, start)
+        node = TraceNode(TAGS, "uvarint", "tags", start, start, start)
         self.path.append(f".({TAGS})")
         node.value = count = self.read(UVarint)
         node.head = self.stream.tell()
@@ -208,9 +213,9 @@ class _Tracer:
         self.path.pop()
         self.read_children(into, node, lambda: self.tagged_fields(section, count, node))
         node.end = self.stream.tell()
-        into.inner.append(node)
+        into.children.append(node)
 
-    def tagged_fields(self, section: TagSection, count: int, node: Piece) -> None:
+    def tagged_fields(self, section: TagSection, count: int, node: TraceNode) -> None:
         last = -1
         for _ in range(count):
             start = self.stream.tell()
@@ -221,15 +226,15 @@ class _Tracer:
             self.path.pop()
             last, known = tag, section.by_tag.get(tag)
             content = self.stream.tell()
-            label = Piece(str(tag), "tag, size", "tag", start, content, content + size, (tag, size))
-            node.inner.append(label)
+            label = TraceNode(str(tag), "tag, size", "tag", start, content, content + size, (tag, size))
+            node.children.append(label)
             if known is None:
-                label.inner.append(Piece(str(tag), "bytes", "value", content, content, content + size))
-                label.inner[0].value = self.stream.read(size)
-                label.inner[0].head = content + size
+                label.children.append(TraceNode(str(tag), "bytes", "value", content, content, content + size))
+                label.children[0].value = self.stream.read(size)
+                label.children[0].head = content + size
                 continue
             step = f".{known.name}"
-            label.inner.append(self.named(step, known.name, known.subcon, label))
+            label.children.append(self.named(step, known.name, known.subcon, label))
             used = self.stream.tell() - content
             if used != size:
                 self.path.append(step)

@@ -18,7 +18,7 @@ from zk.expiry import monotonic_ms
 from zk.jute import INT
 from zk.operations import CloseSession, CreateSession, Multi, Operation
 from zk.proto import Op
-from zk.requests import TABLE, operation_of, read_steps
+from zk.requests import HANDLERS, operation_of, read_steps
 from zk.transactions import ErrorTxn, MultiTxn, OpCode, Txn
 
 
@@ -39,7 +39,7 @@ def process_forwarded(
         database.submit(operation, session_id, cxid, auth_info)
         if op == OpCode.CREATE_SESSION:
             database.sessions.touch(session_id, monotonic_ms())
-            database.expiry.session_came()
+            database.expiry.session_added()
     except StorageError:
         raise
     except MultiError as error:
@@ -51,7 +51,9 @@ def process_forwarded(
 
 
 def _log_failure(database: Database, request: Request, body: MultiTxn | ErrorTxn) -> None:
-    database.accept(Txn(request.session_id, request.cxid, database.tree.zxid + 1, database.now_ms(), body))
+    database.append_and_apply(
+        Txn(request.session_id, request.cxid, database.tree.zxid + 1, database.now_ms(), body)
+    )
 
 
 def _parse_operation(request: Request, max_operations: int) -> Operation:
@@ -62,7 +64,7 @@ def _parse_operation(request: Request, max_operations: int) -> Operation:
         return CloseSession()
     if op == Op.MULTI:
         return Multi(tuple([operation_of(*step) for step in read_steps(body, max_operations)]))
-    message = TABLE[op].request if op in TABLE else None
+    message = HANDLERS[op].request if op in HANDLERS else None
     if message is None:
         raise WireError(f"a request of type {op} cannot be forwarded")
     operation = operation_of(op, message.parse(0, body, 0)[0])

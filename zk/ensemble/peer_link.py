@@ -12,7 +12,7 @@ import trio
 
 from zk.database import RunBlocking
 from zk.ensemble.packets import Packet, PacketReader, ProtocolError
-from zk.transport import RECEIVE_BYTES, Polled
+from zk.transport import RECEIVE_BYTES, PolledTransport
 
 MAX_UNSENT_BYTES = 128 * 1024 * 1024  # The limit for a peer that does not read, in addition to a snapshot.
 JOINED_BYTES = 64 * 1024
@@ -33,7 +33,7 @@ class PeerLink:
 
     def __init__(
         self,
-        transport: Polled,
+        transport: PolledTransport,
         on_packet: Callable[[Packet | bytes], None],
         is_paused: Callable[[], bool],
         after_turn: Callable[[], None],
@@ -84,7 +84,7 @@ class PeerLink:
     def resume(self) -> None:
         """Schedule a turn."""
         if not self._is_closed:
-            self._transport.again()
+            self._transport.reschedule()
 
     def close(self, error: Exception | None = None) -> None:
         if not self._is_closed:

@@ -6,7 +6,7 @@
     version-2/membership      The configuration in which it became a member, as text that the caller defines.
 
 The first two files are ZooKeeper's. The tree always reflects the whole log, including uncommitted transactions, and
-responses to clients wait for the commit (`Database.settled_zxid`). So a new leader's history is simply its tree, and a
+responses to clients wait for the commit (`Database.committed_zxid`). So a new leader's history is simply its tree, and a
 follower discards uncommitted transactions by truncating the log and reopening the database.
 
 Methods that touch files block, and must run in a worker thread. Nothing else may use the database while one of them reopens
@@ -31,7 +31,7 @@ from zk.ensemble.packets import ProtocolError
 from zk.errors import CorruptStore
 from zk.files import FileLock, Files
 from zk.jute import LONG, pack_string
-from zk.storage import DATA_NAME, MEMBER_NAME, numbered
+from zk.storage import DATA_NAME, MEMBER_NAME, files_by_zxid
 from zk.transactions import Txn, encode
 
 # The transactions that stay in memory for reconnecting followers. A follower that lags further gets a snapshot.
@@ -47,7 +47,7 @@ class OpenDatabase(Protocol):
     """`Database.open`, bound to this server's directory."""
 
     def __call__(
-        self, *, is_member: bool, replayed: Callable[[Txn], None], lock: FileLock | None
+        self, *, is_member: bool, on_replay: Callable[[Txn], None], lock: FileLock | None
     ) -> Database: ...
 
 
@@ -108,7 +108,7 @@ class Replica:
 
     def _open(self, lock: FileLock | None) -> Database:
         latest: deque[Txn] = deque(maxlen=CACHED_TXNS)
-        database = self._open_database(is_member=True, replayed=latest.append, lock=lock)
+        database = self._open_database(is_member=True, on_replay=latest.append, lock=lock)
         database.snapshot_every = self._snapshot_every
         database.tree.nodes = self._nodes = DigestedNodes(database.tree.nodes)
         first = database.recovery.snapshot_zxid
@@ -138,7 +138,7 @@ class Replica:
             self._trim_cache()
 
     def _trim_cache(self) -> None:
-        committed = bisect_right(self.zxids, self.database.settled_zxid) - 1  # The leader needs the others.
+        committed = bisect_right(self.zxids, self.database.committed_zxid) - 1  # The leader needs the others.
         count = 0
         while count < committed and (
             len(self._cached) - count > CACHED_TXNS or self._cached_bytes > CACHED_BYTES
@@ -151,7 +151,7 @@ class Replica:
         return self._cached[first - 1 :]
 
     def capture_snapshot(self) -> Callable[[], bytes]:
-        return partial(_snapshot_body, self.database.picture())
+        return partial(_snapshot_body, self.database.capture_snapshot())
 
     # -- epochs and membership
 
@@ -264,7 +264,7 @@ class Replica:
     def _list_files(self) -> tuple[list[tuple[int, str]], list[tuple[int, str]]]:
         """Return (zxid, name) of the snapshots and of the log files, newest first."""
         names = [name for name, _ in self._files.listdir(self._directory)]
-        return numbered(names, "snapshot.")[::-1], numbered(names, "log.")[::-1]
+        return files_by_zxid(names, "snapshot.")[::-1], files_by_zxid(names, "log.")[::-1]
 
     def _remove(self, names: Iterable[str]) -> None:
         """Remove files durably, one by one. A power cut could otherwise keep a later step and undo this one."""
@@ -283,7 +283,7 @@ class Replica:
             file.close()
 
     def _close(self) -> None:
-        self._lock, self.is_closed = self.database.storage.hand_over(), True
+        self._lock, self.is_closed = self.database.storage.close_keeping_lock(), True
 
     def reopen(self) -> None:
         """Make the directory's entries durable, and load the files as at startup."""

@@ -21,14 +21,14 @@ from zk import proto
 from zk.connection import Connection
 from zk.data import WatchEvent
 from zk.database import Database
-from zk.decisions import decide
 from zk.ensemble import packets
 from zk.ensemble.packets import Packet, PacketType, Request
 from zk.errors import MultiError, from_code
 from zk.expiry import monotonic_ms
 from zk.operations import Check, Operation
+from zk.preparation import prepare_txn
 from zk.proto import Op
-from zk.requests import TABLE, parsed
+from zk.requests import HANDLERS, parse_request
 from zk.server import Limits, Server
 from zk.sessions import shared_password
 from zk.transactions import CloseSessionTxn, ErrorTxn, MultiTxn, OpCode, Txn
@@ -78,27 +78,29 @@ class QuorumConnection(Connection):
 
     def submit(self, operation: Operation, xid: int) -> Applied:
         if isinstance(operation, Check):  # Apache's followers cannot read a transaction that is only a check.
-            decide(self.database.tree, operation, self.session_id, 0, xid, self.who)
+            prepare_txn(self.database.tree, operation, self.session_id, 0, xid, self.identities)
             return Applied((Result(operation.path, None),), ())
         return super().submit(operation, xid)
 
     def _waits_for_leader(self, op: int, frame: bytes) -> bool:
         return op == Op.SYNC
 
-    def _answer(self, frame: bytes) -> None:
+    def _process_request(self, frame: bytes) -> None:
         xid, op = proto.REQUEST_HEADER.unpack_from(frame)
         if self._waits_for_leader(op, frame):
             if len(self._pending) < MAX_PENDING and self._pending_bytes < MAX_PENDING_BYTES:
-                request = PendingRequest(xid, op, frame, len(frame) + sum(len(each.id) for each in self.who))
+                request = PendingRequest(
+                    xid, op, frame, len(frame) + sum(len(each.id) for each in self.identities)
+                )
                 self._pending_bytes += request.size
                 self._pending.append(request)
                 self.server.forward(self, request)
                 return
         elif not self._pending:
-            super()._answer(frame)
+            super()._process_request(frame)
             return
-        self._ending = frame  # It is processed again when no request is pending.
-        self._awaits = True
+        self._retry_frame = frame  # It is processed again when no request is pending.
+        self._is_paused = True
 
     def complete(self, request: PendingRequest, outcome: tuple[Txn, Applied] | None) -> None:
         """Record the outcome of a pending request, and respond to all requests that are now complete, in order."""
@@ -109,23 +111,23 @@ class QuorumConnection(Connection):
             self._outcome = first.outcome
             if first.op == Op.CLOSE_SESSION:
                 self.received += 1
-                self.tell(proto.reply_packet(first.xid, self.database.tree.zxid, 0))
+                self.enqueue(proto.reply_packet(first.xid, self.database.tree.zxid, 0))
             else:
-                super()._answer(first.frame)
+                super()._process_request(first.frame)
             self._outcome = None
         if self._closed:
             return
-        if self._awaits and not self._pending:
+        if self._is_paused and not self._pending:
             self._resume_reading()
-        elif self.database.settled_zxid >= self.tells_zxid:
-            self.transport.again()
+        elif self.database.committed_zxid >= self.required_zxid:
+            self.transport.reschedule()
         else:
             self._is_held = True
             self.server.hold(self)
 
     def _resume_reading(self) -> None:
-        self._awaits, self._left = False, self.session_id != 0
-        self.transport.again()
+        self._is_paused, self._has_frames = False, self.session_id != 0
+        self.transport.reschedule()
 
 
 class QuorumServer(Server):
@@ -189,21 +191,21 @@ class FollowerConnection(QuorumConnection):
 
     server: FollowerServer
 
-    def _begin_session(self) -> None:
-        self._awaits = True
+    def _create_session(self) -> None:
+        self._is_paused = True
         session_id = self.database.sessions.next_id(self.server.id, self.database.now_ms())
         self.server.request_session(self, session_id, is_new=True)
 
-    def _take_over(self, session_id: int) -> None:
+    def _resume_session(self, session_id: int) -> None:
         session = self.database.sessions.get(session_id)
         self.timeout_ms = session.timeout_ms if session is not None else self.server.limits.tick_ms
-        self._awaits = True
+        self._is_paused = True
         self.server.request_session(self, session_id, is_new=False)
 
     def complete_connect(self, session_id: int) -> None:
         """Send the ConnectResponse, now that the leader has confirmed the session. An ID of 0 means that it has expired."""
         if not self._closed:
-            self.welcome(session_id)
+            self.send_connect_response(session_id)
             self._resume_reading()
 
     def _waits_for_leader(self, op: int, frame: bytes) -> bool:
@@ -218,7 +220,7 @@ class FollowerConnection(QuorumConnection):
 
     def expect_close(self) -> None:
         """Keep the connection open for the response when the session ends at the client's request."""
-        self._over = True
+        self._is_closing = True
 
     def submit(self, operation: Operation, xid: int) -> Applied:
         if self._outcome is None:  # A check outside a multi is not forwarded.
@@ -237,7 +239,7 @@ class FollowerConnection(QuorumConnection):
 def _is_well_formed(op: int, frame: bytes) -> bool:
     """Return whether a request can be parsed. Apache's leader would not respond to one that cannot."""
     try:
-        parsed(TABLE[op].request, frame)
+        parse_request(HANDLERS[op].request, frame)
     except (WireError, struct.error):
         return False
     return True
@@ -261,7 +263,7 @@ class FollowerServer(QuorumServer):
         """Have the leader create a session, or confirm that one is still valid."""
         previous = self._connecting.pop(session_id, None)
         if previous is not None:
-            previous.hang_up()
+            previous.close()
         self._connecting[session_id] = connection
         timeout_ms = connection.timeout_ms
         if is_new:
@@ -280,17 +282,17 @@ class FollowerServer(QuorumServer):
         super().forward(connection, request)
         body = request.frame[proto.REQUEST_HEADER.size :]
         forwarded = Request(connection.session_id, request.xid, request.op, body)
-        self._send_to_leader(packets.pack_request(forwarded, tuple(connection.who)))
+        self._send_to_leader(packets.pack_request(forwarded, tuple(connection.identities)))
 
-    def accept(self, txn: Txn) -> None:
-        """Log and apply the leader's transaction as `Database.accept` does, and complete the request that caused it."""
+    def append_and_apply(self, txn: Txn) -> None:
+        """Log and apply the leader's transaction, and complete the request that caused it."""
         connection = self._by_session.get(txn.session_id)
         if isinstance(connection, FollowerConnection) and (request := connection.find_request(txn)):
             if isinstance(txn.body, CloseSessionTxn):
                 connection.expect_close()
-            connection.complete(request, (txn, self.database.accept(txn)))
+            connection.complete(request, (txn, self.database.append_and_apply(txn)))
             return
-        self.database.accept(txn)
+        self.database.append_and_apply(txn)
         if txn.session_id in self._connecting and txn.session_id in self.database.sessions and not txn.cxid:
             self._connecting.pop(txn.session_id).complete_connect(txn.session_id)
 

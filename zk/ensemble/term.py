@@ -33,7 +33,7 @@ from zk.errors import ConnectionLoss, StorageError
 from zk.expiry import monotonic_ms
 from zk.jute import JuteError
 from zk.transactions import ErrorTxn, Txn
-from zk.transport import Polled
+from zk.transport import PolledTransport
 
 logger = logging.getLogger(__name__)
 
@@ -64,7 +64,7 @@ class PeerIo(NamedTuple):
     """
 
     connect: Connect
-    polled: Callable[[trio.abc.Stream], Polled]
+    polled: Callable[[trio.abc.Stream], PolledTransport]
     serve: Callable[[QuorumServer | None], Awaitable[None]]
     start_blocking: StartBlocking | None = None
 
@@ -105,7 +105,7 @@ class Term:
         """Run until the term ends. Call `on_started` once this server accepts followers or has reached its leader."""
         is_leader = self._leader_id == self._config.server_id
         try:
-            await self._replica.database.come_to_rest()
+            await self._replica.database.wait_flushed()
             async with trio.open_nursery() as self._nursery:
                 await (self._lead(on_started) if is_leader else self._follow(on_started))
                 self._nursery.cancel_scope.cancel()
@@ -241,7 +241,7 @@ class Term:
         if job is None:
             return
         if self._io.start_blocking is None:
-            self._nursery.start_soon(database.do_blocking, job.run, partial(database.end_sync, job))
+            self._nursery.start_soon(database.run_with_callback, job.run, partial(database.end_sync, job))
         else:
             self._io.start_blocking(job.run, partial(database.end_sync, job))
 
@@ -263,7 +263,7 @@ class Term:
             if isinstance(effect, effects.AcceptEpoch):
                 await self._write(partial(replica.accept_epoch, effect.epoch))
             elif isinstance(effect, effects.AdoptEpoch):
-                await replica.database.come_to_rest()
+                await replica.database.wait_flushed()
                 await self._write(partial(replica.adopt_epoch, effect.epoch))
                 self._flush_from_now_on()
             elif isinstance(effect, effects.Truncate):
@@ -296,19 +296,21 @@ class Term:
         if isinstance(effect, effects.Send):
             self._send(effect.data, effect.to)
         elif isinstance(effect, effects.Append):
-            (self._server if isinstance(self._server, FollowerServer) else database).accept(effect.txn)
+            (self._server if isinstance(self._server, FollowerServer) else database).append_and_apply(
+                effect.txn
+            )
             if (
                 not self._is_flushing
             ):  # The term does not observe the database yet, so `applied` was not called.
-                self._replica.cache(effect.txn.zxid, database.storage.latest)
+                self._replica.cache(effect.txn.zxid, database.storage.last_txn)
         elif isinstance(effect, effects.Commit):
-            database.settle(effect.zxid)
+            database.commit(effect.zxid)
         elif isinstance(effect, effects.VerifyDigest):
             self._verify_digest(effect.digest)
         elif isinstance(effect, effects.Serve):
             self._start_serving(effect.epoch)
         elif isinstance(effect, effects.ProposeNoop):
-            database.accept(Txn(0, 0, database.tree.zxid + 1, database.now_ms(), ErrorTxn(0)))
+            database.append_and_apply(Txn(0, 0, database.tree.zxid + 1, database.now_ms(), ErrorTxn(0)))
         elif isinstance(effect, effects.BecomeMember):
             self._nursery.start_soon(self._write, partial(self._replica.become_member, effect.epoch))
         elif isinstance(effect, effects.Resign):
@@ -373,7 +375,7 @@ class Term:
         was_standalone = database.tree.zxid >> 32 == 0
         if database.tree.zxid < epoch << 32:
             database.begin_epoch(epoch)
-            database.settle(epoch << 32)
+            database.commit(epoch << 32)
         node = database.tree.nodes[CONFIG_PATH]  # Each server reports its own configuration.
         database.tree.nodes[CONFIG_PATH] = node._replace(data=_format_configuration(config))
         arguments = database, config.server_id, config.limits
@@ -387,7 +389,7 @@ class Term:
             logger.info("Following %s as quorum leader in epoch %d", config.name_of(self._leader_id), epoch)
         else:
             logger.info("Became the quorum leader in epoch %d", epoch)
-            database.end_left_behind(all_of_them=was_standalone)
+            database.close_stale_sessions(include_network_sessions=was_standalone)
 
     async def _run_database(self) -> None:
         await self._replica.database.run(expires=self.leader is not None)
@@ -396,7 +398,7 @@ class Term:
     # -- the database's observer
 
     def applied(self, txn: Txn, events: tuple[WatchEvent, ...]) -> None:
-        raw = self._replica.database.storage.latest
+        raw = self._replica.database.storage.last_txn
         self._replica.cache(txn.zxid, raw)
         if self.leader is not None:
             self._perform_now(self.leader.propose(txn.zxid, raw))

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 
-from pykbroker.machine.programs import quoted
+from pykbroker.machine.programs import quote_argument
 from pykbroker_conformance.frame.report.results import FAIL, KNOWN, NO_TOPIC, PASS, Result, Results
 from pykbroker_conformance.frame.report.who import rank, who_is_hit
 
@@ -61,7 +61,7 @@ class Finding:
 
     def command(self, broker: str) -> str:
         """Return the command that reruns the check. `broker` is the shell text that selects the broker."""
-        return f"pykbroker conformance {broker} {quoted(short(self.example.id))}"
+        return f"pykbroker conformance {broker} {quote_argument(short(self.example.id))}"
 
 
 @dataclass(frozen=True)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
-from pykbroker.machine.programs import quoted
+from pykbroker.machine.programs import quote_argument
 from pykbroker_conformance.frame.report.findings import by_area, problems
 from pykbroker_conformance.frame.report.results import (
     FAIL,
@@ -88,7 +88,7 @@ def page(results: Results) -> str:
     name = results.broker.get("name") or "foreign"
     name = address if name == "foreign" else name
     command = results.broker.get("started_by")
-    broker = f"--start {quoted(command)}" if command else quoted(address)
+    broker = f"--start {quote_argument(command)}" if command else quote_argument(address)
     return environment.get_template("page.html.jinja").render(
         results=results,
         name=name,

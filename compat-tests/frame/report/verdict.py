@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
-from pykbroker.machine.programs import quoted
+from pykbroker.machine.programs import quote_argument
 from pykbroker_conformance.frame.report.findings import ASKED, Problem, by_area, findings, problems, short
 from pykbroker_conformance.frame.report.results import FAIL, KNOWN, PASS, WHY_NOT, Results
 
@@ -57,7 +57,7 @@ def unreachable_notice(results: Results) -> str:
     remaining = results.collected - len(results.checks)
     return (
         f"The broker became unreachable after {case}, with {remaining:,} checks remaining. Skip that case with "
-        f"-k {quoted(f'not {name}')}, or have the broker restarted within 15 s."
+        f"-k {quote_argument(f'not {name}')}, or have the broker restarted within 15 s."
     )
 
 
@@ -67,7 +67,7 @@ def count_cases(count: int) -> str:
 
 def in_terminal(results: Results, name: str, shown: int, broker: str | None = None) -> str:
     """Return the summary and the first `shown` problems. `broker` is the shell text that selects the broker."""
-    broker = broker or quoted(name)
+    broker = broker or quote_argument(name)
     new = [problem for problem in problems(results) if not problem.findings[0].is_known]
     parts = ["\n".join(verdict(results, name))]
     parts += [problem_lines(number, problem, broker) for number, problem in enumerate(new[:shown], 1)]

@@ -9,7 +9,7 @@ from typing import Any
 
 from wire.catalog import apis
 from wire.tool.decoding import Decoded, decode_request, decode_response
-from wire.tool.table import error_lines, lines_of
+from wire.tool.table import error_lines, message_table
 
 MAX_LINES = 80
 
@@ -50,7 +50,7 @@ def answer_text(exchange: dict[str, Any]) -> WireText | None:
 
 
 def printed(decoded: Decoded) -> Iterator[str]:
-    lines = lines_of(decoded)
+    lines = message_table(decoded)
     yield from islice(lines, MAX_LINES)
     if next(lines, None) is not None:
         yield "..."

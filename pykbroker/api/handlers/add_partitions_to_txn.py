@@ -13,14 +13,14 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import TypeVar
 
-from pykbroker.api.context import AtOnceOrLater, Context
-from pykbroker.api.error_codes import told
-from pykbroker.api.transactions import pairs, together, unknown
+from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.error_codes import client_code
+from pykbroker.api.transactions import map_concurrently, topic_partitions, unknown_partitions
 from pykbroker.core.cluster.topics import is_internal
-from pykbroker.core.coordinator_machine import AnsweredCommand, Producer
+from pykbroker.core.coordinator_machine import CommandWithResult, Producer
 from pykbroker.core.transactions.commands import AddPartitions, VerifyPartitions
 from pykbroker.errors import ApiError
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.partition_ids import TopicPartition
 from wire.errors import ErrorCode
 from wire.messages.add_partitions_to_txn import (
@@ -40,15 +40,15 @@ Result = TypeVar("Result")
 Codes = dict[TopicPartition, ErrorCode]
 
 
-def handle(ctx: Context, request: AddPartitionsToTxnRequest) -> AtOnceOrLater[AddPartitionsToTxnResponse]:
+def handle(ctx: Context, request: AddPartitionsToTxnRequest) -> MaybeAwaitable[AddPartitionsToTxnResponse]:
     if ctx.version >= FIRST_BATCHED:
         return handle_batched(ctx, request.transactions)
-    if ctx.is_long:
+    if ctx.is_large:
         return handle_large(ctx, request)
     command, codes = to_command(ctx, request)
     if codes:
         return build_response(ctx.version, request, codes)
-    return ctx.ask(
+    return ctx.call_coordinator(
         ctx.broker.transactions,
         command.transactional_id,
         command,
@@ -66,7 +66,7 @@ async def handle_large(ctx: Context, request: AddPartitionsToTxnRequest) -> AddP
 
 def to_command(ctx: Context, request: AddPartitionsToTxnRequest) -> tuple[AddPartitions, Codes]:
     """Return the command for a client's request, and the partitions' errors if it must not be submitted."""
-    partitions = pairs(request.v3_and_below_topics)
+    partitions = topic_partitions(request.v3_and_below_topics)
     codes = partition_errors(ctx, partitions, from_client=True)
     transactional_id = request.v3_and_below_transactional_id
     if not transactional_id and not codes:
@@ -80,16 +80,16 @@ def build_response(
 ) -> AddPartitionsToTxnResponse:
     """`result` is one error code for all partitions, or one for each."""
     topics = request.v3_and_below_topics
-    codes = dict.fromkeys(pairs(topics), result) if isinstance(result, ErrorCode) else result
+    codes = dict.fromkeys(topic_partitions(topics), result) if isinstance(result, ErrorCode) else result
     return AddPartitionsToTxnResponse(results_by_topic_v3_and_below=topic_results(topics, codes, version))
 
 
 async def handle_batched(
     ctx: Context, transactions: Sequence[AddPartitionsToTxnTransaction]
 ) -> AddPartitionsToTxnResponse:
-    validated = await ctx.compute(validate_transactions, ctx, transactions)
-    results = await together(Turns(ctx.broker.clock), partial(add_or_verify, ctx), validated)
-    return await ctx.compute(build_batched_response, transactions, results)
+    validated = await ctx.maybe_offload(validate_transactions, ctx, transactions)
+    results = await map_concurrently(TimeSlice(ctx.broker.clock), partial(add_or_verify, ctx), validated)
+    return await ctx.maybe_offload(build_batched_response, transactions, results)
 
 
 def build_batched_response(
@@ -114,7 +114,7 @@ def validate_transactions(
 ) -> list[ValidatedTransaction]:
     validated = []
     for each in transactions:
-        partitions = pairs(each.topics)
+        partitions = topic_partitions(each.topics)
         validated.append((each, partitions, partition_errors(ctx, partitions, from_client=False)))
     return validated
 
@@ -136,7 +136,9 @@ async def add_or_verify(ctx: Context, transaction: ValidatedTransaction) -> Code
     return dict.fromkeys(partitions, await submit(ctx, command.transactional_id, command))
 
 
-async def submit(ctx: Context, transactional_id: str, command: AnsweredCommand[Result]) -> Result | ErrorCode:
+async def submit(
+    ctx: Context, transactional_id: str, command: CommandWithResult[Result]
+) -> Result | ErrorCode:
     if not transactional_id:
         return ErrorCode.INVALID_REQUEST
     try:
@@ -147,7 +149,7 @@ async def submit(ctx: Context, transactional_id: str, command: AnsweredCommand[R
 
 def partition_errors(ctx: Context, partitions: list[TopicPartition], from_client: bool) -> Codes:
     """Return an error for every partition if any is unknown, or is internal and named by a client. Otherwise return {}."""
-    absent = unknown(ctx.broker.metadata.image, partitions)
+    absent = unknown_partitions(ctx.broker.metadata.image, partitions)
     forbidden = {each for each in partitions if from_client and is_internal(each[0])}
     if not absent and not forbidden:
         return {}
@@ -170,7 +172,7 @@ def topic_results(
             results_by_partition=[
                 AddPartitionsToTxnPartitionResult(
                     partition_index=index,
-                    partition_error_code=told("AddPartitionsToTxn", version, codes[topic.name, index]),
+                    partition_error_code=client_code("AddPartitionsToTxn", version, codes[topic.name, index]),
                 )
                 for index in topic.partitions
             ],
@@ -179,7 +181,9 @@ def topic_results(
     ]
 
 
-def refuse(ctx: Context, request: AddPartitionsToTxnRequest, error: ApiError) -> AddPartitionsToTxnResponse:
+def error_response(
+    ctx: Context, request: AddPartitionsToTxnRequest, error: ApiError
+) -> AddPartitionsToTxnResponse:
     if ctx.version >= FIRST_BATCHED:
         return AddPartitionsToTxnResponse(error_code=error.code)
     return build_response(ctx.version, request, error.code)

@@ -13,9 +13,9 @@ from typing import NamedTuple
 from pykbroker.api.context import Context
 from pykbroker.api.quota_order import ordered
 from pykbroker.core.controller.duplicate_names import repeated
-from pykbroker.core.security.quota_entities import IP, Change, Entity, changed, path_of
+from pykbroker.core.security.quota_entities import IP, Entity, QuotaChange, apply_changes, path_of
 from pykbroker.errors import ApiError
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.time_slice import TimeSlice
 from wire.errors import ErrorCode
 from wire.messages.alter_client_quotas import (
     AlterClientQuotasRequest,
@@ -30,17 +30,17 @@ class QuotaAlteration(NamedTuple):
 
     entity: Entity
     path: str | ApiError
-    changes: Sequence[Change]
+    changes: Sequence[QuotaChange]
 
 
 async def handle(ctx: Context, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse:
-    alterations = await ctx.compute(to_alterations, request)
+    alterations = await ctx.maybe_offload(to_alterations, request)
     errors = []
-    turns = Turns(ctx.broker.clock)
+    turns = TimeSlice(ctx.broker.clock)
     for each in alterations:
-        await turns.others()
+        await turns.yield_if_due()
         errors.append(await alter(ctx, each, request.validate_only))
-    return await ctx.compute(
+    return await ctx.maybe_offload(
         build_response, alterations, errors, ctx.broker.config.behavior.altered_entity_order
     )
 
@@ -50,7 +50,7 @@ def to_alterations(request: AlterClientQuotasRequest) -> list[QuotaAlteration]:
     alterations = []
     for entry in request.entries:
         entity = {each.entity_type: each.entity_name for each in entry.entity}
-        changes = [Change(each.key, None if each.remove else each.value) for each in entry.ops]
+        changes = [QuotaChange(each.key, None if each.remove else each.value) for each in entry.ops]
         try:
             alterations.append(QuotaAlteration(entity, path_of(entity), changes))
         except ApiError as error:
@@ -69,7 +69,7 @@ async def alter(ctx: Context, alteration: QuotaAlteration, validate_only: bool) 
     """Apply or only validate one entity's changes, and return the error if there is one."""
     if isinstance(alteration.path, ApiError):
         return alteration.path
-    change = partial(changed, is_of_address=IP in alteration.entity, changes=alteration.changes)
+    change = partial(apply_changes, is_ip=IP in alteration.entity, changes=alteration.changes)
     try:
         if validate_only:
             change(ctx.broker.metadata.image.config(alteration.path))
@@ -99,6 +99,8 @@ def entity_result(entity: Iterable[tuple[str, str | None]], error: ApiError | No
     )
 
 
-def refuse(_ctx: Context, request: AlterClientQuotasRequest, error: ApiError) -> AlterClientQuotasResponse:
+def error_response(
+    _ctx: Context, request: AlterClientQuotasRequest, error: ApiError
+) -> AlterClientQuotasResponse:
     alterations = to_alterations(request)
     return build_response(alterations, [error] * len(alterations))

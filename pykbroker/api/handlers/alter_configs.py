@@ -6,7 +6,7 @@ change.
 
 from __future__ import annotations
 
-from pykbroker.api.config_requests import alter, results
+from pykbroker.api.config_requests import alter, build_results
 from pykbroker.api.context import Context
 from pykbroker.core.controller.config_changes import ConfigChange, Operation
 from pykbroker.errors import ApiError
@@ -27,6 +27,8 @@ def to_change(config: AlterableConfig) -> ConfigChange:
     return ConfigChange(config.name, Operation.SET, config.value)
 
 
-def refuse(_ctx: Context, request: AlterConfigsRequest, error: ApiError) -> AlterConfigsResponse:
+def error_response(_ctx: Context, request: AlterConfigsRequest, error: ApiError) -> AlterConfigsResponse:
     errors = [error] * len(request.resources)
-    return AlterConfigsResponse(responses=results(AlterConfigsResourceResponse, request.resources, errors))
+    return AlterConfigsResponse(
+        responses=build_results(AlterConfigsResourceResponse, request.resources, errors)
+    )

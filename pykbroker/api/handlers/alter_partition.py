@@ -24,10 +24,10 @@ FIRST_WITH_BROKER_EPOCHS = 3
 
 
 async def handle(ctx: Context, request: AlterPartitionRequest) -> AlterPartitionResponse:
-    changes = await ctx.compute(to_isr_changes, ctx.version, request)
-    leaders = ctx.broker.controller.leaders
+    changes = await ctx.maybe_offload(to_isr_changes, ctx.version, request)
+    leaders = ctx.broker.controller.state_machine
     results = await leaders.alter_isr(request.broker_id, request.broker_epoch, changes)
-    return await ctx.compute(build_response, request, results)
+    return await ctx.maybe_offload(build_response, request, results)
 
 
 def to_isr_changes(version: int, request: AlterPartitionRequest) -> dict[TopicIdPartition, IsrChange]:

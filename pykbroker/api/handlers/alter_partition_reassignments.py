@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pykbroker.api.context import Context
-from pykbroker.api.partitions import by_topic, message_of
+from pykbroker.api.partitions import by_topic, error_message_of
 from pykbroker.core.controller.assignment import Replicas
 from pykbroker.errors import ApiError
 from pykbroker.partition_ids import TopicPartition
@@ -25,10 +25,10 @@ from wire.messages.alter_partition_reassignments import (
 async def handle(
     ctx: Context, request: AlterPartitionReassignmentsRequest
 ) -> AlterPartitionReassignmentsResponse:
-    targets = await ctx.compute(target_replicas, request)
+    targets = await ctx.maybe_offload(target_replicas, request)
     may_resize = request.allow_replication_factor_change
     errors = await ctx.broker.controller.reassign(targets, may_resize)
-    return await ctx.compute(build_response, errors, may_resize)
+    return await ctx.maybe_offload(build_response, errors, may_resize)
 
 
 def target_replicas(request: AlterPartitionReassignmentsRequest) -> dict[TopicPartition, Replicas | None]:
@@ -60,7 +60,7 @@ def build_response(
     )
 
 
-def refuse(
+def error_response(
     _ctx: Context, request: AlterPartitionReassignmentsRequest, error: ApiError
 ) -> AlterPartitionReassignmentsResponse:
     """Report the error for each partition too, because the Java admin client looks for the cause only there."""
@@ -68,5 +68,5 @@ def refuse(
         dict.fromkeys(target_replicas(request), error), request.allow_replication_factor_change
     )
     response.error_code = error.code
-    response.error_message = message_of(error)
+    response.error_message = error_message_of(error)
     return response

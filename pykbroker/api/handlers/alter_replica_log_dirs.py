@@ -10,9 +10,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pykbroker.api.context import AtOnceOrLater, Context
-from pykbroker.api.long_requests import Steps, take_at_once
-from pykbroker.api.partitions import serve_steps
+from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.long_requests import Steps, run_inline
+from pykbroker.api.partitions import respond_in_steps
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.alter_replica_log_dirs import (
@@ -26,21 +26,21 @@ Rows = dict[str, list[AlterReplicaLogDirPartitionResult]]
 """The partition results by topic name."""
 
 
-def handle(ctx: Context, request: AlterReplicaLogDirsRequest) -> AtOnceOrLater[AlterReplicaLogDirsResponse]:
+def handle(ctx: Context, request: AlterReplicaLogDirsRequest) -> MaybeAwaitable[AlterReplicaLogDirsResponse]:
     def start_move(topic: str, index: int, path: str) -> ErrorCode:
         try:
-            ctx.broker.upkeep.moves.order(topic, index, path)
+            ctx.broker.upkeep.moves.request_move(topic, index, path)
         except ApiError as error:
             return error.code
         return ErrorCode.NONE
 
-    return serve_steps(ctx, build_rows(request, start_move), build_response)
+    return respond_in_steps(ctx, build_rows(request, start_move), build_response)
 
 
-def refuse(
+def error_response(
     _ctx: Context, request: AlterReplicaLogDirsRequest, error: ApiError
 ) -> AlterReplicaLogDirsResponse:
-    return build_response(take_at_once(build_rows(request, lambda _topic, _index, _path: error.code)))
+    return build_response(run_inline(build_rows(request, lambda _topic, _index, _path: error.code)))
 
 
 def build_rows(

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pykbroker.api.context import Context
-from pykbroker.api.sharing import check_served
+from pykbroker.api.sharing import check_share_groups_enabled
 from pykbroker.core.cluster.image import ClusterImage
-from pykbroker.core.groups.share.commands import MoveShareGroup
+from pykbroker.core.groups.share.commands import AlterShareOffsets
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.alter_share_group_offsets import (
@@ -19,15 +19,15 @@ from wire.messages.alter_share_group_offsets import (
 
 
 async def handle(ctx: Context, request: AlterShareGroupOffsetsRequest) -> AlterShareGroupOffsetsResponse:
-    check_served(ctx)
+    check_share_groups_enabled(ctx)
     if not request.group_id:
         raise ApiError(ErrorCode.INVALID_GROUP_ID)
     image = ctx.broker.metadata.image
-    offsets = await ctx.compute(existing_offsets, image, request)
-    errors = await ctx.broker.groups.submit(request.group_id, MoveShareGroup(request.group_id, offsets))
+    offsets = await ctx.maybe_offload(existing_offsets, image, request)
+    errors = await ctx.broker.groups.submit(request.group_id, AlterShareOffsets(request.group_id, offsets))
     if isinstance(errors, ErrorCode):
-        return refuse(ctx, request, ApiError(errors))
-    return await ctx.compute(build_response, image, request, offsets, errors)
+        return error_response(ctx, request, ApiError(errors))
+    return await ctx.maybe_offload(build_response, image, request, offsets, errors)
 
 
 StartOffsets = dict[bytes, dict[int, int]]
@@ -74,7 +74,7 @@ def build_response(
     return AlterShareGroupOffsetsResponse(responses=responses)
 
 
-def refuse(
+def error_response(
     _ctx: Context, request: AlterShareGroupOffsetsRequest, error: ApiError
 ) -> AlterShareGroupOffsetsResponse:
     """Report a topic authorization error for each partition, and any other error for the whole request."""

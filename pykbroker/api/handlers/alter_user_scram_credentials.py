@@ -14,15 +14,15 @@ from pykbroker.config.behavior import Behavior
 from pykbroker.core.cluster.znodes import sanitize
 from pykbroker.core.controller.duplicate_names import repeated
 from pykbroker.core.security.scram_users import (
-    USERS,
+    USER_PREFIX,
     ScramChange,
-    changed,
-    insertion,
+    apply_changes,
     mechanism_of,
-    unacceptable,
+    unacceptable_credential,
+    upsertion,
 )
 from pykbroker.errors import ApiError
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.time_slice import TimeSlice
 from wire.errors import ErrorCode
 from wire.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
@@ -42,11 +42,11 @@ ChangesByUser = dict[str, Sequence[ScramChange] | ApiError]
 async def handle(
     ctx: Context, request: AlterUserScramCredentialsRequest
 ) -> AlterUserScramCredentialsResponse:
-    by_user = await ctx.compute(group_by_user, request, ctx.broker.config.behavior)
+    by_user = await ctx.maybe_offload(group_by_user, request, ctx.broker.config.behavior)
     errors = {}
-    turns = Turns(ctx.broker.clock)
+    turns = TimeSlice(ctx.broker.clock)
     for user, changes in by_user.items():
-        await turns.others()
+        await turns.yield_if_due()
         errors[user] = changes if isinstance(changes, ApiError) else await alter(ctx, user, changes)
     return build_response(errors)
 
@@ -78,9 +78,9 @@ def group_by_user(request: AlterUserScramCredentialsRequest, behavior: Behavior)
 def to_change(row: Row, behavior: Behavior) -> ScramChange:
     """Validate a deletion or upsertion and convert it, or raise ApiError."""
     if not row.name:
-        raise unacceptable("The user name must not be empty.")
+        raise unacceptable_credential("The user name must not be empty.")
     if is_upsertion(row):
-        return insertion(
+        return upsertion(
             row.mechanism,
             bytes(row.salt),
             bytes(row.salted_password),
@@ -98,7 +98,7 @@ async def alter(ctx: Context, user: str, changes: Sequence[ScramChange]) -> ApiE
     """Store a user's changes, and return the error if there is one."""
     try:
         await ctx.broker.controller.configs.change(
-            USERS + sanitize(user), lambda stored: changed(stored, changes)
+            USER_PREFIX + sanitize(user), lambda stored: apply_changes(stored, changes)
         )
     except ApiError as error:
         return error
@@ -118,7 +118,7 @@ def build_response(errors: dict[str, ApiError | None]) -> AlterUserScramCredenti
     )
 
 
-def refuse(
+def error_response(
     _ctx: Context, request: AlterUserScramCredentialsRequest, error: ApiError
 ) -> AlterUserScramCredentialsResponse:
     rows: list[Row] = [*request.deletions, *request.upsertions]

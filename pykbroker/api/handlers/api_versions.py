@@ -16,8 +16,8 @@ from __future__ import annotations
 import struct
 from collections.abc import Mapping
 
+from pykbroker.api.api_table import APIS, BY_KEY
 from pykbroker.api.context import Context
-from pykbroker.api.served_versions import APIS, BY_KEY
 from wire.errors import ErrorCode
 from wire.messages.api_versions import (
     ApiVersion,
@@ -74,14 +74,14 @@ def own_versions(with_telemetry: bool) -> list[ApiVersion]:
 
 
 def add_features(ctx: Context, response: ApiVersionsResponse) -> None:
-    from pykbroker.core.cluster.features import HIGHEST, LOWEST
+    from pykbroker.core.cluster.features import MAX_LEVELS, MIN_LEVEL
 
     broker, release = ctx.broker, ctx.broker.config.release
     supported: Mapping[str, tuple[int, int]]
     levels: Mapping[str, int]
     if release is None:
-        supported = {name: (LOWEST, highest) for name, highest in HIGHEST.items()}
-        levels = {name: broker.feature_level(name) for name in HIGHEST}
+        supported = {name: (MIN_LEVEL, highest) for name, highest in MAX_LEVELS.items()}
+        levels = {name: broker.feature_level(name) for name in MAX_LEVELS}
     else:
         from pykbroker.api.emulated_versions import finalized_levels
 
@@ -125,7 +125,7 @@ def is_valid_software_name(text: str) -> bool:
     return bool(text) and text[0] not in "-." and text[-1] not in "-." and inner.isascii() and inner.isalnum()
 
 
-def unsupported(correlation_id: int) -> list[bytes]:
+def unsupported_version_frame(correlation_id: int) -> list[bytes]:
     """Return the frame for an unsupported version: a v0 response with UNSUPPORTED_VERSION and the range to retry with."""
     own = BY_KEY[API_VERSIONS]
     body = struct.pack(

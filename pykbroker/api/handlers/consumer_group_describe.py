@@ -9,9 +9,9 @@ from collections.abc import Collection, Iterator, Mapping
 from functools import partial
 
 from pykbroker.api.context import Context
-from pykbroker.api.group_descriptions import Sees, check_topics, describe_groups, refused
+from pykbroker.api.group_descriptions import TopicFilter, authorize_topics, describe_groups, error_row
+from pykbroker.api.group_protocols import check_consumer_protocol
 from pykbroker.api.operations import AclOperation
-from pykbroker.api.served_protocols import check_consumer_protocol
 from pykbroker.core.groups.consumer.commands import (
     ConsumerGroupDescription,
     DescribeConsumerGroup,
@@ -34,17 +34,21 @@ Names = Mapping[bytes, str]
 
 async def handle(ctx: Context, request: ConsumerGroupDescribeRequest) -> ConsumerGroupDescribeResponse:
     check_consumer_protocol(ctx)
-    names, can_describe = ctx.broker.metadata.image.topic_names, ctx.allowed_topics(AclOperation.DESCRIBE)
+    names, can_describe = ctx.broker.metadata.image.topic_names, ctx.topic_authorizer(AclOperation.DESCRIBE)
     row = partial(group_row, names, can_describe)
     rows = await describe_groups(ctx, request, "consumer", DescribeConsumerGroup, DescribedGroup, row)
     return ConsumerGroupDescribeResponse(groups=rows)
 
 
 def group_row(
-    names: Names, can_describe: Sees, group_id: str, description: ConsumerGroupDescription, operations: int
+    names: Names,
+    can_describe: TopicFilter,
+    group_id: str,
+    description: ConsumerGroupDescription,
+    operations: int,
 ) -> DescribedGroup:
     """Build a group's entry, or raise TOPIC_AUTHORIZATION_FAILED if the client may not describe all its topics."""
-    check_topics(can_describe, topics_of(description, names))
+    authorize_topics(can_describe, topics_of(description, names))
     return DescribedGroup(
         error_code=0,
         group_id=group_id,
@@ -91,9 +95,9 @@ def to_assignment(partitions: Mapping[bytes, Collection[int]], names: Names) -> 
     )
 
 
-def refuse(
+def error_response(
     _ctx: Context, request: ConsumerGroupDescribeRequest, error: ApiError
 ) -> ConsumerGroupDescribeResponse:
     return ConsumerGroupDescribeResponse(
-        groups=[refused(DescribedGroup, group_id, error) for group_id in request.group_ids]
+        groups=[error_row(DescribedGroup, group_id, error) for group_id in request.group_ids]
     )

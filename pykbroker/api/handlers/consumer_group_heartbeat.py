@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pykbroker.api.context import AtOnceOrLater, Context
+from pykbroker.api.context import Context, MaybeAwaitable
 from pykbroker.api.group_heartbeats import has_many_topics, heartbeat_response
+from pykbroker.api.group_protocols import check_consumer_protocol
 from pykbroker.api.operations import AclOperation
-from pykbroker.api.served_protocols import check_consumer_protocol
-from pykbroker.core.groups.commands import PartitionsResult
+from pykbroker.core.groups.commands import GroupHeartbeatResult
 from pykbroker.core.groups.consumer.commands import ConsumerHeartbeat
-from pykbroker.core.groups.rules import check_counts
+from pykbroker.core.groups.rules import check_heartbeat_size
 from pykbroker.errors import ApiError
 from pykbroker.machine.clock import random_uuid
 from pykbroker.uuids import format_uuid
@@ -32,9 +32,9 @@ MAX_INLINE_PATTERN_LENGTH = 200  # a longer expression is compiled in a worker t
 
 def handle(
     ctx: Context, request: ConsumerGroupHeartbeatRequest
-) -> AtOnceOrLater[ConsumerGroupHeartbeatResponse]:
+) -> MaybeAwaitable[ConsumerGroupHeartbeatResponse]:
     check_consumer_protocol(ctx)
-    check_counts(request.subscribed_topic_names)
+    check_heartbeat_size(request.subscribed_topic_names)
     expression = request.subscribed_topic_regex
     if expression and expression not in ctx.broker.groups.patterns:
         if len(expression) > MAX_INLINE_PATTERN_LENGTH:
@@ -62,7 +62,7 @@ async def compile_and_submit(
 
 def submit(
     ctx: Context, request: ConsumerGroupHeartbeatRequest
-) -> AtOnceOrLater[ConsumerGroupHeartbeatResponse]:
+) -> MaybeAwaitable[ConsumerGroupHeartbeatResponse]:
     needs_id = (
         ctx.version < FIRST_WITH_CLIENT_MEMBER_ID and not request.member_id and not request.member_epoch
     )
@@ -80,22 +80,22 @@ def submit(
         assignor=request.server_assignor,
         owned=None if request.topic_partitions is None else owned_partitions(request.topic_partitions),
         fresh_id=format_uuid(random_uuid(ctx.broker.clock)) if needs_id else "",
-        sees=ctx.allowed_topics(AclOperation.DESCRIBE),
+        can_describe=ctx.topic_authorizer(AclOperation.DESCRIBE),
     )
-    return ctx.ask(ctx.broker.groups, request.group_id, command, build_response, has_many_topics)
+    return ctx.call_coordinator(ctx.broker.groups, request.group_id, command, build_response, has_many_topics)
 
 
 def owned_partitions(rows: Sequence[TopicPartitions]) -> dict[bytes, frozenset[int]]:
     """Convert the partitions that the member owns. Raise INVALID_REQUEST if there are too many."""
-    check_counts(rows, sum(len(row.partitions) for row in rows))
+    check_heartbeat_size(rows, sum(len(row.partitions) for row in rows))
     return {bytes(row.topic_id): frozenset(row.partitions) for row in rows}
 
 
-def build_response(result: PartitionsResult) -> ConsumerGroupHeartbeatResponse:
+def build_response(result: GroupHeartbeatResult) -> ConsumerGroupHeartbeatResponse:
     return heartbeat_response(ConsumerGroupHeartbeatResponse, Assignment, TopicPartitions, result)
 
 
-def refuse(
+def error_response(
     _ctx: Context, _request: ConsumerGroupHeartbeatRequest, error: ApiError
 ) -> ConsumerGroupHeartbeatResponse:
-    return build_response(PartitionsResult(error.code, error.message or error.code.meaning))
+    return build_response(GroupHeartbeatResult(error.code, error.message or error.code.meaning))

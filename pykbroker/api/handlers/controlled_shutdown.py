@@ -16,7 +16,7 @@ from wire.messages.controlled_shutdown import (
 
 
 async def handle(ctx: Context, request: ControlledShutdownRequest) -> ControlledShutdownResponse:
-    remaining = await ctx.broker.controller.broker_leaves(request.broker_id, request.broker_epoch)
+    remaining = await ctx.broker.controller.controlled_shutdown(request.broker_id, request.broker_epoch)
     return ControlledShutdownResponse(
         remaining_partitions=[
             RemainingPartition(topic_name=topic, partition_index=index) for topic, index in remaining

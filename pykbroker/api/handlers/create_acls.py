@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from pykbroker.api.acl_filters import authorizer_of, check_known
+from pykbroker.api.acl_filters import check_no_unknown, require_authorizer
 from pykbroker.api.context import Context
 from pykbroker.api.named_resources import CLUSTER_NAME
 from pykbroker.core.security.acls import (
@@ -22,26 +22,26 @@ from pykbroker.core.security.acls import (
     MATCH,
     OPERATIONS,
     PREFIXED,
-    Entry,
-    Pattern,
-    network_of,
+    AclEntry,
+    ResourcePattern,
+    parse_network,
 )
-from pykbroker.core.security.operations import Kind
+from pykbroker.core.security.operations import ResourceType
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.create_acls import AclCreation, AclCreationResult, CreateAclsRequest, CreateAclsResponse
 
-RESOURCE_TYPES = frozenset(map(int, Kind))
+RESOURCE_TYPES = frozenset(map(int, ResourceType))
 
 
 async def handle(ctx: Context, request: CreateAclsRequest) -> CreateAclsResponse:
-    await ctx.compute(check_all_enums, request.creations)
-    authorizer = authorizer_of(ctx)
-    errors = await ctx.compute(validate_all, request.creations)
+    await ctx.maybe_offload(check_all_enums, request.creations)
+    authorizer = require_authorizer(ctx)
+    errors = await ctx.maybe_offload(validate_all, request.creations)
     bindings = [
         (
-            Pattern(row.resource_type, row.resource_name, row.resource_pattern_type),
-            Entry(row.principal, row.host, row.operation, row.permission_type),
+            ResourcePattern(row.resource_type, row.resource_name, row.resource_pattern_type),
+            AclEntry(row.principal, row.host, row.operation, row.permission_type),
         )
         for row, error in zip(request.creations, errors, strict=True)
         if error is None
@@ -50,7 +50,7 @@ async def handle(ctx: Context, request: CreateAclsRequest) -> CreateAclsResponse
     return build_response(error or next(creation_errors) for error in errors)
 
 
-def refuse(_ctx: Context, request: CreateAclsRequest, error: ApiError) -> CreateAclsResponse:
+def error_response(_ctx: Context, request: CreateAclsRequest, error: ApiError) -> CreateAclsResponse:
     return build_response(error for _ in request.creations)
 
 
@@ -70,7 +70,7 @@ def build_response(errors: Iterable[ApiError | None]) -> CreateAclsResponse:
 def check_all_enums(rows: Sequence[AclCreation]) -> None:
     """Disconnect the client if any ACL has an UNKNOWN enum value."""
     for row in rows:
-        check_known(row.resource_type, row.resource_pattern_type, row.operation, row.permission_type)
+        check_no_unknown(row.resource_type, row.resource_pattern_type, row.operation, row.permission_type)
 
 
 def validate_all(rows: Sequence[AclCreation]) -> list[ApiError | None]:
@@ -88,15 +88,16 @@ def validate_all(rows: Sequence[AclCreation]) -> list[ApiError | None]:
                 "MATCH is valid only in filters. The pattern type of an ACL must be LITERAL or PREFIXED.",
             )
     return [
-        None if reason is None else ApiError(ErrorCode.INVALID_REQUEST, reason) for reason in map(fault, rows)
+        None if reason is None else ApiError(ErrorCode.INVALID_REQUEST, reason)
+        for reason in map(invalid_acl_reason, rows)
     ]
 
 
-def fault(row: AclCreation) -> str | None:
+def invalid_acl_reason(row: AclCreation) -> str | None:
     """Return why the ACL is invalid, or None if it is valid."""
     if row.resource_type not in RESOURCE_TYPES:
         return f"Unknown resource type {row.resource_type}."
-    if row.resource_type == Kind.CLUSTER and row.resource_name != CLUSTER_NAME:
+    if row.resource_type == ResourceType.CLUSTER and row.resource_name != CLUSTER_NAME:
         return f"The only valid name for the CLUSTER resource is {CLUSTER_NAME}"
     if not row.resource_name:
         return "Resource name should not be empty"
@@ -116,7 +117,7 @@ def invalid_host_reason(host: str) -> str | None:
         return "The host must not be empty; expected an IP address, a network, or * for all hosts."
     if "/" in host:
         try:
-            network_of(host)
+            parse_network(host)
         except ValueError as error:
             return str(error)
     return None

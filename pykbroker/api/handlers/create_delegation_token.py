@@ -6,8 +6,8 @@ Versions: v3 can create a token for another owner (KIP-373).
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.delegation_tokens import NEVER, check_may_ask, tokens_of
-from pykbroker.api.operations import AclOperation, Kind
+from pykbroker.api.delegation_tokens import NO_TIMESTAMP, check_token_requests_allowed, require_token_manager
+from pykbroker.api.operations import AclOperation, ResourceType
 from pykbroker.core.security.principals import Principal
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
@@ -15,21 +15,21 @@ from wire.messages.create_delegation_token import CreateDelegationTokenRequest, 
 
 
 async def handle(ctx: Context, request: CreateDelegationTokenRequest) -> CreateDelegationTokenResponse:
-    check_may_ask(ctx)
+    check_token_requests_allowed(ctx)
     requester, owner = ctx.connection.principal, owner_of(ctx, request)
-    if owner != requester and not ctx.allows(AclOperation.CREATE_TOKENS, Kind.USER, str(owner)):
+    if owner != requester and not ctx.allows(AclOperation.CREATE_TOKENS, ResourceType.USER, str(owner)):
         raise ApiError(ErrorCode.DELEGATION_TOKEN_AUTHORIZATION_FAILED)
-    tokens = tokens_of(ctx)
+    tokens = require_token_manager(ctx)
     renewers = [Principal(each.principal_type, each.principal_name) for each in request.renewers]
     token = await tokens.create(owner, requester, renewers, request.max_lifetime_ms)
     return CreateDelegationTokenResponse(
-        principal_type=owner.kind,
+        principal_type=owner.principal_type,
         principal_name=owner.name,
-        token_requester_principal_type=requester.kind,
+        token_requester_principal_type=requester.principal_type,
         token_requester_principal_name=requester.name,
         issue_timestamp_ms=token.issued_ms,
         expiry_timestamp_ms=token.expires_ms,
-        max_timestamp_ms=token.ends_ms,
+        max_timestamp_ms=token.max_ms,
         token_id=token.id,
         hmac=tokens.secret(token),
     )
@@ -42,17 +42,17 @@ def owner_of(ctx: Context, request: CreateDelegationTokenRequest) -> Principal:
     return ctx.connection.principal
 
 
-def refuse(
+def error_response(
     ctx: Context, request: CreateDelegationTokenRequest, error: ApiError
 ) -> CreateDelegationTokenResponse:
     requester, owner = ctx.connection.principal, owner_of(ctx, request)
     return CreateDelegationTokenResponse(
         error_code=int(error.code),
-        principal_type=owner.kind,
+        principal_type=owner.principal_type,
         principal_name=owner.name,
-        token_requester_principal_type=requester.kind,
+        token_requester_principal_type=requester.principal_type,
         token_requester_principal_name=requester.name,
-        issue_timestamp_ms=NEVER,
-        expiry_timestamp_ms=NEVER,
-        max_timestamp_ms=NEVER,
+        issue_timestamp_ms=NO_TIMESTAMP,
+        expiry_timestamp_ms=NO_TIMESTAMP,
+        max_timestamp_ms=NO_TIMESTAMP,
     )

@@ -27,11 +27,11 @@ FIRST_WITH_STRICT_QUOTA = 3
 
 
 async def handle(ctx: Context, request: CreatePartitionsRequest) -> CreatePartitionsResponse:
-    duplicates, requested = await ctx.compute(_split_duplicates, request)
+    duplicates, requested = await ctx.maybe_offload(_split_duplicates, request)
     outcomes = await ctx.broker.controller.topics.create_partitions(
-        requested, request.validate_only, ctx.changes_topics(FIRST_WITH_STRICT_QUOTA)
+        requested, request.validate_only, ctx.mutation_quota(FIRST_WITH_STRICT_QUOTA)
     )
-    return await ctx.compute(_build_response, duplicates, requested, outcomes)
+    return await ctx.maybe_offload(_build_response, duplicates, requested, outcomes)
 
 
 def _split_duplicates(request: CreatePartitionsRequest) -> tuple[Iterable[str], list[NewPartitions]]:
@@ -54,7 +54,9 @@ def _build_response(
     return CreatePartitionsResponse(results=results)
 
 
-def refuse(ctx: Context, request: CreatePartitionsRequest, error: ApiError) -> CreatePartitionsResponse:
+def error_response(
+    ctx: Context, request: CreatePartitionsRequest, error: ApiError
+) -> CreatePartitionsResponse:
     names = dict.fromkeys(topic.name for topic in request.topics)
     return CreatePartitionsResponse(results=[_result(name, error) for name in names])
 

@@ -33,11 +33,11 @@ FIRST_WITH_STRICT_QUOTA = 6
 
 
 async def handle(ctx: Context, request: CreateTopicsRequest) -> CreateTopicsResponse:
-    duplicates, requested = await ctx.compute(_split_duplicates, request)
+    duplicates, requested = await ctx.maybe_offload(_split_duplicates, request)
     outcomes = await ctx.broker.controller.topics.create(
-        requested, request.validate_only, ctx.changes_topics(FIRST_WITH_STRICT_QUOTA)
+        requested, request.validate_only, ctx.mutation_quota(FIRST_WITH_STRICT_QUOTA)
     )
-    return await ctx.compute(_build_response, ctx, request, duplicates, requested, outcomes)
+    return await ctx.maybe_offload(_build_response, ctx, request, duplicates, requested, outcomes)
 
 
 def _split_duplicates(request: CreateTopicsRequest) -> tuple[Iterable[str], list[NewTopic]]:
@@ -67,7 +67,7 @@ def _build_response(
     return CreateTopicsResponse(topics=results)
 
 
-def refuse(ctx: Context, request: CreateTopicsRequest, error: ApiError) -> CreateTopicsResponse:
+def error_response(ctx: Context, request: CreateTopicsRequest, error: ApiError) -> CreateTopicsResponse:
     names = dict.fromkeys(topic.name for topic in request.topics)
     return CreateTopicsResponse(topics=[_error_row(name, error) for name in names])
 

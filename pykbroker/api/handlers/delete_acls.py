@@ -5,9 +5,9 @@ Versions: v0 matches only literal patterns (KIP-290).
 
 from __future__ import annotations
 
-from pykbroker.api.acl_filters import MANY, authorizer_of, filter_of
+from pykbroker.api.acl_filters import MAX_INLINE_ACLS, require_authorizer, to_acl_filter
 from pykbroker.api.context import Context
-from pykbroker.core.security.acls import Entry, Pattern
+from pykbroker.core.security.acls import AclEntry, ResourcePattern
 from pykbroker.errors import ApiError
 from wire.messages.delete_acls import (
     DeleteAclsFilterResult,
@@ -18,12 +18,12 @@ from wire.messages.delete_acls import (
 
 
 async def handle(ctx: Context, request: DeleteAclsRequest) -> DeleteAclsResponse:
-    filters = [filter_of(each) for each in request.filters]
-    authorizer = authorizer_of(ctx)
-    if len(authorizer.acls) > MANY:
-        candidates = await ctx.run_in_thread(authorizer.concerned, filters)
+    filters = [to_acl_filter(each) for each in request.filters]
+    authorizer = require_authorizer(ctx)
+    if len(authorizer.acls) > MAX_INLINE_ACLS:
+        candidates = await ctx.run_in_thread(authorizer.deletion_candidates, filters)
     else:
-        candidates = authorizer.concerned(filters)
+        candidates = authorizer.deletion_candidates(filters)
     deleted = await authorizer.delete(filters, candidates)
     return DeleteAclsResponse(
         filter_results=[
@@ -35,7 +35,7 @@ async def handle(ctx: Context, request: DeleteAclsRequest) -> DeleteAclsResponse
     )
 
 
-def refuse(_ctx: Context, request: DeleteAclsRequest, error: ApiError) -> DeleteAclsResponse:
+def error_response(_ctx: Context, request: DeleteAclsRequest, error: ApiError) -> DeleteAclsResponse:
     message = error.message or error.code.meaning
     return DeleteAclsResponse(
         filter_results=[
@@ -44,13 +44,15 @@ def refuse(_ctx: Context, request: DeleteAclsRequest, error: ApiError) -> Delete
     )
 
 
-def matching_acl_row(pattern: Pattern, entry: Entry, error: ApiError | None) -> DeleteAclsMatchingAcl:
+def matching_acl_row(
+    pattern: ResourcePattern, entry: AclEntry, error: ApiError | None
+) -> DeleteAclsMatchingAcl:
     return DeleteAclsMatchingAcl(
         error_code=0 if error is None else int(error.code),
         error_message=None if error is None else error.message,
-        resource_type=pattern.kind,
+        resource_type=pattern.resource_type,
         resource_name=pattern.name,
-        pattern_type=pattern.form,
+        pattern_type=pattern.pattern_type,
         principal=entry.principal,
         host=entry.host,
         operation=entry.operation,

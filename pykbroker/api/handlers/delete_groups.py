@@ -10,16 +10,16 @@ from pykbroker.api.context import Context
 from pykbroker.core.controller.duplicate_names import distinct
 from pykbroker.core.groups.commands import DeleteGroup
 from pykbroker.errors import ApiError
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.time_slice import TimeSlice
 from wire.errors import ErrorCode
 from wire.messages.delete_groups import DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse
 
 
 async def handle(ctx: Context, request: DeleteGroupsRequest) -> DeleteGroupsResponse:
     results = []
-    turns = Turns(ctx.broker.clock)
-    for group_id in await ctx.compute(distinct, request.groups_names):
-        await turns.others()
+    turns = TimeSlice(ctx.broker.clock)
+    for group_id in await ctx.maybe_offload(distinct, request.groups_names):
+        await turns.yield_if_due()
         try:
             error = await ctx.broker.groups.submit(group_id, DeleteGroup(group_id))
         except ApiError as failure:
@@ -32,5 +32,5 @@ def result(group_id: str, error: ErrorCode) -> DeletableGroupResult:
     return DeletableGroupResult(group_id=group_id, error_code=error)
 
 
-def refuse(_ctx: Context, request: DeleteGroupsRequest, error: ApiError) -> DeleteGroupsResponse:
+def error_response(_ctx: Context, request: DeleteGroupsRequest, error: ApiError) -> DeleteGroupsResponse:
     return DeleteGroupsResponse(results=[result(group_id, error.code) for group_id in request.groups_names])

@@ -15,9 +15,9 @@ from functools import partial
 
 import trio
 
-from pykbroker.api.context import AtOnceOrLater, Context
-from pykbroker.api.long_requests import settled
-from pykbroker.api.partitions import FAILURES, Rows, code_of, refused_rows, serve_rows
+from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.long_requests import maybe_await
+from pykbroker.api.partitions import PARTITION_ERRORS, Rows, error_code_of, error_rows, respond_per_partition
 from pykbroker.core.cluster.topics import is_internal
 from pykbroker.errors import ApiError
 from pykbroker.server.partitions.partition import Partition
@@ -36,26 +36,26 @@ PendingDeletions = list[tuple[DeleteRecordsPartitionResult, Partition, int]]
 """The result, the partition and the new log start offset of each partition that must wait for followers."""
 
 
-def handle(ctx: Context, request: DeleteRecordsRequest) -> AtOnceOrLater[DeleteRecordsResponse]:
+def handle(ctx: Context, request: DeleteRecordsRequest) -> MaybeAwaitable[DeleteRecordsResponse]:
     pending: PendingDeletions = []
-    response = serve_rows(
+    response = respond_per_partition(
         ctx,
         request.topics,
         lambda topic: topic.partitions,
         partial(delete_on_leader, ctx, pending),
         build_response,
     )
-    return wait_for_followers(ctx, request, response, pending) if pending or ctx.is_long else response
+    return wait_for_followers(ctx, request, response, pending) if pending or ctx.is_large else response
 
 
 async def wait_for_followers(
     ctx: Context,
     request: DeleteRecordsRequest,
-    local_response: AtOnceOrLater[DeleteRecordsResponse],
+    local_response: MaybeAwaitable[DeleteRecordsResponse],
     pending: PendingDeletions,
 ) -> DeleteRecordsResponse:
     """Wait until the followers have deleted the same records, and fill in the low watermarks."""
-    response = await settled(local_response)
+    response = await maybe_await(local_response)
     with trio.move_on_after(max(request.timeout_ms, 0) / 1000):
         while pending:
             row, partition, offset = pending[-1]
@@ -63,8 +63,8 @@ async def wait_for_followers(
                 row.low_watermark = await wait_low_watermark(
                     partition, offset, lambda: ctx.broker.metadata.image.brokers
                 )
-            except FAILURES as error:
-                row.low_watermark, row.error_code = -1, int(code_of(error))
+            except PARTITION_ERRORS as error:
+                row.low_watermark, row.error_code = -1, int(error_code_of(error))
             pending.pop()
     for row, _, _ in pending:
         row.low_watermark, row.error_code = -1, int(ErrorCode.REQUEST_TIMED_OUT)
@@ -88,7 +88,7 @@ def delete_on_leader(
                 f"Cannot delete records of the internal topic {topic.name}.",
             )
         offset = delete_records(partition, requested.offset)
-    except FAILURES as error:
+    except PARTITION_ERRORS as error:
         return error_row(error, topic, requested)
     row = DeleteRecordsPartitionResult(partition_index=requested.partition_index, low_watermark=offset)
     if partition.followers is not None:
@@ -100,9 +100,9 @@ def error_row(
     error: ApiError | OSError, _topic: DeleteRecordsTopic, requested: DeleteRecordsPartition
 ) -> DeleteRecordsPartitionResult:
     return DeleteRecordsPartitionResult(
-        partition_index=requested.partition_index, low_watermark=-1, error_code=code_of(error)
+        partition_index=requested.partition_index, low_watermark=-1, error_code=error_code_of(error)
     )
 
 
-def refuse(_ctx: Context, request: DeleteRecordsRequest, error: ApiError) -> DeleteRecordsResponse:
-    return build_response(refused_rows(request.topics, lambda topic: topic.partitions, error_row, error))
+def error_response(_ctx: Context, request: DeleteRecordsRequest, error: ApiError) -> DeleteRecordsResponse:
+    return build_response(error_rows(request.topics, lambda topic: topic.partitions, error_row, error))

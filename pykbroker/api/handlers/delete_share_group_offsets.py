@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pykbroker.api.context import Context
-from pykbroker.api.sharing import check_served
+from pykbroker.api.sharing import check_share_groups_enabled
 from pykbroker.core.cluster.image import ClusterImage
-from pykbroker.core.groups.share.commands import ForgetShareOffsets
+from pykbroker.core.groups.share.commands import DeleteShareOffsets
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.delete_share_group_offsets import (
@@ -18,15 +18,15 @@ from wire.messages.delete_share_group_offsets import (
 
 
 async def handle(ctx: Context, request: DeleteShareGroupOffsetsRequest) -> DeleteShareGroupOffsetsResponse:
-    check_served(ctx)
+    check_share_groups_enabled(ctx)
     if not request.group_id:
         raise ApiError(ErrorCode.INVALID_GROUP_ID)
-    ids = await ctx.compute(existing_topic_ids, ctx.broker.metadata.image, request)
-    command = ForgetShareOffsets(request.group_id, tuple(ids.values()))
+    ids = await ctx.maybe_offload(existing_topic_ids, ctx.broker.metadata.image, request)
+    command = DeleteShareOffsets(request.group_id, tuple(ids.values()))
     codes = await ctx.broker.groups.submit(request.group_id, command)
     if isinstance(codes, ErrorCode):
-        return refuse(ctx, request, ApiError(codes))
-    return await ctx.compute(build_response, request, ids, codes)
+        return error_response(ctx, request, ApiError(codes))
+    return await ctx.maybe_offload(build_response, request, ids, codes)
 
 
 def existing_topic_ids(image: ClusterImage, request: DeleteShareGroupOffsetsRequest) -> dict[str, bytes]:
@@ -52,7 +52,7 @@ def build_response(
     return DeleteShareGroupOffsetsResponse(responses=responses)
 
 
-def refuse(
+def error_response(
     _ctx: Context, request: DeleteShareGroupOffsetsRequest, error: ApiError
 ) -> DeleteShareGroupOffsetsResponse:
     """Report a topic authorization error for each topic, and any other error for the whole request."""

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.share_states import all_refused, ask_each, outcome
-from pykbroker.core.share_state.commands import DropState
+from pykbroker.api.share_states import error_fields, error_topics, submit_per_partition
+from pykbroker.core.share_state.commands import DeleteState
 from pykbroker.core.share_state.records import ShareKey
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
@@ -18,21 +18,23 @@ from wire.messages.delete_share_group_state import (
 
 
 async def handle(ctx: Context, request: DeleteShareGroupStateRequest) -> DeleteShareGroupStateResponse:
-    rows = await ask_each(ctx, request, to_command, partition_result, ErrorCode, DeleteStateResult)
+    rows = await submit_per_partition(
+        ctx, request, to_command, partition_result, ErrorCode, DeleteStateResult
+    )
     return DeleteShareGroupStateResponse(results=rows)
 
 
-def to_command(key: ShareKey, _partition: PartitionData) -> DropState:
-    return DropState(key)
+def to_command(key: ShareKey, _partition: PartitionData) -> DeleteState:
+    return DeleteState(key)
 
 
 def partition_result(index: int, code: ErrorCode) -> PartitionResult:
-    return PartitionResult(partition=index, **outcome(code))
+    return PartitionResult(partition=index, **error_fields(code))
 
 
-def refuse(
+def error_response(
     _ctx: Context, request: DeleteShareGroupStateRequest, error: ApiError
 ) -> DeleteShareGroupStateResponse:
     return DeleteShareGroupStateResponse(
-        results=all_refused(request, PartitionResult, DeleteStateResult, error)
+        results=error_topics(request, PartitionResult, DeleteStateResult, error)
     )

@@ -34,13 +34,13 @@ FIRST_WITH_STRICT_QUOTA = 5
 
 async def handle(ctx: Context, request: DeleteTopicsRequest) -> DeleteTopicsResponse:
     if not ctx.broker.config.boolean("delete.topic.enable"):
-        return await ctx.compute(refuse, ctx, request, _disabled(ctx.version))
+        return await ctx.maybe_offload(error_response, ctx, request, _disabled(ctx.version))
     image: ClusterImage = ctx.broker.metadata.image
-    rejected, names, ids = await ctx.compute(_resolve, image, request)
+    rejected, names, ids = await ctx.maybe_offload(_resolve, image, request)
     errors = await ctx.broker.controller.topics.delete(
-        names, ids, ctx.changes_topics(FIRST_WITH_STRICT_QUOTA)
+        names, ids, ctx.mutation_quota(FIRST_WITH_STRICT_QUOTA)
     )
-    return await ctx.compute(_build_response, ctx, image, rejected, names, ids, errors)
+    return await ctx.maybe_offload(_build_response, ctx, image, rejected, names, ids, errors)
 
 
 def _build_response(
@@ -79,7 +79,7 @@ def _resolve(
     return rejected, list(names), ids
 
 
-def refuse(ctx: Context, request: DeleteTopicsRequest, error: ApiError) -> DeleteTopicsResponse:
+def error_response(ctx: Context, request: DeleteTopicsRequest, error: ApiError) -> DeleteTopicsResponse:
     return _fail_all(_requested_topics(request), error)
 
 

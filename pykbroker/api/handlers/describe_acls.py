@@ -5,9 +5,9 @@ Versions: v0 matches only literal patterns (KIP-290).
 
 from __future__ import annotations
 
-from pykbroker.api.acl_filters import MANY, authorizer_of, filter_of
-from pykbroker.api.context import AtOnceOrLater, Context
-from pykbroker.core.security.acls import Filter
+from pykbroker.api.acl_filters import MAX_INLINE_ACLS, require_authorizer, to_acl_filter
+from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.core.security.acls import AclFilter
 from pykbroker.server.security.authorizer import Authorizer
 from wire.messages.describe_acls import (
     AclDescription,
@@ -17,22 +17,22 @@ from wire.messages.describe_acls import (
 )
 
 
-def handle(ctx: Context, request: DescribeAclsRequest) -> AtOnceOrLater[DescribeAclsResponse]:
-    acl_filter = filter_of(request)
-    authorizer = authorizer_of(ctx)
-    if len(authorizer.acls) > MANY:
+def handle(ctx: Context, request: DescribeAclsRequest) -> MaybeAwaitable[DescribeAclsResponse]:
+    acl_filter = to_acl_filter(request)
+    authorizer = require_authorizer(ctx)
+    if len(authorizer.acls) > MAX_INLINE_ACLS:
         return ctx.run_in_thread(build_response, authorizer, acl_filter)
     return build_response(authorizer, acl_filter)
 
 
-def build_response(authorizer: Authorizer, acl_filter: Filter) -> DescribeAclsResponse:
+def build_response(authorizer: Authorizer, acl_filter: AclFilter) -> DescribeAclsResponse:
     return DescribeAclsResponse(
         error_message=None,
         resources=[
             DescribeAclsResource(
-                resource_type=pattern.kind,
+                resource_type=pattern.resource_type,
                 resource_name=pattern.name,
-                pattern_type=pattern.form,
+                pattern_type=pattern.pattern_type,
                 acls=[
                     AclDescription(
                         principal=each.principal,

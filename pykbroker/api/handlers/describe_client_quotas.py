@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pykbroker.api.context import AtOnceOrLater, Context
+from pykbroker.api.context import Context, MaybeAwaitable
 from pykbroker.api.quota_order import ordered
 from pykbroker.config.behavior import Behavior
-from pykbroker.core.security.quota_entities import Component, check_filter, matching
+from pykbroker.core.security.quota_entities import FilterComponent, check_filter, matching_entities
 from pykbroker.errors import ApiError
 from wire.messages.describe_client_quotas import (
     DescribeClientQuotasRequest,
@@ -20,9 +20,11 @@ from wire.messages.describe_client_quotas import (
 MAX_INLINE_ENTITIES = 100  # more are searched in a worker thread
 
 
-def handle(ctx: Context, request: DescribeClientQuotasRequest) -> AtOnceOrLater[DescribeClientQuotasResponse]:
+def handle(
+    ctx: Context, request: DescribeClientQuotasRequest
+) -> MaybeAwaitable[DescribeClientQuotasResponse]:
     configs, behavior = ctx.broker.metadata.image.configs, ctx.broker.config.behavior
-    if ctx.is_long or len(configs) > MAX_INLINE_ENTITIES:
+    if ctx.is_large or len(configs) > MAX_INLINE_ENTITIES:
         return ctx.run_in_thread(describe, configs, request, behavior)
     return describe(configs, request, behavior)
 
@@ -30,7 +32,9 @@ def handle(ctx: Context, request: DescribeClientQuotasRequest) -> AtOnceOrLater[
 def describe(
     configs: Mapping[str, Mapping[str, str]], request: DescribeClientQuotasRequest, behavior: Behavior
 ) -> DescribeClientQuotasResponse:
-    components = [Component(each.entity_type, each.match_type, each.match) for each in request.components]
+    components = [
+        FilterComponent(each.entity_type, each.match_type, each.match) for each in request.components
+    ]
     check_filter(components)
     entries = [
         EntryData(
@@ -42,12 +46,12 @@ def describe(
                 ValueData(key=key, value=value) for key, value in ordered(quotas, *behavior.quota_key_orders)
             ],
         )
-        for entity, quotas in matching(configs, components, request.strict)
+        for entity, quotas in matching_entities(configs, components, request.strict)
     ]
     return DescribeClientQuotasResponse(error_message=None, entries=entries)
 
 
-def refuse(
+def error_response(
     _ctx: Context, _request: DescribeClientQuotasRequest, error: ApiError
 ) -> DescribeClientQuotasResponse:
     """Report the error with null entries, since an empty list would mean that nothing matched."""

@@ -8,7 +8,7 @@ Versions: v1 adds endpoint_type, of which only brokers are supported (KIP-919). 
 
 from __future__ import annotations
 
-from pykbroker.api.context import AtOnceOrLater, Context
+from pykbroker.api.context import Context, MaybeAwaitable
 from pykbroker.api.operations import CLUSTER_OPERATIONS
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
@@ -22,7 +22,7 @@ BROKERS = 1
 CONTROLLERS = 2
 
 
-def handle(ctx: Context, request: DescribeClusterRequest) -> AtOnceOrLater[DescribeClusterResponse]:
+def handle(ctx: Context, request: DescribeClusterRequest) -> MaybeAwaitable[DescribeClusterResponse]:
     if request.endpoint_type != BROKERS:
         raise _wrong_endpoint(ctx.version, request.endpoint_type)
     image = ctx.broker.metadata.image

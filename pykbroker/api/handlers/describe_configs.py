@@ -14,12 +14,12 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from pykbroker.api.context import AtOnceOrLater, Context
+from pykbroker.api.context import Context, MaybeAwaitable
 from pykbroker.config.topic import describe_topic
 from pykbroker.core.cluster.topics import invalid_topic_name
 from pykbroker.core.cluster.znodes import sanitize
-from pykbroker.core.controller.config_rules import Resource, check_broker_name, check_resource_type
-from pykbroker.core.controller.duplicate_names import distinct, mentions
+from pykbroker.core.controller.config_rules import ConfigResourceType, check_broker_name, check_resource_type
+from pykbroker.core.controller.duplicate_names import distinct, limit_duplicates
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.describe_configs import (
@@ -32,22 +32,22 @@ from wire.messages.describe_configs import (
 )
 
 if TYPE_CHECKING:
-    from pykbroker.config.described import Described
+    from pykbroker.config.config_entry import ConfigEntry
 
 DYNAMIC_BROKER_LOGGER = 6  # ConfigSource
 DEFAULT_CONFIG = 5
 
 
-def handle(ctx: Context, request: DescribeConfigsRequest) -> AtOnceOrLater[DescribeConfigsResponse]:
+def handle(ctx: Context, request: DescribeConfigsRequest) -> MaybeAwaitable[DescribeConfigsResponse]:
     """Describe a single resource inline and several in a worker thread, because a broker's configs take milliseconds."""
-    if len(request.resources) > 1 or ctx.is_long:
+    if len(request.resources) > 1 or ctx.is_large:
         return ctx.run_in_thread(describe, ctx, request)
     return describe(ctx, request)
 
 
 def describe(ctx: Context, request: DescribeConfigsRequest) -> DescribeConfigsResponse:
     results = []
-    for resource in mentions(request.resources, resource_key):
+    for resource in limit_duplicates(request.resources, resource_key):
         try:
             configs = _describe_resource(ctx, resource, request)
         except ApiError as error:
@@ -69,7 +69,7 @@ def resource_key(resource: DescribeConfigsResource) -> Hashable:
     return resource.resource_type, resource.resource_name, tuple(resource.configuration_keys or ())
 
 
-def refuse(ctx: Context, request: DescribeConfigsRequest, error: ApiError) -> DescribeConfigsResponse:
+def error_response(ctx: Context, request: DescribeConfigsRequest, error: ApiError) -> DescribeConfigsResponse:
     return DescribeConfigsResponse(results=[_error_row(resource, error) for resource in request.resources])
 
 
@@ -88,15 +88,15 @@ def _describe_resource(
     """Return one resource's configs, or raise INVALID_REQUEST, INVALID_TOPIC_EXCEPTION or UNKNOWN_TOPIC_OR_PARTITION."""
     kind, name, keys = resource.resource_type, resource.resource_name, resource.configuration_keys
     check_resource_type(kind, ctx.broker.config)
-    if kind == Resource.TOPIC:
+    if kind == ConfigResourceType.TOPIC:
         rows = _topic_configs(ctx, name, keys)
-    elif kind == Resource.BROKER:
+    elif kind == ConfigResourceType.BROKER:
         rows = _broker_configs(ctx, name, keys)
-    elif kind == Resource.GROUP:
+    elif kind == ConfigResourceType.GROUP:
         rows = _group_configs(ctx, name, keys)
-    elif kind == Resource.CLIENT_METRICS:
+    elif kind == ConfigResourceType.CLIENT_METRICS:
         rows = _client_metrics_configs(ctx, name, keys)
-    elif kind == Resource.BROKER_LOGGER:
+    elif kind == ConfigResourceType.BROKER_LOGGER:
         return _logger_rows(ctx, name, keys)
     else:
         raise ApiError(
@@ -108,7 +108,7 @@ def _describe_resource(
     return [_config_row(each, request, with_is_default) for each in rows]
 
 
-def _topic_configs(ctx: Context, name: str, keys: Sequence[str] | None) -> Iterable[Described]:
+def _topic_configs(ctx: Context, name: str, keys: Sequence[str] | None) -> Iterable[ConfigEntry]:
     invalid = invalid_topic_name(name)
     if invalid is not None:
         raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, invalid)
@@ -118,14 +118,14 @@ def _topic_configs(ctx: Context, name: str, keys: Sequence[str] | None) -> Itera
     return describe_topic(ctx.broker.config, topic.config, keys)
 
 
-def _broker_configs(ctx: Context, name: str, keys: Sequence[str] | None) -> Iterable[Described]:
+def _broker_configs(ctx: Context, name: str, keys: Sequence[str] | None) -> Iterable[ConfigEntry]:
     if not name:
         return ctx.broker.config.describe_default(keys)
     check_broker_name(name, ctx.broker.id)
     return ctx.broker.config.describe(keys)
 
 
-def _group_configs(ctx: Context, name: str, keys: Sequence[str] | None) -> Iterable[Described]:
+def _group_configs(ctx: Context, name: str, keys: Sequence[str] | None) -> Iterable[ConfigEntry]:
     from pykbroker.config.group import describe_group
 
     if not name:
@@ -134,7 +134,7 @@ def _group_configs(ctx: Context, name: str, keys: Sequence[str] | None) -> Itera
     return describe_group(ctx.broker.config, overrides, keys)
 
 
-def _client_metrics_configs(ctx: Context, name: str, keys: Sequence[str] | None) -> Iterable[Described]:
+def _client_metrics_configs(ctx: Context, name: str, keys: Sequence[str] | None) -> Iterable[ConfigEntry]:
     from pykbroker.config.client_metrics import describe_client_metrics
 
     if not name:
@@ -159,7 +159,7 @@ def _logger_rows(ctx: Context, name: str, keys: Sequence[str] | None) -> list[De
 
 
 def _config_row(
-    row: Described, request: DescribeConfigsRequest, with_is_default: bool
+    row: ConfigEntry, request: DescribeConfigsRequest, with_is_default: bool
 ) -> DescribeConfigsResourceResult:
     result = DescribeConfigsResourceResult(
         name=row.name,

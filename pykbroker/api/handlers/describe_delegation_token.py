@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from pykbroker.api.context import AtOnceOrLater, Context
-from pykbroker.api.delegation_tokens import check_may_ask, tokens_of
-from pykbroker.api.operations import AclOperation, Kind
+from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.delegation_tokens import check_token_requests_allowed, require_token_manager
+from pykbroker.api.operations import AclOperation, ResourceType
 from pykbroker.core.security.principals import Principal
-from pykbroker.core.security.tokens import Token
+from pykbroker.core.security.tokens import DelegationToken
 from pykbroker.errors import ApiError
-from pykbroker.server.security.tokens import DelegationTokens
+from pykbroker.server.security.tokens import DelegationTokenManager
 from wire.messages.describe_delegation_token import (
     DescribedDelegationToken,
     DescribedDelegationTokenRenewer,
@@ -27,17 +27,20 @@ MAX_INLINE_TOKENS = 100  # more are searched in a worker thread
 
 def handle(
     ctx: Context, request: DescribeDelegationTokenRequest
-) -> AtOnceOrLater[DescribeDelegationTokenResponse]:
-    check_may_ask(ctx)
-    manager = tokens_of(ctx)
+) -> MaybeAwaitable[DescribeDelegationTokenResponse]:
+    check_token_requests_allowed(ctx)
+    manager = require_token_manager(ctx)
     tokens = list(manager)
-    if ctx.is_long or len(tokens) > MAX_INLINE_TOKENS:
+    if ctx.is_large or len(tokens) > MAX_INLINE_TOKENS:
         return ctx.run_in_thread(describe, ctx, manager, tokens, request)
     return describe(ctx, manager, tokens, request)
 
 
 def describe(
-    ctx: Context, manager: DelegationTokens, tokens: Iterable[Token], request: DescribeDelegationTokenRequest
+    ctx: Context,
+    manager: DelegationTokenManager,
+    tokens: Iterable[DelegationToken],
+    request: DescribeDelegationTokenRequest,
 ) -> DescribeDelegationTokenResponse:
     owners = None
     if request.owners is not None:
@@ -45,38 +48,38 @@ def describe(
     rows = [
         token_row(token, manager.secret(token))
         for token in tokens
-        if (owners is None or not owners.isdisjoint(token.people)) and is_visible(ctx, token)
+        if (owners is None or not owners.isdisjoint(token.principals)) and is_visible(ctx, token)
     ]
     return DescribeDelegationTokenResponse(tokens=rows)
 
 
-def is_visible(ctx: Context, token: Token) -> bool:
+def is_visible(ctx: Context, token: DelegationToken) -> bool:
     return (
-        ctx.connection.principal in token.people
-        or ctx.allows(AclOperation.DESCRIBE, Kind.DELEGATION_TOKEN, token.id)
-        or ctx.allows(AclOperation.DESCRIBE_TOKENS, Kind.USER, str(token.owner))
+        ctx.connection.principal in token.principals
+        or ctx.allows(AclOperation.DESCRIBE, ResourceType.DELEGATION_TOKEN, token.id)
+        or ctx.allows(AclOperation.DESCRIBE_TOKENS, ResourceType.USER, str(token.owner))
     )
 
 
-def token_row(token: Token, secret: bytes) -> DescribedDelegationToken:
+def token_row(token: DelegationToken, secret: bytes) -> DescribedDelegationToken:
     return DescribedDelegationToken(
-        principal_type=token.owner.kind,
+        principal_type=token.owner.principal_type,
         principal_name=token.owner.name,
-        token_requester_principal_type=token.requester.kind,
+        token_requester_principal_type=token.requester.principal_type,
         token_requester_principal_name=token.requester.name,
         issue_timestamp=token.issued_ms,
         expiry_timestamp=token.expires_ms,
-        max_timestamp=token.ends_ms,
+        max_timestamp=token.max_ms,
         token_id=token.id,
         hmac=secret,
         renewers=[
-            DescribedDelegationTokenRenewer(principal_type=each.kind, principal_name=each.name)
+            DescribedDelegationTokenRenewer(principal_type=each.principal_type, principal_name=each.name)
             for each in token.renewers
         ],
     )
 
 
-def refuse(
+def error_response(
     _ctx: Context, _request: DescribeDelegationTokenRequest, error: ApiError
 ) -> DescribeDelegationTokenResponse:
     return DescribeDelegationTokenResponse(error_code=int(error.code))

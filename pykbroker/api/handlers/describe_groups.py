@@ -8,12 +8,12 @@ Versions: v3 adds authorized operations, v4 instance IDs, and v6 error messages.
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.operations import NOT_ASKED, group_operations
-from pykbroker.core.controller.duplicate_names import mentions
+from pykbroker.api.operations import OPERATIONS_OMITTED, group_operations
+from pykbroker.core.controller.duplicate_names import limit_duplicates
 from pykbroker.core.groups.classic.states import ClassicGroupState
 from pykbroker.core.groups.commands import DescribeGroup, GroupDescription
-from pykbroker.errors import ApiError, shortened
-from pykbroker.machine.turns import Turns
+from pykbroker.errors import ApiError, shorten
+from pykbroker.machine.time_slice import TimeSlice
 from wire.errors import ErrorCode
 from wire.messages.describe_groups import (
     DescribedGroup,
@@ -27,11 +27,11 @@ FIRST_WITH_NOT_FOUND = 6
 
 async def handle(ctx: Context, request: DescribeGroupsRequest) -> DescribeGroupsResponse:
     version = ctx.version
-    operations = group_operations(ctx) if request.include_authorized_operations else NOT_ASKED
+    operations = group_operations(ctx) if request.include_authorized_operations else OPERATIONS_OMITTED
     described = []
-    turns = Turns(ctx.broker.clock)
-    for group_id in await ctx.compute(list, mentions(request.groups)):
-        await turns.others()
+    turns = TimeSlice(ctx.broker.clock)
+    for group_id in await ctx.maybe_offload(list, limit_duplicates(request.groups)):
+        await turns.yield_if_due()
         try:
             description = await ctx.broker.groups.submit(group_id, DescribeGroup(group_id))
         except ApiError as error:
@@ -72,7 +72,7 @@ def unknown_group_row(version: int, group_id: str, operations: int) -> Described
         return DescribedGroup(group_id=group_id, group_state=state, authorized_operations=operations)
     return DescribedGroup(
         error_code=ErrorCode.GROUP_ID_NOT_FOUND,
-        error_message=shortened(f"Group {group_id} not found."),
+        error_message=shorten(f"Group {group_id} not found."),
         group_id=group_id,
         group_state=state,
     )
@@ -87,7 +87,7 @@ def error_row(version: int, group_id: str, error: ApiError) -> DescribedGroup:
     )
 
 
-def refuse(ctx: Context, request: DescribeGroupsRequest, error: ApiError) -> DescribeGroupsResponse:
+def error_response(ctx: Context, request: DescribeGroupsRequest, error: ApiError) -> DescribeGroupsResponse:
     return DescribeGroupsResponse(
         groups=[error_row(ctx.version, group_id, error) for group_id in request.groups]
     )

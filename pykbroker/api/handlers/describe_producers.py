@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.partitions import FAILURES, Rows, code_of, message_of, refused_rows
+from pykbroker.api.partitions import PARTITION_ERRORS, Rows, error_code_of, error_message_of, error_rows
 from pykbroker.core.cluster.topics import invalid_topic_name
 from pykbroker.errors import ApiError
-from pykbroker.log.producers import ProducerEntry
-from pykbroker.machine.turns import Turns
+from pykbroker.log.producers import ProducerStateEntry
+from pykbroker.machine.time_slice import TimeSlice
 from wire.errors import ErrorCode
 from wire.messages.describe_producers import (
     DescribeProducersRequest,
@@ -25,22 +25,22 @@ async def handle(ctx: Context, request: DescribeProducersRequest) -> DescribePro
     """Describe each partition. A repeated partition lists its producers only once, as it may have over 100,000."""
     rows: Rows[TopicRequest, PartitionResponse] = []
     described: dict[tuple[str, int], PartitionResponse] = {}
-    turns = Turns(ctx.broker.clock)
+    turns = TimeSlice(ctx.broker.clock)
     for topic in request.topics:
         partitions: list[PartitionResponse] = []
         rows.append((topic, partitions))
         for index in topic.partition_indexes:
-            await turns.others()
+            await turns.yield_if_due()
             key = topic.name, index
             if key not in described:
                 described[key] = await describe_partition(ctx, turns, *key)
             elif described[key].active_producers:
                 continue
             partitions.append(described[key])
-    ctx.is_long = (
-        ctx.is_long or sum(len(each.active_producers) for each in described.values()) > MAX_INLINE_PRODUCERS
+    ctx.is_large = (
+        ctx.is_large or sum(len(each.active_producers) for each in described.values()) > MAX_INLINE_PRODUCERS
     )
-    return await ctx.compute(build_response, rows)
+    return await ctx.maybe_offload(build_response, rows)
 
 
 def build_response(rows: Rows[TopicRequest, PartitionResponse]) -> DescribeProducersResponse:
@@ -48,24 +48,24 @@ def build_response(rows: Rows[TopicRequest, PartitionResponse]) -> DescribeProdu
     return DescribeProducersResponse(topics=topics)
 
 
-async def describe_partition(ctx: Context, turns: Turns, topic: str, index: int) -> PartitionResponse:
+async def describe_partition(ctx: Context, turns: TimeSlice, topic: str, index: int) -> PartitionResponse:
     try:
         if reason := invalid_topic_name(topic):
             raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, reason)
         partition = ctx.broker.replicas.partition(topic, index)
         partition.check_leader()
-    except FAILURES as error:
+    except PARTITION_ERRORS as error:
         return error_row(error, None, index)
     states: list[ProducerState] = []
     producers = partition.log.producers.entries
     for producer_id in tuple(producers):
-        await turns.others()
+        await turns.yield_if_due()
         if producer_id in producers:
             states.append(producer_state(producer_id, producers[producer_id]))
     return PartitionResponse(partition_index=index, active_producers=states)
 
 
-def producer_state(producer_id: int, entry: ProducerEntry) -> ProducerState:
+def producer_state(producer_id: int, entry: ProducerStateEntry) -> ProducerState:
     return ProducerState(
         producer_id=producer_id,
         producer_epoch=entry.epoch,
@@ -78,11 +78,11 @@ def producer_state(producer_id: int, entry: ProducerEntry) -> ProducerState:
 
 def error_row(error: ApiError | OSError, _topic: TopicRequest | None, index: int) -> PartitionResponse:
     return PartitionResponse(
-        partition_index=index, error_code=code_of(error), error_message=message_of(error)
+        partition_index=index, error_code=error_code_of(error), error_message=error_message_of(error)
     )
 
 
-def refuse(_ctx: Context, request: DescribeProducersRequest, error: ApiError) -> DescribeProducersResponse:
-    return build_response(
-        refused_rows(request.topics, lambda topic: topic.partition_indexes, error_row, error)
-    )
+def error_response(
+    _ctx: Context, request: DescribeProducersRequest, error: ApiError
+) -> DescribeProducersResponse:
+    return build_response(error_rows(request.topics, lambda topic: topic.partition_indexes, error_row, error))

@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from pykbroker.api.context import Context
-from pykbroker.api.sharing import check_served
-from pykbroker.core.groups.share.commands import SharedPartitions
-from pykbroker.core.share_state.commands import Summarize, Summary
+from pykbroker.api.sharing import check_share_groups_enabled
+from pykbroker.core.groups.share.commands import ListInitializedPartitions
+from pykbroker.core.share_state.commands import ReadSummary, StateSummary
 from pykbroker.core.share_state.records import UNKNOWN, ShareKey
 from pykbroker.errors import ApiError
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.partition_ids import TopicPartition
 from wire.errors import ErrorCode
 from wire.messages.describe_share_group_offsets import (
@@ -31,11 +31,11 @@ FIRST_WITH_LAG = 1
 async def handle(
     ctx: Context, request: DescribeShareGroupOffsetsRequest
 ) -> DescribeShareGroupOffsetsResponse:
-    check_served(ctx)
-    turns = Turns(ctx.broker.clock)
+    check_share_groups_enabled(ctx)
+    turns = TimeSlice(ctx.broker.clock)
     groups = []
     for requested in request.groups:
-        await turns.others()
+        await turns.yield_if_due()
         try:
             groups.append(await describe_group(ctx, requested))
         except ApiError as error:
@@ -49,7 +49,9 @@ async def describe_group(
     image = ctx.broker.metadata.image
     by_topic: dict[str, Collection[int]]
     if requested.topics is None:
-        initialized = await ctx.broker.groups.submit(requested.group_id, SharedPartitions(requested.group_id))
+        initialized = await ctx.broker.groups.submit(
+            requested.group_id, ListInitializedPartitions(requested.group_id)
+        )
         names = image.topic_names
         by_topic = {
             names[topic_id]: sorted(each) for topic_id, each in initialized.items() if topic_id in names
@@ -62,7 +64,7 @@ async def describe_group(
         if name in image.topics
         for index in partitions
     }
-    summaries = await ctx.broker.sharing.states.ask(list(map(Summarize, keys.values())))
+    summaries = await ctx.broker.sharing.persister.submit_all(list(map(ReadSummary, keys.values())))
     by_partition = dict(zip(keys, summaries, strict=True))
     ends = await fetch_end_offsets(ctx, by_partition) if ctx.version >= FIRST_WITH_LAG else {}
     return DescribeShareGroupOffsetsResponseGroup(
@@ -72,7 +74,9 @@ async def describe_group(
                 topic_name=name,
                 topic_id=image.topics[name].topic_id if name in image.topics else bytes(16),
                 partitions=[
-                    partition_row(index, by_partition.get((name, index), Summary()), ends.get((name, index)))
+                    partition_row(
+                        index, by_partition.get((name, index), StateSummary()), ends.get((name, index))
+                    )
                     for index in partitions
                 ],
             )
@@ -82,25 +86,27 @@ async def describe_group(
 
 
 async def fetch_end_offsets(
-    ctx: Context, summaries: Mapping[TopicPartition, Summary]
+    ctx: Context, summaries: Mapping[TopicPartition, StateSummary]
 ) -> Mapping[TopicPartition, int]:
     """Fetch from the leaders the readable end offset of each partition that the group has started to consume."""
     started = [
-        partition for partition, each in summaries.items() if UNKNOWN not in (each.start_offset, each.done)
+        partition
+        for partition, each in summaries.items()
+        if UNKNOWN not in (each.start_offset, each.complete_count)
     ]
-    return await ctx.broker.sharing.readable_ends(started)
+    return await ctx.broker.sharing.fetch_high_watermarks(started)
 
 
 def partition_row(
-    index: int, summary: Summary, end: int | None
+    index: int, summary: StateSummary, end: int | None
 ) -> DescribeShareGroupOffsetsResponsePartition:
     """Build a partition's entry. As in Kafka, an error is reported as if the group had not started to consume."""
     if summary.error:
-        summary = Summary()
+        summary = StateSummary()
     lag = (
         UNKNOWN
-        if end is None or summary.done == UNKNOWN
-        else max(0, end - summary.start_offset - summary.done)
+        if end is None or summary.complete_count == UNKNOWN
+        else max(0, end - summary.start_offset - summary.complete_count)
     )
     return DescribeShareGroupOffsetsResponsePartition(
         partition_index=index, start_offset=summary.start_offset, leader_epoch=summary.leader_epoch, lag=lag
@@ -113,7 +119,7 @@ def error_row(group_id: str, error: ApiError) -> DescribeShareGroupOffsetsRespon
     )
 
 
-def refuse(
+def error_response(
     _ctx: Context, request: DescribeShareGroupOffsetsRequest, error: ApiError
 ) -> DescribeShareGroupOffsetsResponse:
     """Report a topic authorization error for each named partition, and any other error for the group."""

@@ -8,7 +8,7 @@ Kafka counterpart: DescribeTopicPartitionsRequestHandler.
 
 from __future__ import annotations
 
-from pykbroker.api.context import AtOnceOrLater, Context
+from pykbroker.api.context import Context, MaybeAwaitable
 from pykbroker.api.operations import TOPIC_OPERATIONS
 from pykbroker.core.cluster.image import NO_LEADER, ClusterImage, PartitionImage, TopicImage
 from pykbroker.core.cluster.topics import invalid_topic_name, is_internal
@@ -27,14 +27,14 @@ MAX_INLINE_TOPICS = 100  # more are described in a worker thread
 
 def handle(
     ctx: Context, request: DescribeTopicPartitionsRequest
-) -> AtOnceOrLater[DescribeTopicPartitionsResponse]:
+) -> MaybeAwaitable[DescribeTopicPartitionsResponse]:
     image = ctx.broker.metadata.image
     if len(request.topics or image.topics) > MAX_INLINE_TOPICS:
         return ctx.run_in_thread(_build_page, ctx, request, image)
     return _build_page(ctx, request, image)
 
 
-def refuse(
+def error_response(
     ctx: Context, request: DescribeTopicPartitionsRequest, error: ApiError
 ) -> DescribeTopicPartitionsResponse:
     return DescribeTopicPartitionsResponse(

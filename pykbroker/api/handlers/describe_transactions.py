@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.core.controller.duplicate_names import mentions
-from pykbroker.core.transactions.commands import Describe
+from pykbroker.core.controller.duplicate_names import limit_duplicates
+from pykbroker.core.transactions.commands import DescribeTransaction
 from pykbroker.core.transactions.records import by_topic
 from pykbroker.errors import ApiError
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.time_slice import TimeSlice
 from wire.errors import ErrorCode
 from wire.messages.describe_transactions import (
     DescribeTransactionsRequest,
@@ -19,14 +19,14 @@ from wire.messages.describe_transactions import (
 
 async def handle(ctx: Context, request: DescribeTransactionsRequest) -> DescribeTransactionsResponse:
     states = []
-    turns = Turns(ctx.broker.clock)
-    for transactional_id in await ctx.compute(list, mentions(request.transactional_ids)):
-        await turns.others()
+    turns = TimeSlice(ctx.broker.clock)
+    for transactional_id in await ctx.maybe_offload(list, limit_duplicates(request.transactional_ids)):
+        await turns.yield_if_due()
         states.append(await describe(ctx, transactional_id))
     return DescribeTransactionsResponse(transaction_states=states)
 
 
-def refuse(
+def error_response(
     _ctx: Context, request: DescribeTransactionsRequest, error: ApiError
 ) -> DescribeTransactionsResponse:
     states = [error_row(transactional_id, error.code) for transactional_id in request.transactional_ids]
@@ -37,7 +37,9 @@ async def describe(ctx: Context, transactional_id: str) -> TransactionState:
     if not transactional_id:
         return error_row(transactional_id, ErrorCode.INVALID_REQUEST)
     try:
-        transaction = await ctx.broker.transactions.submit(transactional_id, Describe(transactional_id))
+        transaction = await ctx.broker.transactions.submit(
+            transactional_id, DescribeTransaction(transactional_id)
+        )
     except ApiError as error:
         return error_row(transactional_id, error.code)
     if transaction is None:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from pykbroker.api.context import AtOnceOrLater, Context
+from pykbroker.api.context import Context, MaybeAwaitable
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.cluster.znodes import sanitize
 from pykbroker.core.controller.duplicate_names import repeated
 from pykbroker.core.security.scram_limits import MECHANISM_IDS
-from pykbroker.core.security.scram_users import USERS, iterations_of, users_with_credentials
+from pykbroker.core.security.scram_users import USER_PREFIX, iterations_of, users_with_credentials
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.describe_user_scram_credentials import (
@@ -23,9 +23,9 @@ ID_BY_MECHANISM = {name: number for number, name in MECHANISM_IDS.items()}
 
 def handle(
     ctx: Context, request: DescribeUserScramCredentialsRequest
-) -> AtOnceOrLater[DescribeUserScramCredentialsResponse]:
+) -> MaybeAwaitable[DescribeUserScramCredentialsResponse]:
     image = ctx.broker.metadata.image
-    if ctx.is_long or (not request.users and len(image.configs) > MAX_INLINE_ENTITIES):
+    if ctx.is_large or (not request.users and len(image.configs) > MAX_INLINE_ENTITIES):
         return ctx.run_in_thread(describe, image, request)
     return describe(image, request)
 
@@ -44,7 +44,7 @@ def user_result(image: ClusterImage, name: str, is_duplicate: bool) -> DescribeU
     if is_duplicate:
         code, message = ErrorCode.DUPLICATE_RESOURCE, "The user appears more than once in the request."
         return DescribeUserScramCredentialsResult(user=name, error_code=code, error_message=message)
-    iterations = iterations_of(image.config(USERS + sanitize(name)))
+    iterations = iterations_of(image.config(USER_PREFIX + sanitize(name)))
     if not iterations:
         code, message = ErrorCode.RESOURCE_NOT_FOUND, "The user has no SCRAM credential."
         return DescribeUserScramCredentialsResult(user=name, error_code=code, error_message=message)
@@ -55,7 +55,7 @@ def user_result(image: ClusterImage, name: str, is_duplicate: bool) -> DescribeU
     return DescribeUserScramCredentialsResult(user=name, error_message=None, credential_infos=infos)
 
 
-def refuse(
+def error_response(
     _ctx: Context, request: DescribeUserScramCredentialsRequest, error: ApiError
 ) -> DescribeUserScramCredentialsResponse:
     """Report the error for each user too, as Kafka does, because some clients read only the results."""

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from pykbroker.api.context import Context
-from pykbroker.api.partitions import by_topic, places_of
+from pykbroker.api.partitions import by_topic, distinct_partitions
 from pykbroker.errors import ApiError
 from pykbroker.partition_ids import TopicPartition
 from wire.errors import ErrorCode
@@ -36,14 +36,14 @@ async def handle(ctx: Context, request: ElectLeadersRequest) -> ElectLeadersResp
     partitions = (
         None
         if request.topic_partitions is None
-        else await ctx.compute(requested_partitions, request.topic_partitions)
+        else await ctx.maybe_offload(requested_partitions, request.topic_partitions)
     )
     errors = await ctx.broker.controller.elect_leaders(partitions, request.election_type == UNCLEAN)
-    return await ctx.compute(build_response, errors)
+    return await ctx.maybe_offload(build_response, errors)
 
 
 def requested_partitions(topics: Iterable[TopicPartitions]) -> dict[TopicPartition, None]:
-    return places_of((topic.topic, topic.partitions) for topic in topics)
+    return distinct_partitions((topic.topic, topic.partitions) for topic in topics)
 
 
 def build_response(errors: dict[tuple[str, int], ApiError | None]) -> ElectLeadersResponse:
@@ -61,7 +61,7 @@ def build_response(errors: dict[tuple[str, int], ApiError | None]) -> ElectLeade
     )
 
 
-def refuse(_ctx: Context, request: ElectLeadersRequest, error: ApiError) -> ElectLeadersResponse:
+def error_response(_ctx: Context, request: ElectLeadersRequest, error: ApiError) -> ElectLeadersResponse:
     """Report the error for each partition too, as Kafka does."""
     response = build_response(dict.fromkeys(requested_partitions(request.topic_partitions or ()), error))
     response.error_code = error.code

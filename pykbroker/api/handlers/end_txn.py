@@ -12,8 +12,8 @@ from __future__ import annotations
 
 from functools import partial
 
-from pykbroker.api.context import AtOnceOrLater, Context
-from pykbroker.api.error_codes import told
+from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.error_codes import client_code
 from pykbroker.core.coordinator_machine import Producer
 from pykbroker.core.transactions.commands import EndTransaction, ProducerResult
 from pykbroker.errors import ApiError
@@ -23,25 +23,25 @@ from wire.messages.end_txn import EndTxnRequest, EndTxnResponse
 FIRST_WITH_EPOCH_BUMP = 5
 
 
-def handle(ctx: Context, request: EndTxnRequest) -> AtOnceOrLater[EndTxnResponse]:
+def handle(ctx: Context, request: EndTxnRequest) -> MaybeAwaitable[EndTxnResponse]:
     if not request.transactional_id:
         return EndTxnResponse(error_code=ErrorCode.INVALID_REQUEST)
     producer = Producer(request.producer_id, request.producer_epoch)
     command = EndTransaction(
         request.transactional_id, producer, request.committed, ctx.version >= FIRST_WITH_EPOCH_BUMP
     )
-    return ctx.ask(
+    return ctx.call_coordinator(
         ctx.broker.transactions, request.transactional_id, command, partial(build_response, ctx.version)
     )
 
 
 def build_response(version: int, result: ProducerResult) -> EndTxnResponse:
     return EndTxnResponse(
-        error_code=told("EndTxn", version, result.error),
+        error_code=client_code("EndTxn", version, result.error),
         producer_id=result.producer.id,
         producer_epoch=result.producer.epoch,
     )
 
 
-def refuse(_ctx: Context, _request: EndTxnRequest, error: ApiError) -> EndTxnResponse:
+def error_response(_ctx: Context, _request: EndTxnRequest, error: ApiError) -> EndTxnResponse:
     return EndTxnResponse(error_code=error.code)

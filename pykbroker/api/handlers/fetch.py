@@ -27,17 +27,31 @@ from collections.abc import Mapping, Sequence
 
 import trio
 
-from pykbroker.api.context import AtOnceOrLater, Context
-from pykbroker.api.fetch_reading import FIRST_WITH_BATCHES, UNKNOWN, Reading, find, reached, read, refused
-from pykbroker.api.long_requests import settled
-from pykbroker.api.partitions import FAILURES, LEADER_ERRORS, node_endpoints
-from pykbroker.core.fetch_sessions import Answers, FetchPlan, SessionKey, SessionPartition, partitions_of
+from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.fetch_reading import (
+    FIRST_WITH_BATCHES,
+    UNKNOWN_TOPIC_ERRORS,
+    FetchPass,
+    error_row,
+    find_partition,
+    read_partitions,
+    read_progress,
+)
+from pykbroker.api.long_requests import maybe_await
+from pykbroker.api.partitions import LEADER_ERRORS, PARTITION_ERRORS, node_endpoints
+from pykbroker.core.fetch_sessions import (
+    FetchPlan,
+    PartitionResponses,
+    SessionKey,
+    SessionPartition,
+    requested_partitions,
+)
 from pykbroker.errors import ApiError
 from pykbroker.log.epochs import NO_EPOCH
-from pykbroker.machine.turns import Turns
-from pykbroker.server.partitions.fetch_waiters import FetchWaiter
+from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.server.partitions.follower_tracking import record_follower_fetch
 from pykbroker.server.partitions.partition_reads import ISOLATION_LEVELS, READ_ALL
+from pykbroker.server.partitions.waiters import FetchWaiter
 from wire.errors import ErrorCode
 from wire.messages.fetch import (
     FetchableTopicResponse,
@@ -49,29 +63,29 @@ from wire.messages.fetch import (
 )
 
 FIRST_WITH_BROKER_EPOCH = 15
-PER_PARTITION_ERRORS = (*UNKNOWN, *LEADER_ERRORS, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
+PER_PARTITION_ERRORS = (*UNKNOWN_TOPIC_ERRORS, *LEADER_ERRORS, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
-READ_AT_ONCE = 50  # reading 1,000 partitions takes 10 ms
+PARTITIONS_PER_YIELD = 50  # reading 1,000 partitions takes 10 ms
 MAX_INLINE_PARTITIONS = 1000  # a larger response is built in a worker thread
 
 new_topic = FetchableTopicResponse.cls
 new_response = FetchResponse.cls
 
 
-def handle(ctx: Context, request: FetchRequest) -> AtOnceOrLater[FetchResponse]:
-    if ctx.is_long:
+def handle(ctx: Context, request: FetchRequest) -> MaybeAwaitable[FetchResponse]:
+    if ctx.is_large:
         return handle_large(ctx, request)
-    return fetch(ctx, request, partitions_of(request, ctx.version >= 13) if request.topics else {})
+    return fetch(ctx, request, requested_partitions(request, ctx.version >= 13) if request.topics else {})
 
 
 async def handle_large(ctx: Context, request: FetchRequest) -> FetchResponse:
-    requested_by_key = await ctx.run_in_thread(partitions_of, request, ctx.version >= 13)
-    return await settled(fetch(ctx, request, requested_by_key))
+    requested_by_key = await ctx.run_in_thread(requested_partitions, request, ctx.version >= 13)
+    return await maybe_await(fetch(ctx, request, requested_by_key))
 
 
 def fetch(
     ctx: Context, request: FetchRequest, requested_by_key: Mapping[SessionKey, SessionPartition]
-) -> AtOnceOrLater[FetchResponse]:
+) -> MaybeAwaitable[FetchResponse]:
     broker, version = ctx.broker, ctx.version
     if request.isolation_level not in ISOLATION_LEVELS:
         raise ApiError(
@@ -79,8 +93,8 @@ def fetch(
         )
     replica_id = request.replica_id if version < 15 else request.replica_state.replica_id
     is_follower = replica_id >= 0 and has_valid_broker_epoch(ctx, request)
-    if ctx.cost is not None:
-        ctx.cost.begin_fetch(request, is_follower)
+    if ctx.quota_usage is not None:
+        ctx.quota_usage.begin_fetch(request, is_follower)
     plan = broker.fetches.sessions.begin(
         request, requested_by_key, version >= 13, is_follower, broker.clock.monotonic_ms()
     )
@@ -92,9 +106,9 @@ def fetch(
             return reject_follower(ctx, plan, replica_id)
         isolation = READ_ALL
         update_follower_state(ctx, plan.partitions, request.replica_state)
-    if len(plan.partitions) > READ_AT_ONCE or version < FIRST_WITH_BATCHES:
+    if len(plan.partitions) > PARTITIONS_PER_YIELD or version < FIRST_WITH_BATCHES:
         return fetch_in_chunks(ctx, request, plan, isolation)
-    fetch_pass = read(ctx, request, plan.partitions, isolation, Reading())
+    fetch_pass = read_partitions(ctx, request, plan.partitions, isolation, FetchPass())
     if can_complete(ctx, request, fetch_pass):
         return respond(ctx, plan, fetch_pass)
     return delayed_fetch(ctx, request, plan, fetch_pass, isolation)
@@ -111,16 +125,16 @@ async def fetch_in_chunks(
 
 async def read_in_chunks(
     ctx: Context, request: FetchRequest, partitions: Sequence[SessionPartition], isolation: int
-) -> Reading:
+) -> FetchPass:
     """Read the partitions in chunks, letting other tasks run in between."""
     if ctx.version < FIRST_WITH_BATCHES:
         from pykbroker.api.message_sets import read_message_sets
 
         return await read_message_sets(ctx, request, partitions)
-    fetch_pass = read(ctx, request, partitions[:READ_AT_ONCE], isolation, Reading())
-    for at in range(READ_AT_ONCE, len(partitions), READ_AT_ONCE):
+    fetch_pass = read_partitions(ctx, request, partitions[:PARTITIONS_PER_YIELD], isolation, FetchPass())
+    for at in range(PARTITIONS_PER_YIELD, len(partitions), PARTITIONS_PER_YIELD):
         await trio.lowlevel.checkpoint()
-        read(ctx, request, partitions[at : at + READ_AT_ONCE], isolation, fetch_pass)
+        read_partitions(ctx, request, partitions[at : at + PARTITIONS_PER_YIELD], isolation, fetch_pass)
     return fetch_pass
 
 
@@ -137,7 +151,7 @@ def update_follower_state(ctx: Context, partitions: Sequence[SessionPartition], 
     """Record the follower's fetch offsets as its log end offsets."""
     for requested in partitions:
         try:
-            partition = find(ctx, requested)
+            partition = find_partition(ctx, requested)
             if requested.current_leader_epoch != partition.leader_epoch or partition.followers is None:
                 continue
             if record_follower_fetch(
@@ -149,20 +163,20 @@ def update_follower_state(ctx: Context, partitions: Sequence[SessionPartition], 
                 max(NO_EPOCH, requested.last_fetched_epoch),
             ):
                 ctx.broker.follower_caught_up(partition)
-        except FAILURES:
+        except PARTITION_ERRORS:
             continue  # the read reports the error
 
 
-def can_complete(ctx: Context, request: FetchRequest, fetch_pass: Reading) -> bool:
+def can_complete(ctx: Context, request: FetchRequest, fetch_pass: FetchPass) -> bool:
     return (
         fetch_pass.byte_count >= min(request.min_bytes, ctx.broker.fetches.max_bytes, request.max_bytes)
-        or fetch_pass.at_once
+        or fetch_pass.respond_now
         or not fetch_pass.watched
         or request.max_wait_ms <= 0
     )
 
 
-def refuse(ctx: Context, request: FetchRequest, error: ApiError) -> FetchResponse:
+def error_response(ctx: Context, request: FetchRequest, error: ApiError) -> FetchResponse:
     """Build the response to a request that failed as a whole.
 
     An error about partitions is reported for each of them. Any other error is reported at the top level from v7 on, and
@@ -192,41 +206,41 @@ def refuse(ctx: Context, request: FetchRequest, error: ApiError) -> FetchRespons
 
 async def reject_follower(ctx: Context, plan: FetchPlan, replica_id: int) -> FetchResponse:
     """Fail every partition of a fetch whose replica ID lacks the right broker epoch."""
-    fetch_pass = Reading()
-    fetch_pass.at_once = True
-    turns = Turns(ctx.broker.clock)
+    fetch_pass = FetchPass()
+    fetch_pass.respond_now = True
+    turns = TimeSlice(ctx.broker.clock)
     for requested in plan.partitions:
-        await turns.others()
+        await turns.yield_if_due()
         try:
-            find(ctx, requested)
+            find_partition(ctx, requested)
             raise ApiError(
                 ErrorCode.NOT_LEADER_OR_FOLLOWER, f"Broker {replica_id} is not a follower of this partition."
             )
-        except FAILURES as error:
-            fetch_pass.answers.append((requested, refused(ctx, requested, error)))
+        except PARTITION_ERRORS as error:
+            fetch_pass.responses.append((requested, error_row(ctx, requested, error)))
     return await respond_offloaded(ctx, plan, fetch_pass)
 
 
 async def delayed_fetch(
-    ctx: Context, request: FetchRequest, plan: FetchPlan, fetch_pass: Reading, isolation: int
+    ctx: Context, request: FetchRequest, plan: FetchPlan, fetch_pass: FetchPass, isolation: int
 ) -> FetchResponse:
     """Respond when there are enough bytes, when max_wait_ms has passed, or when the client closes its side."""
     min_bytes = min(request.min_bytes, ctx.broker.fetches.max_bytes, request.max_bytes)
     watched = [partition for partition, _ in fetch_pass.watched]
     deadline = trio.current_time() + request.max_wait_ms / 1000
-    awakening = ctx.broker.fetches.awakening
+    awakening = ctx.broker.fetches.wakeup_queue
     waiter = FetchWaiter(watched, min_bytes - fetch_pass.byte_count, awakening, isolation)
     try:
         with trio.move_on_at(deadline) as scope:
             # Wake up through the queue, because thousands of clients may disconnect at once.
             ctx.connection.when_ended(waiter.wake)
             while True:
-                if isolation == READ_ALL and not fetch_pass.rests:
+                if isolation == READ_ALL and not fetch_pass.is_idle:
                     # An idle follower requests a long wait, which applies only while none of its partitions changes.
                     normal_wait_s = ctx.broker.config.integer("replica.fetch.wait.max.ms") / 1000
                     scope.deadline = min(deadline, trio.current_time() + normal_wait_s)
                 # Other connections may have appended records since the read began.
-                if all(reached(partition, isolation) == seen for partition, seen in fetch_pass.watched):
+                if all(read_progress(partition, isolation) == seen for partition, seen in fetch_pass.watched):
                     await waiter.wait()
                 fetch_pass = await read_in_chunks(ctx, request, plan.partitions, isolation)
                 if can_complete(ctx, request, fetch_pass) or ctx.connection.ended:
@@ -241,30 +255,32 @@ async def delayed_fetch(
     return await respond_offloaded(ctx, plan, fetch_pass)
 
 
-def respond(ctx: Context, plan: FetchPlan, fetch_pass: Reading) -> FetchResponse:
-    return build_response(ctx, fetch_pass.at_once, *finish_session(ctx, plan, fetch_pass))
+def respond(ctx: Context, plan: FetchPlan, fetch_pass: FetchPass) -> FetchResponse:
+    return build_response(ctx, fetch_pass.respond_now, *finish_session(ctx, plan, fetch_pass))
 
 
-async def respond_offloaded(ctx: Context, plan: FetchPlan, fetch_pass: Reading) -> FetchResponse:
+async def respond_offloaded(ctx: Context, plan: FetchPlan, fetch_pass: FetchPass) -> FetchResponse:
     result = finish_session(ctx, plan, fetch_pass)
-    ctx.is_long = ctx.is_long or len(result[2]) > MAX_INLINE_PARTITIONS
-    return await ctx.compute(build_response, ctx, fetch_pass.at_once, *result)
+    ctx.is_large = ctx.is_large or len(result[2]) > MAX_INLINE_PARTITIONS
+    return await ctx.maybe_offload(build_response, ctx, fetch_pass.respond_now, *result)
 
 
-def finish_session(ctx: Context, plan: FetchPlan, fetch_pass: Reading) -> tuple[ErrorCode, int, Answers]:
+def finish_session(
+    ctx: Context, plan: FetchPlan, fetch_pass: FetchPass
+) -> tuple[ErrorCode, int, PartitionResponses]:
     """Update the fetch session and return what to send. A client over its quota gets no records."""
     broker = ctx.broker
-    if ctx.cost is not None and ctx.cost.holds_back(fetch_pass.byte_count):
-        return broker.fetches.sessions.hold_back(plan)
+    if ctx.quota_usage is not None and ctx.quota_usage.throttle_fetch(fetch_pass.byte_count):
+        return broker.fetches.sessions.finish_throttled(plan)
     if fetch_pass.throttled_bytes:
-        broker.replicas.throttles.sending.copied(fetch_pass.throttled_bytes, broker.clock.monotonic_ms())
+        broker.replicas.throttles.sending.record(fetch_pass.throttled_bytes, broker.clock.monotonic_ms())
     return broker.fetches.sessions.finish(
-        plan, fetch_pass.answers, ctx.version >= 13, broker.clock.monotonic_ms()
+        plan, fetch_pass.responses, ctx.version >= 13, broker.clock.monotonic_ms()
     )
 
 
 def build_response(
-    ctx: Context, respond_now: bool, error: ErrorCode, session_id: int, responses: Answers
+    ctx: Context, respond_now: bool, error: ErrorCode, session_id: int, responses: PartitionResponses
 ) -> FetchResponse:
     response = new_response()
     response.error_code = int(error)
@@ -276,7 +292,7 @@ def build_response(
     return response
 
 
-def by_topic(responses: Answers) -> list[FetchableTopicResponse]:
+def by_topic(responses: PartitionResponses) -> list[FetchableTopicResponse]:
     """Group consecutive partitions of the same topic, keeping the order of the partitions."""
     topics = []
     last: str | bytes | None = None

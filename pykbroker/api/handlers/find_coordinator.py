@@ -11,10 +11,10 @@ partitions (KIP-932).
 
 from __future__ import annotations
 
-from pykbroker.api.context import AtOnceOrLater, Context
+from pykbroker.api.context import Context, MaybeAwaitable
 from pykbroker.core.cluster.placement import partition_of
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC
-from pykbroker.core.controller.duplicate_names import mentions
+from pykbroker.core.controller.duplicate_names import limit_duplicates
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.find_coordinator import Coordinator, FindCoordinatorRequest, FindCoordinatorResponse
@@ -29,7 +29,7 @@ NO_NODE = -1
 MAX_INLINE_KEYS = 50  # more are looked up in a worker thread
 
 
-def handle(ctx: Context, request: FindCoordinatorRequest) -> AtOnceOrLater[FindCoordinatorResponse]:
+def handle(ctx: Context, request: FindCoordinatorRequest) -> MaybeAwaitable[FindCoordinatorResponse]:
     topic = TOPICS.get(request.key_type) if is_supported_key_type(ctx, request.key_type) else None
     if topic is not None and topic not in ctx.broker.metadata.image.topics:
         return create_topic_and_respond(ctx, request, topic)
@@ -44,14 +44,15 @@ async def create_topic_and_respond(
     await ctx.broker.controller.topic_auto_creation.ensure_coordinators(topic)
     if not ctx.broker.config.behavior.waits_for_coordinator:
         raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
-    return await ctx.compute(build_response, ctx, request)
+    return await ctx.maybe_offload(build_response, ctx, request)
 
 
 def build_response(ctx: Context, request: FindCoordinatorRequest) -> FindCoordinatorResponse:
     if ctx.version >= 4:
         return FindCoordinatorResponse(
             coordinators=[
-                coordinator_row(ctx, key, request.key_type) for key in mentions(request.coordinator_keys)
+                coordinator_row(ctx, key, request.key_type)
+                for key in limit_duplicates(request.coordinator_keys)
             ]
         )
     row = coordinator_row(ctx, request.key, request.key_type)
@@ -110,7 +111,7 @@ def error_row(key: str, error: ApiError) -> Coordinator:
     )
 
 
-def refuse(ctx: Context, request: FindCoordinatorRequest, error: ApiError) -> FindCoordinatorResponse:
+def error_response(ctx: Context, request: FindCoordinatorRequest, error: ApiError) -> FindCoordinatorResponse:
     if ctx.version >= 4:
         return FindCoordinatorResponse(
             coordinators=[error_row(key, error) for key in request.coordinator_keys]

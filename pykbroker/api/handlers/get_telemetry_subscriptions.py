@@ -7,7 +7,7 @@ Kafka counterpart: ClientMetricsManager.processGetTelemetrySubscriptionRequest.
 
 from __future__ import annotations
 
-from pykbroker.api.client_telemetry import client_of, receiver
+from pykbroker.api.client_telemetry import get_or_register_client, require_telemetry
 from pykbroker.api.context import Context
 from pykbroker.core.telemetry.clients import CODECS
 from pykbroker.machine.clock import random_uuid
@@ -22,16 +22,18 @@ NO_ID = bytes(16)
 async def handle(
     ctx: Context, request: GetTelemetrySubscriptionsRequest
 ) -> GetTelemetrySubscriptionsResponse:
-    telemetry, clock = receiver(ctx), ctx.broker.clock
+    telemetry, clock = require_telemetry(ctx), ctx.broker.clock
     instance_id = request.client_instance_id
-    client = await client_of(ctx, telemetry, random_uuid(clock) if instance_id == NO_ID else instance_id)
-    client.ask(clock.monotonic_ms())
+    client = await get_or_register_client(
+        ctx, telemetry, random_uuid(clock) if instance_id == NO_ID else instance_id
+    )
+    client.record_subscription_request(clock.monotonic_ms())
     return GetTelemetrySubscriptionsResponse(
         client_instance_id=client.id,
         subscription_id=client.subscription_id,
         accepted_compression_types=[int(codec) for codec in CODECS],
-        push_interval_ms=client.asked.interval_ms,
-        telemetry_max_bytes=telemetry.most_bytes,
+        push_interval_ms=client.subscription.interval_ms,
+        telemetry_max_bytes=telemetry.max_bytes,
         delta_temporality=True,
-        requested_metrics=list(client.asked.metrics),
+        requested_metrics=list(client.subscription.metrics),
     )

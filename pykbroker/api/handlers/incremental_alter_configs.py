@@ -6,7 +6,7 @@ groups, and this broker's loggers. Log levels are reset by a restart (KIP-412).
 
 from __future__ import annotations
 
-from pykbroker.api.config_requests import alter, results
+from pykbroker.api.config_requests import alter, build_results
 from pykbroker.api.context import Context
 from pykbroker.core.controller.config_changes import ConfigChange
 from pykbroker.errors import ApiError
@@ -27,9 +27,9 @@ def to_change(config: AlterableConfig) -> ConfigChange:
     return ConfigChange(config.name, config.config_operation, config.value)
 
 
-def refuse(
+def error_response(
     _ctx: Context, request: IncrementalAlterConfigsRequest, error: ApiError
 ) -> IncrementalAlterConfigsResponse:
     errors = [error] * len(request.resources)
-    rows = results(AlterConfigsResourceResponse, request.resources, errors)
+    rows = build_results(AlterConfigsResourceResponse, request.resources, errors)
     return IncrementalAlterConfigsResponse(responses=rows)

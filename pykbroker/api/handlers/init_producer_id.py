@@ -14,8 +14,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from pykbroker.api.context import AtOnceOrLater, Context
-from pykbroker.api.error_codes import told
+from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.error_codes import client_code
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
@@ -24,12 +24,12 @@ if TYPE_CHECKING:
     from pykbroker.core.transactions.commands import ProducerResult
 
 
-def handle(ctx: Context, request: InitProducerIdRequest) -> AtOnceOrLater[InitProducerIdResponse]:
+def handle(ctx: Context, request: InitProducerIdRequest) -> MaybeAwaitable[InitProducerIdResponse]:
     if (request.producer_id == -1) != (request.producer_epoch == -1):
         raise ApiError(ErrorCode.INVALID_REQUEST, "The producer ID and epoch must both be set or both be -1.")
     if request.transactional_id is not None:
         return init_transactional(ctx, request)
-    producer_id = ctx.broker.producer_ids.take()
+    producer_id = ctx.broker.producer_ids.next_nowait()
     if producer_id is None:
         return wait_for_id_block(ctx)
     return InitProducerIdResponse(producer_id=producer_id, producer_epoch=0)
@@ -40,25 +40,29 @@ async def wait_for_id_block(ctx: Context) -> InitProducerIdResponse:
     return InitProducerIdResponse(producer_id=await ctx.broker.producer_ids.next(), producer_epoch=0)
 
 
-def init_transactional(ctx: Context, request: InitProducerIdRequest) -> AtOnceOrLater[InitProducerIdResponse]:
+def init_transactional(
+    ctx: Context, request: InitProducerIdRequest
+) -> MaybeAwaitable[InitProducerIdResponse]:
     from pykbroker.core.coordinator_machine import Producer
-    from pykbroker.core.transactions.commands import Begin
+    from pykbroker.core.transactions.commands import InitProducerId
 
     transactional_id = request.transactional_id
     if not transactional_id:
         raise ApiError(ErrorCode.INVALID_REQUEST, "The transactional ID must not be empty.")
     expected = None if request.producer_id == -1 else Producer(request.producer_id, request.producer_epoch)
-    command = Begin(transactional_id, request.transaction_timeout_ms, expected)
-    return ctx.ask(ctx.broker.transactions, transactional_id, command, partial(build_response, ctx.version))
+    command = InitProducerId(transactional_id, request.transaction_timeout_ms, expected)
+    return ctx.call_coordinator(
+        ctx.broker.transactions, transactional_id, command, partial(build_response, ctx.version)
+    )
 
 
 def build_response(version: int, result: ProducerResult) -> InitProducerIdResponse:
     return InitProducerIdResponse(
-        error_code=told("InitProducerId", version, result.error),
+        error_code=client_code("InitProducerId", version, result.error),
         producer_id=result.producer.id,
         producer_epoch=result.producer.epoch,
     )
 
 
-def refuse(ctx: Context, request: InitProducerIdRequest, error: ApiError) -> InitProducerIdResponse:
+def error_response(ctx: Context, request: InitProducerIdRequest, error: ApiError) -> InitProducerIdResponse:
     return InitProducerIdResponse(error_code=int(error.code), producer_id=-1, producer_epoch=-1)

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.share_states import all_refused, ask_each, outcome
-from pykbroker.core.share_state.commands import MakeState
+from pykbroker.api.share_states import error_fields, error_topics, submit_per_partition
+from pykbroker.core.share_state.commands import InitializeState
 from pykbroker.core.share_state.records import ShareKey
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
@@ -20,21 +20,23 @@ from wire.messages.initialize_share_group_state import (
 async def handle(
     ctx: Context, request: InitializeShareGroupStateRequest
 ) -> InitializeShareGroupStateResponse:
-    rows = await ask_each(ctx, request, to_command, partition_result, ErrorCode, InitializeStateResult)
+    rows = await submit_per_partition(
+        ctx, request, to_command, partition_result, ErrorCode, InitializeStateResult
+    )
     return InitializeShareGroupStateResponse(results=rows)
 
 
-def to_command(key: ShareKey, partition: PartitionData) -> MakeState:
-    return MakeState(key, partition.state_epoch, partition.start_offset)
+def to_command(key: ShareKey, partition: PartitionData) -> InitializeState:
+    return InitializeState(key, partition.state_epoch, partition.start_offset)
 
 
 def partition_result(index: int, code: ErrorCode) -> PartitionResult:
-    return PartitionResult(partition=index, **outcome(code))
+    return PartitionResult(partition=index, **error_fields(code))
 
 
-def refuse(
+def error_response(
     _ctx: Context, request: InitializeShareGroupStateRequest, error: ApiError
 ) -> InitializeShareGroupStateResponse:
     return InitializeShareGroupStateResponse(
-        results=all_refused(request, PartitionResult, InitializeStateResult, error)
+        results=error_topics(request, PartitionResult, InitializeStateResult, error)
     )

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from pykbroker.api.context import AtOnceOrLater, Context
+from pykbroker.api.context import Context, MaybeAwaitable
 from pykbroker.core.groups.commands import Join, JoinProtocol, JoinResult
 from pykbroker.errors import ApiError
 from pykbroker.machine.clock import Clock, random_uuid
@@ -25,7 +25,7 @@ SKIP_ASSIGNMENT = 9
 MAX_PROTOCOLS = 1000  # Per member, because every join iterates over them. Real clients have one to three.
 
 
-def handle(ctx: Context, request: JoinGroupRequest) -> AtOnceOrLater[JoinGroupResponse]:
+def handle(ctx: Context, request: JoinGroupRequest) -> MaybeAwaitable[JoinGroupResponse]:
     version = ctx.version
     if len(request.protocols) > MAX_PROTOCOLS:
         raise ApiError(ErrorCode.INVALID_REQUEST, f"A member may list at most {MAX_PROTOCOLS} protocols.")
@@ -41,10 +41,12 @@ def handle(ctx: Context, request: JoinGroupRequest) -> AtOnceOrLater[JoinGroupRe
         protocols=tuple(JoinProtocol(each.name, bytes(each.metadata)) for each in request.protocols),
         fresh_uuid="" if request.member_id else uuid_text(ctx.broker.clock),
         requires_known_id=version >= KNOWN_ID_REQUIRED,
-        skips_assignment=version >= SKIP_ASSIGNMENT,
+        supports_skip_assignment=version >= SKIP_ASSIGNMENT,
         reason=request.reason,
     )
-    return ctx.ask(ctx.broker.groups, request.group_id, command, partial(build_response, version))
+    return ctx.call_coordinator(
+        ctx.broker.groups, request.group_id, command, partial(build_response, version)
+    )
 
 
 def rebalance_timeout_ms(request: JoinGroupRequest) -> int:
@@ -72,7 +74,7 @@ def build_response(version: int, result: JoinResult) -> JoinGroupResponse:
     )
 
 
-def refuse(ctx: Context, request: JoinGroupRequest, error: ApiError) -> JoinGroupResponse:
+def error_response(ctx: Context, request: JoinGroupRequest, error: ApiError) -> JoinGroupResponse:
     return build_response(ctx.version, JoinResult(error.code, request.member_id))
 
 

@@ -16,9 +16,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pykbroker.api.context import Context
-from pykbroker.api.from_controller import asking_store, check, check_names
+from pykbroker.api.controller_requests import (
+    check_controller_request,
+    check_topic_names,
+    translate_store_errors,
+)
 from pykbroker.core.cluster.image import PartitionImage
-from pykbroker.core.replication.replica_orders import HoldReplica, Orders
+from pykbroker.core.replication.replica_commands import HostReplica, ReplicaCommands
 from pykbroker.errors import ApiError
 from pykbroker.server.cluster.image_loading import stored_topic_id
 from pykbroker.server.cluster.stored_topics import topic_configs
@@ -34,23 +38,25 @@ from wire.messages.leader_and_isr import (
 
 
 async def handle(ctx: Context, request: LeaderAndIsrRequest) -> LeaderAndIsrResponse:
-    await check(ctx, request)
-    check_names(request)
+    await check_controller_request(ctx, request)
+    check_topic_names(request)
     broker = ctx.broker
     replicas = broker.replicas
     recreated = {
         each.topic_name: bytes(each.topic_id)
         for each in request.topic_states
-        if replicas.has_earlier(each.topic_name, bytes(each.topic_id))
+        if replicas.hosts_earlier_topic(each.topic_name, bytes(each.topic_id))
     }
-    new = [each.topic_name for each in request.topic_states if not replicas.settings.knows(each.topic_name)]
-    with asking_store():
+    new = [
+        each.topic_name for each in request.topic_states if not replicas.settings.has_topic(each.topic_name)
+    ]
+    with translate_store_errors():
         outdated = {
             name for name, each in recreated.items() if await stored_topic_id(broker.store, name) != each
         }
         configs = await topic_configs(broker.store, [*new, *(recreated.keys() - outdated)])
-    await check(ctx, request)  # the epochs may have changed during the wait
-    to_host: dict[tuple[str, int], HoldReplica] = {}
+    await check_controller_request(ctx, request)  # the epochs may have changed during the wait
+    to_host: dict[tuple[str, int], HostReplica] = {}
     errors: dict[tuple[str, int], ErrorCode] = {}
     for topic in request.topic_states:
         name = topic.topic_name
@@ -59,16 +65,16 @@ async def handle(ctx: Context, request: LeaderAndIsrRequest) -> LeaderAndIsrResp
             if name in outdated:
                 errors[name, image.index] = ErrorCode.INCONSISTENT_TOPIC_ID
             elif name in recreated or image.leader_epoch > replicas.leader_epoch(name, image.index):
-                to_host[name, image.index] = HoldReplica(name, bytes(topic.topic_id), image)
+                to_host[name, image.index] = HostReplica(name, bytes(topic.topic_id), image)
             else:
                 errors[name, image.index] = ErrorCode.STALE_CONTROLLER_EPOCH
-    replicas.follow(Orders(request.controller_epoch, configs, (), tuple(to_host.values())))
+    replicas.apply_commands(ReplicaCommands(request.controller_epoch, configs, (), tuple(to_host.values())))
     for (name, index), command in to_host.items():
         if replicas.leader_epoch(name, index) < command.partition.leader_epoch:
             errors[name, index] = ErrorCode.KAFKA_STORAGE_ERROR  # its log cannot be opened
     for topic in request.topic_states:
         for state in topic.partition_states:
-            code = replicas.answer_for_disk(topic.topic_name, state.partition_index)
+            code = replicas.leader_and_isr_error(topic.topic_name, state.partition_index)
             if code is not None:
                 errors[topic.topic_name, state.partition_index] = code
     return LeaderAndIsrResponse(topics=[topic_result(each, errors) for each in request.topic_states])
@@ -103,5 +109,5 @@ def to_partition_image(state: LeaderAndIsrPartitionState) -> PartitionImage:
     )
 
 
-def refuse(_ctx: Context, _request: LeaderAndIsrRequest, error: ApiError) -> LeaderAndIsrResponse:
+def error_response(_ctx: Context, _request: LeaderAndIsrRequest, error: ApiError) -> LeaderAndIsrResponse:
     return LeaderAndIsrResponse(error_code=error.code)

@@ -8,9 +8,9 @@ error for each, and can identify static members by instance ID alone (KIP-345). 
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.core.groups.commands import Leave, LeaveResult, LeavingMember, LeftMember
+from pykbroker.core.groups.commands import Leave, LeaveResult, LeavingMember, MemberLeaveResult
 from pykbroker.errors import ApiError
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.time_slice import TimeSlice
 from wire.errors import ErrorCode
 from wire.messages.leave_group import LeaveGroupRequest, LeaveGroupResponse, MemberResponse
 
@@ -22,17 +22,17 @@ MEMBERS_PER_COMMAND = 1000  # the coordinator handles other requests between two
 
 async def handle(ctx: Context, request: LeaveGroupRequest) -> LeaveGroupResponse:
     version, groups = ctx.version, ctx.broker.groups
-    members = await ctx.compute(leaving_members, version, request)
-    results: list[LeftMember] = []
-    turns = Turns(ctx.broker.clock)
+    members = await ctx.maybe_offload(leaving_members, version, request)
+    results: list[MemberLeaveResult] = []
+    turns = TimeSlice(ctx.broker.clock)
     for start in range(0, max(len(members), 1), MEMBERS_PER_COMMAND):
         command = Leave(request.group_id, members[start : start + MEMBERS_PER_COMMAND])
         result = await groups.submit(request.group_id, command)
         if result.error:
             return build_response(version, result)
         results += result.members
-        await turns.others()
-    return await ctx.compute(build_response, version, LeaveResult(ErrorCode.NONE, tuple(results)))
+        await turns.yield_if_due()
+    return await ctx.maybe_offload(build_response, version, LeaveResult(ErrorCode.NONE, tuple(results)))
 
 
 def leaving_members(version: int, request: LeaveGroupRequest) -> tuple[LeavingMember, ...]:
@@ -58,5 +58,5 @@ def build_response(version: int, result: LeaveResult) -> LeaveGroupResponse:
     )
 
 
-def refuse(ctx: Context, _request: LeaveGroupRequest, error: ApiError) -> LeaveGroupResponse:
+def error_response(ctx: Context, _request: LeaveGroupRequest, error: ApiError) -> LeaveGroupResponse:
     return build_response(ctx.version, LeaveResult(error.code))

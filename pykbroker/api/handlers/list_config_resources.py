@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pykbroker.api.context import AtOnceOrLater, Context
+from pykbroker.api.context import Context, MaybeAwaitable
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.cluster.znodes import desanitize
-from pykbroker.core.controller.config_rules import Resource
+from pykbroker.core.controller.config_rules import ConfigResourceType
 from wire.errors import ErrorCode
 from wire.messages.list_config_resources import (
     ConfigResource,
@@ -21,14 +21,16 @@ from wire.messages.list_config_resources import (
 )
 
 MAX_INLINE_RESOURCES = 100
-ENTITY_PREFIXES = {Resource.GROUP: "groups/", Resource.CLIENT_METRICS: "client-metrics/"}
+ENTITY_PREFIXES = {ConfigResourceType.GROUP: "groups/", ConfigResourceType.CLIENT_METRICS: "client-metrics/"}
 
 
-def handle(ctx: Context, request: ListConfigResourcesRequest) -> AtOnceOrLater[ListConfigResourcesResponse]:
+def handle(ctx: Context, request: ListConfigResourcesRequest) -> MaybeAwaitable[ListConfigResourcesResponse]:
     resource_types: set[int] = (
-        {Resource.CLIENT_METRICS} if ctx.version == 0 else {*request.resource_types} or {*Resource}
+        {ConfigResourceType.CLIENT_METRICS}
+        if ctx.version == 0
+        else {*request.resource_types} or {*ConfigResourceType}
     )
-    if not resource_types <= {*Resource}:
+    if not resource_types <= {*ConfigResourceType}:
         return ListConfigResourcesResponse(error_code=int(ErrorCode.UNSUPPORTED_VERSION))
     image = ctx.broker.metadata.image
     if len(image.topics) + len(image.configs) > MAX_INLINE_RESOURCES:
@@ -46,12 +48,12 @@ def _build_response(image: ClusterImage, resource_types: set[int]) -> ListConfig
 
 
 def _names(image: ClusterImage, kind: int) -> Iterator[str]:
-    if kind == Resource.TOPIC:
+    if kind == ConfigResourceType.TOPIC:
         yield from image.topics
-    elif kind in (Resource.BROKER, Resource.BROKER_LOGGER):
+    elif kind in (ConfigResourceType.BROKER, ConfigResourceType.BROKER_LOGGER):
         yield from map(str, image.brokers)
     else:
-        prefix = ENTITY_PREFIXES[Resource(kind)]
+        prefix = ENTITY_PREFIXES[ConfigResourceType(kind)]
         yield from (
             desanitize(each.removeprefix(prefix)) for each in image.configs if each.startswith(prefix)
         )

@@ -12,12 +12,12 @@ from pykbroker.api.context import Context
 from pykbroker.core.groups.classic.states import ClassicGroupState
 from pykbroker.core.groups.commands import ListedGroup as Listed
 from pykbroker.core.groups.commands import ListGroups
-from pykbroker.core.groups.group_types import TYPES
+from pykbroker.core.groups.group_types import RECORD_TYPES
 from pykbroker.core.groups.membership import GroupState
 from wire.messages.list_groups import ListedGroup, ListGroupsRequest, ListGroupsResponse
 
 STATES = frozenset(("not_ready", *(state.value.lower() for state in (*ClassicGroupState, *GroupState))))
-FEW = 100  # more are listed in a worker thread
+MAX_INLINE_GROUPS = 100  # more are listed in a worker thread
 
 
 def normalize_filter(names: Iterable[str], known: Container[str]) -> tuple[str, ...]:
@@ -37,14 +37,16 @@ def normalize_filter(names: Iterable[str], known: Container[str]) -> tuple[str, 
 
 
 async def handle(ctx: Context, request: ListGroupsRequest) -> ListGroupsResponse:
-    states = await ctx.compute(normalize_filter, request.states_filter, STATES)
-    command = ListGroups(states, await ctx.compute(normalize_filter, request.types_filter, TYPES.keys()))
+    states = await ctx.maybe_offload(normalize_filter, request.states_filter, STATES)
+    command = ListGroups(
+        states, await ctx.maybe_offload(normalize_filter, request.types_filter, RECORD_TYPES.keys())
+    )
     shards = await ctx.broker.groups.submit_to_all(command)
-    ctx.is_long = ctx.is_long or sum(map(len, shards)) > FEW
-    return await ctx.compute(answer, shards)
+    ctx.is_large = ctx.is_large or sum(map(len, shards)) > MAX_INLINE_GROUPS
+    return await ctx.maybe_offload(build_response, shards)
 
 
-def answer(shards: Sequence[Sequence[Listed]]) -> ListGroupsResponse:
+def build_response(shards: Sequence[Sequence[Listed]]) -> ListGroupsResponse:
     return ListGroupsResponse(
         groups=[
             ListedGroup(

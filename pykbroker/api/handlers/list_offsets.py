@@ -23,12 +23,12 @@ from __future__ import annotations
 
 from collections import Counter
 
-from pykbroker.api.context import AtOnceOrLater, Context
-from pykbroker.api.error_codes import told
-from pykbroker.api.long_requests import Steps, take_at_once, take_in_turns
-from pykbroker.api.partitions import FAILURES, code_of, refused_rows
+from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.error_codes import client_code
+from pykbroker.api.long_requests import Steps, run_cooperatively, run_inline
+from pykbroker.api.partitions import PARTITION_ERRORS, error_code_of, error_rows
 from pykbroker.errors import ApiError
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.server.partitions.offset_lookups import (
     EARLIEST,
     EARLIEST_LOCAL,
@@ -68,15 +68,15 @@ PendingSearches = list[tuple[ListOffsetsPartitionResponse, Partition, int]]
 """The response entry to fill in, the partition and the timestamp of each search."""
 
 
-def handle(ctx: Context, request: ListOffsetsRequest) -> AtOnceOrLater[ListOffsetsResponse]:
-    if ctx.is_long:
+def handle(ctx: Context, request: ListOffsetsRequest) -> MaybeAwaitable[ListOffsetsResponse]:
+    if ctx.is_large:
         return handle_large(ctx, request)
-    response, searches = take_at_once(look_up_all(ctx, request))
+    response, searches = run_inline(look_up_all(ctx, request))
     return run_searches(ctx, request, response, searches) if searches else response
 
 
 async def handle_large(ctx: Context, request: ListOffsetsRequest) -> ListOffsetsResponse:
-    response, searches = await take_in_turns(ctx.broker.clock, look_up_all(ctx, request))
+    response, searches = await run_cooperatively(ctx.broker.clock, look_up_all(ctx, request))
     return await run_searches(ctx, request, response, searches)
 
 
@@ -121,9 +121,9 @@ def look_up(
             raise ApiError(ErrorCode.UNSUPPORTED_VERSION)
         partition = ctx.broker.replicas.partition(name, requested.partition_index)
         debugging = request.replica_id == DEBUGGING
-        partition.check_leader(requested.current_leader_epoch, followers_too=debugging)
+        partition.check_leader(requested.current_leader_epoch, allow_follower=debugging)
         if debugging and timestamp == LATEST and ctx.version >= FIRST_WITH_RECORD_TIMESTAMPS:
-            row.leader_epoch, row.offset = partition.last_record
+            row.leader_epoch, row.offset = partition.last_epoch_and_offset
             return row
         if ctx.version < FIRST_WITH_RECORD_TIMESTAMPS:
             if requested.max_num_offsets < 0:
@@ -131,8 +131,8 @@ def look_up(
             now_ms = ctx.broker.clock.now_ms()
             row.old_style_offsets = segment_offsets(partition, timestamp, requested.max_num_offsets, now_ms)
             return row
-    except FAILURES as error:
-        row.error_code = int(told("ListOffsets", ctx.version, code_of(error)))
+    except PARTITION_ERRORS as error:
+        row.error_code = int(client_code("ListOffsets", ctx.version, error_code_of(error)))
         return row
     isolation = isolation_of(request)
     result = special_offset(partition, timestamp, isolation)
@@ -152,25 +152,25 @@ def isolation_of(request: ListOffsetsRequest) -> int:
 
 def offset_not_available(ctx: Context) -> int:
     """Return the retriable error of a new leader that does not know the committed offset yet."""
-    return int(told("ListOffsets", ctx.version, ErrorCode.OFFSET_NOT_AVAILABLE))
+    return int(client_code("ListOffsets", ctx.version, ErrorCode.OFFSET_NOT_AVAILABLE))
 
 
 async def run_searches(
     ctx: Context, request: ListOffsetsRequest, response: ListOffsetsResponse, searches: PendingSearches
 ) -> ListOffsetsResponse:
     """Run the timestamp searches and fill in their entries."""
-    turns = Turns(ctx.broker.clock)
+    turns = TimeSlice(ctx.broker.clock)
     for row, partition, timestamp in searches:
-        await turns.others()
+        await turns.yield_if_due()
         try:
             if ctx.connection.ended:
                 raise ApiError(ErrorCode.REQUEST_TIMED_OUT)
             result = await ctx.broker.replicas.searches.run(partition, timestamp)
-        except FAILURES as error:
-            row.error_code = int(told("ListOffsets", ctx.version, code_of(error)))
+        except PARTITION_ERRORS as error:
+            row.error_code = int(client_code("ListOffsets", ctx.version, error_code_of(error)))
             continue
         isolation = isolation_of(request)
-        if result is not None and result.offset < partition.readable_upto(isolation):
+        if result is not None and result.offset < partition.readable_end_offset(isolation):
             row.timestamp, row.offset, row.leader_epoch = result
         elif isolation != READ_ALL and not partition.knows_committed_end:
             row.error_code = offset_not_available(ctx)
@@ -183,7 +183,7 @@ def error_row(
     return ListOffsetsPartitionResponse(partition_index=requested.partition_index, error_code=error.code)
 
 
-def refuse(_ctx: Context, request: ListOffsetsRequest, error: ApiError) -> ListOffsetsResponse:
-    rows = refused_rows(request.topics, lambda topic: topic.partitions, error_row, error)
+def error_response(_ctx: Context, request: ListOffsetsRequest, error: ApiError) -> ListOffsetsResponse:
+    rows = error_rows(request.topics, lambda topic: topic.partitions, error_row, error)
     topics = [ListOffsetsTopicResponse(name=topic.name, partitions=partitions) for topic, partitions in rows]
     return ListOffsetsResponse(topics=topics)

@@ -5,10 +5,10 @@ Partitions that do not exist or are not being reassigned are omitted.
 
 from __future__ import annotations
 
-from pykbroker.api.context import AtOnceOrLater, Context
-from pykbroker.api.partitions import places_of
+from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.partitions import distinct_partitions
 from pykbroker.core.cluster.image import ClusterImage
-from pykbroker.core.controller.reassignment import is_moving
+from pykbroker.core.controller.reassignment import is_reassigning
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.list_partition_reassignments import (
@@ -21,12 +21,12 @@ from wire.messages.list_partition_reassignments import (
 
 def handle(
     ctx: Context, request: ListPartitionReassignmentsRequest
-) -> AtOnceOrLater[ListPartitionReassignmentsResponse]:
+) -> MaybeAwaitable[ListPartitionReassignmentsResponse]:
     if not ctx.broker.controller.active:
         raise ApiError(ErrorCode.NOT_CONTROLLER)
     image = ctx.broker.metadata.image
     return (
-        ctx.run_in_thread(build_response, image, request) if ctx.is_long else build_response(image, request)
+        ctx.run_in_thread(build_response, image, request) if ctx.is_large else build_response(image, request)
     )
 
 
@@ -35,7 +35,7 @@ def build_response(
 ) -> ListPartitionReassignmentsResponse:
     requested = None
     if request.topics is not None:
-        requested = places_of((topic.name, topic.partition_indexes) for topic in request.topics)
+        requested = distinct_partitions((topic.name, topic.partition_indexes) for topic in request.topics)
     topics = []
     for name in image.topics if requested is None else dict.fromkeys(topic for topic, _ in requested):
         topic = image.topics.get(name)
@@ -47,7 +47,7 @@ def build_response(
                 removing_replicas=list(each.removing),
             )
             for each in (topic.partitions if topic else ())
-            if is_moving(each) and (requested is None or (name, each.index) in requested)
+            if is_reassigning(each) and (requested is None or (name, each.index) in requested)
         ]
         if reassignments:
             topics.append(OngoingTopicReassignment(name=name, partitions=reassignments))

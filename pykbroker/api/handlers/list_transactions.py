@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Container, Iterable
 
 from pykbroker.api.context import Context
-from pykbroker.api.long_requests import Steps, take_in_turns
+from pykbroker.api.long_requests import Steps, run_cooperatively
 from pykbroker.core.controller.duplicate_names import distinct
 from pykbroker.core.patterns import Pattern
 from pykbroker.core.transactions.commands import ListTransactions
 from pykbroker.core.transactions.records import Transaction
-from pykbroker.core.transactions.states import State
+from pykbroker.core.transactions.states import TxnState
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.list_transactions import (
@@ -22,7 +22,7 @@ from wire.messages.list_transactions import (
     TransactionState,
 )
 
-STATE_NAMES = {state.label for state in State}
+STATE_NAMES = {state.label for state in TxnState}
 
 
 async def handle(ctx: Context, request: ListTransactionsRequest) -> ListTransactionsResponse:
@@ -30,8 +30,8 @@ async def handle(ctx: Context, request: ListTransactionsRequest) -> ListTransact
     pattern = await ctx.run_in_thread(compile_pattern, expression) if expression else None
     shards = await ctx.broker.transactions.submit_to_all(ListTransactions())
     now_ms = ctx.broker.clock.now_ms()
-    states = await ctx.compute(distinct, request.state_filters)
-    producers = await ctx.compute(distinct, request.producer_id_filters)
+    states = await ctx.maybe_offload(distinct, request.state_filters)
+    producers = await ctx.maybe_offload(distinct, request.producer_id_filters)
     # An ID that never began a transaction has the start time -1.
     earliest_ms = -1 if ctx.broker.config.behavior.lists_idle_transactions else 0
     started_ms = (
@@ -39,8 +39,8 @@ async def handle(ctx: Context, request: ListTransactionsRequest) -> ListTransact
     )
     rows = filter_transactions(shards, states, producers, started_ms, pattern)
     return ListTransactionsResponse(
-        unknown_state_filters=await ctx.compute(unknown_states, states),
-        transaction_states=await take_in_turns(ctx.broker.clock, rows),
+        unknown_state_filters=await ctx.maybe_offload(unknown_states, states),
+        transaction_states=await run_cooperatively(ctx.broker.clock, rows),
     )
 
 

@@ -23,8 +23,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from pykbroker.api.context import AtOnceOrLater, Context
-from pykbroker.api.error_codes import told
+from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.error_codes import client_code
 from pykbroker.api.operations import CLUSTER_OPERATIONS, TOPIC_OPERATIONS
 from pykbroker.core.cluster.image import ClusterImage, TopicImage
 from pykbroker.core.cluster.topics import invalid_topic_name, is_internal
@@ -41,15 +41,15 @@ from wire.messages.metadata import (
 
 ZERO_ID = bytes(16)
 NO_LEADER = -1
-FEW = 100  # more are described in a worker thread
+MAX_INLINE_TOPICS = 100  # more are described in a worker thread
 NO_TOPICS: list[MetadataRequestTopic] = []
 """The topic list that remains if authorization denies every topic. In v0, any other empty list selects all topics."""
 NO_VERSION = 1 << 15  # no Metadata version knows THROTTLING_QUOTA_EXCEEDED
 
 
-def handle(ctx: Context, request: MetadataRequest) -> AtOnceOrLater[MetadataResponse]:
+def handle(ctx: Context, request: MetadataRequest) -> MaybeAwaitable[MetadataResponse]:
     image: ClusterImage = ctx.broker.metadata.image
-    if len(request.topics or image.topics) > FEW:
+    if len(request.topics or image.topics) > MAX_INLINE_TOPICS:
         return _look_up_in_thread(ctx, request, image)
     result = _look_up(ctx, request, image)
     return _auto_create(ctx, request, result) if isinstance(result, PartialResult) else result
@@ -97,12 +97,12 @@ def _look_up(ctx: Context, request: MetadataRequest, image: ClusterImage) -> Met
     if request.allow_auto_topic_creation:
         if ctx.broker.config.boolean("auto.create.topics.enable"):
             return PartialResult(topics, errors, missing)
-        ctx.broker.controller.topic_auto_creation.tell(missing)
+        ctx.broker.controller.topic_auto_creation.log_creation_disabled(missing)
     errors.extend(_error(_missing_code(name), name) for name in missing)
     return _build_response(ctx, request, image, topics, errors)
 
 
-def refuse(ctx: Context, request: MetadataRequest, error: ApiError) -> MetadataResponse:
+def error_response(ctx: Context, request: MetadataRequest, error: ApiError) -> MetadataResponse:
     """Report the error for each topic too, because only v13 and later have a top-level error code."""
     requested = request.topics or ()
     topics = [
@@ -137,7 +137,7 @@ async def _auto_create(ctx: Context, request: MetadataRequest, result: PartialRe
     topics, errors, missing = result
     creation_errors = await ctx.broker.controller.topic_auto_creation.create(missing)
     image: ClusterImage = ctx.broker.metadata.image
-    charge = ctx.changes_topics(told_since=NO_VERSION)
+    charge = ctx.mutation_quota(strict_since=NO_VERSION)
     pending_error = ErrorCode(ctx.broker.config.behavior.auto_creation_error)
     for name in missing:
         topic = image.topics.get(name)
@@ -149,8 +149,8 @@ async def _auto_create(ctx: Context, request: MetadataRequest, result: PartialRe
                 topics.append(topic)
         else:
             code = creation_errors.get(name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
-            errors.append(_error(told("Metadata", ctx.version, code), name))
-    if len(topics) + len(errors) > FEW:
+            errors.append(_error(client_code("Metadata", ctx.version, code), name))
+    if len(topics) + len(errors) > MAX_INLINE_TOPICS:
         return await ctx.run_in_thread(_build_response, ctx, request, image, topics, errors)
     return _build_response(ctx, request, image, topics, errors)
 
@@ -176,7 +176,7 @@ def _build_response(
 ) -> MetadataResponse:
     brokers, reachable = _broker_rows(ctx, image)
     variant = (reachable, ctx.version == 0, ctx.version >= 6)
-    parts = ctx.broker.metadata.parts
+    parts = ctx.broker.metadata.topic_responses
     built = []
     for topic in topics:
         key = (topic.name, variant)
@@ -189,7 +189,7 @@ def _build_response(
         brokers=brokers, cluster_id=image.cluster_id, controller_id=ctx.controller_id, topics=built
     )
     if request.topics is not None and not request.topics:
-        ctx.broker.has_told_controller(ctx.connection, ctx.correlation_id, response.controller_id)
+        ctx.broker.on_controller_reported(ctx.connection, ctx.correlation_id, response.controller_id)
     if request.include_topic_authorized_operations:
         response.topics = [_with_operations(topic) for topic in built]
     if request.include_cluster_authorized_operations:
@@ -199,15 +199,15 @@ def _build_response(
 
 def _broker_rows(ctx: Context, image: ClusterImage) -> tuple[list[MetadataResponseBroker], frozenset[int]]:
     """Return the entries and IDs of the brokers that have this client's listener. They are cached in the context."""
-    if ctx.reached is None or ctx.reached[0] is not image.brokers:
+    if ctx.broker_list_cache is None or ctx.broker_list_cache[0] is not image.brokers:
         rows = []
         for broker in image.brokers.values():
             endpoint = ctx.endpoint(broker.id)
             if endpoint is not None:
                 host, port = endpoint
                 rows.append(MetadataResponseBroker(node_id=broker.id, host=host, port=port, rack=broker.rack))
-        ctx.reached = image.brokers, (rows, frozenset(row.node_id for row in rows))
-    return ctx.reached[1]
+        ctx.broker_list_cache = image.brokers, (rows, frozenset(row.node_id for row in rows))
+    return ctx.broker_list_cache[1]
 
 
 def _with_operations(topic: MetadataResponseTopic) -> MetadataResponseTopic:

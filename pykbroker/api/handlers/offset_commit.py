@@ -9,10 +9,10 @@ Kafka counterpart: OffsetMetadataManager.commitOffset.
 
 from __future__ import annotations
 
-from pykbroker.api.context import AtOnceOrLater, Context
-from pykbroker.api.error_codes import told_each
-from pykbroker.api.from_controller import asking_store
-from pykbroker.api.offset_commits import Codes, OffsetCommitQuestion, refused, resolve, rows
+from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.controller_requests import translate_store_errors
+from pykbroker.api.error_codes import client_codes
+from pykbroker.api.offset_commits import Codes, ResolvedCommit, build_topics, failure_codes, resolve
 from pykbroker.core.groups.commands import CommitOffsets, OffsetToCommit
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
@@ -28,19 +28,19 @@ FIRST_WITH_MEMBER_EPOCHS = 9
 FIRST_WITH_TOPIC_IDS = 10
 
 
-def handle(ctx: Context, request: OffsetCommitRequest) -> AtOnceOrLater[OffsetCommitResponse]:
-    if ctx.is_long:
+def handle(ctx: Context, request: OffsetCommitRequest) -> MaybeAwaitable[OffsetCommitResponse]:
+    if ctx.is_large:
         return handle_large(ctx, request)
     commit = resolve(ctx, request, ctx.version >= FIRST_WITH_TOPIC_IDS)
     if not commit.offsets:
         return build_response(request, commit.codes)
     if ctx.version == ZNODE_VERSION:
         return commit_to_znodes(ctx, request, commit)
-    return ctx.ask(
+    return ctx.call_coordinator(
         ctx.broker.groups,
         request.group_id,
         to_command(ctx, request, commit.offsets),
-        lambda result: build_response(request, commit.answered(translate_result(ctx, result))),
+        lambda result: build_response(request, commit.apply_result(translate_result(ctx, result))),
     )
 
 
@@ -51,7 +51,7 @@ async def handle_large(ctx: Context, request: OffsetCommitRequest) -> OffsetComm
     if commit.offsets:
         command = to_command(ctx, request, commit.offsets)
         result = await ctx.broker.groups.submit(request.group_id, command)
-        await ctx.run_in_thread(commit.answered, translate_result(ctx, result))
+        await ctx.run_in_thread(commit.apply_result, translate_result(ctx, result))
     return await ctx.run_in_thread(build_response, request, commit.codes)
 
 
@@ -59,7 +59,7 @@ def translate_result(ctx: Context, result: ErrorCode | list[ErrorCode]) -> Error
     """Translate the coordinator's result into the error codes of this request version and Kafka release."""
     if result is ErrorCode.GROUP_ID_NOT_FOUND:
         result = ErrorCode(ctx.broker.config.behavior.unknown_group_commit_error)
-    return told_each("OffsetCommit", ctx.version, result)
+    return client_codes("OffsetCommit", ctx.version, result)
 
 
 def to_command(ctx: Context, request: OffsetCommitRequest, offsets: list[OffsetToCommit]) -> CommitOffsets:
@@ -70,25 +70,27 @@ def to_command(ctx: Context, request: OffsetCommitRequest, offsets: list[OffsetT
         generation=request.generation_id_or_member_epoch,
         offsets=tuple(offsets),
         retention_ms=request.retention_time_ms,
-        knows_epochs=ctx.version >= FIRST_WITH_MEMBER_EPOCHS,
+        supports_member_epochs=ctx.version >= FIRST_WITH_MEMBER_EPOCHS,
     )
 
 
 async def commit_to_znodes(
-    ctx: Context, request: OffsetCommitRequest, commit: OffsetCommitQuestion
+    ctx: Context, request: OffsetCommitRequest, commit: ResolvedCommit
 ) -> OffsetCommitResponse:
-    from pykbroker.server.coordinators.znode_offsets import StoreOffsets
+    from pykbroker.server.coordinators.znode_offsets import ZnodeOffsets
 
-    offsets = StoreOffsets(ctx.broker.store, ctx.broker.groups.rules)
-    with asking_store():
+    offsets = ZnodeOffsets(ctx.broker.store, ctx.broker.groups.rules)
+    with translate_store_errors():
         results = [await offsets.commit(request.group_id, each) for each in commit.offsets]
-    return build_response(request, commit.answered(results))
+    return build_response(request, commit.apply_result(results))
 
 
 def build_response(request: OffsetCommitRequest, codes: Codes) -> OffsetCommitResponse:
-    topics = rows(request, codes, OffsetCommitResponseTopic, OffsetCommitResponsePartition)
+    topics = build_topics(request, codes, OffsetCommitResponseTopic, OffsetCommitResponsePartition)
     return OffsetCommitResponse(topics=topics)
 
 
-def refuse(ctx: Context, request: OffsetCommitRequest, error: ApiError) -> OffsetCommitResponse:
-    return build_response(request, refused(ctx, request, ctx.version >= FIRST_WITH_TOPIC_IDS, error.code))
+def error_response(ctx: Context, request: OffsetCommitRequest, error: ApiError) -> OffsetCommitResponse:
+    return build_response(
+        request, failure_codes(ctx, request, ctx.version >= FIRST_WITH_TOPIC_IDS, error.code)
+    )

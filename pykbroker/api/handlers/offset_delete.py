@@ -20,14 +20,16 @@ from wire.messages.offset_delete import (
 
 
 async def handle(ctx: Context, request: OffsetDeleteRequest) -> OffsetDeleteResponse:
-    partitions = await ctx.compute(existing_partitions, ctx.broker.metadata.image, request)
+    partitions = await ctx.maybe_offload(existing_partitions, ctx.broker.metadata.image, request)
     command = DeleteOffsets(
         request.group_id, tuple((name, tuple(indexes)) for name, indexes in partitions.items())
     )
     result = await ctx.broker.groups.submit(request.group_id, command)
     if isinstance(result, ErrorCode):
         return OffsetDeleteResponse(error_code=result)
-    return await ctx.compute(build_response, request, partitions, dict(zip(partitions, result, strict=True)))
+    return await ctx.maybe_offload(
+        build_response, request, partitions, dict(zip(partitions, result, strict=True))
+    )
 
 
 KnownPartitions = dict[str, dict[int, None]]
@@ -69,7 +71,7 @@ def topic_row(
     )
 
 
-def refuse(_ctx: Context, request: OffsetDeleteRequest, error: ApiError) -> OffsetDeleteResponse:
+def error_response(_ctx: Context, request: OffsetDeleteRequest, error: ApiError) -> OffsetDeleteResponse:
     """Report a topic authorization error for each partition, and any other error for the whole request."""
     if error.code is not ErrorCode.TOPIC_AUTHORIZATION_FAILED:
         return OffsetDeleteResponse(error_code=error.code)

@@ -19,12 +19,18 @@ from typing import TypeVar, TypeVarTuple
 
 from pykbroker.api import offset_fetches
 from pykbroker.api.context import Context
-from pykbroker.api.error_codes import told
-from pykbroker.api.from_controller import asking_store
+from pykbroker.api.controller_requests import translate_store_errors
+from pykbroker.api.error_codes import client_code
 from pykbroker.core.cluster.image import ClusterImage
-from pykbroker.core.groups.commands import NO_EPOCH, NO_OFFSET, CheckMember, FetchedOffset, FetchOffsets
+from pykbroker.core.groups.commands import (
+    NO_EPOCH,
+    NO_OFFSET,
+    FetchedOffset,
+    FetchOffsets,
+    ValidateOffsetFetch,
+)
 from pykbroker.errors import ApiError
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.time_slice import TimeSlice
 from wire.errors import ErrorCode
 from wire.messages.offset_fetch import (
     OffsetFetchRequest,
@@ -58,16 +64,16 @@ async def handle(ctx: Context, request: OffsetFetchRequest) -> OffsetFetchRespon
         return await fetch_single_group(ctx, request)
     by_id = ctx.version >= FIRST_WITH_TOPIC_IDS
     groups = []
-    turns = Turns(ctx.broker.clock)
+    turns = TimeSlice(ctx.broker.clock)
     for group in request.groups:
-        await turns.others()
+        await turns.yield_if_due()
         try:
             await check_member(ctx, group)
             topics = await (fetch_by_id if by_id else fetch_by_name)(
                 ctx, group.group_id, group.topics, request.require_stable
             )
         except ApiError as error:
-            code = told("OffsetFetch", ctx.version, error.code)
+            code = client_code("OffsetFetch", ctx.version, error.code)
             groups.append(OffsetFetchResponseGroup(group_id=group.group_id, error_code=code))
         else:
             groups.append(OffsetFetchResponseGroup(group_id=group.group_id, topics=topics))
@@ -79,7 +85,7 @@ async def check_member(ctx: Context, group: OffsetFetchRequestGroup) -> None:
     groups = ctx.broker.groups
     if (group.member_id is None and group.member_epoch < 0) or groups.partition_for(group.group_id) < 0:
         return
-    command = CheckMember(group.group_id, group.member_id or "", group.member_epoch)
+    command = ValidateOffsetFetch(group.group_id, group.member_id or "", group.member_epoch)
     try:
         error = await groups.submit(group.group_id, command)
     except ApiError as failure:
@@ -109,9 +115,9 @@ async def fetch_in_chunks(
 ) -> list[FetchedOffset]:
     """Fetch the offsets in request order, with one coordinator command per chunk."""
     fetched: list[FetchedOffset] = []
-    turns = Turns(ctx.broker.clock)
+    turns = TimeSlice(ctx.broker.clock)
     for requested in split_into_chunks(topics):
-        await turns.others()
+        await turns.yield_if_due()
         fetched += await offset_fetches.fetch(ctx, FetchOffsets(group_id, requested, require_stable))
     return fetched
 
@@ -137,7 +143,7 @@ async def offload_if_many(
     ctx: Context, rows: int, work: Callable[[*Arguments], T], *arguments: *Arguments
 ) -> T:
     """Use a worker thread only for a group with many entries, because a large request may have 100,000 small groups."""
-    return await ctx.compute(work, *arguments) if rows > PARTITIONS_PER_CHUNK else work(*arguments)
+    return await ctx.maybe_offload(work, *arguments) if rows > PARTITIONS_PER_CHUNK else work(*arguments)
 
 
 async def fetch_by_name(
@@ -227,7 +233,7 @@ def error_row(index: int, error: ErrorCode) -> OffsetFetchResponsePartitions:
 
 
 async def fetch_single_group(ctx: Context, request: OffsetFetchRequest) -> OffsetFetchResponse:
-    return await ctx.compute(
+    return await ctx.maybe_offload(
         single_group_response, await fetch(ctx, request.group_id, request.topics, request.require_stable)
     )
 
@@ -252,18 +258,18 @@ def single_group_row(each: FetchedOffset, error: ErrorCode = ErrorCode.NONE) -> 
 
 
 async def fetch_from_znodes(ctx: Context, request: OffsetFetchRequest) -> OffsetFetchResponse:
-    from pykbroker.server.coordinators.znode_offsets import StoreOffsets
+    from pykbroker.server.coordinators.znode_offsets import ZnodeOffsets
 
     image = ctx.broker.metadata.image
-    offsets = StoreOffsets(ctx.broker.store, ctx.broker.groups.rules)
+    offsets = ZnodeOffsets(ctx.broker.store, ctx.broker.groups.rules)
     topics = []
-    turns = Turns(ctx.broker.clock)
+    turns = TimeSlice(ctx.broker.clock)
     for topic in request.topics or ():
         rows = []
         for index in topic.partition_indexes:
-            await turns.others()
+            await turns.yield_if_due()
             exists = image.partition(topic.name, index) is not None
-            with asking_store():
+            with translate_store_errors():
                 offset = await offsets.fetch(request.group_id, topic.name, index) if exists else None
             if offset is None:
                 # v0 clients read this error as "no committed offset".
@@ -275,7 +281,7 @@ async def fetch_from_znodes(ctx: Context, request: OffsetFetchRequest) -> Offset
     return OffsetFetchResponse(topics=topics)
 
 
-def refuse(ctx: Context, request: OffsetFetchRequest, error: ApiError) -> OffsetFetchResponse:
+def error_response(ctx: Context, request: OffsetFetchRequest, error: ApiError) -> OffsetFetchResponse:
     """Report a topic authorization error for each named partition, and any other error for the group.
 
     Before v2, every error is reported per partition.

@@ -13,8 +13,8 @@ from __future__ import annotations
 
 from functools import partial
 
-from pykbroker.api.context import AtOnceOrLater, Context
-from pykbroker.api.partitions import FAILURES, Rows, code_of, refused_rows, serve_rows
+from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.partitions import PARTITION_ERRORS, Rows, error_code_of, error_rows, respond_per_partition
 from pykbroker.errors import ApiError
 from wire.messages.offset_for_leader_epoch import (
     EpochEndOffset,
@@ -26,8 +26,10 @@ from wire.messages.offset_for_leader_epoch import (
 )
 
 
-def handle(ctx: Context, request: OffsetForLeaderEpochRequest) -> AtOnceOrLater[OffsetForLeaderEpochResponse]:
-    return serve_rows(
+def handle(
+    ctx: Context, request: OffsetForLeaderEpochRequest
+) -> MaybeAwaitable[OffsetForLeaderEpochResponse]:
+    return respond_per_partition(
         ctx, request.topics, lambda topic: topic.partitions, partial(look_up, ctx), build_response
     )
 
@@ -44,7 +46,7 @@ def look_up(ctx: Context, topic: OffsetForLeaderTopic, requested: OffsetForLeade
         partition = ctx.broker.replicas.partition(topic.topic, requested.partition)
         partition.check_leader(requested.current_leader_epoch)
         epoch, end_offset = partition.epoch_end_offset(requested.leader_epoch)
-    except FAILURES as error:
+    except PARTITION_ERRORS as error:
         return error_row(error, topic, requested)
     return EpochEndOffset(partition=requested.partition, leader_epoch=epoch, end_offset=end_offset)
 
@@ -52,10 +54,10 @@ def look_up(ctx: Context, topic: OffsetForLeaderTopic, requested: OffsetForLeade
 def error_row(
     error: ApiError | OSError, _topic: OffsetForLeaderTopic, requested: OffsetForLeaderPartition
 ) -> EpochEndOffset:
-    return EpochEndOffset(partition=requested.partition, error_code=code_of(error))
+    return EpochEndOffset(partition=requested.partition, error_code=error_code_of(error))
 
 
-def refuse(
+def error_response(
     _ctx: Context, request: OffsetForLeaderEpochRequest, error: ApiError
 ) -> OffsetForLeaderEpochResponse:
-    return build_response(refused_rows(request.topics, lambda topic: topic.partitions, error_row, error))
+    return build_response(error_rows(request.topics, lambda topic: topic.partitions, error_row, error))

@@ -28,19 +28,25 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import trio
 
-from pykbroker.api.context import AtOnceOrLater, Context
-from pykbroker.api.error_codes import told
-from pykbroker.api.long_requests import settled
-from pykbroker.api.partitions import FAILURES, code_of, current_leader, message_of, node_endpoints
-from pykbroker.errors import ApiError, BadRecords
+from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.error_codes import client_code
+from pykbroker.api.long_requests import maybe_await
+from pykbroker.api.partitions import (
+    PARTITION_ERRORS,
+    current_leader,
+    error_code_of,
+    error_message_of,
+    node_endpoints,
+)
+from pykbroker.errors import ApiError, RecordValidationError
 from pykbroker.log.validate import (
     CLIENT,
     SMALL_BATCH_BYTES,
     SPECIAL_ATTRIBUTES,
-    Checked,
+    ValidatedBatch,
     header_of,
-    one_batch,
-    takes_long,
+    is_slow_to_validate,
+    single_batch_size,
 )
 from pykbroker.machine.files import OUT_OF_DESCRIPTORS
 from pykbroker.server.net.connection import Disconnect
@@ -87,8 +93,8 @@ new_partition_response = (
 new_topic_response = TopicProduceResponse.cls  # name, topic_id, partition_responses
 new_response = ProduceResponse.cls
 
-Validation = Callable[[], Checked]
-AppendSteps = Generator[Validation | None, Checked | None, None]
+Validation = Callable[[], ValidatedBatch]
+AppendSteps = Generator[Validation | None, ValidatedBatch | None, None]
 
 
 class PendingAck(NamedTuple):
@@ -100,7 +106,7 @@ class PendingAck(NamedTuple):
     row: PartitionProduceResponse
 
 
-def handle(ctx: Context, request: ProduceRequest) -> AtOnceOrLater[ProduceResponse | None]:
+def handle(ctx: Context, request: ProduceRequest) -> MaybeAwaitable[ProduceResponse | None]:
     if request.transactional_id is None:
         return Appender(ctx, request).run()
     from pykbroker.api.transactional_produce import (
@@ -117,10 +123,10 @@ def handle(ctx: Context, request: ProduceRequest) -> AtOnceOrLater[ProduceRespon
 async def append_when_verified(
     ctx: Context, request: ProduceRequest, verification: Awaitable[Verification]
 ) -> ProduceResponse | None:
-    return await settled(Appender(ctx, request, await verification).run())
+    return await maybe_await(Appender(ctx, request, await verification).run())
 
 
-def refuse(ctx: Context, request: ProduceRequest, error: ApiError) -> ProduceResponse | None:
+def error_response(ctx: Context, request: ProduceRequest, error: ApiError) -> ProduceResponse | None:
     """Return the response to a request that failed as a whole."""
     appender = Appender(ctx, request)
     for topic in request.topic_data:
@@ -144,7 +150,7 @@ class Appender:
         self.pending: list[PendingAck] = []
         self.failures: list[tuple[str, PartitionProduceResponse]] = []  # with the topic name from the request
 
-    def run(self) -> AtOnceOrLater[ProduceResponse | None]:
+    def run(self) -> MaybeAwaitable[ProduceResponse | None]:
         """Return the response, or a coroutine if anything has to wait."""
         steps = self.append_batches()
         for first_step in steps:  # nearly always there is none
@@ -208,7 +214,7 @@ class Appender:
                     )
                     if needs_checks:
                         check_batch(ctx, request, partition, records, header)
-                except FAILURES as error:
+                except PARTITION_ERRORS as error:
                     rows.append(self.reject(topic, index, error))
                     continue
                 if verification is not None and verification.errors:
@@ -220,23 +226,25 @@ class Appender:
                     checked = None
                     if needs_checks:
                         log, time_ms = partition.log, ctx.broker.clock.now_ms()
-                        if takes_long(records, header, log.rules, time_ms):
+                        if is_slow_to_validate(records, header, log.rules, time_ms):
                             partition.check_leader()  # fail early, before the expensive validation
                             if acks == ACKS_ALL:
                                 partition.check_min_insync_replicas()
-                            checked = yield partial(log.check_long, records, header, time_ms)
+                            checked = yield partial(log.validate_in_thread, records, header, time_ms)
                     appended = partition.append_as_leader(records, CLIENT, acks, checked, header)
-                except FAILURES as error:
+                except PARTITION_ERRORS as error:
                     row = self.reject(topic, index, error)
                     row.log_start_offset = log_start_for_error(partition, records, error)
-                    partition.note_refusal(header, error)
+                    partition.record_rejection(header, error)
                     rows.append(row)
                     continue
                 base_offset, last_offset, append_time_ms, log_start_offset, _ = appended
                 row = new_partition_response(index, 0, base_offset, append_time_ms, log_start_offset)
                 rows.append(row)
                 if partition.high_watermark <= last_offset and (acks == ACKS_ALL or partition.delays_acks()):
-                    self.pending.append(PendingAck(partition, last_offset + 1, partition.log.cuts, row))
+                    self.pending.append(
+                        PendingAck(partition, last_offset + 1, partition.log.truncations, row)
+                    )
             self.topics.append(new_topic_response(topic.name, topic.topic_id, rows))
 
     def reject(
@@ -252,7 +260,7 @@ class Appender:
             row,
             error,
         )
-        if isinstance(error, BadRecords):
+        if isinstance(error, RecordValidationError):
             row.record_errors = [
                 BatchIndexAndErrorMessage(batch_index=index, batch_index_error_message=text)
                 for index, text in error.records
@@ -281,10 +289,10 @@ class Appender:
                     await partition.wait_flushed(end_offset)
                     with trio.move_on_at(deadline) as scope:
                         if acks:
-                            await partition.wait_certain(end_offset, truncations)
+                            await partition.wait_leadership_confirmed(end_offset, truncations)
                 if scope.cancelled_caught:
                     raise ApiError(ErrorCode.REQUEST_TIMED_OUT)
-            except FAILURES as error:
+            except PARTITION_ERRORS as error:
                 # If file descriptors ran out, the batch is in the log and a later flush covers it. After
                 # KAFKA_STORAGE_ERROR, librdkafka would report it as not persisted.
                 is_kept = isinstance(error, OSError) and error.errno in OUT_OF_DESCRIPTORS
@@ -351,7 +359,7 @@ def check_batch(
         )
     if not ACKS_ALL <= request.acks <= 1:
         if version >= FIRST_VERSION_WITH_BATCHES:
-            one_batch(records)  # Kafka reports a malformed batch first
+            single_batch_size(records)  # Kafka reports a malformed batch first
         raise ApiError(ErrorCode.INVALID_REQUIRED_ACKS, f"acks must be -1 (all), 0 or 1, not {request.acks}")
     if partition.is_internal and ctx.client_id != ADMIN_CLIENT_ID:
         raise ApiError(
@@ -371,10 +379,10 @@ def log_start_for_error(partition: Partition, records: bytes | memoryview, error
     Kafka reports it only if the batch reached an available log (ReplicaManager.appendRecordsToLeader,
     ProduceRequest.validateRecords).
     """
-    if code_of(error) in ERRORS_WITHOUT_LOG_START:
+    if error_code_of(error) in ERRORS_WITHOUT_LOG_START:
         return -1
     try:
-        one_batch(records)
+        single_batch_size(records)
     except ApiError:
         return -1
     return partition.log_start_offset
@@ -383,9 +391,9 @@ def log_start_for_error(partition: Partition, records: bytes | memoryview, error
 def set_error(
     ctx: Context, topic: str | None, row: PartitionProduceResponse, error: ApiError | OSError
 ) -> None:
-    code = told("Produce", ctx.version, code_of(error))
+    code = client_code("Produce", ctx.version, error_code_of(error))
     row.error_code = int(code)
-    row.error_message = message_of(error)
+    row.error_message = error_message_of(error)
     if code == ErrorCode.NOT_LEADER_OR_FOLLOWER and ctx.version >= FIRST_VERSION_WITH_CURRENT_LEADER:
         leader, epoch = current_leader(ctx, topic, row.index)
         row.current_leader = LeaderIdAndEpoch(leader_id=leader, leader_epoch=epoch)

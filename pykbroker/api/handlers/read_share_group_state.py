@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.share_states import all_refused, ask_each, outcome
+from pykbroker.api.share_states import error_fields, error_topics, submit_per_partition
 from pykbroker.core.share_state.commands import ReadResult, ReadState
 from pykbroker.core.share_state.records import ShareKey
 from pykbroker.errors import ApiError
@@ -18,7 +18,7 @@ from wire.messages.read_share_group_state import (
 
 
 async def handle(ctx: Context, request: ReadShareGroupStateRequest) -> ReadShareGroupStateResponse:
-    rows = await ask_each(ctx, request, to_command, partition_result, ReadResult, ReadStateResult)
+    rows = await submit_per_partition(ctx, request, to_command, partition_result, ReadResult, ReadStateResult)
     return ReadShareGroupStateResponse(results=rows)
 
 
@@ -35,11 +35,11 @@ def partition_result(index: int, result: ReadResult) -> PartitionResult:
             StateBatch(first_offset=first, last_offset=last, delivery_state=state, delivery_count=count)
             for first, last, state, count in result.batches
         ],
-        **outcome(result.error),
+        **error_fields(result.error),
     )
 
 
-def refuse(
+def error_response(
     _ctx: Context, request: ReadShareGroupStateRequest, error: ApiError
 ) -> ReadShareGroupStateResponse:
-    return ReadShareGroupStateResponse(results=all_refused(request, PartitionResult, ReadStateResult, error))
+    return ReadShareGroupStateResponse(results=error_topics(request, PartitionResult, ReadStateResult, error))

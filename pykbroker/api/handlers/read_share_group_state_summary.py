@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.share_states import all_refused, ask_each, outcome
-from pykbroker.core.share_state.commands import Summarize, Summary
+from pykbroker.api.share_states import error_fields, error_topics, submit_per_partition
+from pykbroker.core.share_state.commands import ReadSummary, StateSummary
 from pykbroker.core.share_state.records import ShareKey
 from pykbroker.errors import ApiError
 from wire.messages.read_share_group_state_summary import (
@@ -19,28 +19,30 @@ from wire.messages.read_share_group_state_summary import (
 async def handle(
     ctx: Context, request: ReadShareGroupStateSummaryRequest
 ) -> ReadShareGroupStateSummaryResponse:
-    rows = await ask_each(ctx, request, to_command, partition_result, Summary, ReadStateSummaryResult)
+    rows = await submit_per_partition(
+        ctx, request, to_command, partition_result, StateSummary, ReadStateSummaryResult
+    )
     return ReadShareGroupStateSummaryResponse(results=rows)
 
 
-def to_command(key: ShareKey, _partition: PartitionData) -> Summarize:
-    return Summarize(key)
+def to_command(key: ShareKey, _partition: PartitionData) -> ReadSummary:
+    return ReadSummary(key)
 
 
-def partition_result(index: int, result: Summary) -> PartitionResult:
+def partition_result(index: int, result: StateSummary) -> PartitionResult:
     return PartitionResult(
         partition=index,
         state_epoch=result.epoch,
         leader_epoch=result.leader_epoch,
         start_offset=result.start_offset,
-        delivery_complete_count=result.done,
-        **outcome(result.error),
+        delivery_complete_count=result.complete_count,
+        **error_fields(result.error),
     )
 
 
-def refuse(
+def error_response(
     _ctx: Context, request: ReadShareGroupStateSummaryRequest, error: ApiError
 ) -> ReadShareGroupStateSummaryResponse:
     return ReadShareGroupStateSummaryResponse(
-        results=all_refused(request, PartitionResult, ReadStateSummaryResult, error)
+        results=error_topics(request, PartitionResult, ReadStateSummaryResult, error)
     )

@@ -3,20 +3,20 @@
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.delegation_tokens import NEVER, check_may_ask, tokens_of
+from pykbroker.api.delegation_tokens import NO_TIMESTAMP, check_token_requests_allowed, require_token_manager
 from pykbroker.errors import ApiError
 from wire.messages.renew_delegation_token import RenewDelegationTokenRequest, RenewDelegationTokenResponse
 
 
 async def handle(ctx: Context, request: RenewDelegationTokenRequest) -> RenewDelegationTokenResponse:
-    check_may_ask(ctx)
-    expires_ms = await tokens_of(ctx).renew(
+    check_token_requests_allowed(ctx)
+    expires_ms = await require_token_manager(ctx).renew(
         ctx.connection.principal, bytes(request.hmac), request.renew_period_ms
     )
     return RenewDelegationTokenResponse(expiry_timestamp_ms=expires_ms)
 
 
-def refuse(
+def error_response(
     _ctx: Context, _request: RenewDelegationTokenRequest, error: ApiError
 ) -> RenewDelegationTokenResponse:
-    return RenewDelegationTokenResponse(error_code=int(error.code), expiry_timestamp_ms=NEVER)
+    return RenewDelegationTokenResponse(error_code=int(error.code), expiry_timestamp_ms=NO_TIMESTAMP)

@@ -1,6 +1,6 @@
 """SaslAuthenticate (key 36): exchange one SASL token.
 
-api/login.py handles the request during authentication. This handler sees it only at other times, and rejects it.
+api/authentication.py handles the request during authentication. This handler sees it only at other times, and rejects it.
 
 Versions: v1 returns the session lifetime (KIP-368). v2 is flexible.
 """

@@ -1,7 +1,7 @@
 """SaslHandshake (key 17): select a SASL mechanism.
 
-api/login.py handles the request during authentication. This handler sees it only if the listener does not use SASL or
-the client is already authenticated, and rejects it.
+api/authentication.py handles the request during authentication. This handler sees it only if the listener does not use
+SASL or the client is already authenticated, and rejects it.
 
 With this error, clients print only the list of mechanisms. So on a listener without SASL that list contains advice, in
 pieces short enough that librdkafka does not truncate them.
@@ -12,7 +12,7 @@ Versions: after v0 the SASL tokens follow raw, and after v1 in SaslAuthenticate 
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.config.loading import protocol_on
+from pykbroker.config.loading import listener_protocol
 from wire.errors import ErrorCode
 from wire.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
 
@@ -20,10 +20,10 @@ from wire.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResp
 def handle(ctx: Context, request: SaslHandshakeRequest) -> SaslHandshakeResponse:
     response = SaslHandshakeResponse(error_code=ErrorCode.ILLEGAL_SASL_STATE)
     listener = ctx.connection.listener
-    protocol = protocol_on(ctx.broker.config, listener)
+    protocol = listener_protocol(ctx.broker.config, listener)
     if not protocol.startswith("SASL_"):
         reason = f"listener {listener} does not use SASL; a client needs security.protocol={protocol} there"
-        ctx.complain(
+        ctx.warn_about_client(
             ctx.connection,
             f"Rejected a SaslHandshake for {request.mechanism[:40]!r} from {ctx.connection.peer}",
             reason,

@@ -14,8 +14,14 @@ from collections.abc import Mapping
 from pykbroker.api.context import Context
 from pykbroker.api.operations import AclOperation
 from pykbroker.api.partitions import LEADER_ERRORS, current_leader, node_endpoints
-from pykbroker.api.sharing import OF_PARTITIONS, acknowledge, check_served, places_of, sharer
-from pykbroker.core.sharing.sessions import BEGIN, END
+from pykbroker.api.sharing import (
+    PER_PARTITION_ERRORS,
+    acknowledge,
+    check_share_groups_enabled,
+    requested_partitions,
+    session_key,
+)
+from pykbroker.core.sharing.sessions import FINAL_EPOCH, INITIAL_EPOCH
 from pykbroker.errors import ApiError
 from pykbroker.partition_ids import TopicIdPartition
 from wire.errors import ErrorCode
@@ -30,20 +36,20 @@ from wire.messages.share_acknowledge import (
 
 
 async def handle(ctx: Context, request: ShareAcknowledgeRequest) -> ShareAcknowledgeResponse:
-    check_served(ctx)
-    member = sharer(request.group_id, request.member_id)
-    manager = ctx.broker.sharing.leader
+    check_share_groups_enabled(ctx)
+    member = session_key(request.group_id, request.member_id)
+    manager = ctx.broker.sharing.manager
     epoch = request.share_session_epoch
-    if epoch == BEGIN:
+    if epoch == INITIAL_EPOCH:
         raise ApiError(
             ErrorCode.INVALID_SHARE_SESSION_EPOCH,
             "ShareAcknowledge cannot open a share session (epoch 0); send a ShareFetch first.",
         )
-    manager.sessions.go_on(member, epoch)
-    may_read = ctx.allowed_topics(AclOperation.READ)
+    manager.sessions.update(member, epoch)
+    may_read = ctx.topic_authorizer(AclOperation.READ)
     codes = await acknowledge(ctx, member, request.topics, request.is_renew_ack, may_read)
-    if epoch == END:
-        await manager.end_session(member)
+    if epoch == FINAL_EPOCH:
+        await manager.close_session(member)
     return build_response(ctx, codes, manager.settings(member.group_id).lock_ms)
 
 
@@ -72,9 +78,11 @@ def build_response(
     )
 
 
-def refuse(ctx: Context, request: ShareAcknowledgeRequest, error: ApiError) -> ShareAcknowledgeResponse:
-    if error.code not in OF_PARTITIONS:
+def error_response(
+    ctx: Context, request: ShareAcknowledgeRequest, error: ApiError
+) -> ShareAcknowledgeResponse:
+    if error.code not in PER_PARTITION_ERRORS:
         return ShareAcknowledgeResponse(
             error_code=error.code, error_message=error.message or error.code.meaning
         )
-    return build_response(ctx, dict.fromkeys(places_of(request.topics), error.code), 0)
+    return build_response(ctx, dict.fromkeys(requested_partitions(request.topics), error.code), 0)

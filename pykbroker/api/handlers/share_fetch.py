@@ -18,15 +18,27 @@ import trio
 
 from pykbroker.api.context import Context
 from pykbroker.api.operations import AclOperation
-from pykbroker.api.partitions import FAILURES, LEADER_ERRORS, code_of, current_leader, node_endpoints
-from pykbroker.api.sharing import OF_PARTITIONS, acknowledge, check_served, places_of, sharer
-from pykbroker.core.sharing.sessions import BEGIN, END, ShareSession
-from pykbroker.core.sharing.wishes import Wish
+from pykbroker.api.partitions import (
+    LEADER_ERRORS,
+    PARTITION_ERRORS,
+    current_leader,
+    error_code_of,
+    node_endpoints,
+)
+from pykbroker.api.sharing import (
+    PER_PARTITION_ERRORS,
+    acknowledge,
+    check_share_groups_enabled,
+    requested_partitions,
+    session_key,
+)
+from pykbroker.core.sharing.acquisition import AcquireRequest
+from pykbroker.core.sharing.sessions import FINAL_EPOCH, INITIAL_EPOCH, ShareSession
 from pykbroker.errors import ApiError
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.partition_ids import TopicIdPartition
-from pykbroker.server.partitions.fetch_waiters import FetchWaiter
-from pykbroker.server.sharing.leader import OpenPartition
+from pykbroker.server.partitions.waiters import FetchWaiter
+from pykbroker.server.sharing.share_partition_manager import OpenSharePartition
 from wire.errors import ErrorCode
 from wire.messages.share_fetch import (
     AcquiredRecords,
@@ -42,9 +54,9 @@ RECORD_LIMIT_MODE = 1  # the acquire mode in which max_records is strict
 
 
 async def handle(ctx: Context, request: ShareFetchRequest) -> ShareFetchResponse:
-    check_served(ctx)
-    member = sharer(request.group_id, request.member_id)
-    manager = ctx.broker.sharing.leader
+    check_share_groups_enabled(ctx)
+    member = session_key(request.group_id, request.member_id)
+    manager = ctx.broker.sharing.manager
     if request.is_renew_ack and any(
         (request.max_bytes, request.min_bytes, request.max_records, request.max_wait_ms)
     ):
@@ -52,11 +64,11 @@ async def handle(ctx: Context, request: ShareFetchRequest) -> ShareFetchResponse
             ErrorCode.INVALID_REQUEST,
             "A request that renews locks must set max_bytes, min_bytes, max_records and max_wait_ms to 0.",
         )
-    epoch, partitions_in_request = request.share_session_epoch, places_of(request.topics)
+    epoch, partitions_in_request = request.share_session_epoch, requested_partitions(request.topics)
     has_acknowledgements = any(
         each.acknowledgement_batches for topic in request.topics for each in topic.partitions
     )
-    if epoch == BEGIN:
+    if epoch == INITIAL_EPOCH:
         if has_acknowledgements:
             raise ApiError(
                 ErrorCode.INVALID_REQUEST, "A request that opens a share session cannot acknowledge records."
@@ -68,14 +80,14 @@ async def handle(ctx: Context, request: ShareFetchRequest) -> ShareFetchResponse
             for topic in request.forgotten_topics_data
             for index in topic.partitions
         ]
-        session = manager.sessions.go_on(member, epoch, partitions_in_request, forgotten)
-    may_read = ctx.allowed_topics(AclOperation.READ)
+        session = manager.sessions.update(member, epoch, partitions_in_request, forgotten)
+    may_read = ctx.topic_authorizer(AclOperation.READ)
     codes: Mapping[TopicIdPartition, ErrorCode] = {}
     if has_acknowledgements:
         codes = await acknowledge(ctx, member, request.topics, request.is_renew_ack, may_read)
     rows: dict[TopicIdPartition, PartitionData] = {}
-    if epoch == END:
-        await manager.end_session(member)
+    if epoch == FINAL_EPOCH:
+        await manager.close_session(member)
     elif not request.is_renew_ack:
         rows = await DelayedShareFetch(ctx, request, session, may_read).rows()
     for (topic_id, index), code in codes.items():
@@ -89,9 +101,9 @@ async def open_session(
     ctx: Context, request: ShareFetchRequest, partitions_in_request: Sequence[TopicIdPartition]
 ) -> ShareSession:
     """Open a share session. If the cache is full, delay the error by max_wait_ms so that the client does not spin."""
-    member = sharer(request.group_id, request.member_id)
+    member = session_key(request.group_id, request.member_id)
     try:
-        return ctx.broker.sharing.leader.begin_session(member, partitions_in_request, ctx.connection)
+        return ctx.broker.sharing.manager.open_session(member, partitions_in_request, ctx.connection)
     except ApiError:
         await trio.sleep(max(0, request.max_wait_ms) / 1000)
         raise
@@ -111,18 +123,18 @@ class DelayedShareFetch:
         may_read: Callable[[str], bool] | None,
     ) -> None:
         self._ctx = ctx
-        self._manager = ctx.broker.sharing.leader
+        self._manager = ctx.broker.sharing.manager
         self._group_id = request.group_id or ""
         self._may_read = may_read
         self._session = session
-        self._partitions = session.turn()
+        self._partitions = session.rotated_partitions()
         self._visited: set[TopicIdPartition] = set()  # the partitions that the last attempt reached
-        if ctx.cost is not None:
-            ctx.cost.begin_fetch(request, False)
+        if ctx.quota_usage is not None:
+            ctx.quota_usage.begin_fetch(request, False)
         self._max_bytes = min(request.max_bytes, ctx.broker.fetches.max_bytes)
         self._min_bytes = min(request.min_bytes, self._max_bytes)
         self._max_wait_ms = request.max_wait_ms
-        self._acquire_request = Wish(
+        self._acquire_request = AcquireRequest(
             request.member_id or "",
             request.max_records,
             request.share_acquire_mode == RECORD_LIMIT_MODE,
@@ -140,9 +152,9 @@ class DelayedShareFetch:
             rows = await self._wait()
         for key, code in self._errors.items():
             rows[key] = error_row(self._ctx, key, code)
-        for key in self._session.unheard & self._visited - rows.keys():
+        for key in self._session.unreported & self._visited - rows.keys():
             rows[key] = PartitionData(partition_index=key[1], records=b"")
-        self._session.unheard -= rows.keys()
+        self._session.unreported -= rows.keys()
         return rows
 
     @property
@@ -150,7 +162,7 @@ class DelayedShareFetch:
         """Whether waiting is pointless, because no records can arrive or the member must go to another leader."""
         return (
             self._max_wait_ms <= 0
-            or self._acquire_request.most <= 0
+            or self._acquire_request.max_records <= 0
             or len(self._errors) >= len(self._partitions)
             or any(code in LEADER_ERRORS for code in self._errors.values())
         )
@@ -158,8 +170,8 @@ class DelayedShareFetch:
     async def _wait(self) -> dict[TopicIdPartition, PartitionData]:
         ctx = self._ctx
         partitions = [each.partition for _, each in await self._open_partitions()]
-        waiter = FetchWaiter(partitions, 1, ctx.broker.fetches.awakening, self._isolation)
-        watched: set[OpenPartition] = set()
+        waiter = FetchWaiter(partitions, 1, ctx.broker.fetches.wakeup_queue, self._isolation)
+        watched: set[OpenSharePartition] = set()
         with ExitStack() as cleanup:
             cleanup.callback(waiter.close)
             ctx.connection.when_ended(waiter.wake)
@@ -178,7 +190,11 @@ class DelayedShareFetch:
             return await self._try_acquire()
 
     def _watch(
-        self, watched: set[OpenPartition], cleanup: ExitStack, waiter: FetchWaiter, opened: OpenPartition
+        self,
+        watched: set[OpenSharePartition],
+        cleanup: ExitStack,
+        waiter: FetchWaiter,
+        opened: OpenSharePartition,
     ) -> None:
         """Wake the waiter when the share partition has records again, or is closed."""
         if opened not in watched:
@@ -186,50 +202,52 @@ class DelayedShareFetch:
             opened.wakers[waiter.wake] = None
             cleanup.callback(opened.wakers.pop, waiter.wake, None)
 
-    async def _open_partitions(self) -> list[tuple[TopicIdPartition, OpenPartition]]:
+    async def _open_partitions(self) -> list[tuple[TopicIdPartition, OpenSharePartition]]:
         """Return the share partitions that this broker leads, and record errors for the others."""
         names = self._ctx.broker.metadata.image.topic_names
-        turns = Turns(self._ctx.broker.clock)
+        turns = TimeSlice(self._ctx.broker.clock)
         opened = []
         self._errors.clear()
         for key in self._partitions:
-            await turns.others()
+            await turns.yield_if_due()
             name = names.get(key[0])
             if name is not None and self._may_read is not None and not self._may_read(name):
                 self._errors[key] = ErrorCode.TOPIC_AUTHORIZATION_FAILED
                 continue
             try:
-                opened.append((key, self._manager.find(self._group_id, key)))
-            except FAILURES as error:
-                self._errors[key] = code_of(error)
+                opened.append((key, self._manager.get_or_open(self._group_id, key)))
+            except PARTITION_ERRORS as error:
+                self._errors[key] = error_code_of(error)
         return opened
 
     async def _try_acquire(
-        self, watch: Callable[[OpenPartition], None] | None = None
+        self, watch: Callable[[OpenSharePartition], None] | None = None
     ) -> dict[TopicIdPartition, PartitionData]:
         """Acquire the available records if there are enough. `watch` is called for each partition before it is checked."""
         opened = await self._open_partitions()
         if watch is not None:
             for _, each in opened:
                 watch(each)
-        if (self._min_bytes > 1 or self._ctx.cost is not None) and not await self._has_enough_bytes(opened):
+        if (self._min_bytes > 1 or self._ctx.quota_usage is not None) and not await self._has_enough_bytes(
+            opened
+        ):
             return {}
-        turns = Turns(self._ctx.broker.clock)
+        turns = TimeSlice(self._ctx.broker.clock)
         self._visited.clear()
         rows: dict[TopicIdPartition, PartitionData] = {}
-        remaining_bytes, remaining_records = self._max_bytes, self._acquire_request.most
+        remaining_bytes, remaining_records = self._max_bytes, self._acquire_request.max_records
         for key, each in opened:
             if remaining_records <= 0 or remaining_bytes <= 0:
                 break
-            await turns.others()
+            await turns.yield_if_due()
             self._visited.add(key)
-            acquire_request = self._acquire_request._replace(most=remaining_records)
+            acquire_request = self._acquire_request._replace(max_records=remaining_records)
             try:
-                records, acquired = self._manager.take(
+                records, acquired = self._manager.acquire(
                     each, acquire_request, remaining_bytes, self._isolation
                 )
-            except FAILURES as error:
-                self._errors[key] = code_of(error)
+            except PARTITION_ERRORS as error:
+                self._errors[key] = error_code_of(error)
                 continue
             if acquired:
                 remaining_bytes -= len(records)
@@ -242,25 +260,25 @@ class DelayedShareFetch:
                         for first, last, count in acquired
                     ],
                 )
-        if rows and self._ctx.cost is not None:
-            self._ctx.cost.took(self._max_bytes - remaining_bytes)
+        if rows and self._ctx.quota_usage is not None:
+            self._ctx.quota_usage.charge_fetched(self._max_bytes - remaining_bytes)
         return rows
 
-    async def _has_enough_bytes(self, opened: Sequence[tuple[TopicIdPartition, OpenPartition]]) -> bool:
+    async def _has_enough_bytes(self, opened: Sequence[tuple[TopicIdPartition, OpenSharePartition]]) -> bool:
         """Return whether min_bytes are available and the client's quota allows a response with records."""
-        turns = Turns(self._ctx.broker.clock)
+        turns = TimeSlice(self._ctx.broker.clock)
         count = 0
         for key, each in opened:
-            await turns.others()
+            await turns.yield_if_due()
             try:
-                count += self._manager.bytes_for(each, self._max_bytes - count, self._isolation)
-            except FAILURES as error:
-                self._errors[key] = code_of(error)
+                count += self._manager.available_bytes(each, self._max_bytes - count, self._isolation)
+            except PARTITION_ERRORS as error:
+                self._errors[key] = error_code_of(error)
             if count >= self._max_bytes:
                 break
         if count < self._min_bytes:
             return False
-        if count and self._ctx.cost is not None and self._ctx.cost.holds_back(0):
+        if count and self._ctx.quota_usage is not None and self._ctx.quota_usage.throttle_fetch(0):
             self._max_wait_ms = 0  # respond now, with the throttle time
             return False
         return True
@@ -293,7 +311,9 @@ def build_response(
     )
 
 
-def refuse(ctx: Context, request: ShareFetchRequest, error: ApiError) -> ShareFetchResponse:
-    if error.code not in OF_PARTITIONS:
+def error_response(ctx: Context, request: ShareFetchRequest, error: ApiError) -> ShareFetchResponse:
+    if error.code not in PER_PARTITION_ERRORS:
         return ShareFetchResponse(error_code=error.code, error_message=error.message or error.code.meaning)
-    return build_response(ctx, {key: error_row(ctx, key, error.code) for key in places_of(request.topics)}, 0)
+    return build_response(
+        ctx, {key: error_row(ctx, key, error.code) for key in requested_partitions(request.topics)}, 0
+    )

@@ -6,11 +6,15 @@ from collections.abc import Mapping
 from functools import partial
 
 from pykbroker.api.context import Context
-from pykbroker.api.group_descriptions import Sees, check_topics, describe_groups, refused
+from pykbroker.api.group_descriptions import TopicFilter, authorize_topics, describe_groups, error_row
 from pykbroker.api.operations import AclOperation
-from pykbroker.api.sharing import check_served
+from pykbroker.api.sharing import check_share_groups_enabled
 from pykbroker.core.groups.share.assignor import NAME
-from pykbroker.core.groups.share.commands import DescribedSharer, DescribeShareGroup, ShareGroupDescription
+from pykbroker.core.groups.share.commands import (
+    DescribedShareMember,
+    DescribeShareGroup,
+    ShareGroupDescription,
+)
 from pykbroker.errors import ApiError
 from wire.messages.share_group_describe import (
     Assignment,
@@ -25,18 +29,22 @@ Names = Mapping[bytes, str]
 
 
 async def handle(ctx: Context, request: ShareGroupDescribeRequest) -> ShareGroupDescribeResponse:
-    check_served(ctx)
-    names, can_describe = ctx.broker.metadata.image.topic_names, ctx.allowed_topics(AclOperation.DESCRIBE)
+    check_share_groups_enabled(ctx)
+    names, can_describe = ctx.broker.metadata.image.topic_names, ctx.topic_authorizer(AclOperation.DESCRIBE)
     row = partial(group_row, names, can_describe)
     rows = await describe_groups(ctx, request, "share", DescribeShareGroup, DescribedGroup, row)
     return ShareGroupDescribeResponse(groups=rows)
 
 
 def group_row(
-    names: Names, can_describe: Sees, group_id: str, description: ShareGroupDescription, operations: int
+    names: Names,
+    can_describe: TopicFilter,
+    group_id: str,
+    description: ShareGroupDescription,
+    operations: int,
 ) -> DescribedGroup:
     """Build a group's entry, or raise TOPIC_AUTHORIZATION_FAILED if the client may not describe all assigned topics."""
-    check_topics(
+    authorize_topics(
         can_describe,
         (names[topic_id] for each in description.members for topic_id in each.assigned if topic_id in names),
     )
@@ -52,7 +60,7 @@ def group_row(
     )
 
 
-def member_row(each: DescribedSharer, names: Names) -> Member:
+def member_row(each: DescribedShareMember, names: Names) -> Member:
     """Build a member's entry, omitting deleted topics from its assignment."""
     assigned = [
         TopicPartitions(topic_id=topic_id, topic_name=names[topic_id], partitions=sorted(partitions))
@@ -70,7 +78,9 @@ def member_row(each: DescribedSharer, names: Names) -> Member:
     )
 
 
-def refuse(_ctx: Context, request: ShareGroupDescribeRequest, error: ApiError) -> ShareGroupDescribeResponse:
+def error_response(
+    _ctx: Context, request: ShareGroupDescribeRequest, error: ApiError
+) -> ShareGroupDescribeResponse:
     return ShareGroupDescribeResponse(
-        groups=[refused(DescribedGroup, group_id, error) for group_id in request.group_ids]
+        groups=[error_row(DescribedGroup, group_id, error) for group_id in request.group_ids]
     )

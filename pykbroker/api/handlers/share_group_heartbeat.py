@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from pykbroker.api.context import AtOnceOrLater, Context
+from pykbroker.api.context import Context, MaybeAwaitable
 from pykbroker.api.group_heartbeats import has_many_topics, heartbeat_response
-from pykbroker.api.sharing import check_member_id, check_served
-from pykbroker.core.groups.commands import PartitionsResult
-from pykbroker.core.groups.rules import check_counts
+from pykbroker.api.sharing import check_member_id, check_share_groups_enabled
+from pykbroker.core.groups.commands import GroupHeartbeatResult
+from pykbroker.core.groups.rules import check_heartbeat_size
 from pykbroker.core.groups.share.commands import ShareHeartbeat
 from pykbroker.errors import ApiError
 from wire.messages.share_group_heartbeat import (
@@ -17,10 +17,10 @@ from wire.messages.share_group_heartbeat import (
 )
 
 
-def handle(ctx: Context, request: ShareGroupHeartbeatRequest) -> AtOnceOrLater[ShareGroupHeartbeatResponse]:
-    check_served(ctx)
+def handle(ctx: Context, request: ShareGroupHeartbeatRequest) -> MaybeAwaitable[ShareGroupHeartbeatResponse]:
+    check_share_groups_enabled(ctx)
     check_member_id(request.member_id)
-    check_counts(request.subscribed_topic_names)
+    check_heartbeat_size(request.subscribed_topic_names)
     command = ShareHeartbeat(
         group_id=request.group_id,
         member_id=request.member_id,
@@ -29,16 +29,16 @@ def handle(ctx: Context, request: ShareGroupHeartbeatRequest) -> AtOnceOrLater[S
         client_host="/" + ctx.connection.peer_host,  # Java's InetAddress format
         rack_id=request.rack_id,
         topics=request.subscribed_topic_names,
-        waits=ctx.broker.config.behavior.assigns_in_first_share_heartbeat,
+        may_wait=ctx.broker.config.behavior.assigns_in_first_share_heartbeat,
     )
-    return ctx.ask(ctx.broker.groups, request.group_id, command, build_response, has_many_topics)
+    return ctx.call_coordinator(ctx.broker.groups, request.group_id, command, build_response, has_many_topics)
 
 
-def build_response(result: PartitionsResult) -> ShareGroupHeartbeatResponse:
+def build_response(result: GroupHeartbeatResult) -> ShareGroupHeartbeatResponse:
     return heartbeat_response(ShareGroupHeartbeatResponse, Assignment, TopicPartitions, result)
 
 
-def refuse(
+def error_response(
     _ctx: Context, _request: ShareGroupHeartbeatRequest, error: ApiError
 ) -> ShareGroupHeartbeatResponse:
-    return build_response(PartitionsResult(error.code, error.message or error.code.meaning))
+    return build_response(GroupHeartbeatResult(error.code, error.message or error.code.meaning))

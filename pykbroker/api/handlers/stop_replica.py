@@ -17,16 +17,16 @@ from __future__ import annotations
 from contextlib import suppress
 
 from pykbroker.api.context import Context
-from pykbroker.api.from_controller import check, check_names, logs_to_keep
-from pykbroker.core.replication.replica_orders import Orders, StopReplica
+from pykbroker.api.controller_requests import check_controller_request, check_topic_names, logs_to_keep
+from pykbroker.core.replication.replica_commands import ReplicaCommands, StopReplica
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.stop_replica import StopReplicaPartitionError, StopReplicaRequest, StopReplicaResponse
 
 
 async def handle(ctx: Context, request: StopReplicaRequest) -> StopReplicaResponse:
-    await check(ctx, request)
-    check_names(request)
+    await check_controller_request(ctx, request)
+    check_topic_names(request)
     replicas = ctx.broker.replicas
     to_delete = [
         (topic.topic_name, state.partition_index)
@@ -35,7 +35,7 @@ async def handle(ctx: Context, request: StopReplicaRequest) -> StopReplicaRespon
         if state.delete_partition
     ]
     kept = await logs_to_keep(ctx, to_delete)
-    await check(ctx, request)  # the epochs may have changed during the wait
+    await check_controller_request(ctx, request)  # the epochs may have changed during the wait
     stop: list[StopReplica] = []
     rows = []
     for topic in request.topic_states:
@@ -46,7 +46,7 @@ async def handle(ctx: Context, request: StopReplicaRequest) -> StopReplicaRespon
                 stop.append(StopReplica(name, index, epoch, state.delete_partition))
             code = ErrorCode.FENCED_LEADER_EPOCH if is_fenced else ErrorCode.NONE
             rows.append(StopReplicaPartitionError(topic_name=name, partition_index=index, error_code=code))
-    replicas.follow(Orders(request.controller_epoch, {}, tuple(stop), ()))
+    replicas.apply_commands(ReplicaCommands(request.controller_epoch, {}, tuple(stop), ()))
     if to_delete:
         with suppress(OSError):  # a failed disk must not block the topic's deletion
             # Make the deletion durable first, because the controller forgets these replicas after the response.
@@ -54,5 +54,5 @@ async def handle(ctx: Context, request: StopReplicaRequest) -> StopReplicaRespon
     return StopReplicaResponse(partition_errors=rows)
 
 
-def refuse(_ctx: Context, _request: StopReplicaRequest, error: ApiError) -> StopReplicaResponse:
+def error_response(_ctx: Context, _request: StopReplicaRequest, error: ApiError) -> StopReplicaResponse:
     return StopReplicaResponse(error_code=error.code)

@@ -10,11 +10,17 @@ from functools import partial
 from typing import Any
 
 from pykbroker.api.context import Context
-from pykbroker.api.group_descriptions import FEW, Sees, check_topics, describe_groups, refused
+from pykbroker.api.group_descriptions import (
+    MAX_INLINE_MEMBERS,
+    TopicFilter,
+    authorize_topics,
+    describe_groups,
+    error_row,
+)
+from pykbroker.api.group_protocols import check_streams_protocol
 from pykbroker.api.operations import AclOperation
-from pykbroker.api.served_protocols import check_streams_protocol
 from pykbroker.core.groups.streams.commands import (
-    DescribedInstance,
+    DescribedStreamsMember,
     DescribeStreamsGroup,
     StreamsGroupDescription,
     TaskOffsets,
@@ -33,9 +39,11 @@ async def handle(
     check_streams_protocol(ctx)
 
     def is_large(group: StreamsGroupDescription) -> bool:
-        return ctx.is_long or len(group.members) + len(group.partitions) > FEW
+        return ctx.is_large or len(group.members) + len(group.partitions) > MAX_INLINE_MEMBERS
 
-    row = partial(group_row, ctx.allowed_topics(AclOperation.DESCRIBE), request.include_topology_description)
+    row = partial(
+        group_row, ctx.topic_authorizer(AclOperation.DESCRIBE), request.include_topology_description
+    )
     rows = await describe_groups(
         ctx, request, "streams", DescribeStreamsGroup, wire.DescribedGroup, row, is_large
     )
@@ -43,14 +51,14 @@ async def handle(
 
 
 def group_row(
-    can_describe: Sees,
+    can_describe: TopicFilter,
     include_description: bool,
     group_id: str,
     group: StreamsGroupDescription,
     operations: int,
 ) -> wire.DescribedGroup:
     """Build a group's entry, or raise TOPIC_AUTHORIZATION_FAILED if the client may not describe all its topics."""
-    check_topics(can_describe, group.topics())
+    authorize_topics(can_describe, group.topics())
     status = NOT_REQUESTED
     if include_description:
         status = NOT_STORED if group.description is None else AVAILABLE
@@ -96,7 +104,7 @@ def topic_infos(topics: Iterable[InternalTopic], partitions: Mapping[str, int]) 
     ]
 
 
-def member_row(each: DescribedInstance) -> wire.Member:
+def member_row(each: DescribedStreamsMember) -> wire.Member:
     instance = each.instance
     endpoint = instance.endpoint
     return wire.Member(
@@ -136,9 +144,9 @@ def to_assignment(tasks: Iterable[Any]) -> wire.Assignment:
     return wire.Assignment(active_tasks=active, standby_tasks=standby, warmup_tasks=warmup)
 
 
-def refuse(
+def error_response(
     _ctx: Context, request: wire.StreamsGroupDescribeRequest, error: ApiError
 ) -> wire.StreamsGroupDescribeResponse:
     return wire.StreamsGroupDescribeResponse(
-        groups=[refused(wire.DescribedGroup, group_id, error) for group_id in request.group_ids]
+        groups=[error_row(wire.DescribedGroup, group_id, error) for group_id in request.group_ids]
     )

@@ -12,10 +12,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.api.context import AtOnceOrLater, Context
+from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.group_protocols import check_streams_protocol
 from pykbroker.api.named_resources import CLUSTER_NAME
-from pykbroker.api.operations import AclOperation, Kind
-from pykbroker.api.served_protocols import check_streams_protocol
+from pykbroker.api.operations import AclOperation, ResourceType
 from pykbroker.core.cluster.topics import invalid_topic_name, is_internal
 from pykbroker.core.controller.topic_creation_rules import (
     MAX_NEW_PARTITIONS_PER_REQUEST,
@@ -36,13 +36,13 @@ from pykbroker.core.groups.streams.records import (
     read_tasks,
     topology_from_wire,
 )
-from pykbroker.core.groups.streams.topology import InternalTopic, StatusCode, Topology, summary
-from pykbroker.errors import ApiError, shortened
+from pykbroker.core.groups.streams.topology import InternalTopic, StatusCode, Topology, summarize_topics
+from pykbroker.errors import ApiError, shorten
 from wire.errors import ErrorCode
 from wire.messages import streams_group_heartbeat as wire
 
 if TYPE_CHECKING:
-    from pykbroker.server.coordinators.pending_answers import Early, Pending
+    from pykbroker.server.coordinators.pending_results import PendingLoad, PendingResult
 
 MAX_INLINE_ENTRIES = 500  # A response with more tasks and endpoints is built in a worker thread.
 MAX_V0_LAG = 2**31 - 1
@@ -51,9 +51,9 @@ CREATION_INTERVAL_MS = 500  # the heartbeat interval while internal topics are b
 
 def handle(
     ctx: Context, request: wire.StreamsGroupHeartbeatRequest
-) -> AtOnceOrLater[wire.StreamsGroupHeartbeatResponse]:
+) -> MaybeAwaitable[wire.StreamsGroupHeartbeatResponse]:
     check_streams_protocol(ctx)
-    if ctx.is_long:
+    if ctx.is_large:
         return handle_large(ctx, request)
     return submit(ctx, to_command(ctx, request))
 
@@ -65,17 +65,17 @@ async def handle_large(
     return response if isinstance(response, wire.StreamsGroupHeartbeatResponse) else await response
 
 
-def submit(ctx: Context, command: StreamsHeartbeat) -> AtOnceOrLater[wire.StreamsGroupHeartbeatResponse]:
+def submit(ctx: Context, command: StreamsHeartbeat) -> MaybeAwaitable[wire.StreamsGroupHeartbeatResponse]:
     pending = ctx.broker.groups.post(command.group_id, command)
-    if pending.is_answered and not is_large(pending.result):
+    if pending.is_done and not is_large(pending.result):
         return build_response(create_missing_topics(ctx, pending.result))
     return await_response(ctx, pending)
 
 
 async def await_response(
-    ctx: Context, pending: Pending[StreamsHeartbeatResult] | Early[StreamsHeartbeatResult]
+    ctx: Context, pending: PendingResult[StreamsHeartbeatResult] | PendingLoad[StreamsHeartbeatResult]
 ) -> wire.StreamsGroupHeartbeatResponse:
-    result = pending.result if pending.is_answered else await pending.wait()
+    result = pending.result if pending.is_done else await pending.wait()
     if is_large(result):
         return await ctx.run_in_thread(build_response, create_missing_topics(ctx, result))
     return build_response(create_missing_topics(ctx, result))
@@ -115,7 +115,7 @@ def to_command(ctx: Context, request: wire.StreamsGroupHeartbeatRequest) -> Stre
         offsets=to_task_offsets(request.task_offsets),
         end_offsets=to_task_offsets(request.task_end_offsets),
         endpoint_epoch=request.endpoint_information_epoch,
-        shuts_down=request.shutdown_application,
+        shutdown_application=request.shutdown_application,
         is_v1=ctx.version >= 1,
     )
     check_request(command)
@@ -134,12 +134,12 @@ def check_topics(ctx: Context, topology: Topology) -> None:
     """Raise STREAMS_INVALID_TOPOLOGY for internal or invalid topic names, and TOPIC_AUTHORIZATION_FAILED for denied ones."""
     names = topology.required_topics().union(*(each.repartition_sinks for each in topology.subtopologies))
     if internal := [name for name in names if is_internal(name)]:
-        text = f"Use of Kafka internal topics {summary(internal)} in a Kafka Streams topology is prohibited."
+        text = f"Use of Kafka internal topics {summarize_topics(internal)} in a Kafka Streams topology is prohibited."
         raise ApiError(ErrorCode.STREAMS_INVALID_TOPOLOGY, text)
     if invalid := [name for name in names if invalid_topic_name(name) is not None]:
-        text = f"Topic names {summary(invalid):.200} are not valid topic names."
+        text = f"Topic names {summarize_topics(invalid):.200} are not valid topic names."
         raise ApiError(ErrorCode.STREAMS_INVALID_TOPOLOGY, text)
-    can_describe = ctx.allowed_topics(AclOperation.DESCRIBE)
+    can_describe = ctx.topic_authorizer(AclOperation.DESCRIBE)
     if can_describe is not None and not all(map(can_describe, names)):
         raise ApiError(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
@@ -173,21 +173,23 @@ def start_creation(ctx: Context, result: StreamsHeartbeatResult) -> str:
     if len(missing) > MAX_NEW_PARTITIONS_PER_REQUEST:
         return f"Creation failed: at most {MAX_NEW_PARTITIONS_PER_REQUEST} topics can be created at once."
     forbidden = []
-    if not ctx.allows(AclOperation.CREATE, Kind.CLUSTER, CLUSTER_NAME):
+    if not ctx.allows(AclOperation.CREATE, ResourceType.CLUSTER, CLUSTER_NAME):
         forbidden = [
-            each.name for each in missing if not ctx.allows(AclOperation.CREATE, Kind.TOPIC, each.name)
+            each.name
+            for each in missing
+            if not ctx.allows(AclOperation.CREATE, ResourceType.TOPIC, each.name)
         ]
     if forbidden:
-        return f"Unauthorized to CREATE on topics {summary(forbidden)}."
+        return f"Unauthorized to CREATE on topics {summarize_topics(forbidden)}."
     creator = ctx.broker.groups.internal_topics
-    new_topics = [new_topic(topic) for topic in missing if creator.may_make(topic.name)]
-    creator.begin(
-        ctx.broker.controller.topic_auto_creation.create_anywhere,
+    new_topics = [new_topic(topic) for topic in missing if creator.can_create(topic.name)]
+    creator.start(
+        ctx.broker.controller.topic_auto_creation.create_via_controller,
         new_topics,
         2 * result.heartbeat_interval_ms,
     )
-    errors = creator.refused(topic.name for topic in missing)
-    return f"Creation failed: {summary(errors)}." if errors else ""
+    errors = creator.recent_errors(topic.name for topic in missing)
+    return f"Creation failed: {summarize_topics(errors)}." if errors else ""
 
 
 def new_topic(topic: InternalTopic) -> NewTopic:
@@ -210,7 +212,7 @@ def build_response(result: StreamsHeartbeatResult) -> wire.StreamsGroupHeartbeat
     endpoints = result.endpoints
     return wire.StreamsGroupHeartbeatResponse(
         error_code=result.error,
-        error_message=None if result.message is None else shortened(result.message),
+        error_message=None if result.message is None else shorten(result.message),
         member_id=result.member_id,
         member_epoch=result.epoch,
         heartbeat_interval_ms=result.heartbeat_interval_ms,
@@ -221,7 +223,7 @@ def build_response(result: StreamsHeartbeatResult) -> wire.StreamsGroupHeartbeat
         active_tasks=tasks[0],
         standby_tasks=tasks[1],
         warmup_tasks=tasks[2],
-        topology_description_required=result.is_to_describe,
+        topology_description_required=result.needs_description,
         endpoint_information_epoch=result.endpoint_epoch,
         partitions_by_user_endpoint=None if endpoints is None else [endpoint_row(each) for each in endpoints],
     )
@@ -246,7 +248,7 @@ def endpoint_row(each: EndpointPartitions) -> wire.EndpointToPartitions:
     )
 
 
-def refuse(
+def error_response(
     _ctx: Context, _request: wire.StreamsGroupHeartbeatRequest, error: ApiError
 ) -> wire.StreamsGroupHeartbeatResponse:
     """The whole request failed."""

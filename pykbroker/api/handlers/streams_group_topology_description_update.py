@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from typing import Any
 
 from pykbroker.api.context import Context
-from pykbroker.api.served_protocols import check_streams_protocol
-from pykbroker.core.groups.streams.commands import TopologyDescribed
-from pykbroker.errors import ApiError, shortened
+from pykbroker.api.group_protocols import check_streams_protocol
+from pykbroker.core.groups.streams.commands import UpdateTopologyDescription
+from pykbroker.errors import ApiError, shorten
 from wire.errors import ErrorCode
 from wire.messages.streams_group_topology_description_update import (
     StreamsGroupTopologyDescriptionUpdateRequest,
@@ -33,14 +33,14 @@ async def handle(
         )
     if not request.member_id.strip() or not request.group_id.strip():
         raise ApiError(ErrorCode.INVALID_REQUEST, "The member ID and the group ID must not be empty.")
-    await ctx.compute(validate_description, ctx, request)
-    command = TopologyDescribed(
+    await ctx.maybe_offload(validate_description, ctx, request)
+    command = UpdateTopologyDescription(
         request.group_id, request.member_id, request.topology_epoch, request.topology_description
     )
     result = await ctx.broker.groups.submit(request.group_id, command)
     return StreamsGroupTopologyDescriptionUpdateResponse(
         error_code=result.error,
-        error_message=None if result.message is None else shortened(result.message),
+        error_message=None if result.message is None else shorten(result.message),
     )
 
 
@@ -65,7 +65,7 @@ def nodes(description: Any) -> Iterator[Any]:
         yield each.processor
 
 
-def refuse(
+def error_response(
     _ctx: Context, _request: StreamsGroupTopologyDescriptionUpdateRequest, error: ApiError
 ) -> StreamsGroupTopologyDescriptionUpdateResponse:
     return StreamsGroupTopologyDescriptionUpdateResponse(

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from pykbroker.api.context import AtOnceOrLater, Context
-from pykbroker.api.long_requests import settled
+from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.long_requests import maybe_await
 from pykbroker.core.groups.commands import Sync, SyncResult
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
@@ -19,18 +19,18 @@ from wire.messages.sync_group import SyncGroupRequest, SyncGroupRequestAssignmen
 FIRST_WITH_PROTOCOL_NAME = 5
 
 
-def handle(ctx: Context, request: SyncGroupRequest) -> AtOnceOrLater[SyncGroupResponse]:
+def handle(ctx: Context, request: SyncGroupRequest) -> MaybeAwaitable[SyncGroupResponse]:
     if ctx.version >= FIRST_WITH_PROTOCOL_NAME and (
         request.protocol_type is None or request.protocol_name is None
     ):
         return build_response(SyncResult(ErrorCode.INCONSISTENT_GROUP_PROTOCOL))
-    if ctx.is_long:
+    if ctx.is_large:
         return handle_large(ctx, request)
     return sync(ctx, request, by_member(request.assignments))
 
 
 async def handle_large(ctx: Context, request: SyncGroupRequest) -> SyncGroupResponse:
-    return await settled(sync(ctx, request, await ctx.run_in_thread(by_member, request.assignments)))
+    return await maybe_await(sync(ctx, request, await ctx.run_in_thread(by_member, request.assignments)))
 
 
 def by_member(assignments: Iterable[SyncGroupRequestAssignment]) -> dict[str, bytes]:
@@ -39,7 +39,7 @@ def by_member(assignments: Iterable[SyncGroupRequestAssignment]) -> dict[str, by
 
 def sync(
     ctx: Context, request: SyncGroupRequest, assignments: Mapping[str, bytes]
-) -> AtOnceOrLater[SyncGroupResponse]:
+) -> MaybeAwaitable[SyncGroupResponse]:
     command = Sync(
         group_id=request.group_id,
         member_id=request.member_id,
@@ -49,7 +49,7 @@ def sync(
         protocol_name=request.protocol_name,
         assignments=assignments,
     )
-    return ctx.ask(ctx.broker.groups, request.group_id, command, build_response)
+    return ctx.call_coordinator(ctx.broker.groups, request.group_id, command, build_response)
 
 
 def build_response(result: SyncResult) -> SyncGroupResponse:
@@ -61,5 +61,5 @@ def build_response(result: SyncResult) -> SyncGroupResponse:
     )
 
 
-def refuse(_ctx: Context, _request: SyncGroupRequest, error: ApiError) -> SyncGroupResponse:
+def error_response(_ctx: Context, _request: SyncGroupRequest, error: ApiError) -> SyncGroupResponse:
     return build_response(SyncResult(error.code))

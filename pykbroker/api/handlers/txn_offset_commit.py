@@ -10,14 +10,14 @@ TRANSACTION_ABORTABLE. v6 uses topic IDs, and can return GROUP_ID_NOT_FOUND and 
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.error_codes import told_each
-from pykbroker.api.offset_commits import Codes, refused, resolve, rows
+from pykbroker.api.error_codes import client_codes
+from pykbroker.api.offset_commits import Codes, build_topics, failure_codes, resolve
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC
 from pykbroker.core.coordinator_machine import Producer
 from pykbroker.core.groups.commands import CommitOffsets, CommitResult, OffsetToCommit
 from pykbroker.core.transactions.commands import AddPartitions, VerifyPartitions
 from pykbroker.errors import ApiError
-from pykbroker.server.coordinators.transaction_checks import Awaited
+from pykbroker.server.coordinators.transaction_verification import PendingVerification
 from wire.errors import ErrorCode
 from wire.messages.txn_offset_commit import (
     TxnOffsetCommitRequest,
@@ -32,11 +32,11 @@ TRANSACTION_V2 = 2
 
 
 async def handle(ctx: Context, request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse:
-    resolved = await ctx.compute(resolve, ctx, request, ctx.version >= FIRST_WITH_TOPIC_IDS)
+    resolved = await ctx.maybe_offload(resolve, ctx, request, ctx.version >= FIRST_WITH_TOPIC_IDS)
     if resolved.offsets:
         result = await commit(ctx, request, resolved.offsets)
-        resolved.answered(told_each("TxnOffsetCommit", ctx.version, result))
-    return await ctx.compute(build_response, request, resolved.codes)
+        resolved.apply_result(client_codes("TxnOffsetCommit", ctx.version, result))
+    return await ctx.maybe_offload(build_response, request, resolved.codes)
 
 
 async def commit(
@@ -74,15 +74,17 @@ async def add_or_verify_partition(
         command = AddPartitions(request.transactional_id, producer, frozenset((partition,)), TRANSACTION_V2)
     else:
         command = VerifyPartitions(request.transactional_id, producer, (partition,))
-    verification = broker.transactions.admit(command)
-    result = await verification.wait() if isinstance(verification, Awaited) else verification
+    verification = broker.transactions.verify(command)
+    result = await verification.wait() if isinstance(verification, PendingVerification) else verification
     return result if isinstance(result, ErrorCode) else result[0]
 
 
 def build_response(request: TxnOffsetCommitRequest, codes: Codes) -> TxnOffsetCommitResponse:
-    topics = rows(request, codes, TxnOffsetCommitResponseTopic, TxnOffsetCommitResponsePartition)
+    topics = build_topics(request, codes, TxnOffsetCommitResponseTopic, TxnOffsetCommitResponsePartition)
     return TxnOffsetCommitResponse(topics=topics)
 
 
-def refuse(ctx: Context, request: TxnOffsetCommitRequest, error: ApiError) -> TxnOffsetCommitResponse:
-    return build_response(request, refused(ctx, request, ctx.version >= FIRST_WITH_TOPIC_IDS, error.code))
+def error_response(ctx: Context, request: TxnOffsetCommitRequest, error: ApiError) -> TxnOffsetCommitResponse:
+    return build_response(
+        request, failure_codes(ctx, request, ctx.version >= FIRST_WITH_TOPIC_IDS, error.code)
+    )

@@ -11,9 +11,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pykbroker.api.context import Context
-from pykbroker.core.cluster.features import SAFE_DOWNGRADE, SETTINGS, UPGRADE, Update, check_update
+from pykbroker.core.cluster.features import SAFE_DOWNGRADE, SETTINGS, UPGRADE, FeatureUpdate, check_update
 from pykbroker.core.controller.config_changes import ConfigChange, Operation
-from pykbroker.core.controller.config_rules import Alteration, Resource
+from pykbroker.core.controller.config_rules import ConfigAlteration, ConfigResourceType
 from pykbroker.core.controller.duplicate_names import repeated
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
@@ -32,7 +32,7 @@ EPOCH_SETTING = "pykbroker.features.epoch"
 
 async def handle(ctx: Context, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse:
     config = ctx.broker.config
-    updates = await ctx.compute(to_updates, ctx.version, request)
+    updates = await ctx.maybe_offload(to_updates, ctx.version, request)
     changed = {}
     for update in updates:
         if config.release is not None and is_fixed(update, config.release):
@@ -45,7 +45,7 @@ async def handle(ctx: Context, request: UpdateFeaturesRequest) -> UpdateFeatures
     if changed and not request.validate_only:
         changed[EPOCH_SETTING] = config.integer(EPOCH_SETTING) + 1
         changes = [ConfigChange(name, Operation.SET, str(value)) for name, value in changed.items()]
-        cluster_wide = Alteration(Resource.BROKER, "", changes, incremental=True)
+        cluster_wide = ConfigAlteration(ConfigResourceType.BROKER, "", changes, incremental=True)
         (error,) = await ctx.broker.controller.configs.alter([cluster_wide], False)
         if error is not None:
             raise error
@@ -53,7 +53,7 @@ async def handle(ctx: Context, request: UpdateFeaturesRequest) -> UpdateFeatures
     return UpdateFeaturesResponse(results=results, error_message=None)
 
 
-def is_fixed(update: Update, release: Release) -> bool:
+def is_fixed(update: FeatureUpdate, release: Release) -> bool:
     """Return whether the update repeats the level of a feature that an emulation reports but cannot change.
 
     Raises:
@@ -71,7 +71,7 @@ def is_fixed(update: Update, release: Release) -> bool:
     raise ApiError(ErrorCode.INVALID_UPDATE_VERSION, message)
 
 
-def to_updates(version: int, request: UpdateFeaturesRequest) -> list[Update]:
+def to_updates(version: int, request: UpdateFeaturesRequest) -> list[FeatureUpdate]:
     """Convert the request's updates. Raise INVALID_REQUEST if a feature appears twice."""
     updates = [to_update(version, each) for each in request.feature_updates]
     if repeated(update.feature for update in updates):
@@ -79,8 +79,8 @@ def to_updates(version: int, request: UpdateFeaturesRequest) -> list[Update]:
     return updates
 
 
-def to_update(version: int, row: FeatureUpdateKey) -> Update:
+def to_update(version: int, row: FeatureUpdateKey) -> FeatureUpdate:
     kind = row.upgrade_type
     if version == 0:
         kind = SAFE_DOWNGRADE if row.allow_downgrade else UPGRADE
-    return Update(row.feature, row.max_version_level, kind)
+    return FeatureUpdate(row.feature, row.max_version_level, kind)

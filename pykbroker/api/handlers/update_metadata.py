@@ -16,11 +16,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pykbroker.api.context import Context
-from pykbroker.api.from_controller import asking_store, check, logs_to_keep
-from pykbroker.core.cluster.image import NO_LEADER, NOTHING, ClusterImage, PartitionImage, TopicImage
-from pykbroker.core.replication.replica_orders import Orders
+from pykbroker.api.controller_requests import check_controller_request, logs_to_keep, translate_store_errors
+from pykbroker.core.cluster.image import EMPTY_MAP, NO_LEADER, ClusterImage, PartitionImage, TopicImage
+from pykbroker.core.replication.replica_commands import ReplicaCommands
 from pykbroker.server.cluster.stored_topics import topic_configs
-from pykbroker.server.partitions.own_orders import moved_away
+from pykbroker.server.partitions.local_commands import reassigned_replicas
 from wire.messages.update_metadata import (
     UpdateMetadataRequest,
     UpdateMetadataResponse,
@@ -32,10 +32,10 @@ FULL = 2
 
 
 async def handle(ctx: Context, request: UpdateMetadataRequest) -> UpdateMetadataResponse:
-    await check(ctx, request)
+    await check_controller_request(ctx, request)
     broker = ctx.broker
     async with broker.controller.hold() as image:
-        await check(ctx, request)
+        await check_controller_request(ctx, request)
         if broker.controller.active and request.controller_id == broker.id:
             return UpdateMetadataResponse()
         new = [
@@ -44,7 +44,7 @@ async def handle(ctx: Context, request: UpdateMetadataRequest) -> UpdateMetadata
             # by ID, since a deleted topic may have had the same name
             if bytes(each.topic_id) not in image.topic_names
         ]
-        with asking_store():
+        with translate_store_errors():
             configs = await topic_configs(broker.store, new)
         after = image.with_controller(request.controller_id, request.controller_epoch)
         broker.metadata.swap(apply_update(after, request, configs))
@@ -56,11 +56,11 @@ async def handle(ctx: Context, request: UpdateMetadataRequest) -> UpdateMetadata
 async def stop_reassigned_replicas(ctx: Context, controller_epoch: int) -> None:
     """Remove the replicas that were reassigned to other brokers, as a StopReplica request would."""
     replicas = ctx.broker.replicas
-    stop = moved_away(replicas, ctx.broker.id, ctx.broker.metadata.image)
+    stop = reassigned_replicas(replicas, ctx.broker.id, ctx.broker.metadata.image)
     if stop:
         kept = await logs_to_keep(ctx, [(each.topic, each.index) for each in stop])
         stop = [each for each in stop if (each.topic, each.index) not in kept]
-        replicas.follow(Orders(controller_epoch, {}, tuple(stop), ()))
+        replicas.apply_commands(ReplicaCommands(controller_epoch, {}, tuple(stop), ()))
 
 
 def apply_update(
@@ -77,7 +77,7 @@ def apply_update(
             if known is not None and known.topic_id == bytes(topic.topic_id):
                 deleted.add(name)
             continue
-        present.append(merge_topic(image.topics.get(name), topic, configs.get(name, NOTHING)))
+        present.append(merge_topic(image.topics.get(name), topic, configs.get(name, EMPTY_MAP)))
     return image.without_topics(deleted).with_topics(present)
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.share_states import all_refused, ask_each, outcome
+from pykbroker.api.share_states import error_fields, error_topics, submit_per_partition
 from pykbroker.core.share_state.commands import WriteState
 from pykbroker.core.share_state.records import ShareKey, StateBatch
 from pykbroker.errors import ApiError
@@ -18,7 +18,7 @@ from wire.messages.write_share_group_state import (
 
 
 async def handle(ctx: Context, request: WriteShareGroupStateRequest) -> WriteShareGroupStateResponse:
-    rows = await ask_each(ctx, request, to_command, partition_result, ErrorCode, WriteStateResult)
+    rows = await submit_per_partition(ctx, request, to_command, partition_result, ErrorCode, WriteStateResult)
     return WriteShareGroupStateResponse(results=rows)
 
 
@@ -38,12 +38,12 @@ def to_command(key: ShareKey, partition: PartitionData) -> WriteState:
 
 
 def partition_result(index: int, code: ErrorCode) -> PartitionResult:
-    return PartitionResult(partition=index, **outcome(code))
+    return PartitionResult(partition=index, **error_fields(code))
 
 
-def refuse(
+def error_response(
     _ctx: Context, request: WriteShareGroupStateRequest, error: ApiError
 ) -> WriteShareGroupStateResponse:
     return WriteShareGroupStateResponse(
-        results=all_refused(request, PartitionResult, WriteStateResult, error)
+        results=error_topics(request, PartitionResult, WriteStateResult, error)
     )

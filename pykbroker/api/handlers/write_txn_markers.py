@@ -13,14 +13,14 @@ from collections.abc import Iterable
 from functools import partial
 
 from pykbroker.api.context import Context
-from pykbroker.api.error_codes import told
-from pykbroker.api.transactions import together
+from pykbroker.api.error_codes import client_code
+from pykbroker.api.transactions import map_concurrently
 from pykbroker.core.controller.duplicate_names import distinct
 from pykbroker.core.coordinator_machine import Producer
 from pykbroker.errors import ApiError
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.partition_ids import TopicPartition
-from pykbroker.server.coordinators.markers import Codes, Ending
+from pykbroker.server.coordinators.markers import PartitionErrors, TxnMarker
 from wire.messages.write_txn_markers import (
     WritableTxnMarker,
     WritableTxnMarkerPartitionResult,
@@ -33,24 +33,24 @@ from wire.records.markers import EndMarker
 
 
 async def handle(ctx: Context, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse:
-    markers = await ctx.compute(with_partitions, request.markers)
-    results = await together(Turns(ctx.broker.clock), partial(write, ctx), markers)
-    return await ctx.compute(build_response, [each.producer_id for each in request.markers], results)
+    markers = await ctx.maybe_offload(with_partitions, request.markers)
+    results = await map_concurrently(TimeSlice(ctx.broker.clock), partial(write, ctx), markers)
+    return await ctx.maybe_offload(build_response, [each.producer_id for each in request.markers], results)
 
 
-async def write(ctx: Context, entry: tuple[WritableTxnMarker, list[TopicPartition]]) -> Codes:
+async def write(ctx: Context, entry: tuple[WritableTxnMarker, list[TopicPartition]]) -> PartitionErrors:
     marker, partitions = entry
-    txn_marker = Ending(
+    txn_marker = TxnMarker(
         Producer(marker.producer_id, marker.producer_epoch),
         EndMarker(marker.transaction_result, marker.coordinator_epoch),
         marker.transaction_version,
     )
-    codes = await ctx.broker.transactions.markers.write_here(txn_marker, partitions)
-    return await ctx.compute(to_client_codes, ctx.version, codes)
+    codes = await ctx.broker.transactions.markers.write_local(txn_marker, partitions)
+    return await ctx.maybe_offload(to_client_codes, ctx.version, codes)
 
 
-def to_client_codes(version: int, codes: Codes) -> Codes:
-    return {partition: told("WriteTxnMarkers", version, code) for partition, code in codes.items()}
+def to_client_codes(version: int, codes: PartitionErrors) -> PartitionErrors:
+    return {partition: client_code("WriteTxnMarkers", version, code) for partition, code in codes.items()}
 
 
 def with_partitions(
@@ -64,9 +64,11 @@ def marker_partitions(marker: WritableTxnMarker) -> list[TopicPartition]:
     return list(distinct((topic.name, index) for topic in marker.topics for index in topic.partition_indexes))
 
 
-def build_response(producer_ids: Iterable[int], results: Iterable[Codes]) -> WriteTxnMarkersResponse:
+def build_response(
+    producer_ids: Iterable[int], results: Iterable[PartitionErrors]
+) -> WriteTxnMarkersResponse:
     """Build the response from each marker's producer ID and error codes."""
-    by_producer: dict[int, Codes] = {}
+    by_producer: dict[int, PartitionErrors] = {}
     for producer_id, codes in zip(producer_ids, results, strict=True):
         if codes:
             by_producer.setdefault(producer_id, {}).update(codes)
@@ -78,7 +80,7 @@ def build_response(producer_ids: Iterable[int], results: Iterable[Codes]) -> Wri
     )
 
 
-def topic_results(codes: Codes) -> list[WritableTxnMarkerTopicResult]:
+def topic_results(codes: PartitionErrors) -> list[WritableTxnMarkerTopicResult]:
     topics: dict[str, list[WritableTxnMarkerPartitionResult]] = {}
     for (name, index), code in codes.items():
         row = WritableTxnMarkerPartitionResult(partition_index=index, error_code=code)
@@ -88,7 +90,9 @@ def topic_results(codes: Codes) -> list[WritableTxnMarkerTopicResult]:
     ]
 
 
-def refuse(_ctx: Context, request: WriteTxnMarkersRequest, error: ApiError) -> WriteTxnMarkersResponse:
+def error_response(
+    _ctx: Context, request: WriteTxnMarkersRequest, error: ApiError
+) -> WriteTxnMarkersResponse:
     markers = request.markers
     return build_response(
         [each.producer_id for each in markers],

@@ -8,20 +8,20 @@ import trio
 
 from pykbroker.cli.cluster.member import ClusterProcess, Lines
 from pykbroker.cli.cluster.view import LOOK_AGAIN_S, ClusterView
-from pykbroker.machine.announcing import say
+from pykbroker.machine.announcing import print_status
 from pykbroker.machine.children import Child
-from pykbroker.machine.standard_streams import typed
+from pykbroker.machine.standard_streams import read_stdin
 from wire.messages.metadata import MetadataResponse
 
 
 async def kill_on_demand(members: Sequence[ClusterProcess], view: ClusterView) -> None:
-    say("Press Enter to kill the controller, or type a broker ID and Enter to kill that broker")
-    lines = Lines(typed)
+    print_status("Press Enter to kill the controller, or type a broker ID and Enter to kill that broker")
+    lines = Lines(read_stdin)
     while (line := await lines.next()) is not None:
         broker_id = line.strip() or str(await view.present_controller())
         victim = next((each for each in members if str(each.id) == broker_id), None)
         if victim is None or victim.process is None or len(members) == 1:
-            say(f"Cannot kill broker {broker_id[:20]!r}: it does not exist, or it is the only one")
+            print_status(f"Cannot kill broker {broker_id[:20]!r}: it does not exist, or it is the only one")
             continue
         await kill(victim, victim.process, view)
 
@@ -30,10 +30,10 @@ async def kill(victim: ClusterProcess, process: Child, view: ClusterView) -> Non
     led = leader_epochs(await view.without(victim), victim.id)
     start_time = trio.current_time()
     process.kill()
-    say(f"Killed broker {victim.id}, which led {len(led)} partitions")
+    print_status(f"Killed broker {victim.id}, which led {len(led)} partitions")
     while led.items() & leader_epochs(await view.without(victim)).items():  # noqa: ASYNC110 - polls another process
         await trio.sleep(LOOK_AGAIN_S)
-    say(f"Its partitions have new leaders after {trio.current_time() - start_time:.1f} s")
+    print_status(f"Its partitions have new leaders after {trio.current_time() - start_time:.1f} s")
 
 
 def leader_epochs(metadata: MetadataResponse, leader: int | None = None) -> dict[tuple[str, int], int]:

@@ -21,19 +21,19 @@ from pykbroker.cli.cluster.kill_one import kill_on_demand
 from pykbroker.cli.cluster.member import ClusterProcess, Lines, Plan
 from pykbroker.cli.cluster.view import LOOK_AGAIN_S, ClusterView
 from pykbroker.cli.registry_process import arguments_for
-from pykbroker.config.loading import Options, listener_of, listeners_of, load
+from pykbroker.config.loading import NamedOptions, broker_listeners, load, parse_listen_option
 from pykbroker.config.metadata_exposure import EXPOSED, asks_for_security
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.log.log_dir_owner import read_meta_properties
-from pykbroker.machine.announcing import reached_at, say, tell_ready
-from pykbroker.machine.children import Child, forking
+from pykbroker.log.log_dir import read_meta_properties
+from pykbroker.machine.announcing import connect_address, print_status, report_ready
+from pykbroker.machine.children import Child, get_fork
 from pykbroker.machine.files import Files
-from pykbroker.machine.this_process import endings_held_back, let_endings_through, raise_open_files_limit
-from pykbroker.machine.world import World, machine
+from pykbroker.machine.this_process import block_stop_signals, raise_open_files_limit, unblock_stop_signals
+from pykbroker.machine.world import World, real_world
 from pykbroker.process import run_loop, stop_on_signals
 from pykbroker.program_log import get_logger
 from pykbroker.server.net.binding import bind_option
-from pykbroker.text.addresses import bracketed
+from pykbroker.text.addresses import bracket_host
 
 logger = get_logger(__name__)
 
@@ -48,22 +48,22 @@ def run(plan: Plan) -> int:
     plan = plan._replace(data_dir=os.path.abspath(plan.data_dir))
     if plan.schema_registry is not None:
         require_registry_credentials(plan)
-    world = machine()
+    world = real_world()
     # A machine may have only IPv4 or only IPv6.
-    loopback = "[::1]" if ":" in listener_of(plan.listen).host else "127.0.0.1"
+    loopback = "[::1]" if ":" in parse_listen_option(plan.listen).host else "127.0.0.1"
     port = bind_option(world.network, "--listen", f"{loopback}:0")
     port.close()  # It was bound only to find a free port.
     arguments = [f"--data-dir={plan.data_dir}/zk", f"--tick-ms={TICK_MS}", "--max-connections-per-ip=0"]
     metadata_server = ClusterProcess(
         plan,
         "the metadata server",
-        reached_at(port.host, port.port),
+        connect_address(port.host, port.port),
         lambda listen: ["zookeeper", f"--listen={listen}", *arguments],
     )
     brokers = broker_processes(plan, metadata_server.listen, world.files)
-    with endings_held_back():  # Until `serve` handles them, signals would leave the children running.
+    with block_stop_signals():  # Until `serve` handles them, signals would leave the children running.
         try:
-            if (fork := forking()) is not None:
+            if (fork := get_fork()) is not None:
                 for member in (metadata_server, *brokers):
                     member.begin(fork)
             return run_loop(serve, plan, brokers, metadata_server, world)
@@ -75,8 +75,8 @@ def run(plan: Plan) -> int:
 
 def require_registry_credentials(plan: Plan) -> None:
     """Stop startup if the brokers require TLS or SASL and the schema registry has no client settings for that."""
-    config = load(None, plan.environ(), plan.sets, Options(plan.listen)).config
-    protocol = listeners_of(config)[0].protocol
+    config = load(None, plan.environ(), plan.sets, NamedOptions(plan.listen)).config
+    protocol = broker_listeners(config)[0].protocol
     if protocol == "PLAINTEXT" or os.environ.get("PYKBROKER_COMMAND_CONFIG"):
         return
     from pykbroker.registry.settings import read_settings
@@ -103,7 +103,7 @@ async def serve(
     try:
         async with trio.open_nursery() as nursery:
             await nursery.start(stop_on_signals, stopped)
-            let_endings_through()
+            unblock_stop_signals()
             cluster = Supervisor(brokers, metadata_server, plan, world)
             async with trio.open_nursery() as running:
                 running.start_soon(cluster.run)
@@ -132,7 +132,7 @@ def known_cluster_id(files: Files, data_dir: str, brokers: int) -> list[str]:
 
 
 def broker_processes(plan: Plan, metadata_server: str, files: Files) -> list[ClusterProcess]:
-    name, host, port, _ = listener_of(plan.listen)
+    name, host, port, _ = parse_listen_option(plan.listen)
     scheme = f"{name}://" if "://" in plan.listen else ""
     sets = [*known_cluster_id(files, plan.data_dir, plan.brokers), *plan.sets]
 
@@ -149,7 +149,7 @@ def broker_processes(plan: Plan, metadata_server: str, files: Files) -> list[Clu
         return ClusterProcess(
             plan,
             f"broker {number}",
-            f"{bracketed(host)}:{port + number if port else 0}",
+            f"{bracket_host(host)}:{port + number if port else 0}",
             lambda listen: ["serve", f"--listen={scheme}{listen}", *arguments],
             number,
         )
@@ -189,14 +189,14 @@ class Supervisor:
                 )
                 await nursery.start(self._supervise, self._registry)
                 ready_line += f"; schema registry at http://{self._registry.listen}"
-            config = load(None, self._plan.environ(), self._plan.sets, Options(self._plan.listen)).config
+            config = load(None, self._plan.environ(), self._plan.sets, NamedOptions(self._plan.listen)).config
             if asks_for_security(config):
                 address = self._metadata_server.listen
                 logger.warning(
                     "The metadata server at %s has no authentication: any local user %s", address, EXPOSED
                 )
-            say(ready_line)
-            tell_ready(self._plan.ready_fd, bootstrap)
+            print_status(ready_line)
+            report_ready(self._plan.ready_fd, bootstrap)
             if self._plan.kill_one:
                 await kill_on_demand(self._brokers, self._view)
 

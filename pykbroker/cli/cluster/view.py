@@ -8,10 +8,10 @@ from contextlib import suppress
 import trio
 
 from pykbroker.cli.cluster.member import ClusterProcess, Plan
-from pykbroker.config.between_brokers import between_brokers
-from pykbroker.config.loading import Options, load
+from pykbroker.config.inter_broker import inter_broker_listener
+from pykbroker.config.loading import NamedOptions, load
 from pykbroker.machine.world import World
-from pykbroker.server.peers.connections import Ways
+from pykbroker.server.peers.connections import PeerNetwork
 from pykbroker.server.peers.peer import Peer, PeerRequest
 from pykbroker.text.addresses import split_address
 from wire.messages.metadata import MetadataRequest, MetadataResponse
@@ -28,7 +28,7 @@ class ClusterView:
         self._members = members
         self._plan = plan
         self._world = world
-        self._network: Ways | None = None  # created for the first request
+        self._network: PeerNetwork | None = None  # created for the first request
 
     async def of(self, member: ClusterProcess) -> MetadataResponse:
         """Fetch the metadata from one broker. Raise OSError if it does not respond."""
@@ -38,7 +38,7 @@ class ClusterView:
             self._network = inter_broker_network(self._plan, self._world)
         peer = Peer(self._network.connect, *address, CLIENT_ID)
         try:
-            return await peer.ask(METADATA, MetadataRequest(topics=None))
+            return await peer.request(METADATA, MetadataRequest(topics=None))
         finally:
             await peer.aclose()
 
@@ -67,12 +67,12 @@ class ClusterView:
             await trio.sleep(LOOK_AGAIN_S)
 
 
-def inter_broker_network(plan: Plan, world: World) -> Ways:
+def inter_broker_network(plan: Plan, world: World) -> PeerNetwork:
     """Return a network that connects as the brokers connect to each other. They have already validated the settings."""
-    config = load(None, plan.environ(), plan.sets, Options(plan.listen)).config
-    inter_broker = between_brokers(config)
+    config = load(None, plan.environ(), plan.sets, NamedOptions(plan.listen)).config
+    inter_broker = inter_broker_listener(config)
     if inter_broker.protocol == "PLAINTEXT":
         return world.network
-    from pykbroker.server.peers.secured import ways_of_client
+    from pykbroker.server.peers.secure_network import command_network
 
-    return ways_of_client(config, inter_broker, world, CLIENT_ID)
+    return command_network(config, inter_broker, world, CLIENT_ID)

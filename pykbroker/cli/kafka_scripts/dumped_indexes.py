@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from pykbroker.client.failure import Failed
 from pykbroker.log.index import OffsetIndex, TimeIndex, decode_aborted
-from pykbroker.log.producers import CorruptSnapshot, ProducerState
+from pykbroker.log.producers import CorruptSnapshot, ProducerStateManager
 from wire.records.batch import HEADER_SIZE, read_header
 
 
@@ -78,7 +78,7 @@ def mismatches(path: str, segment: str, rows: list[tuple[int, int]]) -> Iterator
 
 def snapshot_lines(path: str, data: bytes, end: int) -> Iterator[str]:
     try:
-        state = ProducerState.decode(data, end)
+        state = ProducerStateManager.decode(data, end)
     except CorruptSnapshot as error:
         raise Failed(f"{path}: {error}") from error
     for producer_id, each in state.entries.items():

@@ -7,9 +7,9 @@ import re
 from typing import Any
 
 from pykbroker.client.failure import Failed
-from pykbroker.errors import StartError, shortened
+from pykbroker.errors import StartError, shorten
 from pykbroker.text.files import read_text
-from pykbroker.text.json_text import json_of
+from pykbroker.text.json_text import parse_json
 
 PROPOSED = "Proposed partition reassignment configuration"
 CURRENT = "Current partition replica assignment"
@@ -38,7 +38,7 @@ def rows_in_file(option: str, path: str, name: str, **fields: Any) -> list[dict[
         choice = f"keep only the plan after {PROPOSED!r}, or the one after {CURRENT!r} to roll back"
         raise file_error(option, path, f"line {line}: this is the complete output of --generate; {choice}")
     try:
-        document = json_of(text)
+        document = parse_json(text)
     except ValueError as error:
         raise file_error(option, path, str(error)) from None
     if not isinstance(document, dict) or not isinstance(document.get(name), list):
@@ -80,7 +80,7 @@ def describe_value(value: Any) -> str:
 
 
 def quote_json(value: Any) -> str:
-    return shortened(json.dumps(value), MAX_QUOTED_LENGTH)
+    return shorten(json.dumps(value), MAX_QUOTED_LENGTH)
 
 
 def line_of_row(text: str, name: str, number: int) -> int:

@@ -12,11 +12,11 @@ from pykbroker.cli.kafka_scripts.script import principal_parts, script, unused
 from pykbroker.cli.options import Options, flag, option, options
 from pykbroker.cli.tables import say_lines
 from pykbroker.client.failure import Failed
-from pykbroker.core.security.operations import MEANT, Kind
+from pykbroker.core.security.operations import SUPPORTED_OPERATIONS, ResourceType
 from pykbroker.core.security.operations import AclOperation as Operation
 
 if TYPE_CHECKING:
-    from pykbroker.core.security.acls import Entry, Filter, Pattern
+    from pykbroker.core.security.acls import AclEntry, AclFilter, ResourcePattern
 
 PATTERN_TYPES = {"any": 1, "match": 2, "literal": 3, "prefixed": 4}
 NO_ZOOKEEPER = "ACLs are managed through a broker; remove this option and use --bootstrap-server"
@@ -72,7 +72,7 @@ def kafka_acls(
 ) -> None:
     """List, add and remove ACLs."""
     from pykbroker.client.acl_requests import CLUSTER_NAME
-    from pykbroker.core.security.acls import ANY, Filter, Pattern
+    from pykbroker.core.security.acls import ANY, AclFilter, ResourcePattern
 
     conflicting = {
         "--operation": operations,
@@ -91,17 +91,23 @@ def kafka_acls(
         raise Failed("The --idempotent option is only available if --producer is set")
     number = PATTERN_TYPES[form.lower()]
     names = {
-        Kind.TOPIC: topics,
-        Kind.GROUP: groups,
-        Kind.TRANSACTIONAL_ID: transactional_ids,
-        Kind.DELEGATION_TOKEN: tokens,
-        Kind.USER: users,
+        ResourceType.TOPIC: topics,
+        ResourceType.GROUP: groups,
+        ResourceType.TRANSACTIONAL_ID: transactional_ids,
+        ResourceType.DELEGATION_TOKEN: tokens,
+        ResourceType.USER: users,
     }
-    patterns = [Pattern(kind, name.strip(), number) for kind, of_kind in names.items() for name in of_kind]
+    patterns = [
+        ResourcePattern(kind, name.strip(), number) for kind, of_kind in names.items() for name in of_kind
+    ]
     if of_cluster or idempotent:
-        patterns.append(Pattern(Kind.CLUSTER, CLUSTER_NAME))
+        patterns.append(ResourcePattern(ResourceType.CLUSTER, CLUSTER_NAME))
     if action == "list":
-        print_acls(cluster, [Filter(*pattern) for pattern in patterns] or [Filter(form=ANY)], principals)
+        print_acls(
+            cluster,
+            [AclFilter(*pattern) for pattern in patterns] or [AclFilter(pattern_type=ANY)],
+            principals,
+        )
         return
     if not patterns:
         raise Failed(
@@ -123,7 +129,7 @@ def kafka_acls(
         add_acls(cluster, entries_by_pattern)
 
 
-def print_acls(cluster: Cluster, filters: Sequence[Filter], principals: Sequence[str]) -> None:
+def print_acls(cluster: Cluster, filters: Sequence[AclFilter], principals: Sequence[str]) -> None:
     from pykbroker.client.acl_requests import acls_found
 
     for principal in principals or (None,):
@@ -136,12 +142,12 @@ def print_acls(cluster: Cluster, filters: Sequence[Filter], principals: Sequence
             )
 
 
-def add_acls(cluster: Cluster, entries_by_pattern: Mapping[Pattern, Sequence[Entry]]) -> None:
+def add_acls(cluster: Cluster, entries_by_pattern: Mapping[ResourcePattern, Sequence[AclEntry]]) -> None:
     from pykbroker.client.acl_requests import Acl, acls_found, create_acls
-    from pykbroker.core.security.acls import Filter
+    from pykbroker.core.security.acls import AclFilter
 
     for pattern, entries in entries_by_pattern.items():
-        existing = {entry for _, entry in acls_found(cluster, Filter(*pattern))}
+        existing = {entry for _, entry in acls_found(cluster, AclFilter(*pattern))}
         for entry in entries:
             if entry in existing:
                 say_lines(f"Acl (pattern={pattern_text(pattern)}, entry={entry_text(entry)}) already exists.")
@@ -150,14 +156,16 @@ def add_acls(cluster: Cluster, entries_by_pattern: Mapping[Pattern, Sequence[Ent
             print_entries(f"Adding ACLs for resource `{pattern_text(pattern)}`: ", new)
 
 
-def remove_acls(cluster: Cluster, entries_by_pattern: Mapping[Pattern, Sequence[Entry]], force: bool) -> None:
+def remove_acls(
+    cluster: Cluster, entries_by_pattern: Mapping[ResourcePattern, Sequence[AclEntry]], force: bool
+) -> None:
     """Remove the given entries. A pattern without entries loses all its ACLs."""
     from pykbroker.client.acl_requests import acls_found, delete_acls
-    from pykbroker.core.security.acls import Filter
+    from pykbroker.core.security.acls import AclFilter
 
     for pattern, entries in entries_by_pattern.items():
         where = f"resource filter `{pattern_text(pattern)}`? (y/n)"
-        filters = [Filter(*pattern)._replace(**entry._asdict()) for entry in entries]
+        filters = [AclFilter(*pattern)._replace(**entry._asdict()) for entry in entries]
         if not force:
             if entries:
                 print_entries("Are you sure you want to remove ACLs: ", entries, f" from {where}")
@@ -165,7 +173,7 @@ def remove_acls(cluster: Cluster, entries_by_pattern: Mapping[Pattern, Sequence[
                 say_lines(f"Are you sure you want to delete all ACLs for {where}")
             if not read_confirmation():
                 continue
-        matching = {acl for each in filters or [Filter(*pattern)] for acl in acls_found(cluster, each)}
+        matching = {acl for each in filters or [AclFilter(*pattern)] for acl in acls_found(cluster, each)}
         delete_acls(cluster, sorted(matching))
 
 
@@ -179,39 +187,39 @@ def read_confirmation() -> bool:
 
 
 def entries_for(
-    pattern: Pattern,
+    pattern: ResourcePattern,
     roles: Sequence[str],
     principal_options: PrincipalOptions,
     operation_names: Sequence[str],
-) -> list[Entry] | None:
+) -> list[AclEntry] | None:
     """Return a resource's entries, or None if the roles ("producer", "consumer") need none for its type."""
-    from pykbroker.core.security.acls import ALL, ALLOW, DENY, EVERY_HOST, Entry
+    from pykbroker.core.security.acls import ALL, ALLOW, DENY, WILDCARD_HOST, AclEntry
 
     needed = {
-        ("producer", Kind.TOPIC): (Operation.DESCRIBE, Operation.WRITE, Operation.CREATE),
-        ("producer", Kind.TRANSACTIONAL_ID): (Operation.DESCRIBE, Operation.WRITE),
-        ("producer", Kind.CLUSTER): (Operation.IDEMPOTENT_WRITE,),
-        ("consumer", Kind.TOPIC): (Operation.READ, Operation.DESCRIBE),
-        ("consumer", Kind.GROUP): (Operation.READ,),
+        ("producer", ResourceType.TOPIC): (Operation.DESCRIBE, Operation.WRITE, Operation.CREATE),
+        ("producer", ResourceType.TRANSACTIONAL_ID): (Operation.DESCRIBE, Operation.WRITE),
+        ("producer", ResourceType.CLUSTER): (Operation.IDEMPOTENT_WRITE,),
+        ("consumer", ResourceType.TOPIC): (Operation.READ, Operation.DESCRIBE),
+        ("consumer", ResourceType.GROUP): (Operation.READ,),
     }
-    kind = Kind(pattern.kind)
+    kind = ResourceType(pattern.resource_type)
     if roles:
         operations = {int(each) for role in roles for each in needed.get((role, kind), ())}
         if not operations:
             return None
     else:
         operations = {operation_number(name) for name in operation_names} or {ALL}
-        if not operations <= {ALL, *MEANT[kind]}:
-            known = ", ".join(["ALL", *(each.name for each in MEANT[kind])])
+        if not operations <= {ALL, *SUPPORTED_OPERATIONS[kind]}:
+            known = ", ".join(["ALL", *(each.name for each in SUPPORTED_OPERATIONS[kind])])
             raise Failed(f"ResourceType {kind.name} only supports operations [{known}]")
     return [
-        Entry(":".join(principal_parts(principal)), host.strip(), operation, permission)
+        AclEntry(":".join(principal_parts(principal)), host.strip(), operation, permission)
         for permission, principals, hosts in (
             (ALLOW, principal_options.allowed, principal_options.allowed_hosts),
             (DENY, principal_options.denied, principal_options.denied_hosts),
         )
         for principal in dict.fromkeys(principals)
-        for host in dict.fromkeys(hosts or (EVERY_HOST,))
+        for host in dict.fromkeys(hosts or (WILDCARD_HOST,))
         for operation in sorted(operations)
     ]
 
@@ -228,18 +236,18 @@ def operation_number(operation: str) -> int:
     return code
 
 
-def print_entries(heading: str, entries: Iterable[Entry], end: str = "") -> None:
+def print_entries(heading: str, entries: Iterable[AclEntry], end: str = "") -> None:
     say_lines("\n".join([heading, *(f"\t{entry_text(entry)}" for entry in entries), end]))
 
 
-def pattern_text(pattern: Pattern) -> str:
+def pattern_text(pattern: ResourcePattern) -> str:
     from pykbroker.client.acl_requests import KINDS
 
-    kind, form = enum_name(KINDS, pattern.kind), enum_name(PATTERN_TYPES, pattern.form)
+    kind, form = enum_name(KINDS, pattern.resource_type), enum_name(PATTERN_TYPES, pattern.pattern_type)
     return f"ResourcePattern(resourceType={kind}, name={pattern.name}, patternType={form})"
 
 
-def entry_text(entry: Entry) -> str:
+def entry_text(entry: AclEntry) -> str:
     from pykbroker.client.acl_requests import OPERATIONS, PERMISSIONS
 
     operation, permission = enum_name(OPERATIONS, entry.operation), enum_name(PERMISSIONS, entry.permission)

@@ -17,8 +17,8 @@ from pykbroker.cli.kafka_scripts.script import (
 from pykbroker.cli.options import Options, flag, option, options
 from pykbroker.cli.tables import say_lines
 from pykbroker.client.failure import Failed
-from pykbroker.core.security.scram_limits import LEAST_ITERATIONS
-from pykbroker.text.words import list_of
+from pykbroker.core.security.scram_limits import MIN_ITERATIONS
+from pykbroker.text.words import parse_list
 
 QUOTAS = {"users": "user", "clients": "client-id", "ips": "ip"}
 """The entity types that have quotas, with their names in the quota APIs."""
@@ -120,7 +120,7 @@ def kafka_configs(
         **properties_of("--add-config-file", add_config_file),
         **parse_add_config(added),
     }
-    changes |= dict.fromkeys(list_of(",".join(deleted)))
+    changes |= dict.fromkeys(parse_list(",".join(deleted)))
     if not changes:
         raise Failed("--alter needs --add-config, --add-config-file or --delete-config")
     if "" in entity.values():
@@ -265,5 +265,5 @@ def change_scram_credentials(cluster: Cluster, user: str, scram_changes: Mapping
         parts = PASSWORD.fullmatch(spec)
         if parts is None:
             raise Failed(f"{mechanism}: expected [iterations=8192,password=...]")
-        iterations = int(parts[1] or parts[3] or LEAST_ITERATIONS)
+        iterations = int(parts[1] or parts[3] or MIN_ITERATIONS)
         credentials.add_password(cluster, user, parts[2], [mechanism], iterations)

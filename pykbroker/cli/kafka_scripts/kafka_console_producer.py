@@ -83,7 +83,7 @@ def kafka_console_producer(
     from pykbroker.cli.record_lines import numbered
     from pykbroker.client.record_sender import RecordSender
     from pykbroker.client.topic_requests import have_made
-    from pykbroker.machine.standard_streams import reading_meanwhile
+    from pykbroker.machine.standard_streams import stdin_reader
 
     reader = line_reader.rpartition(".")[2]
     if reader != READER and reader not in SCHEMA_READERS:
@@ -103,7 +103,7 @@ def kafka_console_producer(
     with RecordSender(cluster, topic, overrides) as sender:
         if is_terminal:
             click.echo(">", nl=False)
-        for number, line in numbered(reading_meanwhile(sender.serve)):
+        for number, line in numbered(stdin_reader(sender.serve)):
             if serializers is None:
                 sender.send(number, parser.record(line, number))
             elif line.strip() or properties["null.marker"] == "":

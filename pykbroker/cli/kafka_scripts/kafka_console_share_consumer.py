@@ -35,9 +35,9 @@ def kafka_console_share_consumer(
     try:
         from confluent_kafka import AcknowledgeType
     except ImportError:
-        from pykbroker.machine.installing import to_add
+        from pykbroker.machine.install_commands import install_command
 
-        fix = to_add(["confluent-kafka>=2.16"])
+        fix = install_command(["confluent-kafka>=2.16"])
         raise Failed(f"this version of confluent-kafka does not support share groups: {fix}") from None
     from pykbroker.client.share_receiver import Sharing
 

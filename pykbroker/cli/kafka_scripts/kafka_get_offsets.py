@@ -90,10 +90,10 @@ def filter_from_rules(text: str) -> PartitionFilter:
 
 
 def regex_matcher(pattern: str) -> Callable[[str], bool]:
-    from pykbroker.text.java_patterns import compiled
+    from pykbroker.text.java_patterns import compile_pattern
 
     try:
-        expression = compiled(pattern)
+        expression = compile_pattern(pattern)
     except ValueError as error:
         raise Failed(f"{pattern} is an invalid regex: {error}") from None
     return lambda name: expression.fullmatch(name) is not None

@@ -10,7 +10,7 @@ from pykbroker.cli.options import flag, option
 from pykbroker.cli.reassign import numbers_of
 from pykbroker.cli.tables import say_lines
 from pykbroker.client.failure import Failed, require_success
-from pykbroker.text.words import list_of
+from pykbroker.text.words import parse_list
 
 if TYPE_CHECKING:
     from wire.messages.describe_log_dirs import DescribeLogDirsResult
@@ -40,7 +40,7 @@ def kafka_log_dirs(
     say_lines("Querying brokers for log directories information")
     by_broker = {node: log_dirs_of(cluster, node) for node in selected}
     say_lines(f"Received log directory information from brokers {','.join(map(str, selected))}")
-    say_lines(log_dirs_as_json(by_broker, {*list_of(topics)}))
+    say_lines(log_dirs_as_json(by_broker, {*parse_list(topics)}))
 
 
 def log_dirs_of(cluster: Cluster, node: int) -> Sequence[DescribeLogDirsResult]:

@@ -88,10 +88,10 @@ def format_log_dirs(
     log_dirs: Sequence[str], cluster_id: str, ignore_formatted: bool, voters: str | None
 ) -> None:
     from pykbroker.config.kraft_quorum import INITIAL_CONTROLLERS_FILE
-    from pykbroker.log.log_dir_owner import format_log_dir, read_meta_properties, start_errors
-    from pykbroker.machine.world import machine
+    from pykbroker.log.log_dir import format_log_dir, read_meta_properties, start_errors
+    from pykbroker.machine.world import real_world
 
-    files = machine().files
+    files = real_world().files
     new = [path for path in log_dirs if read_meta_properties(files, path) is None]
     if len(new) < len(log_dirs) and not ignore_formatted:
         path = next(path for path in log_dirs if path not in new)
@@ -110,10 +110,10 @@ def format_log_dirs(
 
 
 def print_info(log_dirs: Sequence[str]) -> int:
-    from pykbroker.log.log_dir_owner import read_meta_properties
-    from pykbroker.machine.world import machine
+    from pykbroker.log.log_dir import read_meta_properties
+    from pykbroker.machine.world import real_world
 
-    files = machine().files
+    files = real_world().files
     existing = [path for path in sorted(log_dirs) if files.exists(path)]
     problems = [f"{path} does not exist" for path in sorted(log_dirs) if path not in existing]
     by_path = {path: read_meta_properties(files, path) for path in existing}

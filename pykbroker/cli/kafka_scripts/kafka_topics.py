@@ -131,13 +131,13 @@ def kafka_topics(
 def matching_topics(cluster: Cluster, pattern: str | None) -> list[MetadataResponseTopic]:
     """Return the topics whose whole name matches a regular expression, in which a comma means `|`."""
     from pykbroker.client.topic_lookup import all_topics
-    from pykbroker.text.java_patterns import compiled
+    from pykbroker.text.java_patterns import compile_pattern
 
     topics = all_topics(cluster)
     if not pattern:
         return topics
     try:
-        expression = compiled(re.sub(r"[\"' ]", "", pattern).replace(",", "|"))
+        expression = compile_pattern(re.sub(r"[\"' ]", "", pattern).replace(",", "|"))
     except ValueError as error:
         raise Failed(f"{pattern} is an invalid regex: {error}") from None
     return [row for row in topics if expression.fullmatch(row.name or "")]

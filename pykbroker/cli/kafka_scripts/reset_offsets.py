@@ -16,8 +16,8 @@ from pykbroker.client import Place
 from pykbroker.client.failure import Failed, note
 from pykbroker.machine.clock import SystemClock
 from pykbroker.text.files import read_text
-from pykbroker.text.times import time_of
-from pykbroker.text.words import counted
+from pykbroker.text.times import parse_time
+from pykbroker.text.words import pluralize
 
 if TYPE_CHECKING:
     from pykbroker.cli.kafka_scripts.group_options import Given, Kind
@@ -113,7 +113,7 @@ def parse_target(opts: Given) -> Target:
     now_ms = SystemClock().now_ms()
     if name == "to_datetime":
         try:
-            return Target(time=time_of(value, now_ms, UTC))
+            return Target(time=parse_time(value, now_ms, UTC))
         except ValueError as error:
             raise Failed(f"--to-datetime {value}: {error}") from None
     if name == "by_duration":
@@ -177,7 +177,7 @@ def is_offset_row(cells: Sequence[str]) -> bool:
 
 def explain_row(cells: Sequence[str]) -> str:
     if len(cells) not in (3, 4):
-        return f"it has {counted(len(cells), 'column')}"
+        return f"it has {pluralize(len(cells), 'column')}"
     if "partition" in map(str.lower, cells):
         return "this header has other columns, or is not the first line"
     return "it does not end with a topic and two numbers"

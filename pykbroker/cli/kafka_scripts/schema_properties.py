@@ -14,7 +14,7 @@ from pykbroker.client.failure import Failed
 
 if TYPE_CHECKING:
     from pykbroker.registry.schemas import Schema
-    from pykbroker.registry.values.source import Document, SchemaSource
+    from pykbroker.registry.values.client import Document, RegistryClient
 
 Properties = Mapping[str, str | None]
 Serialize = Callable[[bytes], bytes]
@@ -75,11 +75,11 @@ SUBJECT_FORMATS = {
 }
 
 
-def registry_client(properties: Properties) -> SchemaSource:
+def registry_client(properties: Properties) -> RegistryClient:
     """Create the client that CLIENT_DEFAULTS and the user's properties describe."""
     from pykbroker.client.connection import tls_context
     from pykbroker.client.settings import ClientSettings
-    from pykbroker.registry.values.source import SchemaSource
+    from pykbroker.registry.values.client import RegistryClient
 
     url = (properties["schema.registry.url"] or "").split(",")[0]
     if (
@@ -93,7 +93,7 @@ def registry_client(properties: Properties) -> SchemaSource:
     tls = {name: value for name, value in tls.items() if value or name.endswith("algorithm")}
     context = tls_context(ClientSettings(tls)) if url.lower().startswith("https:") else None
     try:
-        return SchemaSource(url, context, token=properties["bearer.auth.token"] or "")
+        return RegistryClient(url, context, token=properties["bearer.auth.token"] or "")
     except ValueError as error:
         raise Failed(f"schema.registry.url: {error}", 2) from None
 
@@ -127,7 +127,7 @@ def plain_serializer(java_class: str) -> Serialize:
 
 
 def schema_serializer(
-    source: SchemaSource, properties: Properties, schema_type: str, topic: str, part: str
+    source: RegistryClient, properties: Properties, schema_type: str, topic: str, part: str
 ) -> Serialize:
     from pykbroker.registry.values.serde import Serializer
 
@@ -156,10 +156,10 @@ def schema_serializer(
 
 
 def given_schema(
-    source: SchemaSource, properties: Properties, schema_type: str, part: str
+    source: RegistryClient, properties: Properties, schema_type: str, part: str
 ) -> Document | None:
     """Return the schema that the properties give by ID, as text or as a file."""
-    from pykbroker.registry.values.source import schema_document
+    from pykbroker.registry.values.client import schema_document
     from pykbroker.text.files import read_text
 
     if schema_id := properties[f"{part}.schema.id"]:
@@ -189,7 +189,7 @@ def subject_name(properties: Properties, topic: str, part: str, record: Callable
     return pattern.format(topic=topic, part=part, record=record() if "{record}" in pattern else "")
 
 
-def record_name(source: SchemaSource, document: Document | None, message_type: str | None) -> str:
+def record_name(source: RegistryClient, document: Document | None, message_type: str | None) -> str:
     """Return the name for the record name strategies."""
     name = message_type or (None if document is None else type_name(source.parse(document)))
     if name is None:

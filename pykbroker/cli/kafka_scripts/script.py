@@ -24,7 +24,7 @@ from pykbroker.client.failure import Failed, error_of, note
 from pykbroker.config.properties import parse_properties
 from pykbroker.errors import StartError
 from pykbroker.text.files import read_text
-from pykbroker.text.words import yes_or_no
+from pykbroker.text.words import parse_bool
 
 F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T", str, str | None)
@@ -227,7 +227,7 @@ def properties_given(
 
 def said_yes(name: str, text: str | None) -> bool:
     try:
-        return yes_or_no(text or "")
+        return parse_bool(text or "")
     except ValueError as error:
         raise Failed(f"{name}={text}: {error}", exit_code=2) from None
 

@@ -17,8 +17,8 @@ from types import ModuleType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pykbroker.client.failure import Failed
-from pykbroker.core.transactions.states import BY_NUMBER
-from pykbroker.core.version_prefix import prefix
+from pykbroker.core.transactions.states import STATE_BY_NUMBER
+from pykbroker.core.version_prefix import read_prefix
 from pykbroker.uuids import format_uuid
 from wire.errors import WireError
 from wire.schema import Array, Field, Group, Message, Uuid
@@ -72,14 +72,14 @@ def stored_messages(topic: str) -> Mapping[int, StoredMessages]:
 
 def texts_of(topic: str, key: bytes, value: bytes | None) -> tuple[str, str]:
     """Return a record's key and value as text, or raise WireError."""
-    number = prefix(key)
+    number = read_prefix(key)
     schemas = stored_messages(topic).get(number)
     if schemas is None:
         return f"unknown::{number}", "<DELETE>" if value is None else ""
     key_json = compact_json({"type": str(number), "data": message_json(schemas.key, number, key)})
     if value is None:
         return key_json, "<DELETE>"
-    version = prefix(value)
+    version = read_prefix(value)
     data = message_json(schemas.value, version, value)
     if data.get("protocolType") == "consumer":
         for member in data["members"]:
@@ -107,8 +107,8 @@ def fields_json(value: Any, group: Group, version: int) -> dict[str, Any]:
         if version in field.versions and not (field.tag is not None and is_default(content, field)):
             name = field.kafka_name[:1].lower() + field.kafka_name[1:]
             fields[name] = value_json(content, field.type, version)
-            if field.name == "transaction_status" and content in BY_NUMBER:
-                fields[name] = BY_NUMBER[content].label
+            if field.name == "transaction_status" and content in STATE_BY_NUMBER:
+                fields[name] = STATE_BY_NUMBER[content].label
     return fields
 
 
@@ -132,7 +132,7 @@ def consumer_protocol_json(message: Message, encoded: str) -> Any:
     """Decode a member's subscription or assignment from Base64, or return it unchanged if it is malformed."""
     data = b64decode(encoded)
     try:
-        return message_json(message, min(prefix(data), message.versions.last), data)
+        return message_json(message, min(read_prefix(data), message.versions.last), data)
     except WireError:
         return encoded
 
@@ -153,7 +153,7 @@ def stored_line(formatter: str, record: Received) -> bytes:
     if not record.key:
         return b""
     try:
-        kind = prefix(record.key)
+        kind = read_prefix(record.key)
         if kind not in types:
             return b""
         schemas = stored_messages(topic)[kind]
@@ -162,7 +162,7 @@ def stored_line(formatter: str, record: Received) -> bytes:
             "value": None,
         }
         if record.value is not None:
-            version = prefix(record.value)
+            version = read_prefix(record.value)
             document["value"] = {
                 "version": version,
                 "data": message_json(schemas.value, version, record.value),

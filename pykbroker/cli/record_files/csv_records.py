@@ -14,8 +14,8 @@ from contextlib import suppress
 from typing import Any
 
 from pykbroker.cli.record_files.other_records import NUMBERS, own_name
-from pykbroker.text.json_text import json_of
-from pykbroker.text.words import unquoted
+from pykbroker.text.json_text import parse_json
+from pykbroker.text.words import strip_quotes
 
 SEPARATORS = ",;\t"
 
@@ -26,7 +26,7 @@ def separator_of(header: str) -> str | None:
 
 
 def column_names(header: str, separator: str) -> list[str]:
-    return [own_name(unquoted(name)) for name in header.split(separator)]
+    return [own_name(strip_quotes(name)) for name in header.split(separator)]
 
 
 def documents_in(
@@ -65,5 +65,5 @@ def csv_document(names: list[str], row: list[str]) -> dict[str, Any]:
         with suppress(ValueError):
             document[name] = float(document.get(name, "none"))
     if "headers" in document:
-        document["headers"] = json_of(document["headers"])
+        document["headers"] = parse_json(document["headers"])
     return document

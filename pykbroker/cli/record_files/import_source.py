@@ -17,10 +17,10 @@ from pykbroker.cli.record_files.other_records import own_form
 from pykbroker.client.failure import Failed
 from pykbroker.client.pieces import Piece, together
 from pykbroker.machine.clock import SystemClock
-from pykbroker.text.json_text import json_of, values_of
-from pykbroker.text.lines import InputLines, texts_of
-from pykbroker.text.paths import path_of
-from wire.records.json_lines import record_of
+from pykbroker.text.json_text import parse_json, parse_json_stream
+from pykbroker.text.lines import InputLines, decode_lines
+from pykbroker.text.paths import parse_path
+from wire.records.json_lines import record_from_json
 from wire.records.record import Record
 
 READ_BYTES = 1 << 20
@@ -58,7 +58,7 @@ def read_source(path: str, topic: str) -> Iterator[Piece]:
         if path == "-":
             yield from read_records_file(cast(BufferedReader, sys.stdin.buffer), path, topic)
             return
-        path = path_of(path)
+        path = parse_path(path)
         if os.path.isdir(path) or path.endswith(".log"):
             from pykbroker.cli.record_files.segment_files import read_segments
 
@@ -108,9 +108,9 @@ def read_text(file: BufferedReader, name: str, topic: str) -> Iterator[Piece]:
                 yield from line_chunks(lines, name, now_ms)
             return
         begin, line = first[0]
-        texts = texts_of(chain.from_iterable(blocks))
+        texts = decode_lines(chain.from_iterable(blocks))
         if line.lstrip()[:1] in (b"{", b"["):
-            documents = values_of(texts, LONGEST_LINE, begin)
+            documents = parse_json_stream(texts, LONGEST_LINE, begin)
         else:
             separator = require_separator(line, begin, topic)
             rows = documents_in(texts, separator, LONGEST_LINE)
@@ -125,7 +125,7 @@ def numbered_blocks(lines: InputLines) -> Iterator[list[tuple[int, bytes]]]:
     has_started = False
     while not lines.is_at_end:
         number = lines.count
-        block = [*enumerate(lines.more(), number + 1)]
+        block = [*enumerate(lines.read_lines(), number + 1)]
         if not has_started:
             block = [*dropwhile(lambda each: not each[1].strip(), block)]
             has_started = bool(block)
@@ -180,7 +180,7 @@ def line_chunks(lines: Sequence[tuple[int, bytes]], name: str, now_ms: int) -> I
     failure = None
     for number, line in lines:
         try:
-            parsed.append((number, json_of(line.decode("utf-8-sig"), number)))
+            parsed.append((number, parse_json(line.decode("utf-8-sig"), number)))
         except UnicodeDecodeError:
             failure = f"line {number}: it is not valid UTF-8; save the file as UTF-8"
             break
@@ -198,7 +198,7 @@ def convert_documents(documents: Iterable[NumberedValue], name: str, now_ms: int
     failure = None
     for number, document in documents:
         try:
-            partition, record, is_append_time = record_of(own_form(document), now_ms)
+            partition, record, is_append_time = record_from_json(own_form(document), now_ms)
         except ValueError as error:
             failure = Failed(f"{name}, line {number}: {error}")
             break  # Yield the earlier records, so that the line number shows how far the import got.

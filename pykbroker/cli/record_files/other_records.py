@@ -12,15 +12,15 @@ from datetime import UTC
 from functools import cache
 from typing import Any
 
-from pykbroker.errors import shortened
-from pykbroker.text.times import ms_of, time_of
+from pykbroker.errors import shorten
+from pykbroker.text.times import epoch_to_ms, parse_time
 from wire.records.batch import NO_TIMESTAMP
-from wire.records.json_lines import APPENDED, CREATED, FIELDS
+from wire.records.json_lines import CREATE_TIME, FIELDS, LOG_APPEND_TIME
 
 FIELD_ALIASES = {"payload": "value", "ts": "timestamp", "tstype": "timestamp_type", "broker": ""}
 """Maps other tools' field names, without separators, to ours. An empty name means that the field is ignored."""
-TIMESTAMP_TYPES = {"create": CREATED, "createtime": CREATED, "0": CREATED} | dict.fromkeys(
-    ("logappend", "logappendtime", "append", "1"), APPENDED
+TIMESTAMP_TYPES = {"create": CREATE_TIME, "createtime": CREATE_TIME, "0": CREATE_TIME} | dict.fromkeys(
+    ("logappend", "logappendtime", "append", "1"), LOG_APPEND_TIME
 )
 NUMBERS = "partition", "offset"
 MAX_EXCERPT_CHARS = 40
@@ -78,19 +78,19 @@ def time_in(value: Any, is_in_ms: bool) -> Any:
         return NO_TIMESTAMP
     if isinstance(value, str):
         try:
-            return time_of(value, 0, UTC)
+            return parse_time(value, 0, UTC)
         except ValueError as error:
-            raise ValueError(f"timestamp {shortened(value, MAX_EXCERPT_CHARS)!r}: {error}") from None
+            raise ValueError(f"timestamp {shorten(value, MAX_EXCERPT_CHARS)!r}: {error}") from None
     if is_in_ms or type(value) not in (int, float):
         return value
-    milliseconds = ms_of(value)
+    milliseconds = epoch_to_ms(value)
     return value if milliseconds is None else milliseconds
 
 
 def kind_in(value: Any) -> str:
     timestamp_type = TIMESTAMP_TYPES.get(strip_separators(str(value)))
     if timestamp_type is None:
-        raise ValueError(f"its timestamp type is {value!r}; give {CREATED} or {APPENDED}")
+        raise ValueError(f"its timestamp type is {value!r}; give {CREATE_TIME} or {LOG_APPEND_TIME}")
     return timestamp_type
 
 

@@ -12,7 +12,14 @@ from pykbroker.client.pieces import Piece, together
 from pykbroker.client.record_reader import Found, RecordReader
 from pykbroker.machine.clock import SystemClock
 from wire.records.batch import NO_TIMESTAMP
-from wire.records.json_lines import APPENDED, CREATED, FIELDS, MOST, MOST_PARTITION, whole_number
+from wire.records.json_lines import (
+    CREATE_TIME,
+    FIELDS,
+    LOG_APPEND_TIME,
+    MAX_INT64,
+    MAX_PARTITION,
+    require_integer,
+)
 from wire.records.record import Header, Record
 
 MAX_ROW_GROUP_ROWS = 65_536
@@ -26,9 +33,9 @@ def import_pyarrow() -> Any:
         import pyarrow
         import pyarrow.parquet
     except ImportError:
-        from pykbroker.machine.installing import to_add_extra
+        from pykbroker.machine.install_commands import extra_install_command
 
-        hint = f"install it with `{to_add_extra('parquet')}`, or use JSON Lines or segments"
+        hint = f"install it with `{extra_install_command('parquet')}`, or use JSON Lines or segments"
         raise Failed(f"Parquet needs pyarrow, which is not installed; {hint}") from None
     return pyarrow
 
@@ -77,7 +84,7 @@ class ParquetFile:
             [row.partition for row in rows],
             [row.record.offset for row in rows],
             [None if row.record.timestamp == NO_TIMESTAMP else row.record.timestamp for row in rows],
-            [APPENDED if row.is_append_time else CREATED for row in rows],
+            [LOG_APPEND_TIME if row.is_append_time else CREATE_TIME for row in rows],
             [row.record.key for row in rows],
             [row.record.value for row in rows],
             [
@@ -143,15 +150,15 @@ def table_chunks(pa: Any, batch: Any, columns: Mapping[str, str], now_ms: int) -
 
     timestamp_types = column(
         "timestamp_type",
-        lambda found: [kind_in(CREATED if each is None else each) for each in found.to_pylist()],
-        CREATED,
+        lambda found: [kind_in(CREATE_TIME if each is None else each) for each in found.to_pylist()],
+        CREATE_TIME,
     )
     has_timestamp_types = "timestamp_type" in columns
     found: dict[int | None, list[Record]] = defaultdict(list)
     append_time_partitions = set()
     rows = zip(
-        column("partition", lambda found: integer_column(pa, found, "partition", 0, MOST_PARTITION), None),
-        column("offset", lambda found: integer_column(pa, found, "offset", -1, MOST), -1),
+        column("partition", lambda found: integer_column(pa, found, "partition", 0, MAX_PARTITION), None),
+        column("offset", lambda found: integer_column(pa, found, "offset", -1, MAX_INT64), -1),
         column("timestamp", lambda found: timestamp_column(pa, found, has_timestamp_types), now_ms),
         timestamp_types,
         column("key", lambda found: bytes_column(found, columns["key"]), None),
@@ -161,14 +168,14 @@ def table_chunks(pa: Any, batch: Any, columns: Mapping[str, str], now_ms: int) -
     )
     for partition, offset, timestamp, timestamp_type, key, value, headers in rows:
         found[partition].append(Record(-1 if offset is None else offset, timestamp, key, value, headers))
-        if timestamp_type == APPENDED:
+        if timestamp_type == LOG_APPEND_TIME:
             append_time_partitions.add(partition)
     yield from together(found, append_time_partitions)
 
 
 def integer_column(pa: Any, column: Any, name: str, minimum: int, maximum: int) -> list[int | None]:
     values = column.cast(pa.int64()).to_pylist()
-    return [None if each is None else whole_number(each, name, minimum, maximum) for each in values]
+    return [None if each is None else require_integer(each, name, minimum, maximum) for each in values]
 
 
 def timestamp_column(pa: Any, column: Any, is_in_ms: bool) -> list[Any]:
@@ -177,7 +184,7 @@ def timestamp_column(pa: Any, column: Any, is_in_ms: bool) -> list[Any]:
         in_ms = column.cast(pa.timestamp("ms", tz="UTC"), safe=False)
         return [NO_TIMESTAMP if each is None else each for each in in_ms.cast(pa.int64()).to_pylist()]
     values = [time_in(each, is_in_ms) for each in column.to_pylist()]
-    return [whole_number(each, "timestamp", NO_TIMESTAMP, MOST) for each in values]
+    return [require_integer(each, "timestamp", NO_TIMESTAMP, MAX_INT64) for each in values]
 
 
 def bytes_column(column: Any, name: str) -> list[bytes | None]:

@@ -38,7 +38,7 @@ from wire.records.batch import (
 )
 from wire.records.markers import read_marker
 from wire.records.record import build_batch, read_records
-from wire.records.visible import older_batches
+from wire.records.visible import legacy_batches
 
 SEGMENT_BYTES = 1 << 30
 SEGMENT = re.compile(r"[0-9]{20}\.log")
@@ -200,7 +200,7 @@ def uncommitted_ranges(segments: list[str]) -> dict[int, list[tuple[int, int]]]:
 def batch_chunks(number: int, batch: bytes, aborted: Mapping[int, list[tuple[int, int]]]) -> Iterator[Piece]:
     """Convert a stored batch to chunks that a broker accepts. Raise CorruptBatch or InvalidRecord."""
     if batch[MAGIC_OFFSET] < MAGIC_V2:
-        for legacy in older_batches(batch):
+        for legacy in legacy_batches(batch):
             records = list(legacy.records)
             yield Piece(number, records[0].offset, len(records), records, None, legacy.is_append_time)
         return

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any
 
-from pykbroker.api.named_resources import NO_ID, NamedPartition, groups, places, transactional_ids
+from pykbroker.api.named_resources import NO_ID, NamedPartition, groups, named_partitions, transactional_ids
 from pykbroker.cli.traffic.conversation import UNKNOWN, Exchange
 from pykbroker.cli.traffic.frames import Copy
 from pykbroker.cli.traffic.hidden import hide
@@ -96,7 +96,7 @@ class About:
 
     def _named_partitions(self, names: Names) -> list[NamedPartition]:
         """Return the request's partitions, or the response's if the request names none, as in an incremental fetch."""
-        partitions = [*places(self.request, names)] if self.request else []
+        partitions = [*named_partitions(self.request, names)] if self.request else []
         rows = getattr(self.answer, "responses", None)
         if not partitions and rows and hasattr(rows[0], "partitions"):
             for row in rows:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from ipaddress import ip_address
 from typing import BinaryIO, NamedTuple
 
-from pykbroker.text.addresses import bracketed
+from pykbroker.text.addresses import bracket_host
 
 MAX_BLOCK_BYTES = 16 * 1024 * 1024
 SECTION, INTERFACE, OLD_PACKET, SIMPLE_PACKET, PACKET = 0x0A0D0D0A, 1, 2, 3, 6
@@ -225,5 +225,5 @@ def ip_payload(data: bytes, at: int | None) -> tuple[str, str, int, int] | None:
             kind, start = data[start], start + 8 + data[start + 1] * 8
         if kind != TCP:
             return None
-    source, destination = (bracketed(str(ip_address(host))) for host in hosts)
+    source, destination = (bracket_host(str(ip_address(host))) for host in hosts)
     return source, destination, start, end

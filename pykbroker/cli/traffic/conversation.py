@@ -18,7 +18,7 @@ from pykbroker.cli.traffic.frames import COPIED_BYTES, Copy, Cutter, MessagePiec
 from pykbroker.cli.traffic.outline import ANSWER, REQUEST, Outline, has_outline
 from pykbroker.client.failure import TLS_ALERT
 from wire.errors import FrameError, WireError
-from wire.framing import LENGTH_BYTES, foreign_protocol
+from wire.framing import LENGTH_BYTES, describe_foreign_protocol
 from wire.headers import FIRST_FLEXIBLE, parse_request_header
 from wire.runtime import varint
 
@@ -294,7 +294,7 @@ class Conversation:
 
 
 def describe_foreign_request(first: bytes) -> str:
-    description = foreign_protocol(first)
+    description = describe_foreign_protocol(first)
     if "TLS" in description:
         return "the client uses TLS; configure it for PLAINTEXT, and pass --upstream-config if the broker requires TLS"
     return description

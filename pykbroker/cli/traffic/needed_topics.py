@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from pykbroker.api.named_resources import places
+from pykbroker.api.named_resources import named_partitions
 from pykbroker.cli.asking import Cluster
 from pykbroker.cli.traffic.about import Names
 from pykbroker.cli.traffic.assigned import CREATE_TOPICS, METADATA
@@ -15,7 +15,7 @@ from pykbroker.client.cluster import attempts
 from pykbroker.client.failure import require_success
 from pykbroker.client.topic_lookup import all_topics
 from pykbroker.client.topic_requests import create_topic
-from pykbroker.text.words import counted
+from pykbroker.text.words import pluralize
 
 DELETE_TOPICS, DELETE_RECORDS = 20, 21
 
@@ -47,7 +47,7 @@ def uses_of(events: Iterable[Event]) -> Uses:
             if request.key == CREATE_TOPICS:
                 for row in body.topics:
                     known.setdefault(row.name, 0)
-            named = dict.fromkeys(each.topic for each in places(body, names))
+            named = dict.fromkeys(each.topic for each in named_partitions(body, names))
             used.update(named)
             if request.key in (DELETE_TOPICS, DELETE_RECORDS):
                 deleted.update(named)
@@ -79,13 +79,13 @@ def prepare(cluster: Cluster, required: Mapping[str, int]) -> Iterator[str]:
     existing = {topic.name: len(topic.partitions) for topic in all_topics(cluster)} if required else {}
     missing = required.keys() - existing.keys()
     for name, partitions in required.items():
-        recorded_count = counted(partitions, "partition")
+        recorded_count = pluralize(partitions, "partition")
         if name in missing:
             result = create_topic(cluster, name, partitions, None)
             require_success(result, name)
             yield f"created topic {name} with {recorded_count}, as on the recorded broker"
         elif existing[name] < partitions:
-            actual_count = counted(existing[name], "partition")
+            actual_count = pluralize(existing[name], "partition")
             yield f"topic {name} has only {actual_count}, but had {recorded_count} on the recorded broker"
     for _ in attempts():
         with_leaders = {

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Set
 from typing import Any
 
 from pykbroker.cli.traffic.about import name_of
-from pykbroker.text.words import counted
+from pykbroker.text.words import pluralize
 from wire.contents import errors_in
 from wire.errors import ErrorCode
 
@@ -51,10 +51,10 @@ class ReplayOutcome:
             row["answers"] += 1
 
     def told(self) -> str:
-        parts = [f"{counted(self.requests, 'request')} sent"]
-        parts.append(f"{counted(self.different, 'response')} with different errors than recorded")
+        parts = [f"{pluralize(self.requests, 'request')} sent"]
+        parts.append(f"{pluralize(self.different, 'response')} with different errors than recorded")
         if self.left_out:
-            parts.append(f"{counted(self.left_out, 'request')} skipped (omitted from the recording)")
+            parts.append(f"{pluralize(self.left_out, 'request')} skipped (omitted from the recording)")
         return "; ".join(parts)
 
     def rows(self) -> list[Mapping[str, Any]]:

@@ -20,8 +20,8 @@ from pykbroker.cli.traffic.hidden import has_secrets
 from pykbroker.cli.traffic.messages import with_body
 from wire.catalog import apis
 from wire.tool.decoding import Decoded, decode_request, decode_response
-from wire.tool.jsonform import to_json
-from wire.tool.table import count, error_lines, lines_of
+from wire.tool.json_format import to_json
+from wire.tool.table import count_text, error_lines, message_table
 
 MAX_TOPICS = 3
 MAX_PARTITIONS = 5
@@ -53,7 +53,7 @@ def format_details(summary: About) -> str:
     parts += format_topics(summary.places)
     parts += map(shorten, summary.details)
     if summary.record_bytes:
-        parts.append(f"{count(summary.records, 'record')} of {count(summary.record_bytes, 'byte')}")
+        parts.append(f"{count_text(summary.records, 'record')} of {count_text(summary.record_bytes, 'byte')}")
     parts += [
         name if hits == 1 else f"{name} x{hits}" for name, hits in summary.errors.most_common(MAX_TOPICS)
     ]
@@ -74,7 +74,7 @@ def format_topics(named: Sequence[NamedPartition]) -> Iterator[str]:
             numbers = ",".join(str(number) for number in partitions if number is not None)
             yield f"{name}-{numbers}" if numbers else name
     if len(by_topic) > MAX_TOPICS:
-        yield count(len(by_topic) - MAX_TOPICS, "more topic")
+        yield count_text(len(by_topic) - MAX_TOPICS, "more topic")
 
 
 def shorten(name: str) -> str:
@@ -113,7 +113,7 @@ def full_lines(summary: About) -> Iterator[str]:
     if summary.lacks_records:
         yield "    (records omitted: the message is too large)"
     for decoded in decode_messages(summary):
-        for line in lines_of(decoded):
+        for line in message_table(decoded):
             yield f"    {in_lines(line)}"
         if decoded.error:
             for line in error_lines(decoded.error, decoded.data, decoded.title):

@@ -17,7 +17,7 @@ from pykbroker.cli.traffic.frames import Room
 from pykbroker.cli.traffic.passage import Passage
 from pykbroker.errors import StartError
 from pykbroker.machine.clock import SystemClock
-from pykbroker.text.addresses import host_and_port
+from pykbroker.text.addresses import format_address
 from wire.errors import WireError
 
 MAX_PORTS = 1000  # One per broker.
@@ -118,7 +118,7 @@ class Tap:
             return  # Any other error means that the client has already disconnected.
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._count += 1
-        peers = Peers(self._count, host_and_port(peer), host_and_port(broker))
+        peers = Peers(self._count, format_address(peer), format_address(broker))
         thread = threading.Thread(target=self._serve, args=(client, broker, peers), daemon=True)
         self._connections[peers.number] = thread, client
         thread.start()

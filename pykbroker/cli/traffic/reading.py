@@ -13,7 +13,7 @@ from pykbroker.cli.traffic.recording import ANSWER, CLOSED, OPENED, REQUEST, Eve
 from pykbroker.cli.traffic.watching import TrafficWatcher
 from pykbroker.client.failure import Failed
 from pykbroker.errors import ExitCode
-from pykbroker.text.words import counted
+from pykbroker.text.words import pluralize
 from wire.framing import frame
 
 Report = Callable[[str], None]
@@ -36,7 +36,9 @@ def read_file(path: str, listener: Audience, report: Report, budget: Room | None
             raise
         raise Failed(f"--read {path}: {error.strerror}", ExitCode.NOINPUT) from None
     if decoder.encrypted:
-        report(f"skipped {counted(decoder.encrypted, 'TLS connection')}: encrypted traffic cannot be decoded")
+        report(
+            f"skipped {pluralize(decoder.encrypted, 'TLS connection')}: encrypted traffic cannot be decoded"
+        )
 
 
 def decode_recording(

@@ -97,7 +97,7 @@ class Link:
                 if not data:
                     self.close("the broker closed the connection")
                     return
-                for response in self._frames.cut(data):
+                for response in self._frames.split(data):
                     request = self._in_flight.pop(int.from_bytes(response[:4], "big", signed=True), None)
                     if request is not None:
                         request.answered = response

@@ -26,7 +26,7 @@ from pykbroker.client.cluster import GROUP, TRANSACTION
 from pykbroker.errors import StartError
 from pykbroker.machine.clock import SystemClock
 from pykbroker.machine.readiness import poll
-from pykbroker.text.addresses import host_and_port
+from pykbroker.text.addresses import format_address
 from wire.catalog import apis
 from wire.contents import errors_in
 from wire.errors import ErrorCode, WireError
@@ -280,7 +280,7 @@ def map_addresses(recorded: Any, actual: Any) -> dict[str, Address]:
     """Map each recorded HOST:PORT to the actual address of the broker with the same node ID or coordinator key."""
     addresses = {address_key(row): (row.host, row.port) for row in addresses_in(actual) if row.host}
     return {
-        host_and_port((row.host, row.port)): addresses[address_key(row)]
+        format_address((row.host, row.port)): addresses[address_key(row)]
         for row in addresses_in(recorded)
         if row.host and address_key(row) in addresses
     }

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from pykbroker.cli.options import Options, option
 from pykbroker.client.failure import Failed
 from pykbroker.errors import ConfigError, ExitCode, StartError
-from pykbroker.text.addresses import host_and_port, is_loopback
+from pykbroker.text.addresses import format_address, is_loopback
 from wire.errors import WireError
 
 if TYPE_CHECKING:
@@ -61,18 +61,18 @@ def running_tap(options: Between, listener: Audience, budget: Room | None = None
         thread.start()
         # This is the ready line. Programs read the port from it, so its text must not change.
         say_of_tap(
-            f"clients of {host_and_port((listen[0], tap.port))} reach {host_and_port(broker)}; Ctrl-C ends it"
+            f"clients of {format_address((listen[0], tap.port))} reach {format_address(broker)}; Ctrl-C ends it"
         )
         if options.upstream_config is not None and not is_loopback(listen[0]):
             say_of_tap(
-                f"warning: any host that reaches {host_and_port((listen[0], tap.port))} connects without TLS or"
+                f"warning: any host that reaches {format_address((listen[0], tap.port))} connects without TLS or"
                 f" authentication, and uses the credentials in {options.upstream_config}"
             )
         try:
             connect(*broker).close()
         except (OSError, StartError, WireError) as error:  # The broker may start later.
             cause = error.strerror if isinstance(error, OSError) and error.strerror else error
-            say_of_tap(f"cannot connect to {host_and_port(broker)} yet: {cause}")
+            say_of_tap(f"cannot connect to {format_address(broker)} yet: {cause}")
         yield tap
     finally:
         if thread.is_alive():  # Ctrl-C can arrive before the thread has started.
@@ -84,7 +84,7 @@ def parse_address(option: str, text: str) -> tuple[str, int]:
     from pykbroker.text import addresses
 
     try:
-        host, port = addresses.address_of(text)
+        host, port = addresses.parse_host_port(text)
     except ValueError as error:
         raise ConfigError(option, text, str(error)) from None
     return host or "127.0.0.1", port

@@ -11,7 +11,7 @@ from pykbroker.cli.terminal_text import on_one_line
 from pykbroker.cli.traffic.about import About, Names
 from pykbroker.cli.traffic.conversation import Audience, Exchange
 from pykbroker.cli.traffic.printing import request_text
-from pykbroker.program_log import tell
+from pykbroker.program_log import print_line
 
 MAX_QUEUED_EXCHANGES = 10_000
 
@@ -77,4 +77,4 @@ class Viewer(Audience):
 
 def say_of_tap(text: str) -> None:
     """Print a message about the tool itself to stderr. A closed pipe (`tap 2>&1 | less`) must not affect the clients."""
-    tell(sys.stderr, f"pykbroker: {on_one_line(text)}")
+    print_line(sys.stderr, f"pykbroker: {on_one_line(text)}")

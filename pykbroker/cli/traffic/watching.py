@@ -14,7 +14,7 @@ from pykbroker.cli.traffic.frames import Room
 from pykbroker.cli.traffic.reassembly import Reassembly, StreamPart
 from wire.catalog import apis
 from wire.errors import WireError
-from wire.framing import LENGTH_BYTES, foreign_protocol
+from wire.framing import LENGTH_BYTES, describe_foreign_protocol
 from wire.headers import parse_request_header
 
 FIN, SYN, RST, ACK = 1, 2, 4, 16
@@ -138,7 +138,7 @@ class TcpConnection:
             return False  # A broker never sends first.
         if not starts_with_request(data):
             if self._client is not None:
-                self.is_encrypted = "TLS" in foreign_protocol(data[:4])
+                self.is_encrypted = "TLS" in describe_foreign_protocol(data[:4])
                 self.is_foreign = not self.is_encrypted
             return False
         self._client = source

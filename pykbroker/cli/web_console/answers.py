@@ -13,11 +13,11 @@ from pykbroker.client.connection import LoginFailed
 from pykbroker.client.failure import Missing, NotReached
 from pykbroker.client.settings import ClientSettings
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.machine.web_server import HttpRefusal
+from pykbroker.machine.web_server import HttpError
 
 if TYPE_CHECKING:
-    from pykbroker.registry.values.source import SchemaSource
-    from pykbroker.testing.further_brokers import FurtherBrokers
+    from pykbroker.registry.values.client import RegistryClient
+    from pykbroker.testing.broker_pool import BrokerPool
     from pykbroker.testing.requests import Requests
 
 Handler = Callable[[Cluster, AskedValues], Any]
@@ -57,14 +57,14 @@ class Answers(NamedTuple):
     clusters: Clusters
     requests: Requests | None
     may_write: bool
-    further: FurtherBrokers | None = None
-    schemas: SchemaSource | None = None
+    further: BrokerPool | None = None
+    schemas: RegistryClient | None = None
 
     def to(self, method: str, name: str, values: Mapping[str, Any]) -> Any:
         params = AskedValues(values, self.schemas)
         if method == "POST" and name in POST_ROUTES:
             if not self.may_write:
-                raise HttpRefusal(403, "the console is read-only; start it with `pykbroker console --write`")
+                raise HttpError(403, "the console is read-only; start it with `pykbroker console --write`")
             return self.clusters.change(lambda cluster: POST_ROUTES[name](cluster, params))
         if method == "GET" and name in LOOKS:
             return self._get(name, params)
@@ -72,7 +72,7 @@ class Answers(NamedTuple):
             from pykbroker.cli.web_console.client_requests import list_requests, show_request
 
             return (list_requests if name == "requests" else show_request)(self.requests, params)
-        raise HttpRefusal(404, "the console has no such page")
+        raise HttpError(404, "the console has no such page")
 
     def _get(self, name: str, params: AskedValues) -> Any:
         address, lags = self.clusters.bootstrap_server, self.clusters.lags

@@ -7,11 +7,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from pykbroker.cli.web_console.shown_bytes import octets, utf8
-from pykbroker.machine.web_server import HttpRefusal
+from pykbroker.machine.web_server import HttpError
 from wire.records.record import Header
 
 if TYPE_CHECKING:
-    from pykbroker.registry.values.source import SchemaSource
+    from pykbroker.registry.values.client import RegistryClient
 
 MAX_INT64 = 2**63 - 1
 
@@ -19,14 +19,14 @@ MAX_INT64 = 2**63 - 1
 class AskedValues:
     """The query parameters or JSON body of a request, and the schema registry, if any. Invalid values raise HTTP 400."""
 
-    def __init__(self, values: Mapping[str, Any], schemas: SchemaSource | None = None) -> None:
+    def __init__(self, values: Mapping[str, Any], schemas: RegistryClient | None = None) -> None:
         self._values = values
         self.schemas = schemas
 
     def text(self, name: str, default: str | None = None) -> str:
         value = self._values.get(name, default)
         if not isinstance(value, str):
-            raise HttpRefusal(400, f"{name} is missing" if value is None else f"{name} must be a string")
+            raise HttpError(400, f"{name} is missing" if value is None else f"{name} must be a string")
         return value
 
     def number(
@@ -43,7 +43,7 @@ class AskedValues:
         ):
             value = int(value)
         if not isinstance(value, int) or isinstance(value, bool) or not minimum <= value <= maximum:
-            raise HttpRefusal(400, f"{name} must be an integer from {minimum} to {maximum}")
+            raise HttpError(400, f"{name} must be an integer from {minimum} to {maximum}")
         return value
 
     def number_if_any(self, name: str, minimum: int = 0) -> int | None:
@@ -53,7 +53,7 @@ class AskedValues:
         """Return one of the allowed values. The first is the default."""
         value = self.text(name, allowed[0])
         if value not in allowed:
-            raise HttpRefusal(400, f"{name} must be one of {', '.join(allowed)}")
+            raise HttpError(400, f"{name} must be one of {', '.join(allowed)}")
         return value
 
     def has(self, name: str) -> bool:
@@ -63,14 +63,14 @@ class AskedValues:
     def require(self, name: str) -> None:
         """Check that a parameter is present. It may be null."""
         if name not in self._values:
-            raise HttpRefusal(400, f"{name} is missing")
+            raise HttpError(400, f"{name} is missing")
 
     def part_if_any(self, name: str) -> AskedValues | None:
         part = self._values.get(name)
         if part is None:
             return None
         if not isinstance(part, dict):
-            raise HttpRefusal(400, f"{name} must be an object")
+            raise HttpError(400, f"{name} must be an object")
         return AskedValues(part)
 
     def octets(self, name: str, default: bytes | None) -> bytes | None:
@@ -84,13 +84,13 @@ class AskedValues:
         if not isinstance(text, str):
             return self.octets(name, default)
         if self.schemas is None:
-            raise HttpRefusal(400, "the console has no schema registry; start it with --schema-registry URL")
+            raise HttpError(400, "the console has no schema registry; start it with --schema-registry URL")
         from pykbroker.registry.values.serde import Serializer
 
         try:
             return Serializer(partial(self.schemas.latest, subject), name).serialize(text)
         except ValueError as error:
-            raise HttpRefusal(400, str(error)) from None
+            raise HttpError(400, str(error)) from None
 
     def _rows(self, name: str) -> list[tuple[str, Any]]:
         """Parse a list of [name, value] pairs."""
@@ -98,7 +98,7 @@ class AskedValues:
         if not isinstance(rows, list) or not all(
             isinstance(row, list) and len(row) == 2 and isinstance(row[0], str) for row in rows
         ):
-            raise HttpRefusal(400, f"{name} must be a list of [name, value] pairs")
+            raise HttpError(400, f"{name} must be a list of [name, value] pairs")
         return [(key, value) for key, value in rows]
 
     def headers(self, name: str, default: Sequence[Header]) -> Sequence[Header]:
@@ -114,5 +114,5 @@ class AskedValues:
     def pairs(self, name: str) -> list[tuple[str, str]]:
         rows = self._rows(name)
         if not all(isinstance(value, str) for _, value in rows):
-            raise HttpRefusal(400, f"{name} must be a list of [name, value] pairs of strings")
+            raise HttpError(400, f"{name} must be a list of [name, value] pairs of strings")
         return rows

@@ -7,7 +7,7 @@ from typing import Any
 
 from pykbroker.cli.web_console.asked import AskedValues
 from pykbroker.client.failure import Missing
-from pykbroker.testing.control import plain
+from pykbroker.testing.control import json_default
 from pykbroker.testing.requests import Request, Requests
 
 MAX_REQUESTS = 200  # per response
@@ -59,5 +59,5 @@ def show_request(requests: Requests, params: AskedValues) -> Any:
     request = next((request for each, request in requests.numbered() if each == number), None)
     if request is None:
         raise Missing("this request is no longer in the request log, which keeps only the latest")
-    body = json.dumps(request.body, default=plain, indent=2)
+    body = json.dumps(request.body, default=json_default, indent=2)
     return request_row(number, request) | {"body": body[:MAX_BODY_LENGTH], "size": len(body)}

@@ -11,12 +11,12 @@ from pykbroker.client.connection import Habits
 from pykbroker.client.failure import Failed
 from pykbroker.client.settings import ClientSettings
 from pykbroker.errors import ExitCode
-from pykbroker.testing.requests import ONLOOKER
+from pykbroker.testing.requests import OBSERVER_CLIENT_ID
 
 T = TypeVar("T")
 
 MAX_IDLE_CLIENTS = 8
-HABITS = Habits(ONLOOKER, largest_answer=32 * 1024 * 1024)
+HABITS = Habits(OBSERVER_CLIENT_ID, largest_answer=32 * 1024 * 1024)
 
 
 class Clusters:

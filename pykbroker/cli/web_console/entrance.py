@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.machine.clock import SystemClock
-from pykbroker.machine.open_port import LOOPBACK, LOOPBACK_NAMES, OpenPort
+from pykbroker.machine.lazy_port import LOOPBACK, LOOPBACK_NAMES, LazyPort
 
 if TYPE_CHECKING:
     from pykbroker.cli.web_console.answers import Answers
@@ -34,12 +34,13 @@ class Entrance:
         has_token = has_secrets or not self.is_local
         self.token = SystemClock().random_bytes(TOKEN_BYTES).hex() if has_token else None
         try:
-            self.port = OpenPort(host, port, self._serve, "pykbroker console")
+            self.port = LazyPort(host, port, self._serve, "pykbroker console")
         except OSError as error:
-            from pykbroker.server.net.binding import why_not
+            from pykbroker.server.net.binding import explain_bind_error
 
             raise StartError(
-                f"cannot open the console on port {port}: {why_not(error, port)}", ExitCode.UNAVAILABLE
+                f"cannot open the console on port {port}: {explain_bind_error(error, port)}",
+                ExitCode.UNAVAILABLE,
             ) from error
 
     @property
@@ -47,10 +48,10 @@ class Entrance:
         """The console's link. The token is in the URL fragment, which browsers do not send."""
         return self.port.url if self.token is None else f"{self.port.url}/#token={self.token}"
 
-    def _serve(self, port: OpenPort) -> None:
+    def _serve(self, port: LazyPort) -> None:
         from pykbroker.cli.web_console.site import Site
 
-        Site(port, self._get_api, self.is_local, self.token).answer_all()
+        Site(port, self._get_api, self.is_local, self.token).serve()
 
     def close(self) -> None:
         self.port.close()

@@ -16,11 +16,11 @@ from pykbroker.client.failure import Missing
 from pykbroker.client.offset_target import Target, spans
 from pykbroker.client.topic_lookup import EARLIEST, LATEST, NEWEST, answers_at, topics_named
 from pykbroker.machine.clock import SystemClock
-from pykbroker.machine.web_server import HttpRefusal
+from pykbroker.machine.web_server import HttpError
 from wire.records.record import Record
 
 if TYPE_CHECKING:
-    from pykbroker.registry.values.source import SchemaSource
+    from pykbroker.registry.values.client import RegistryClient
     from wire.messages.metadata import MetadataResponseTopic
 
 MAX_ROWS = 200
@@ -41,7 +41,7 @@ read_slots = threading.BoundedSemaphore(MAX_CONCURRENT_READS)
 @contextmanager
 def read_slot() -> Iterator[None]:
     if not read_slots.acquire(timeout=READ_SLOT_TIMEOUT_S):
-        raise HttpRefusal(503, "too many reads of records are in progress; try again in a moment")
+        raise HttpError(503, "too many reads of records are in progress; try again in a moment")
     try:
         yield
     finally:
@@ -117,13 +117,13 @@ def parse_cursor(cursor: str) -> Mapping[int, int]:
     for each in cursor.split(",") if cursor else ():
         number, _, offset = each.partition(":")
         if not (each.isascii() and number.isdigit() and offset.isdigit() and len(each) < 40):
-            raise HttpRefusal(400, "cursor must come from a previous response")
+            raise HttpError(400, "cursor must come from a previous response")
         offsets[int(number)] = int(offset)
     return offsets
 
 
 def record_matcher(
-    text: str, schemas: SchemaSource | None = None
+    text: str, schemas: RegistryClient | None = None
 ) -> Callable[[int, Record], Mapping[str, Any] | None]:
     """Return a function that formats a record if its key, value or headers contain `text`, ignoring ASCII case."""
     needle = text.encode("utf-8", "replace").lower()
@@ -151,7 +151,7 @@ def part_to_json(
     record: Record,
     part: str,
     max_bytes: int,
-    schemas: SchemaSource | None,
+    schemas: RegistryClient | None,
     start: int = 0,
     indent: int | None = None,
 ) -> dict[str, Any] | None:
@@ -173,7 +173,7 @@ def part_to_json(
 
 
 def record_row(
-    partition: int, record: Record, start: int = 0, schemas: SchemaSource | None = None
+    partition: int, record: Record, start: int = 0, schemas: RegistryClient | None = None
 ) -> dict[str, Any]:
     """Return the preview of a record. The preview of its value begins at byte `start`."""
     return {

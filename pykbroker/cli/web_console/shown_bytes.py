@@ -6,7 +6,7 @@ import codecs
 import re
 from typing import Any
 
-from pykbroker.machine.web_server import HttpRefusal
+from pykbroker.machine.web_server import HttpError
 
 CONTROL_CHARACTER = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 
@@ -41,13 +41,11 @@ def octets(value: Any, name: str) -> bytes | None:
     if isinstance(text, str):
         return utf8(text, name)
     if not isinstance(digits, str):
-        raise HttpRefusal(400, f"{name} must be text or hex")
+        raise HttpError(400, f"{name} must be text or hex")
     try:
         return bytes.fromhex(digits)
     except ValueError:
-        raise HttpRefusal(
-            400, f"{name}: hex must be pairs of the digits 0-9 and a-f, such as 00 ff"
-        ) from None
+        raise HttpError(400, f"{name}: hex must be pairs of the digits 0-9 and a-f, such as 00 ff") from None
 
 
 def utf8(text: str, name: str, errors: str = "strict") -> bytes:
@@ -55,4 +53,4 @@ def utf8(text: str, name: str, errors: str = "strict") -> bytes:
     try:
         return text.encode("utf-8", errors)
     except UnicodeEncodeError:
-        raise HttpRefusal(400, f"{name} is not valid Unicode: it has an unpaired surrogate") from None
+        raise HttpError(400, f"{name} is not valid Unicode: it has an unpaired surrogate") from None

@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl, unquote
 
 from pykbroker.errors import StartError
-from pykbroker.machine.open_port import LOOPBACK_NAMES, OpenPort
-from pykbroker.machine.web_server import HttpRefusal, WebHandler, WebServer
+from pykbroker.machine.lazy_port import LOOPBACK_NAMES, LazyPort
+from pykbroker.machine.web_server import HttpError, WebHandler, WebServer
 from pykbroker.program_log import get_logger
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ SECURITY_HEADERS = {
 
 class Site(WebServer):
     def __init__(
-        self, port: OpenPort, get_api: Callable[[], Answers], is_local: bool, token: str | None
+        self, port: LazyPort, get_api: Callable[[], Answers], is_local: bool, token: str | None
     ) -> None:
         self.url = port.url
         self.get_api = get_api
@@ -63,7 +63,7 @@ class ConsoleHandler(WebHandler):
         path = self.path.partition("?")[0]
         try:
             status, result = 200, self._route(path)
-        except HttpRefusal as error:
+        except HttpError as error:
             kind = "locked" if error.status == 401 else "wrong"
             status, result = error.status, {"error": str(error), "kind": kind}
         except StartError as error:
@@ -95,20 +95,20 @@ class ConsoleHandler(WebHandler):
     def _check_host_and_origin(self) -> None:
         host = self.headers.get("Host", "")
         if self.server.is_local and host.partition(":")[0] not in LOOPBACK_NAMES:
-            raise HttpRefusal(403, f"unexpected Host header; open the console at {self.server.url}")
+            raise HttpError(403, f"unexpected Host header; open the console at {self.server.url}")
         origin = self.headers.get("Origin")
         if origin is not None and origin.partition("://")[2] != host:
-            raise HttpRefusal(403, "cross-origin requests are not allowed")
+            raise HttpError(403, "cross-origin requests are not allowed")
 
     def _call_api(self, broker: str | None, name: str) -> Any:
         """Handle an API request. `broker` names an additional broker."""
         if self.headers.get("Sec-Fetch-Site", "same-origin") not in ("same-origin", "none"):
-            raise HttpRefusal(403, "cross-origin requests are not allowed")
+            raise HttpError(403, "cross-origin requests are not allowed")
         token = self.server.token
         if token is not None:
             authorization = self.headers.get("Authorization", "").encode("latin-1", "replace")
             if not compare_digest(authorization, f"Bearer {token}".encode()):
-                raise HttpRefusal(
+                raise HttpError(
                     401, "open the full link that the console printed; it ends with the access token"
                 )
         body = self.json_body()
@@ -121,7 +121,7 @@ class ConsoleHandler(WebHandler):
     def _file(self, path: str) -> Path:
         name = path.removeprefix("/") or "index.html"
         if self.command != "GET" or name not in {file.name for file in PAGE.iterdir()}:
-            raise HttpRefusal(404, "the console has no such page")
+            raise HttpError(404, "the console has no such page")
         return PAGE / name
 
     def end_headers(self) -> None:

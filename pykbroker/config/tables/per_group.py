@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-LIKE_BROKERS = """
+INHERITED = """
 consumer.session.timeout.ms consumer.heartbeat.interval.ms consumer.assignment.interval.ms
 consumer.assignor.offload.enable
 share.session.timeout.ms share.heartbeat.interval.ms share.assignment.interval.ms share.assignor.offload.enable

@@ -5,17 +5,25 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pykbroker.core.cluster.image import BrokerImage, Endpoint
-from pykbroker.core.cluster.stored_json import LARGEST_ZXID, Reading, mapping, number, numeral, quote, text_of
+from pykbroker.core.cluster.stored_json import (
+    MAX_ZXID,
+    ZnodeJson,
+    format_object,
+    parse_decimal,
+    parse_int,
+    parse_string,
+    quote,
+)
 from pykbroker.core.cluster.znodes import broker_path
-from pykbroker.machine.files import readable
+from pykbroker.machine.files import printable_path
 
-FIRST_LIFE = 1  # The broker has never lost a record (log/replaced_disks.py).
+FIRST_INCARNATION = 1  # The broker has never lost a record (log/log_incarnation.py).
 SECURITY_PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 
 
 def format_broker(broker: BrokerImage, now_ms: int) -> bytes:
     """Encode a version 5 registration. The legacy host and port are those of the first PLAINTEXT endpoint."""
-    protocols = mapping((each.listener, quote(each.protocol)) for each in broker.endpoints)
+    protocols = format_object((each.listener, quote(each.protocol)) for each in broker.endpoints)
     uris = ",".join(quote(_uri(each)) for each in broker.endpoints)
     plain = next((each for each in broker.endpoints if each.protocol == "PLAINTEXT"), None)
     host, port = ("null", -1) if plain is None else (quote(plain.host), plain.port)
@@ -23,12 +31,12 @@ def format_broker(broker: BrokerImage, now_ms: int) -> bytes:
     first = f',"first_epoch":{broker.first_epoch}' if broker.first_epoch else ""  # not in Kafka
     # These are not in Kafka either. Earlier pykbroker versions compare the logs of a broker that is `unsure`.
     life = (
-        f',"life":{broker.life}' + (',"unsure":true' if broker.life > FIRST_LIFE else "")
-        if broker.life
+        f',"life":{broker.incarnation}' + (',"unsure":true' if broker.incarnation > FIRST_INCARNATION else "")
+        if broker.incarnation
         else ""
     )
     dirs = "".join(
-        f',"{name}":[{",".join(quote(readable(path)) for path in paths)}]'
+        f',"{name}":[{",".join(quote(printable_path(path)) for path in paths)}]'
         for name, paths in (("log_dirs", broker.log_dirs), ("cordoned_log_dirs", broker.cordoned))
         if paths
     )
@@ -56,32 +64,34 @@ def _uri(endpoint: Endpoint) -> str:
 def parse_broker(broker_id: int, data: bytes | None, epoch: int) -> BrokerImage:
     """Decode a registration, or raise MalformedZnode."""
     path = broker_path(broker_id)
-    with Reading(path, data) as value:
+    with ZnodeJson(path, data) as value:
         protocols = value.get("listener_security_protocol_map", {})
         endpoints = tuple(_endpoint(uri, protocols) for uri in value.get("endpoints", ()))
         if not endpoints:  # Version 1 predates listeners.
-            endpoints = (_checked_endpoint("PLAINTEXT", text_of(value["host"]), value["port"], "PLAINTEXT"),)
+            endpoints = (
+                _checked_endpoint("PLAINTEXT", parse_string(value["host"]), value["port"], "PLAINTEXT"),
+            )
         rack = value.get("rack")
         features = value.get("features", {})
         transaction, group, streams, share = (
-            number(features.get(f"{name}.version", {}).get("max_version", 0))
+            parse_int(features.get(f"{name}.version", {}).get("max_version", 0))
             for name in ("transaction", "group", "streams", "share")
         )
         # Zxids restart lower after the metadata was lost or restored. This registration then counts as the first.
-        first = min(number(value.get("first_epoch", 0), most=LARGEST_ZXID), epoch)
+        first = min(parse_int(value.get("first_epoch", 0), maximum=MAX_ZXID), epoch)
         return BrokerImage(
             broker_id,
             epoch,
             endpoints,
-            None if rack is None else text_of(rack),
+            None if rack is None else parse_string(rack),
             transaction,
             first,
-            number(value.get("life", 0)),
+            parse_int(value.get("life", 0)),
             group,
             streams,
             share,
-            tuple(map(text_of, value.get("log_dirs", ()))),
-            tuple(map(text_of, value.get("cordoned_log_dirs", ()))),
+            tuple(map(parse_string, value.get("log_dirs", ()))),
+            tuple(map(parse_string, value.get("cordoned_log_dirs", ()))),
         )
 
 
@@ -89,7 +99,10 @@ def _endpoint(uri: str, protocols: Mapping[str, str]) -> Endpoint:
     listener, _, address = uri.partition("://")
     host, _, port = address.rpartition(":")
     return _checked_endpoint(
-        listener, host.removeprefix("[").removesuffix("]"), numeral(port), protocols.get(listener, listener)
+        listener,
+        host.removeprefix("[").removesuffix("]"),
+        parse_decimal(port),
+        protocols.get(listener, listener),
     )
 
 
@@ -99,4 +112,4 @@ def _checked_endpoint(listener: str, host: str, port: int, protocol: str) -> End
         raise ValueError("an endpoint must be LISTENER://HOST:PORT")
     if protocol not in SECURITY_PROTOCOLS:
         raise ValueError(f"{protocol!r} is not a security protocol")
-    return Endpoint(listener, host, number(port, 1, 65535), protocol)
+    return Endpoint(listener, host, parse_int(port, 1, 65535), protocol)

@@ -11,7 +11,7 @@ from itertools import chain
 from types import MappingProxyType
 from zlib import crc32
 
-PARTS = 256
+BUCKET_COUNT = 256
 
 Config = Mapping[str, str]
 NOTHING: Config = MappingProxyType({})
@@ -22,20 +22,20 @@ class EntityConfigs(Mapping[str, Config]):
 
     __slots__ = ("_buckets", "_count")
 
-    def __init__(self, buckets: Sequence[Mapping[str, Config]] = ({},) * PARTS) -> None:
+    def __init__(self, buckets: Sequence[Mapping[str, Config]] = ({},) * BUCKET_COUNT) -> None:
         self._buckets = buckets
         self._count = sum(map(len, buckets))
 
     @classmethod
     def of(cls, configs: Iterable[tuple[str, Config]]) -> EntityConfigs:
-        buckets: list[dict[str, Config]] = [{} for _ in range(PARTS)]
+        buckets: list[dict[str, Config]] = [{} for _ in range(BUCKET_COUNT)]
         for entity, config in configs:
-            buckets[part_of(entity)][entity] = config
+            buckets[bucket_of(entity)][entity] = config
         return cls(buckets)
 
     def with_config(self, entity: str, config: Config) -> EntityConfigs:
         """Return a copy in which this is the entity's entire config. An empty config removes the entity."""
-        buckets, index = [*self._buckets], part_of(entity)
+        buckets, index = [*self._buckets], bucket_of(entity)
         bucket = buckets[index] = {**buckets[index], entity: config}
         if not config:
             del bucket[entity]
@@ -58,7 +58,7 @@ class EntityConfigs(Mapping[str, Config]):
         return super().__eq__(other)
 
     def __getitem__(self, entity: str) -> Config:
-        return self._buckets[part_of(entity)][entity]
+        return self._buckets[bucket_of(entity)][entity]
 
     def __iter__(self) -> Iterator[str]:
         """Iterate in sorted order, for display."""
@@ -68,6 +68,6 @@ class EntityConfigs(Mapping[str, Config]):
         return self._count
 
 
-def part_of(entity: str) -> int:
+def bucket_of(entity: str) -> int:
     """Return the entity's bucket. Unlike `hash`, this is the same in every run, which keeps tests reproducible."""
-    return crc32(entity.encode()) % PARTS
+    return crc32(entity.encode()) % BUCKET_COUNT

@@ -28,8 +28,8 @@ TRANSACTION_VERSION, GROUP_VERSION, STREAMS_VERSION, SHARE_VERSION = (
     "streams.version",
     "share.version",
 )
-LOWEST = 0
-HIGHEST: Mapping[str, int] = {
+MIN_LEVEL = 0
+MAX_LEVELS: Mapping[str, int] = {
     TRANSACTION_VERSION: 2,
     GROUP_VERSION: 1,
     STREAMS_VERSION: 1,
@@ -45,7 +45,7 @@ SETTINGS = {
 UPGRADE, SAFE_DOWNGRADE, UNSAFE_DOWNGRADE = 1, 2, 3
 
 
-class Update(NamedTuple):
+class FeatureUpdate(NamedTuple):
     """One entry of an UpdateFeatures request. `kind` is UPGRADE, SAFE_DOWNGRADE or UNSAFE_DOWNGRADE."""
 
     feature: str
@@ -59,14 +59,14 @@ def finalized_level(feature: str, configured: int, brokers: Iterable[BrokerImage
     return min([configured, *levels])
 
 
-def check_update(update: Update, current: int) -> None:
+def check_update(update: FeatureUpdate, current: int) -> None:
     """Raise ApiError with INVALID_UPDATE_VERSION unless the update is valid. Kafka counterpart: FeatureControlManager."""
     feature, level, kind = update
     problem = None
-    if feature not in HIGHEST:
+    if feature not in MAX_LEVELS:
         problem = "it is not a feature of this cluster"
-    elif not LOWEST <= level <= HIGHEST[feature]:
-        problem = f"the supported levels are {LOWEST} to {HIGHEST[feature]}"
+    elif not MIN_LEVEL <= level <= MAX_LEVELS[feature]:
+        problem = f"the supported levels are {MIN_LEVEL} to {MAX_LEVELS[feature]}"
     elif kind not in (UPGRADE, SAFE_DOWNGRADE, UNSAFE_DOWNGRADE):
         problem = f"unknown upgrade type {kind}"
     elif level < current and kind == UPGRADE:

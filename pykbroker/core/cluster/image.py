@@ -21,8 +21,8 @@ from pykbroker.core.cluster.topics import has_collision_chars, unify_collision_c
 NO_LEADER = -1
 NO_CONTROLLER = -1
 DEFAULT_ENTITY = "<default>"
-NOTHING: Mapping[Any, Any] = MappingProxyType({})
-NOBODY: frozenset[int] = frozenset()
+EMPTY_MAP: Mapping[Any, Any] = MappingProxyType({})
+NO_BROKERS: frozenset[int] = frozenset()
 
 
 class Endpoint(NamedTuple):
@@ -41,7 +41,7 @@ class BrokerImage(NamedTuple):
         epoch: The broker epoch, which is the czxid of its registration. It changes after a restart or a lost session.
         transaction_version, group_version, streams_version, share_version: The highest supported feature levels.
         first_epoch: The epoch of this process's first registration, or 0 if this is the first.
-        incarnation: Its log incarnation (log/replaced_disks.py), or 0 if it reports none.
+        incarnation: Its log incarnation (log/log_incarnation.py), or 0 if it reports none.
         cordoned: The value of `cordoned.log.dirs` at its startup (cordoned.py).
     """
 
@@ -51,7 +51,7 @@ class BrokerImage(NamedTuple):
     rack: str | None = None
     transaction_version: int = 0
     first_epoch: int = 0
-    life: int = 0
+    incarnation: int = 0
     group_version: int = 0
     streams_version: int = 0
     share_version: int = 0
@@ -59,21 +59,21 @@ class BrokerImage(NamedTuple):
     cordoned: tuple[str, ...] = ()
 
     @property
-    def log_life(self) -> int:
+    def log_incarnation(self) -> int:
         """The log incarnation to use in elections.
 
         Apache Kafka and earlier pykbroker versions report none, so each of their restarts counts as a new incarnation.
         Those numbers are negative, so they never equal a reported one.
         """
-        return self.life or -self.since
+        return self.incarnation or -self.running_since
 
     @property
-    def since(self) -> int:
+    def running_since(self) -> int:
         """The broker epoch since which the process has run without a restart, and so without losing records."""
         return self.first_epoch or self.epoch
 
 
-class Eligible(NamedTuple):
+class EligibleLeaders(NamedTuple):
     """The replicas outside the ISR that can lead without losing records (core/controller/eligible_leaders.py).
 
     Attributes:
@@ -81,7 +81,7 @@ class Eligible(NamedTuple):
         config_version: The version of the topic's config for which they are eligible.
     """
 
-    lives: Mapping[int, int]
+    incarnations: Mapping[int, int]
     config_version: int
 
 
@@ -109,10 +109,10 @@ class PartitionImage(NamedTuple):
     adding: tuple[int, ...] = ()
     removing: tuple[int, ...] = ()
     leader_recovery_state: int = 0
-    eligible: Eligible | None = None
-    lost: Mapping[int, int] = NOTHING
-    heard: Mapping[int, tuple[int, int]] | None = None
-    whole: Mapping[int, int] = NOTHING
+    eligible: EligibleLeaders | None = None
+    lost: Mapping[int, int] = EMPTY_MAP
+    reported_ends: Mapping[int, tuple[int, int]] | None = None
+    isr_incarnations: Mapping[int, int] = EMPTY_MAP
 
 
 class TopicImage(NamedTuple):
@@ -121,7 +121,7 @@ class TopicImage(NamedTuple):
     name: str
     topic_id: bytes
     partitions: tuple[PartitionImage, ...]
-    config: Mapping[str, str] = NOTHING
+    config: Mapping[str, str] = EMPTY_MAP
 
     def __eq__(self, other: object) -> bool:
         return self is other
@@ -162,13 +162,13 @@ class ClusterImage(NamedTuple):
     cluster_id: str = ""
     controller_id: int = NO_CONTROLLER
     controller_epoch: int = 0
-    brokers: Mapping[int, BrokerImage] = NOTHING
-    topics: Mapping[str, TopicImage] = NOTHING
-    topic_names: Mapping[bytes, str] = NOTHING
+    brokers: Mapping[int, BrokerImage] = EMPTY_MAP
+    topics: Mapping[str, TopicImage] = EMPTY_MAP
+    topic_names: Mapping[bytes, str] = EMPTY_MAP
     configs: EntityConfigs = EntityConfigs()
-    unified_names: Mapping[str, str] = NOTHING
+    unified_names: Mapping[str, str] = EMPTY_MAP
     unreadable: frozenset[str] = frozenset()
-    deleted: Mapping[bytes, DeletedTopic] = NOTHING
+    deleted: Mapping[bytes, DeletedTopic] = EMPTY_MAP
 
     def __eq__(self, other: object) -> bool:
         return self is other
@@ -193,8 +193,8 @@ class ClusterImage(NamedTuple):
         """Return the config of an entity such as "brokers/0" or "topics/t". It is empty if nothing is set."""
         kind, _, name = entity.partition("/")
         if kind == "topics":
-            return self.topics[name].config if name in self.topics else NOTHING
-        return self.configs.get(entity, NOTHING)
+            return self.topics[name].config if name in self.topics else EMPTY_MAP
+        return self.configs.get(entity, EMPTY_MAP)
 
     def colliding_topic(self, name: str) -> str | None:
         """Return another existing topic whose metric names would collide with this name's, if there is one."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import lru_cache
 
-LONGEST_REMEMBERED = 255
+MAX_CACHED_KEY_CHARS = 255
 
 
 def java_hash(text: str) -> int:
@@ -22,13 +22,17 @@ def java_hash(text: str) -> int:
 
 def partition_of(key: str, partitions: int) -> int:
     """Return the key's partition. Results are cached, except for long keys, with which a client could exhaust memory."""
-    return remembered(key, partitions) if len(key) <= LONGEST_REMEMBERED else computed(key, partitions)
+    return (
+        cached_partition(key, partitions)
+        if len(key) <= MAX_CACHED_KEY_CHARS
+        else compute_partition(key, partitions)
+    )
 
 
-def computed(key: str, partitions: int) -> int:
+def compute_partition(key: str, partitions: int) -> int:
     """Compute the partition with Kafka's Utils.abs, which maps the smallest integer to 0."""
     number = java_hash(key)
     return (0 if number == -0x80000000 else abs(number)) % partitions
 
 
-remembered = lru_cache(maxsize=4096)(computed)
+cached_partition = lru_cache(maxsize=4096)(compute_partition)

@@ -11,20 +11,26 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from pykbroker.errors import shortened
+from pykbroker.errors import shorten
 
-LARGEST = 2**31 - 1
+MAX_INT32 = 2**31 - 1
 # In an ensemble, the upper half of a zxid is the leader's epoch, so even the first zxid exceeds MAX_INT32.
-LARGEST_ZXID = 2**63 - 1
-SHOWN = 200  # of a znode's data in an error message
-LONG = 10_000  # Parsing this much takes a millisecond, so callers use a worker thread where they can.
+MAX_ZXID = 2**63 - 1
+MAX_EXCERPT_CHARS = 200  # of a znode's data in an error message
+LARGE_DATA_BYTES = (
+    10_000  # Parsing this much takes a millisecond, so callers use a worker thread where they can.
+)
 
 
 class MalformedZnode(ValueError):
     """A znode's content is not in Kafka's format. `data` is None if the znode's name is the problem."""
 
     def __init__(self, path: str, data: bytes | None, reason: object) -> None:
-        excerpt = "" if data is None else f" (it holds {shortened(repr(data[: 2 * SHOWN]), SHOWN)})"
+        excerpt = (
+            ""
+            if data is None
+            else f" (it holds {shorten(repr(data[: 2 * MAX_EXCERPT_CHARS]), MAX_EXCERPT_CHARS)})"
+        )
         super().__init__(f"{path} cannot be read: {reason}{excerpt}")
         self.path = path
         self.data = data
@@ -35,7 +41,9 @@ def parse(path: str, data: bytes | None) -> dict[str, Any]:
     import json
 
     try:
-        value = json.loads(data or b"", object_hook=yield_gil if len(data or b"") > LONG else None)
+        value = json.loads(
+            data or b"", object_hook=yield_gil if len(data or b"") > LARGE_DATA_BYTES else None
+        )
         if data is not None and b"\\u" in data:  # Reject unpaired surrogates.
             json.dumps(value, ensure_ascii=False).encode()
     except (ValueError, RecursionError) as error:
@@ -50,7 +58,7 @@ def yield_gil(value: dict[str, Any]) -> dict[str, Any]:
     return value
 
 
-class Reading:
+class ZnodeJson:
     """A context manager that yields a znode's JSON object, and converts errors about its fields to MalformedZnode."""
 
     __slots__ = ("_data", "_path")
@@ -68,21 +76,21 @@ class Reading:
             raise MalformedZnode(self._path, self._data, repr(error)) from None
 
 
-def number(value: Any, least: int = 0, most: int = LARGEST) -> int:
+def parse_int(value: Any, minimum: int = 0, maximum: int = MAX_INT32) -> int:
     """Return `value` if it is an integer within the inclusive bounds."""
-    if type(value) is not int or not least <= value <= most:
-        raise ValueError(f"{value!r} is not an integer from {least} to {most}")
+    if type(value) is not int or not minimum <= value <= maximum:
+        raise ValueError(f"{value!r} is not an integer from {minimum} to {maximum}")
     return value
 
 
-def numeral(text: str) -> int:
+def parse_decimal(text: str) -> int:
     """Parse a znode name or JSON key that is a canonical decimal number."""
     if not (text.isascii() and text.isdecimal() and len(text) <= 10 and str(int(text)) == text):
         raise ValueError(f"{text!r} is not a number")
-    return number(int(text))
+    return parse_int(int(text))
 
 
-def text_of(value: Any) -> str:
+def parse_string(value: Any) -> str:
     if not isinstance(value, str):
         raise ValueError(f"{value!r} is not a string")
     return value
@@ -90,7 +98,7 @@ def text_of(value: Any) -> str:
 
 def broker_ids(value: Iterable[Any]) -> tuple[int, ...]:
     """Parse a list of distinct broker IDs."""
-    ids = tuple(map(number, value))
+    ids = tuple(map(parse_int, value))
     if len({*ids}) != len(ids):
         raise ValueError(f"{list(ids)} names a broker twice")
     return ids
@@ -105,10 +113,10 @@ def quote(text: str) -> str:
     return json.dumps(text, ensure_ascii=False)
 
 
-def numbers(values: Iterable[int]) -> str:
+def format_ints(values: Iterable[int]) -> str:
     return "[" + ",".join(map(str, values)) + "]"
 
 
-def mapping(items: Iterable[tuple[str, str]]) -> str:
+def format_object(items: Iterable[tuple[str, str]]) -> str:
     """Encode a JSON object from keys and already encoded values."""
     return "{" + ",".join(f"{quote(key)}:{value}" for key, value in items) + "}"

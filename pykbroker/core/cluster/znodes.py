@@ -13,18 +13,18 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from pykbroker.core.cluster.image import NO_LEADER, NOTHING, DeletedTopic, Eligible, PartitionImage
+from pykbroker.core.cluster.image import EMPTY_MAP, NO_LEADER, DeletedTopic, EligibleLeaders, PartitionImage
 from pykbroker.core.cluster.stored_json import MalformedZnode as MalformedZnode
 from pykbroker.core.cluster.stored_json import (
-    Reading,
+    ZnodeJson,
     broker_ids,
-    mapping,
-    number,
-    numbers,
-    numeral,
+    format_ints,
+    format_object,
     parse,
+    parse_decimal,
+    parse_int,
+    parse_string,
     quote,
-    text_of,
 )
 from pykbroker.uuids import format_uuid, parse_uuid
 
@@ -32,7 +32,7 @@ BROKER_IDS = "/brokers/ids"
 BROKER_TOPICS = "/brokers/topics"
 BROKER_SEQUENCE = "/brokers/seqid"
 BROKER_RUNS = "/brokers/runs"  # not in Kafka
-BROKER_NOTES = "/brokers/notes"  # not in Kafka: the change counts (log/znodes_copy.py)
+CHANGE_COUNTS = "/brokers/notes"  # not in Kafka: the change counts (log/metadata_copy.py)
 CLUSTER_ID = "/cluster/id"
 COPY_BEGUN = "/pykbroker_copy_metadata"  # the top-level names that an unfinished copy has created
 CONTROLLER = "/controller"
@@ -82,7 +82,7 @@ def broker_path(broker_id: int) -> str:
 def parse_broker_id(name: str) -> int:
     """Parse the name of a child of /brokers/ids."""
     try:
-        return numeral(name)
+        return parse_decimal(name)
     except ValueError as error:
         raise MalformedZnode(f"{BROKER_IDS}/{name}", None, f"invalid broker ID: {error}") from None
 
@@ -91,8 +91,8 @@ def run_path(broker_id: int) -> str:
     return f"{BROKER_RUNS}/{broker_id}"
 
 
-def note_path(broker_id: int) -> str:
-    return f"{BROKER_NOTES}/{broker_id}"
+def change_count_path(broker_id: int) -> str:
+    return f"{CHANGE_COUNTS}/{broker_id}"
 
 
 def topic_path(topic: str) -> str:
@@ -180,9 +180,11 @@ UNREADABLE = UnknownAssignment(None, (), {}, {}, 0)
 
 
 def format_topic(topic_id: bytes, partitions: Sequence[PartitionImage]) -> bytes:
-    replicas = mapping((str(each.index), numbers(each.replicas)) for each in partitions)
-    adding = mapping((str(each.index), numbers(each.adding)) for each in partitions if each.adding)
-    removing = mapping((str(each.index), numbers(each.removing)) for each in partitions if each.removing)
+    replicas = format_object((str(each.index), format_ints(each.replicas)) for each in partitions)
+    adding = format_object((str(each.index), format_ints(each.adding)) for each in partitions if each.adding)
+    removing = format_object(
+        (str(each.index), format_ints(each.removing)) for each in partitions if each.removing
+    )
     return (
         f'{{"partitions":{replicas},"topic_id":"{format_uuid(topic_id)}","adding_replicas":{adding},'
         f'"removing_replicas":{removing},"version":3}}'
@@ -191,7 +193,7 @@ def format_topic(topic_id: bytes, partitions: Sequence[PartitionImage]) -> bytes
 
 def parse_topic(topic: str, data: bytes | None) -> Assignment:
     path = topic_path(topic)
-    with Reading(path, data) as value:
+    with ZnodeJson(path, data) as value:
         by_index = _replicas(value["partitions"])
         replicas = tuple(by_index[index] for index in range(len(by_index)))
         if not all(replicas):
@@ -202,12 +204,12 @@ def parse_topic(topic: str, data: bytes | None) -> Assignment:
             replicas,
             _replicas(value.get("adding_replicas") or {}),
             _replicas(value.get("removing_replicas") or {}),
-            number(value.get("version", 0)),
+            parse_int(value.get("version", 0)),
         )
 
 
 def _replicas(value: Mapping[str, Sequence[int]]) -> dict[int, tuple[int, ...]]:
-    return {numeral(index): broker_ids(brokers) for index, brokers in value.items()}
+    return {parse_decimal(index): broker_ids(brokers) for index, brokers in value.items()}
 
 
 # -- /admin/deleted_logs/ID (not in Kafka) ----------------------------------------------------------------------------
@@ -215,19 +217,19 @@ def _replicas(value: Mapping[str, Sequence[int]]) -> dict[int, tuple[int, ...]]:
 
 def format_deleted(topic: DeletedTopic) -> bytes:
     """Encode which brokers still have logs of a deleted topic whose name has been reused."""
-    holders = mapping((str(broker), numbers(indexes)) for broker, indexes in topic.holders.items())
+    holders = format_object((str(broker), format_ints(indexes)) for broker, indexes in topic.holders.items())
     return f'{{"version":1,"topic":{quote(topic.name)},"partitions_by_broker":{holders}}}'.encode()
 
 
 def parse_deleted(topic_id: str, data: bytes | None) -> DeletedTopic:
     """Parse an entry of /admin/deleted_logs. `topic_id` is the znode's name."""
     path = f"{DELETED_LOGS}/{topic_id}"
-    with Reading(path, data) as value:
+    with ZnodeJson(path, data) as value:
         holders = {
-            numeral(broker): tuple(map(number, indexes))
+            parse_decimal(broker): tuple(map(parse_int, indexes))
             for broker, indexes in value["partitions_by_broker"].items()
         }
-        return DeletedTopic(text_of(value["topic"]), parse_uuid(topic_id), holders, is_replaced=True)
+        return DeletedTopic(parse_string(value["topic"]), parse_uuid(topic_id), holders, is_replaced=True)
 
 
 # -- /brokers/topics/T/partitions/P/state -----------------------------------------------------------------------------
@@ -237,20 +239,27 @@ def format_state(partition: PartitionImage, controller_epoch: int) -> bytes:
     recovery = '"leader_recovery_state":1,' if partition.leader_recovery_state else ""
     eligible = ""
     if partition.eligible is not None:  # This field and the next three are not in Kafka.
-        lives = mapping((str(each), str(life)) for each, life in partition.eligible.lives.items())
-        eligible = f',"eligible_lives":{lives},"eligible_config_version":{partition.eligible.config_version}'
+        incarnations = format_object(
+            (str(each), str(life)) for each, life in partition.eligible.incarnations.items()
+        )
+        eligible = (
+            f',"eligible_lives":{incarnations},"eligible_config_version":{partition.eligible.config_version}'
+        )
     lost = ""
     if partition.lost and partition.leader == NO_LEADER:
-        lost = f',"lost":{mapping((str(each), str(run)) for each, run in partition.lost.items())}'
-    heard = ""
-    if partition.heard is not None and partition.leader == NO_LEADER and not partition.isr:
-        heard = f',"witnesses":{mapping((str(each), numbers(log)) for each, log in partition.heard.items())}'
-    whole = ""
-    if partition.whole and len(partition.replicas) > 1:  # A single replica leads with whatever it has.
-        whole = f',"whole":{mapping((str(each), str(life)) for each, life in partition.whole.items())}'
+        lost = f',"lost":{format_object((str(each), str(run)) for each, run in partition.lost.items())}'
+    witnesses = ""
+    if partition.reported_ends is not None and partition.leader == NO_LEADER and not partition.isr:
+        ends = format_object((str(each), format_ints(log)) for each, log in partition.reported_ends.items())
+        witnesses = f',"witnesses":{ends}'
+    intact = ""
+    if (
+        partition.isr_incarnations and len(partition.replicas) > 1
+    ):  # A single replica leads with whatever it has.
+        intact = f',"whole":{format_object((str(each), str(life)) for each, life in partition.isr_incarnations.items())}'
     return (
         f'{{"controller_epoch":{controller_epoch},"leader":{partition.leader},"version":1,{recovery}'
-        f'"leader_epoch":{partition.leader_epoch},"isr":{numbers(partition.isr)}{eligible}{lost}{heard}{whole}}}'
+        f'"leader_epoch":{partition.leader_epoch},"isr":{format_ints(partition.isr)}{eligible}{lost}{witnesses}{intact}}}'
     ).encode()
 
 
@@ -259,49 +268,56 @@ def parse_state(
 ) -> PartitionImage:
     """Parse a partition state. `partition_epoch` is the version of its znode."""
     path = state_path(topic, index)
-    with Reading(path, data) as value:
+    with ZnodeJson(path, data) as value:
         return PartitionImage(
             index,
-            number(value["leader"], NO_LEADER),
-            number(value["leader_epoch"]),
+            parse_int(value["leader"], NO_LEADER),
+            parse_int(value["leader_epoch"]),
             broker_ids(value["isr"]),
             assignment.replicas[index],
             partition_epoch,
             assignment.adding.get(index, ()),
             assignment.removing.get(index, ()),
-            number(value.get("leader_recovery_state", 0), most=1),
+            parse_int(value.get("leader_recovery_state", 0), maximum=1),
             _eligible(value),
-            {numeral(each): number(run) for each, run in value.get("lost", {}).items()} or NOTHING,
-            _heard(value),
-            _lives(value.get("whole", {})) or NOTHING,
+            {parse_decimal(each): parse_int(run) for each, run in value.get("lost", {}).items()} or EMPTY_MAP,
+            _reported_ends(value),
+            _incarnations(value.get("whole", {})) or EMPTY_MAP,
         )
 
 
-def _lives(value: Mapping[str, Any]) -> dict[int, int]:
-    return {numeral(each): number(life, -(2**63)) for each, life in value.items()}
+def _incarnations(value: Mapping[str, Any]) -> dict[int, int]:
+    return {parse_decimal(each): parse_int(life, -(2**63)) for each, life in value.items()}
 
 
-def _eligible(state: Mapping[str, Any]) -> Eligible | None:
+def _eligible(state: Mapping[str, Any]) -> EligibleLeaders | None:
     if "eligible_lives" not in state:
         return None
-    return Eligible(_lives(state["eligible_lives"]), number(state["eligible_config_version"]))
+    return EligibleLeaders(
+        _incarnations(state["eligible_lives"]), parse_int(state["eligible_config_version"])
+    )
 
 
-def _heard(state: Mapping[str, Any]) -> Mapping[int, tuple[int, int]] | None:
+def _reported_ends(state: Mapping[str, Any]) -> Mapping[int, tuple[int, int]] | None:
     if "witnesses" not in state:
         return None
     return {int(each): (int(epoch), int(end)) for each, (epoch, end) in state["witnesses"].items()}
 
 
-def new_partition(index: int, replicas: Sequence[int], lives: Mapping[int, int]) -> PartitionImage:
+def new_partition(index: int, replicas: Sequence[int], incarnations: Mapping[int, int]) -> PartitionImage:
     """Return the initial state of a partition: the live replicas are the ISR, and the first of them leads.
 
     `incarnations` has the log incarnation of each live broker.
     """
-    isr = tuple(each for each in replicas if each in lives)
-    whole = {each: lives[each] for each in isr} if len(replicas) > 1 else NOTHING
+    isr = tuple(each for each in replicas if each in incarnations)
+    intact = {each: incarnations[each] for each in isr} if len(replicas) > 1 else EMPTY_MAP
     return PartitionImage(
-        index, isr[0] if isr else NO_LEADER, 0, isr or tuple(replicas), tuple(replicas), whole=whole
+        index,
+        isr[0] if isr else NO_LEADER,
+        0,
+        isr or tuple(replicas),
+        tuple(replicas),
+        isr_incarnations=intact,
     )
 
 
@@ -315,21 +331,21 @@ def format_run(run: int, directories: int) -> bytes:
 def parse_run(broker_id: int, data: bytes | None) -> tuple[int, int]:
     """Return the number of a broker's last run, and how many log directories it had."""
     path = run_path(broker_id)
-    with Reading(path, data) as value:
-        return number(value["run"]), number(value["directories"])
+    with ZnodeJson(path, data) as value:
+        return parse_int(value["run"]), parse_int(value["directories"])
 
 
 # -- other znodes -----------------------------------------------------------------------------------------------------
 
 
-def parse_note(data: bytes | None) -> int:
+def parse_change_count(data: bytes | None) -> int:
     """Parse /brokers/notes/N, which counts how often the broker has written its local copy of the metadata."""
     return int(data) if data and data.isdigit() else 0
 
 
 def format_config(config: Mapping[str, str]) -> bytes:
     """Encode /config/<type>/<name>, in which all values are strings."""
-    entries = mapping((key, quote(value)) for key, value in config.items())
+    entries = format_object((key, quote(value)) for key, value in config.items())
     return f'{{"version":1,"config":{entries}}}'.encode()
 
 
@@ -355,28 +371,28 @@ def format_log_dir_event(broker_id: int) -> bytes:
 
 def parse_log_dir_event(path: str, data: bytes | None) -> int:
     """Return the broker ID in a log directory notification."""
-    with Reading(path, data) as value:
-        return number(value["broker"])
+    with ZnodeJson(path, data) as value:
+        return parse_int(value["broker"])
 
 
-def format_isr_change(partitions: Iterable[tuple[str, int]], cut_off: int | None = None) -> bytes:
+def format_isr_change(partitions: Iterable[tuple[str, int]], isolated_leader: int | None = None) -> bytes:
     """Encode a notification that a leader has written these partitions' states itself.
 
     Args:
         isolated_leader: A broker that leads the partitions, and asks the controller to elect other leaders.
     """
     rows = ",".join(f'{{"topic":{quote(topic)},"partition":{index}}}' for topic, index in partitions)
-    by = "" if cut_off is None else f',"cut_off":{cut_off}'  # not in Kafka
+    by = "" if isolated_leader is None else f',"cut_off":{isolated_leader}'  # not in Kafka
     return f'{{"version":1,"partitions":[{rows}]{by}}}'.encode()
 
 
-def parse_cut_off(path: str, data: bytes | None) -> int | None:
+def parse_isolated_leader(path: str, data: bytes | None) -> int | None:
     """Return the `isolated_leader` of an ISR change notification, if it has one."""
-    with Reading(path, data) as value:
-        return number(value["cut_off"]) if value.get("cut_off") is not None else None
+    with ZnodeJson(path, data) as value:
+        return parse_int(value["cut_off"]) if value.get("cut_off") is not None else None
 
 
-class PartitionOrder(NamedTuple):
+class PartitionEntry(NamedTuple):
     """A partition in an admin request znode or an ISR change notification. `replicas` is set only for a reassignment."""
 
     topic: str
@@ -384,12 +400,14 @@ class PartitionOrder(NamedTuple):
     replicas: tuple[int, ...]
 
 
-def parse_partition_orders(path: str, data: bytes | None) -> list[PartitionOrder]:
+def parse_partition_entries(path: str, data: bytes | None) -> list[PartitionEntry]:
     """Parse /admin/preferred_replica_election, /admin/reassign_partitions or a child of /isr_change_notification."""
-    with Reading(path, data) as value:
+    with ZnodeJson(path, data) as value:
         return [
-            PartitionOrder(
-                text_of(each["topic"]), number(each["partition"]), broker_ids(each.get("replicas", ()))
+            PartitionEntry(
+                parse_string(each["topic"]),
+                parse_int(each["partition"]),
+                broker_ids(each.get("replicas", ())),
             )
             for each in value["partitions"]
         ]
@@ -397,7 +415,7 @@ def parse_partition_orders(path: str, data: bytes | None) -> list[PartitionOrder
 
 def parse_config_change(path: str, data: bytes | None) -> str:
     """Return the entity in a config change notification. Before Kafka 0.10, it was split into two fields."""
-    with Reading(path, data) as value:
+    with ZnodeJson(path, data) as value:
         if value.get("version") == 1:
             return f"{value['entity_type']}/{value['entity_name']}"
         return str(value["entity_path"])
@@ -408,8 +426,8 @@ def format_cluster_id(cluster_id: str) -> bytes:
 
 
 def parse_cluster_id(data: bytes | None) -> str:
-    with Reading(CLUSTER_ID, data) as value:
-        return text_of(value["id"])
+    with ZnodeJson(CLUSTER_ID, data) as value:
+        return parse_string(value["id"])
 
 
 def format_controller(broker_id: int, now_ms: int) -> bytes:
@@ -418,8 +436,8 @@ def format_controller(broker_id: int, now_ms: int) -> bytes:
 
 def parse_controller(data: bytes | None) -> int:
     """Return the controller's broker ID."""
-    with Reading(CONTROLLER, data) as value:
-        return number(value["brokerid"])
+    with ZnodeJson(CONTROLLER, data) as value:
+        return parse_int(value["brokerid"])
 
 
 def format_controller_epoch(epoch: int) -> bytes:
@@ -428,6 +446,6 @@ def format_controller_epoch(epoch: int) -> bytes:
 
 def parse_controller_epoch(data: bytes | None) -> int:
     try:
-        return number(int(data or b""))
+        return parse_int(int(data or b""))
     except ValueError:
         raise MalformedZnode(CONTROLLER_EPOCH, data, "expected a decimal number") from None

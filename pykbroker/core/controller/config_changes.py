@@ -11,7 +11,7 @@ from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.runtime import MAX_STRING_BYTES
 
-LARGEST_CONFIG = 200_000
+MAX_CONFIG_CHARS = 200_000
 """The limit on the characters in one entity's names and values. Every startup reads them, and a znode holds one megabyte."""
 
 
@@ -24,7 +24,7 @@ class Operation(IntEnum):
     SUBTRACT = 3  # Remove items from a list.
 
 
-MOST_CHANGES = 10_000
+MAX_CHANGES = 10_000
 
 
 class ConfigChange(NamedTuple):
@@ -37,10 +37,10 @@ class ConfigChange(NamedTuple):
 
 def check_changes(changes: Sequence[ConfigChange]) -> None:
     """Check the rules that apply to every resource type, and raise INVALID_REQUEST on a violation."""
-    if len(changes) > MOST_CHANGES:
+    if len(changes) > MAX_CHANGES:
         raise ApiError(
             ErrorCode.INVALID_REQUEST,
-            f"Too many config changes for one resource: {len(changes)}; the limit is {MOST_CHANGES}.",
+            f"Too many config changes for one resource: {len(changes)}; the limit is {MAX_CHANGES}.",
         )
     duplicates = repeated(change.name for change in changes)
     if duplicates:
@@ -101,9 +101,9 @@ def apply_changes(
                     ErrorCode.INVALID_CONFIG,
                     f"The value of {name} would be {size} bytes long; the limit is {MAX_STRING_BYTES}.",
                 )
-    if sum(len(name) + len(value) for name, value in result.items()) > LARGEST_CONFIG:
+    if sum(len(name) + len(value) for name, value in result.items()) > MAX_CONFIG_CHARS:
         raise ApiError(
             ErrorCode.INVALID_CONFIG,
-            f"The configuration would exceed the limit of {LARGEST_CONFIG} characters.",
+            f"The configuration would exceed the limit of {MAX_CONFIG_CHARS} characters.",
         )
     return result

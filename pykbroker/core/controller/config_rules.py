@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from pykbroker.config.setting import Table
 
 
-class Resource(IntEnum):
+class ConfigResourceType(IntEnum):
     """The type of a configurable resource (Kafka: ConfigResource.Type)."""
 
     TOPIC = 2
@@ -35,7 +35,7 @@ class Resource(IntEnum):
     GROUP = 32
 
 
-class Alteration(NamedTuple):
+class ConfigAlteration(NamedTuple):
     """The requested changes to one resource.
 
     Attributes:
@@ -49,7 +49,7 @@ class Alteration(NamedTuple):
     incremental: bool
 
 
-class Planned(NamedTuple):
+class PlannedConfig(NamedTuple):
     """The complete configuration to store for an entity, which is named by its path below /config."""
 
     entity: str
@@ -57,8 +57,8 @@ class Planned(NamedTuple):
 
 
 def plan_alteration(
-    image: ClusterImage, alteration: Alteration, broker_id: int, config: BrokerConfig
-) -> Planned:
+    image: ClusterImage, alteration: ConfigAlteration, broker_id: int, config: BrokerConfig
+) -> PlannedConfig:
     """Validate the changes to one resource, and return the configuration to store.
 
     Raises:
@@ -66,26 +66,28 @@ def plan_alteration(
     """
     check_changes(alteration.changes)
     check_resource_type(alteration.kind, config)
-    if alteration.kind == Resource.TOPIC:
+    if alteration.kind == ConfigResourceType.TOPIC:
         return _plan_topic(image, alteration, config)
-    if alteration.kind == Resource.BROKER:
+    if alteration.kind == ConfigResourceType.BROKER:
         return _plan_broker(image, alteration, broker_id, config)
-    if alteration.kind == Resource.GROUP:
+    if alteration.kind == ConfigResourceType.GROUP:
         return _plan_group(image, alteration, config)
-    if alteration.kind == Resource.CLIENT_METRICS:
+    if alteration.kind == ConfigResourceType.CLIENT_METRICS:
         return _plan_client_metrics(image, alteration)
     raise _invalid_request(f"Unknown resource type {alteration.kind}")
 
 
 def check_resource_type(kind: int, config: BrokerConfig) -> None:
     """Raise INVALID_REQUEST for a type of resource that the emulated release cannot configure."""
-    if (kind == Resource.GROUP and not config.behavior.has_group_configs) or (
-        kind == Resource.CLIENT_METRICS and not config.behavior.has_client_metrics_configs
+    if (kind == ConfigResourceType.GROUP and not config.behavior.has_group_configs) or (
+        kind == ConfigResourceType.CLIENT_METRICS and not config.behavior.has_client_metrics_configs
     ):
-        raise _invalid_request(f"Unsupported resource type {Resource(kind).name} in {config.release}")
+        raise _invalid_request(
+            f"Unsupported resource type {ConfigResourceType(kind).name} in {config.release}"
+        )
 
 
-def _plan_topic(image: ClusterImage, alteration: Alteration, config: BrokerConfig) -> Planned:
+def _plan_topic(image: ClusterImage, alteration: ConfigAlteration, config: BrokerConfig) -> PlannedConfig:
     from pykbroker.config.topic import TOPIC
 
     # Check the operations, the name, the values and the topic's existence in the same order as
@@ -100,14 +102,14 @@ def _plan_topic(image: ClusterImage, alteration: Alteration, config: BrokerConfi
     checked = topic_config_check(config)(changed)
     if topic is None:
         raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"The topic '{alteration.name}' does not exist.")
-    return Planned(f"topics/{alteration.name}", checked)
+    return PlannedConfig(f"topics/{alteration.name}", checked)
 
 
 def _plan_broker(
-    image: ClusterImage, alteration: Alteration, broker_id: int, config: BrokerConfig
-) -> Planned:
+    image: ClusterImage, alteration: ConfigAlteration, broker_id: int, config: BrokerConfig
+) -> PlannedConfig:
     from pykbroker.config.broker import BROKER
-    from pykbroker.config.loading import check_together
+    from pykbroker.config.loading import validate_config
 
     if alteration.name:
         check_broker_name(alteration.name, broker_id)
@@ -115,27 +117,27 @@ def _plan_broker(
     changed = _apply(alteration, image.config(entity), BROKER)
     check_dynamic(changed, per_broker=bool(alteration.name))
     try:
-        check_together(
+        validate_config(
             config.with_dynamic(broker=changed) if alteration.name else config.with_dynamic(default=changed)
         )
     except ConfigError as error:
         raise _invalid_request(str(error)) from None
-    return Planned(entity, changed)
+    return PlannedConfig(entity, changed)
 
 
-def _plan_group(image: ClusterImage, alteration: Alteration, config: BrokerConfig) -> Planned:
-    from pykbroker.config.group import GROUP, checked_group_overrides
+def _plan_group(image: ClusterImage, alteration: ConfigAlteration, config: BrokerConfig) -> PlannedConfig:
+    from pykbroker.config.group import GROUP, validate_group_overrides
 
     if not alteration.name:
         raise _invalid_request("Default group resources are not allowed.")
     entity = f"groups/{sanitize(alteration.name)}"
     changed = _apply(alteration, image.config(entity), GROUP)
-    return Planned(entity, checked_group_overrides(config, changed))
+    return PlannedConfig(entity, validate_group_overrides(config, changed))
 
 
-def _plan_client_metrics(image: ClusterImage, alteration: Alteration) -> Planned:
+def _plan_client_metrics(image: ClusterImage, alteration: ConfigAlteration) -> PlannedConfig:
     from pykbroker.config.client_metrics import CLIENT_METRICS, check_client_metrics
-    from pykbroker.core.telemetry.subscriptions import subscription
+    from pykbroker.core.telemetry.subscriptions import parse_subscription
 
     if not alteration.name:
         raise _invalid_request("Default client metrics resources are not allowed.")
@@ -143,13 +145,13 @@ def _plan_client_metrics(image: ClusterImage, alteration: Alteration) -> Planned
     changed = _apply(alteration, image.config(entity), CLIENT_METRICS)
     check_client_metrics(changed)
     try:
-        subscription(changed)
+        parse_subscription(changed)
     except ValueError as error:
         raise ApiError(ErrorCode.INVALID_CONFIG, f"Illegal client matching pattern: {error}") from None
-    return Planned(entity, changed)
+    return PlannedConfig(entity, changed)
 
 
-def _apply(alteration: Alteration, current: Mapping[str, str], table: Table) -> dict[str, str]:
+def _apply(alteration: ConfigAlteration, current: Mapping[str, str], table: Table) -> dict[str, str]:
     def is_list(name: str) -> bool:
         setting = table.get(name)
         return setting is not None and setting.type == "list"
@@ -179,8 +181,8 @@ def check_dynamic(config: Mapping[str, str], per_broker: bool) -> None:
     """
     from pykbroker.config.broker import base_setting
     from pykbroker.config.dynamic import is_dynamic
-    from pykbroker.config.refused_settings import refusal
-    from pykbroker.config.setting import PER_BROKER, REFUSALS
+    from pykbroker.config.refused_settings import refusal_reason
+    from pykbroker.config.setting import PER_BROKER, REFUSAL_REASONS
 
     known = {name: setting for name in config if (setting := base_setting(name)) is not None}
     static = [name for name in known if not is_dynamic(name)]
@@ -191,14 +193,14 @@ def check_dynamic(config: Mapping[str, str], per_broker: bool) -> None:
         )
     for name, setting in known.items():
         value = config[name]
-        shown = setting.shown(value)
+        shown = setting.redact(value)
         try:
             setting.parse(value)
         except ValueError as error:
             raise _invalid_request(f"Invalid value {shown} for configuration {name}: {error}") from None
-        reason = refusal(name, value)
+        reason = refusal_reason(name, value)
         if reason is not None:
-            raise _invalid_request(f"{name}={shown} {REFUSALS[reason]}.")
+            raise _invalid_request(f"{name}={shown} {REFUSAL_REASONS[reason]}.")
     broker_only = [name for name, setting in known.items() if setting.mode == PER_BROKER]
     if broker_only and not per_broker:
         raise _invalid_request(
@@ -208,12 +210,12 @@ def check_dynamic(config: Mapping[str, str], per_broker: bool) -> None:
 
 def topic_config_check(config: BrokerConfig) -> CheckConfig:
     """Return a function that validates a topic's configuration, with this broker's settings as the defaults."""
-    from pykbroker.config.topic import checked_overrides
+    from pykbroker.config.topic import validate_topic_overrides
 
-    return lambda overrides: checked_overrides(config, overrides)
+    return lambda overrides: validate_topic_overrides(config, overrides)
 
 
-def unclean_election(config: BrokerConfig, topic: TopicImage) -> bool:
+def allows_unclean_election(config: BrokerConfig, topic: TopicImage) -> bool:
     """Return the topic's effective `unclean.leader.election.enable`."""
     from pykbroker.config.topic import topic_value
 

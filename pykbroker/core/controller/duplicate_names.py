@@ -13,7 +13,7 @@ from typing import TypeVar
 Item = TypeVar("Item", bound=Hashable)
 T = TypeVar("T")
 
-MOST_MENTIONS = 100
+MAX_DUPLICATES = 100
 
 
 def distinct(items: Iterable[Item]) -> dict[Item, None]:
@@ -35,7 +35,7 @@ def repeated(items: Iterable[Item]) -> dict[Item, None]:
     return duplicates
 
 
-def mentions(items: Iterable[T], key: Callable[[T], Hashable] | None = None) -> Iterator[T]:
+def limit_duplicates(items: Iterable[T], key: Callable[[T], Hashable] | None = None) -> Iterator[T]:
     """Yield the items, but at most `MAX_DUPLICATES` with the same key.
 
     The response for an item can be a thousand times larger than the item in the request.
@@ -44,5 +44,5 @@ def mentions(items: Iterable[T], key: Callable[[T], Hashable] | None = None) -> 
     for item in items:
         identity = item if key is None else key(item)
         seen[identity] += 1
-        if seen[identity] <= MOST_MENTIONS:
+        if seen[identity] <= MAX_DUPLICATES:
             yield item

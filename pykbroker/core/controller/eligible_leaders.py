@@ -18,34 +18,40 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pykbroker.core.cluster.image import Eligible, PartitionImage
-from pykbroker.core.controller.leader_election import Lives
+from pykbroker.core.cluster.image import EligibleLeaders, PartitionImage
+from pykbroker.core.controller.leader_election import Incarnations
 
 MIN_ISR = "min.insync.replicas"
 
 
-def is_too_small(partition: PartitionImage, config: Mapping[str, str]) -> bool:
+def is_under_min_isr(partition: PartitionImage, config: Mapping[str, str]) -> bool:
     """Return whether the ISR is smaller than the `min.insync.replicas` in the topic's own `config`."""
     min_isr = config.get(MIN_ISR, "")
     return min_isr.isdecimal() and len(partition.isr) < min(int(min_isr), len(partition.replicas))
 
 
-def eligible_after(before: PartitionImage, after: PartitionImage, config_version: int) -> Eligible | None:
+def eligible_after(
+    before: PartitionImage, after: PartitionImage, config_version: int
+) -> EligibleLeaders | None:
     """Return the eligible replicas after a change that leaves the ISR below `min.insync.replicas`."""
     if after.leader_recovery_state:
         return None
-    incarnations = {each: incarnation for each, incarnation in before.whole.items() if each in before.isr}
+    incarnations = {
+        each: incarnation for each, incarnation in before.isr_incarnations.items() if each in before.isr
+    }
     if before.eligible is not None and before.eligible.config_version == config_version:
-        incarnations = {**before.eligible.lives, **incarnations}
+        incarnations = {**before.eligible.incarnations, **incarnations}
     kept = {
         each: incarnation
         for each, incarnation in incarnations.items()
         if each not in after.isr and each in after.replicas
     }
-    return Eligible(kept, config_version) if kept else None
+    return EligibleLeaders(kept, config_version) if kept else None
 
 
-def electable(partition: PartitionImage, incarnations: Lives, config_version: int | None) -> tuple[int, ...]:
+def electable_replicas(
+    partition: PartitionImage, incarnations: Incarnations, config_version: int | None
+) -> tuple[int, ...]:
     """Return the listed replicas that are registered and whose entries are still valid."""
     listed = partition.eligible
     if listed is None or listed.config_version != config_version:
@@ -53,5 +59,5 @@ def electable(partition: PartitionImage, incarnations: Lives, config_version: in
     return tuple(
         each
         for each in partition.replicas
-        if each in incarnations and listed.lives.get(each) == incarnations[each]
+        if each in incarnations and listed.incarnations.get(each) == incarnations[each]
     )

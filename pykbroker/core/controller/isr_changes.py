@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from pykbroker.core.cluster.image import BrokerImage, PartitionImage, TopicImage
-from pykbroker.core.controller.leader_election import lives_in, lives_of
+from pykbroker.core.controller.leader_election import incarnations_of, isr_incarnations_for
 from wire.errors import ErrorCode
 
 UNKNOWN = -1  # An unknown broker epoch.
@@ -29,7 +29,7 @@ class IsrChange(NamedTuple):
     leader_recovery_state: int = 0
 
 
-def judged(
+def apply_isr_change(
     active: Mapping[int, BrokerImage],
     topic: TopicImage | None,
     index: int,
@@ -69,6 +69,6 @@ def judged(
     return current._replace(
         isr=change.isr,
         partition_epoch=current.partition_epoch + 1,
-        whole=lives_in(current, change.isr, lives_of(active)),
+        isr_incarnations=isr_incarnations_for(current, change.isr, incarnations_of(active)),
         leader_recovery_state=change.leader_recovery_state,
     )

@@ -3,7 +3,7 @@
 Terms:
 
 - The *incarnation* of a log is a number that a broker stores with its logs and states when it registers
-  (log/replaced_disks.py). It changes whenever a log may have lost records: the machine stopped before everything was
+  (log/log_incarnation.py). It changes whenever a log may have lost records: the machine stopped before everything was
   flushed, the directory is a copy, or a log has become shorter. A crash of the process alone does not change it,
   because the operating system still has the written data.
 - The partition state lists the ISR, and the incarnation of each member. A member is *intact* if its broker is
@@ -40,31 +40,32 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from pykbroker.core.cluster.image import NO_LEADER, NOBODY, NOTHING, BrokerImage, PartitionImage
+from pykbroker.core.cluster.image import EMPTY_MAP, NO_BROKERS, NO_LEADER, BrokerImage, PartitionImage
 
-Lives = Mapping[int, int]
+Incarnations = Mapping[int, int]
 """The log incarnation of each registered broker."""
 
-LOST_LIFE = 0  # No broker has this incarnation.
+NO_INCARNATION = 0  # No broker has this incarnation.
 
 
-def lives_of(brokers: Mapping[int, BrokerImage]) -> Lives:
-    return {each.id: each.log_life for each in brokers.values()}
+def incarnations_of(brokers: Mapping[int, BrokerImage]) -> Incarnations:
+    return {each.id: each.log_incarnation for each in brokers.values()}
 
 
-def whole_replicas(partition: PartitionImage, incarnations: Lives) -> frozenset[int]:
+def intact_replicas(partition: PartitionImage, incarnations: Incarnations) -> frozenset[int]:
     """Return the registered ISR members that are known to have all committed records."""
     registered = (each for each in partition.isr if each in incarnations)
-    if not is_open(partition):
+    if not needs_incarnation_check(partition):
         return frozenset(registered)
     return frozenset(
         each
         for each in registered
-        if partition.whole.get(each, LOST_LIFE) == incarnations[each] and each not in partition.lost
+        if partition.isr_incarnations.get(each, NO_INCARNATION) == incarnations[each]
+        and each not in partition.lost
     )
 
 
-def is_open(partition: PartitionImage) -> bool:
+def needs_incarnation_check(partition: PartitionImage) -> bool:
     """Return whether the ISR alone is not enough to choose a leader.
 
     This is the case if there are several replicas, because even one outside the ISR may have records that the last
@@ -73,27 +74,27 @@ def is_open(partition: PartitionImage) -> bool:
     return len(partition.replicas) > 1 or partition.lost.keys() >= {*partition.isr}
 
 
-def awaits_comparison(partition: PartitionImage, incarnations: Lives) -> bool:
+def awaits_comparison(partition: PartitionImage, incarnations: Incarnations) -> bool:
     """Return whether the partition waits for a log comparison (rule 2)."""
     return (
         partition.leader == NO_LEADER
         and not incarnations.keys().isdisjoint(partition.isr)
-        and not whole_replicas(partition, incarnations)
+        and not intact_replicas(partition, incarnations)
     )
 
 
-def is_undecided(partition: PartitionImage, incarnations: Lives) -> bool:
+def has_deferred_shrink(partition: PartitionImage, incarnations: Incarnations) -> bool:
     """Return whether the ISR keeps members that are not intact until another member responds (invariant 4)."""
-    return partition.leader in incarnations and len(whole_replicas(partition, incarnations)) < len(
+    return partition.leader in incarnations and len(intact_replicas(partition, incarnations)) < len(
         partition.isr
     )
 
 
 def elect_leader(
     partition: PartitionImage,
-    incarnations: Lives,
-    restarted: Collection[int] = NOBODY,
-    responsive: Collection[int] = NOBODY,
+    incarnations: Incarnations,
+    restarted: Collection[int] = NO_BROKERS,
+    responsive: Collection[int] = NO_BROKERS,
     eligible: Collection[int] = (),
     unclean: bool = False,
 ) -> PartitionImage:
@@ -105,7 +106,7 @@ def elect_leader(
             gone (KIP-320).
         eligible: The replicas outside the ISR that have all committed records.
     """
-    intact = whole_replicas(partition, incarnations)
+    intact = intact_replicas(partition, incarnations)
     if not intact:
         return _elect_outside_isr(partition, incarnations, eligible, unclean)
     isr = partition.isr
@@ -119,30 +120,32 @@ def elect_leader(
         )
     elif isr == partition.isr:
         return partition
-    return changed_state(partition, leader, isr, incarnations)
+    return with_new_epoch(partition, leader, isr, incarnations)
 
 
 def _elect_outside_isr(
-    partition: PartitionImage, incarnations: Lives, eligible: Collection[int], unclean: bool
+    partition: PartitionImage, incarnations: Incarnations, eligible: Collection[int], unclean: bool
 ) -> PartitionImage:
     """Apply the two exceptions to the rules, or leave the partition without a leader."""
     leader = next(
         (each for each in partition.replicas if each in eligible and each in incarnations), NO_LEADER
     )
     if leader != NO_LEADER:
-        return changed_state(partition, leader, (leader,), incarnations)
+        return with_new_epoch(partition, leader, (leader,), incarnations)
     if unclean and incarnations.keys().isdisjoint(partition.isr):
         candidates = (
             each for each in partition.replicas if each in incarnations and each not in partition.lost
         )
         leader = next(candidates, NO_LEADER)
         if leader != NO_LEADER:
-            return changed_state(partition, leader, (leader,), incarnations)._replace(leader_recovery_state=1)
+            return with_new_epoch(partition, leader, (leader,), incarnations)._replace(
+                leader_recovery_state=1
+            )
     return partition if partition.leader == NO_LEADER else without_leader(partition, partition.isr)
 
 
-def changed_state(
-    partition: PartitionImage, leader: int, isr: tuple[int, ...], incarnations: Lives
+def with_new_epoch(
+    partition: PartitionImage, leader: int, isr: tuple[int, ...], incarnations: Incarnations
 ) -> PartitionImage:
     """Return the partition in a new leader epoch. Replicas that join the ISR must be registered."""
     return partition._replace(
@@ -150,20 +153,22 @@ def changed_state(
         leader_epoch=partition.leader_epoch + 1,
         isr=isr,
         partition_epoch=partition.partition_epoch + 1,
-        lost=NOTHING,
-        heard=None,
-        whole=lives_in(partition, isr, incarnations),
+        lost=EMPTY_MAP,
+        reported_ends=None,
+        isr_incarnations=isr_incarnations_for(partition, isr, incarnations),
     )
 
 
-def lives_in(partition: PartitionImage, isr: Collection[int], incarnations: Lives) -> Lives:
+def isr_incarnations_for(
+    partition: PartitionImage, isr: Collection[int], incarnations: Incarnations
+) -> Incarnations:
     """Return the incarnations to store with a new ISR. Existing members keep theirs, and new members get their current
     one.
     """
     return {
-        each: partition.whole.get(each, LOST_LIFE)
+        each: partition.isr_incarnations.get(each, NO_INCARNATION)
         if each in partition.isr
-        else incarnations.get(each, LOST_LIFE)
+        else incarnations.get(each, NO_INCARNATION)
         for each in isr
     }
 
@@ -178,8 +183,8 @@ def without_leader(partition: PartitionImage, isr: tuple[int, ...]) -> Partition
     )
 
 
-def led_by(
-    partition: PartitionImage, leader: int, incarnations: Lives, last_epoch: int = -1
+def with_sole_leader(
+    partition: PartitionImage, leader: int, incarnations: Incarnations, last_epoch: int = -1
 ) -> PartitionImage:
     """Return the partition with the winner of a log comparison as its leader and only ISR member.
 
@@ -187,4 +192,4 @@ def led_by(
     epoch is greater than both, because no replica would follow a leader with an older epoch.
     """
     emptied = partition._replace(isr=(), leader_epoch=max(partition.leader_epoch, last_epoch))
-    return changed_state(emptied, leader, (leader,), incarnations)
+    return with_new_epoch(emptied, leader, (leader,), incarnations)

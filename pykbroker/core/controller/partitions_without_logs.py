@@ -23,26 +23,33 @@ and otherwise the logs are compared.
 
 from __future__ import annotations
 
-from pykbroker.core.cluster.image import NO_LEADER, NOTHING, Eligible, PartitionImage
-from pykbroker.core.controller.leader_election import LOST_LIFE, Lives, whole_replicas, without_leader
+from pykbroker.core.cluster.image import EMPTY_MAP, NO_LEADER, EligibleLeaders, PartitionImage
+from pykbroker.core.controller.leader_election import (
+    NO_INCARNATION,
+    Incarnations,
+    intact_replicas,
+    without_leader,
+)
 
 
-def was_led(partition: PartitionImage) -> bool:
+def has_had_leader(partition: PartitionImage) -> bool:
     """Return whether the partition has ever had a leader, and so may have records."""
     return partition.leader != NO_LEADER or partition.leader_epoch > 0
 
 
-def without_log(partition: PartitionImage, broker_id: int, run: int, incarnations: Lives) -> PartitionImage:
+def without_log(
+    partition: PartitionImage, broker_id: int, run: int, incarnations: Incarnations
+) -> PartitionImage:
     """Return the partition after a broker that is about to register has lost its log, or the same object if nothing
     changes.
 
     `run` is the number of the broker's last run.
     """
-    if partition.replicas == (broker_id,) or not was_led(partition):
+    if partition.replicas == (broker_id,) or not has_had_leader(partition):
         return partition  # No other replica could lead, or there was nothing to lose.
     isr = tuple(each for each in partition.isr if each != broker_id)
     eligible = _without_eligible(partition.eligible, broker_id)
-    if partition.leader in whole_replicas(
+    if partition.leader in intact_replicas(
         partition, incarnations
     ):  # That leader knows which followers are in sync.
         if (isr, eligible) == (partition.isr, partition.eligible):
@@ -56,31 +63,34 @@ def without_log(partition: PartitionImage, broker_id: int, run: int, incarnation
     return without_leader(partition, isr)._replace(lost=lost, eligible=eligible)
 
 
-def without_life(partition: PartitionImage, broker_id: int) -> PartitionImage:
+def without_incarnation(partition: PartitionImage, broker_id: int) -> PartitionImage:
     """Return the partition after a broker found no log and may never have had one, or the same object if nothing changes."""
     eligible = _without_eligible(partition.eligible, broker_id)
     isr_incarnations = {
-        each: LOST_LIFE if each == broker_id else incarnation for each, incarnation in partition.whole.items()
+        each: NO_INCARNATION if each == broker_id else incarnation
+        for each, incarnation in partition.isr_incarnations.items()
     }
     if partition.replicas == (broker_id,) or (isr_incarnations, eligible) == (
-        partition.whole,
+        partition.isr_incarnations,
         partition.eligible,
     ):
         return partition
     return partition._replace(
-        whole=isr_incarnations, eligible=eligible, partition_epoch=partition.partition_epoch + 1
+        isr_incarnations=isr_incarnations, eligible=eligible, partition_epoch=partition.partition_epoch + 1
     )
 
 
-def _without_eligible(eligible: Eligible | None, broker_id: int) -> Eligible | None:
-    if eligible is None or broker_id not in eligible.lives:
+def _without_eligible(eligible: EligibleLeaders | None, broker_id: int) -> EligibleLeaders | None:
+    if eligible is None or broker_id not in eligible.incarnations:
         return eligible
-    remaining = {each: incarnation for each, incarnation in eligible.lives.items() if each != broker_id}
-    return eligible._replace(lives=remaining) if remaining else None
+    remaining = {
+        each: incarnation for each, incarnation in eligible.incarnations.items() if each != broker_id
+    }
+    return eligible._replace(incarnations=remaining) if remaining else None
 
 
-def with_former_log(partition: PartitionImage, broker_id: int, run: int) -> PartitionImage:
+def with_recovered_log(partition: PartitionImage, broker_id: int, run: int) -> PartitionImage:
     """Put a broker back into the empty ISR if it returns with the log that was lost. Otherwise return the same object."""
     if partition.isr or partition.leader != NO_LEADER or partition.lost.get(broker_id) != run:
         return partition
-    return without_leader(partition, (broker_id,))._replace(lost=NOTHING)
+    return without_leader(partition, (broker_id,))._replace(lost=EMPTY_MAP)

@@ -14,25 +14,31 @@ from collections.abc import Collection
 from pykbroker.core.cluster.cordoned import is_cordoned
 from pykbroker.core.cluster.image import NO_LEADER, ClusterImage, PartitionImage
 from pykbroker.core.controller.assignment import Replicas
-from pykbroker.core.controller.leader_election import LOST_LIFE, Lives, is_open, lives_of, whole_replicas
+from pykbroker.core.controller.leader_election import (
+    NO_INCARNATION,
+    Incarnations,
+    incarnations_of,
+    intact_replicas,
+    needs_incarnation_check,
+)
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
 
-def is_moving(partition: PartitionImage) -> bool:
+def is_reassigning(partition: PartitionImage) -> bool:
     return bool(partition.adding or partition.removing)
 
 
-def placement(partition: PartitionImage) -> tuple[Replicas, Replicas, Replicas]:
+def replica_assignment(partition: PartitionImage) -> tuple[Replicas, Replicas, Replicas]:
     """Return the part of the partition's state that is stored in the topic's znode."""
     return partition.replicas, partition.adding, partition.removing
 
 
-def target(partition: PartitionImage) -> Replicas:
+def target_replicas(partition: PartitionImage) -> Replicas:
     return tuple(each for each in partition.replicas if each not in partition.removing)
 
 
-def plan_move(
+def plan_reassignment(
     image: ClusterImage, topic: str, index: int, requested: Replicas | None, allow_resize: bool
 ) -> PartitionImage:
     """Start, change or cancel a reassignment. Return the new partition, or the same object if nothing changes.
@@ -50,7 +56,7 @@ def plan_move(
         raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "The partition does not exist.")
     original = tuple(each for each in partition.replicas if each not in partition.adding)
     if requested is None:
-        if not is_moving(partition):
+        if not is_reassigning(partition):
             raise ApiError(ErrorCode.NO_REASSIGNMENT_IN_PROGRESS)
         requested = original
     else:
@@ -63,14 +69,14 @@ def plan_move(
     replicas = tuple(dict.fromkeys([*requested, *original]))
     adding = tuple(each for each in replicas if each not in original)
     removing = tuple(each for each in original if each not in requested)
-    if (replicas, adding, removing) == placement(partition):
+    if (replicas, adding, removing) == replica_assignment(partition):
         return partition
-    incarnations = lives_of(image.brokers)
-    if not is_open(partition):  # No incarnation is stored for an only replica.
+    incarnations = incarnations_of(image.brokers)
+    if not needs_incarnation_check(partition):  # No incarnation is stored for an only replica.
         partition = partition._replace(
-            whole={each: incarnations.get(each, LOST_LIFE) for each in partition.isr}
+            isr_incarnations={each: incarnations.get(each, NO_INCARNATION) for each in partition.isr}
         )
-    reassigning = held_by(
+    reassigning = restrict_to_replicas(
         partition._replace(replicas=replicas, adding=adding, removing=removing), incarnations
     )
     if reassigning is None:
@@ -104,18 +110,22 @@ def check_target(image: ClusterImage, requested: Replicas, original: Replicas) -
         raise ApiError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, reason)
 
 
-def arrived(partition: PartitionImage, incarnations: Lives, responsive: Collection[int]) -> PartitionImage:
+def maybe_complete_reassignment(
+    partition: PartitionImage, incarnations: Incarnations, responsive: Collection[int]
+) -> PartitionImage:
     """Complete the reassignment if all target replicas are intact and responsive. Otherwise return the same object.
 
     A partition without a leader is not completed, because a replica that would be removed may be the only one with all
     records.
     """
-    replicas = target(partition)
-    if not is_moving(partition) or partition.leader == NO_LEADER:
+    replicas = target_replicas(partition)
+    if not is_reassigning(partition) or partition.leader == NO_LEADER:
         return partition
-    if not whole_replicas(partition, incarnations).intersection(responsive).issuperset(replicas):
+    if not intact_replicas(partition, incarnations).intersection(responsive).issuperset(replicas):
         return partition
-    completed = held_by(partition._replace(replicas=replicas, adding=(), removing=()), incarnations)
+    completed = restrict_to_replicas(
+        partition._replace(replicas=replicas, adding=(), removing=()), incarnations
+    )
     if completed is None or completed.leader == NO_LEADER:
         return partition
     return completed._replace(
@@ -123,7 +133,7 @@ def arrived(partition: PartitionImage, incarnations: Lives, responsive: Collecti
     )
 
 
-def held_by(partition: PartitionImage, incarnations: Lives) -> PartitionImage | None:
+def restrict_to_replicas(partition: PartitionImage, incarnations: Incarnations) -> PartitionImage | None:
     """Restrict the ISR and the leader to `replicas`, or return None if no ISR member remains.
 
     A partition without a leader does not get one here.
@@ -133,6 +143,6 @@ def held_by(partition: PartitionImage, incarnations: Lives) -> PartitionImage | 
         return None
     leader = partition.leader
     if leader not in (NO_LEADER, *isr):
-        intact = whole_replicas(partition, incarnations)
+        intact = intact_replicas(partition, incarnations)
         leader = next((each for each in partition.replicas if each in intact), NO_LEADER)
     return partition._replace(isr=isr, leader=leader)

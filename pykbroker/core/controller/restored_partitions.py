@@ -19,17 +19,17 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
-from pykbroker.core.cluster.image import NO_LEADER, NOTHING, PartitionImage
+from pykbroker.core.cluster.image import EMPTY_MAP, NO_LEADER, PartitionImage
 from pykbroker.core.controller.leader_election import without_leader
 
 EPOCHS_SKIPPED = 1000
 NO_LOG = (-1, -1)
 
-Heard = Mapping[int, tuple[int, int]]
+ReportedLogEnds = Mapping[int, tuple[int, int]]
 """By broker: the leader epoch of its last record and its log end offset, or NO_LOG."""
 
 
-class LogTestimony(NamedTuple):
+class ReplicaLogReport(NamedTuple):
     """One broker's report about its log of a partition.
 
     Attributes:
@@ -42,23 +42,23 @@ class LogTestimony(NamedTuple):
     broker_id: int
     log: tuple[int, int]
     latest_epoch: int
-    is_sure: bool = True
-    life: int = 0
+    detected_locally: bool = True
+    incarnation: int = 0
 
 
-def unheard(partition: PartitionImage) -> PartitionImage:
+def awaiting_reports(partition: PartitionImage) -> PartitionImage:
     """Return the partition without a leader or an ISR, waiting for the reports of all replicas."""
-    return without_leader(partition, ())._replace(whole=NOTHING, eligible=None)
+    return without_leader(partition, ())._replace(isr_incarnations=EMPTY_MAP, eligible=None)
 
 
-def heard(
+def apply_report(
     partition: PartitionImage,
-    earlier: Heard,
-    report: LogTestimony,
+    earlier: ReportedLogEnds,
+    report: ReplicaLogReport,
     live: Collection[int],
     min_isr: int = 1,
     leader_end: int | None = None,
-) -> tuple[PartitionImage, Heard | None]:
+) -> tuple[PartitionImage, ReportedLogEnds | None]:
     """Apply one report. Return the partition, and the reports so far or None if no more are needed.
 
     Args:
@@ -72,14 +72,16 @@ def heard(
     partition_epoch = partition.partition_epoch + 1
     partition = partition._replace(replicas=replicas, partition_epoch=partition_epoch, eligible=None)
     if partition.leader in live and not (
-        is_refuted(partition, report) or falls_short(partition, report, leader_end)
+        shows_later_leader(partition, report) or shows_longer_log(partition, report, leader_end)
     ):
         return partition._replace(isr=tuple(each for each in partition.isr if each != broker_id)), None
     epoch = max(partition.leader_epoch, report.latest_epoch + EPOCHS_SKIPPED)
     reported = {**earlier, broker_id: report.log}
-    incarnations = {each: partition.whole[each] for each in earlier if each in partition.whole}
+    incarnations = {
+        each: partition.isr_incarnations[each] for each in earlier if each in partition.isr_incarnations
+    }
     partition = partition._replace(
-        leader=NO_LEADER, leader_epoch=epoch, whole={**incarnations, broker_id: report.life}
+        leader=NO_LEADER, leader_epoch=epoch, isr_incarnations={**incarnations, broker_id: report.incarnation}
     )
     missing = [each for each in replicas if each not in reported and each not in live]
     best_end = max(reported.values())
@@ -88,17 +90,17 @@ def heard(
     return partition._replace(isr=tuple(each for each in replicas if reported.get(each) == best_end)), None
 
 
-def is_refuted(partition: PartitionImage, report: LogTestimony) -> bool:
+def shows_later_leader(partition: PartitionImage, report: ReplicaLogReport) -> bool:
     """Return whether the report shows a later leader than the current one, which then started too early and lacks
     records.
 
     Without a metadata loss, no log knows a later epoch than the metadata, but a follower's log knows the same epoch. So
     an equal epoch counts only if the reporting broker is sure of the loss.
     """
-    return report.latest_epoch > partition.leader_epoch - report.is_sure
+    return report.latest_epoch > partition.leader_epoch - report.detected_locally
 
 
-def falls_short(partition: PartitionImage, report: LogTestimony, leader_end: int | None) -> bool:
+def shows_longer_log(partition: PartitionImage, report: ReplicaLogReport, leader_end: int | None) -> bool:
     """Return whether the leader was restored from a backup together with the metadata and has fewer records than the
     reporter.
 

@@ -14,11 +14,11 @@ from typing import NamedTuple
 
 from pykbroker.config.behavior import NATIVE, Behavior
 from pykbroker.core.cluster.cordoned import racks_for_new_partitions
-from pykbroker.core.cluster.image import NOTHING, ClusterImage, PartitionImage, TopicImage
+from pykbroker.core.cluster.image import EMPTY_MAP, ClusterImage, PartitionImage, TopicImage
 from pykbroker.core.cluster.topics import CLUSTER_METADATA_TOPIC, invalid_topic_name
 from pykbroker.core.cluster.znodes import new_partition, topic_path
 from pykbroker.core.controller.assignment import Replicas, assign_replicas
-from pykbroker.core.controller.leader_election import lives_of
+from pykbroker.core.controller.leader_election import incarnations_of
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
@@ -42,7 +42,7 @@ class NewTopic(NamedTuple):
     partitions: int = USE_DEFAULT
     replication_factor: int = USE_DEFAULT
     assignments: Sequence[tuple[int, Replicas]] = ()
-    config: Mapping[str, str | None] = NOTHING
+    config: Mapping[str, str | None] = EMPTY_MAP
 
 
 class NewPartitions(NamedTuple):
@@ -57,14 +57,14 @@ class NewPartitions(NamedTuple):
     assignments: Sequence[Replicas] | None = None
 
 
-class Defaults(NamedTuple):
+class TopicDefaults(NamedTuple):
     """The values of `num.partitions` and `default.replication.factor`, and the behavior of the emulated release."""
 
     partitions: int
     replication_factor: int
     behavior: Behavior = NATIVE
 
-    def asked(self, topic: NewTopic) -> int:
+    def partition_count(self, topic: NewTopic) -> int:
         if topic.assignments:
             return len(topic.assignments)
         return self.partitions if topic.partitions == USE_DEFAULT else max(topic.partitions, 0)
@@ -72,15 +72,15 @@ class Defaults(NamedTuple):
 
 CheckConfig = Callable[[Mapping[str, str | None]], dict[str, str]]
 """Returns the configuration to store, or raises INVALID_CONFIG."""
-Draw = Callable[[int], int]  # Returns a random number below its argument.
+RandomBelow = Callable[[int], int]  # Returns a random number below its argument.
 
 
 def plan_topic(
     image: ClusterImage,
     topic: NewTopic,
-    defaults: Defaults,
+    defaults: TopicDefaults,
     topic_id: bytes,
-    random_below: Draw,
+    random_below: RandomBelow,
     check: CheckConfig,
 ) -> TopicImage:
     """Validate a requested topic, and return the topic to create.
@@ -101,7 +101,7 @@ def plan_topic(
         replicas = _manual_replicas(image, topic)
     else:
         replicas = _automatic_replicas(image, topic, defaults, random_below)
-    incarnations = lives_of(image.brokers)
+    incarnations = incarnations_of(image.brokers)
     partitions = tuple(new_partition(index, each, incarnations) for index, each in enumerate(replicas))
     return TopicImage(topic.name, topic_id, partitions, config)
 
@@ -129,7 +129,7 @@ def check_name(image: ClusterImage, name: str) -> None:
         )
 
 
-def check_capitals(known: dict[str, str], name: str) -> None:
+def check_case_collision(known: dict[str, str], name: str) -> None:
     """Raise INVALID_TOPIC_EXCEPTION if another topic's name differs only in case, for case-insensitive file systems.
 
     `known` maps lower-case names to topic names, and this name is added to it.
@@ -144,7 +144,7 @@ def check_capitals(known: dict[str, str], name: str) -> None:
 
 
 def _automatic_replicas(
-    image: ClusterImage, topic: NewTopic, defaults: Defaults, random_below: Draw
+    image: ClusterImage, topic: NewTopic, defaults: TopicDefaults, random_below: RandomBelow
 ) -> list[Replicas]:
     factor, count = topic.replication_factor, topic.partitions
     if factor != USE_DEFAULT and factor <= 0:
@@ -184,7 +184,7 @@ def _spread(
     """
     racks = racks_for_new_partitions(image)
     missing = max(factor - len(racks), 0) if racks else 0
-    offline = sorted(away_brokers(image)) if missing and behavior.assigns_offline_brokers else []
+    offline = sorted(offline_brokers(image)) if missing and behavior.assigns_offline_brokers else []
     if missing > len(offline):
         missing = 0  # `assign_replicas` rejects the replication factor.
     replicas = assign_replicas(
@@ -202,7 +202,7 @@ def _spread(
     ]
 
 
-def away_brokers(image: ClusterImage) -> frozenset[int]:
+def offline_brokers(image: ClusterImage) -> frozenset[int]:
     """Return the unregistered brokers that have replicas, or logs of deleted topics."""
     hosts = chain(
         (each.replicas for topic in image.topics.values() for each in topic.partitions),
@@ -221,7 +221,7 @@ def _manual_replicas(image: ClusterImage, topic: NewTopic) -> list[Replicas]:
                 ErrorCode.INVALID_REQUEST,
                 f"A manual partition assignment was specified, but {name} was not set to -1.",
             )
-    available, offline = racks_for_new_partitions(image), away_brokers(image)
+    available, offline = racks_for_new_partitions(image), offline_brokers(image)
     by_index: dict[int, Replicas] = {}
     factor: int | None = None
     for index, replicas in topic.assignments:
@@ -307,7 +307,7 @@ def plan_partitions(
     if count - existing > max_added:
         raise too_many_partitions()
     replicas = _added_replicas(image, topic, count - existing, request.assignments, behavior)
-    incarnations = lives_of(image.brokers)
+    incarnations = incarnations_of(image.brokers)
     added = tuple(new_partition(existing + index, each, incarnations) for index, each in enumerate(replicas))
     return topic._replace(partitions=topic.partitions + added), added
 
@@ -335,7 +335,7 @@ def _added_replicas(
                 f"Attempted to add {count} additional partition(s), but only {len(assignments)} assignment(s) were"
                 " specified."
             )
-        offline = away_brokers(image)
+        offline = offline_brokers(image)
         for replicas in assignments:
             check_assignment(image, replicas, factor, racks, offline)
         return assignments

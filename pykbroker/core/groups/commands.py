@@ -50,10 +50,10 @@ class Join(NamedTuple):
     protocols: tuple[JoinProtocol, ...]
     fresh_uuid: str = ""
     requires_known_id: bool = True
-    skips_assignment: bool = True
+    supports_skip_assignment: bool = True
     reason: str | None = None
 
-    def answered_with(self) -> JoinResult: ...
+    def result_type(self) -> JoinResult: ...
 
 
 class JoinedMember(NamedTuple):
@@ -86,7 +86,7 @@ class Sync(NamedTuple):
     protocol_name: str | None
     assignments: Mapping[str, bytes]
 
-    def answered_with(self) -> SyncResult: ...
+    def result_type(self) -> SyncResult: ...
 
 
 class SyncResult(NamedTuple):
@@ -104,7 +104,7 @@ class Heartbeat(NamedTuple):
     instance_id: str | None
     generation: int
 
-    def answered_with(self) -> ErrorCode: ...
+    def result_type(self) -> ErrorCode: ...
 
 
 class LeavingMember(NamedTuple):
@@ -119,10 +119,10 @@ class Leave(NamedTuple):
     group_id: str
     members: tuple[LeavingMember, ...]
 
-    def answered_with(self) -> LeaveResult: ...
+    def result_type(self) -> LeaveResult: ...
 
 
-class LeftMember(NamedTuple):
+class MemberLeaveResult(NamedTuple):
     member_id: str
     instance_id: str | None
     error: ErrorCode
@@ -130,7 +130,7 @@ class LeftMember(NamedTuple):
 
 class LeaveResult(NamedTuple):
     error: ErrorCode
-    members: tuple[LeftMember, ...] = ()
+    members: tuple[MemberLeaveResult, ...] = ()
 
 
 class OffsetToCommit(NamedTuple):
@@ -161,9 +161,9 @@ class CommitOffsets(NamedTuple):
     offsets: tuple[OffsetToCommit, ...]
     retention_ms: int = -1
     producer: Producer | None = None
-    knows_epochs: bool = True
+    supports_member_epochs: bool = True
 
-    def answered_with(self) -> CommitResult: ...
+    def result_type(self) -> CommitResult: ...
 
 
 class EndGroupTransaction(NamedTuple):
@@ -174,7 +174,7 @@ class EndGroupTransaction(NamedTuple):
     coordinator_epoch: int
     raises_epoch: bool = False
 
-    def answered_with(self) -> ErrorCode: ...
+    def result_type(self) -> ErrorCode: ...
 
 
 CommitResult = ErrorCode | list[ErrorCode]  # One error for the whole request, or one for each offset.
@@ -190,17 +190,17 @@ class FetchOffsets(NamedTuple):
     topics: tuple[tuple[str, tuple[int, ...]], ...] | None
     requires_stable: bool = False
 
-    def answered_with(self) -> list[FetchedOffset]: ...
+    def result_type(self) -> list[FetchedOffset]: ...
 
 
-class CheckMember(NamedTuple):
+class ValidateOffsetFetch(NamedTuple):
     """A check of the member ID and member epoch in an OffsetFetch request."""
 
     group_id: str
     member_id: str
     epoch: int
 
-    def answered_with(self) -> ErrorCode: ...
+    def result_type(self) -> ErrorCode: ...
 
 
 class FetchedOffset(NamedTuple):
@@ -219,7 +219,7 @@ class DescribeGroup(NamedTuple):
 
     group_id: str
 
-    def answered_with(self) -> GroupDescription | None: ...
+    def result_type(self) -> GroupDescription | None: ...
 
 
 class DescribedMember(NamedTuple):
@@ -247,7 +247,7 @@ class ListGroups(NamedTuple):
     states: tuple[str, ...] = ()
     types: tuple[str, ...] = ()
 
-    def answered_with(self) -> list[ListedGroup]: ...
+    def result_type(self) -> list[ListedGroup]: ...
 
 
 class ListedGroup(NamedTuple):
@@ -257,7 +257,7 @@ class ListedGroup(NamedTuple):
     type: str
 
 
-class PartitionsResult(NamedTuple):
+class GroupHeartbeatResult(NamedTuple):
     """The heartbeat response of a consumer or share group. `assignment` is keyed by topic ID, and None if unchanged."""
 
     error: ErrorCode = ErrorCode.NONE
@@ -271,7 +271,7 @@ class PartitionsResult(NamedTuple):
 class DeleteGroup(NamedTuple):
     group_id: str
 
-    def answered_with(self) -> ErrorCode: ...
+    def result_type(self) -> ErrorCode: ...
 
 
 class DeleteOffsets(NamedTuple):
@@ -280,13 +280,13 @@ class DeleteOffsets(NamedTuple):
     group_id: str
     topics: tuple[tuple[str, tuple[int, ...]], ...]
 
-    def answered_with(self) -> ErrorCode | list[ErrorCode]: ...
+    def result_type(self) -> ErrorCode | list[ErrorCode]: ...
 
 
 # --- timer commands ---------------------------------------------------------------------------------------------------
 
 
-class MemberIsLate(NamedTuple):
+class MemberTimedOut(NamedTuple):
     """A member missed a deadline other than its session timeout.
 
     Attributes:
@@ -296,11 +296,11 @@ class MemberIsLate(NamedTuple):
 
     group_id: str
     member_id: str
-    what: str
+    timeout_kind: str
     epoch: int
 
 
-class GroupBecameClassic(NamedTuple):
+class GroupDowngraded(NamedTuple):
     """The last consumer protocol member has left, so the remaining classic members must rebalance."""
 
     group_id: str
@@ -313,7 +313,7 @@ class SessionExpired(NamedTuple):
     member_id: str
 
 
-class InitialDelayOver(NamedTuple):
+class InitialDelayExpired(NamedTuple):
     """The initial rebalance delay has elapsed. It is extended by up to `remaining_ms` if a member joined meanwhile."""
 
     group_id: str
@@ -337,27 +337,27 @@ class SyncExpired(NamedTuple):
 # --- routing ----------------------------------------------------------------------------------------------------------
 
 GroupCommand = tuple[Any, ...]
-OWNERS: dict[type, str] = {}
+COMMAND_GROUP_TYPES: dict[type, str] = {}
 """The group type that handles each command. Commands that are not listed apply to any group."""
-READING: set[type] = {FetchOffsets, CheckMember, ListGroups}
+READ_ONLY_COMMANDS: set[type] = {FetchOffsets, ValidateOffsetFetch, ListGroups}
 
 
-def declare(group_type: str, writing: Iterable[type], reading: Iterable[type]) -> None:
+def register_commands(group_type: str, writing: Iterable[type], reading: Iterable[type]) -> None:
     """Route the commands to a group type, and record which of them are read-only."""
-    OWNERS.update(dict.fromkeys((*writing, *reading), group_type))
-    READING.update(reading)
+    COMMAND_GROUP_TYPES.update(dict.fromkeys((*writing, *reading), group_type))
+    READ_ONLY_COMMANDS.update(reading)
 
 
-declare(
+register_commands(
     CLASSIC,
     (
         Join,
         Sync,
         Leave,
         SessionExpired,
-        MemberIsLate,
-        GroupBecameClassic,
-        InitialDelayOver,
+        MemberTimedOut,
+        GroupDowngraded,
+        InitialDelayExpired,
         JoinExpired,
         SyncExpired,
     ),

@@ -13,10 +13,10 @@ from typing import Any, ClassVar
 
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.coordinator_machine import Ticket
-from pykbroker.core.groups.commands import CheckMember, CommitOffsets
+from pykbroker.core.groups.commands import CommitOffsets, ValidateOffsetFetch
+from pykbroker.core.groups.decision_context import DecisionContext
 from pykbroker.core.groups.records import Record
 from pykbroker.core.groups.rules import GroupRules
-from pykbroker.core.groups.turn import Turn
 from wire.errors import ErrorCode
 
 
@@ -39,17 +39,17 @@ class Group(ABC):
         return self.group_type
 
     @property
-    def hides_topics(self) -> bool:
+    def has_unknown_subscriptions(self) -> bool:
         """Whether the coordinator cannot know which topics the members consume."""
         return False
 
     @property
-    def unused_since_ms(self) -> int:
+    def retention_start_ms(self) -> int:
         """The time from which offset retention counts, or -1 if it counts from each offset's commit."""
         return -1
 
     @property
-    def is_hollow(self) -> bool:
+    def is_discardable(self) -> bool:
         """Whether the group has no record, no members and no pending members, so that it needs no tombstone."""
         return False
 
@@ -58,19 +58,21 @@ class Group(ABC):
         return not self.members
 
     @property
-    def is_over(self) -> bool:
+    def can_expire(self) -> bool:
         """Whether the group has no members and expects none."""
         return self.is_empty
 
-    def takes(self, _command: type) -> bool:
+    def handles(self, _command: type) -> bool:
         """Return whether this group's manager handles the command, overriding the default routing."""
         return False
 
     @abstractmethod
-    def commit_error(self, ctx: Turn, command: CommitOffsets, image: ClusterImage) -> ErrorCode:
+    def validate_offset_commit(
+        self, ctx: DecisionContext, command: CommitOffsets, image: ClusterImage
+    ) -> ErrorCode:
         """Return the error that rejects the commit, or NONE."""
 
-    def fetch_error(self, _command: CheckMember) -> ErrorCode:
+    def validate_offset_fetch(self, _command: ValidateOffsetFetch) -> ErrorCode:
         """Return the error that rejects the member's OffsetFetch, or NONE."""
         return ErrorCode.NONE
 
@@ -81,7 +83,7 @@ class Group(ABC):
         """Return whether the topic's offsets are in use and must not expire."""
         return self.is_subscribed_to(topic)
 
-    def forget_topics(self, _topic_ids: Collection[bytes]) -> Iterable[Record]:
+    def on_topics_deleted(self, _topic_ids: Collection[bytes]) -> Iterable[Record]:
         """Return the records that remove the deleted topics from the group's state."""
         return ()
 
@@ -90,7 +92,7 @@ class Group(ABC):
         """Yield the records that delete the group."""
 
 
-class Directory:
+class GroupTable:
     """The groups of one coordinator shard.
 
     Attributes:
@@ -105,22 +107,22 @@ class Directory:
         self.is_loaded = False
 
 
-class Groups(ABC):
+class GroupManager(ABC):
     """The logic for all groups of one type."""
 
-    def __init__(self, directory: Directory) -> None:
+    def __init__(self, directory: GroupTable) -> None:
         self.directory = directory
 
     @abstractmethod
-    def decide(self, ctx: Turn, command: Any, ticket: Ticket | None) -> None:
+    def decide(self, ctx: DecisionContext, command: Any, ticket: Ticket | None) -> None:
         """Decide a command that is routed to this type."""
 
     @abstractmethod
-    def applied(self, group: Any, record: Any) -> Group | None:
+    def replay(self, group: Any, record: Any) -> Group | None:
         """Apply a record and return the group. In both the argument and the result, None means that there is no group."""
 
     @abstractmethod
-    def begin(self, ctx: Turn, group: Any) -> None:
+    def on_loaded(self, ctx: DecisionContext, group: Any) -> None:
         """Start the timers of a group after the coordinator has loaded it."""
 
     @abstractmethod

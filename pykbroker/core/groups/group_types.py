@@ -15,7 +15,7 @@ from typing import Any
 
 CLASSIC, CONSUMER, SHARE, STREAMS = "classic", "consumer", "share", "streams"
 
-TYPES: Mapping[str, tuple[int, ...]] = {
+RECORD_TYPES: Mapping[str, tuple[int, ...]] = {
     CLASSIC: (2,),
     CONSUMER: (3, 4, 5, 6, 7, 8, 16),
     SHARE: (10, 11, 12, 13, 14, 15),
@@ -24,5 +24,5 @@ TYPES: Mapping[str, tuple[int, ...]] = {
 """The record types of each group type. A record's key starts with its record type."""
 
 
-def part_of(group_type: str, module: str) -> Any:
+def import_type_module(group_type: str, module: str) -> Any:
     return import_module(f"{__package__}.{group_type}.{module}")

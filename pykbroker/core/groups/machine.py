@@ -3,7 +3,7 @@
     group_types.py      the group types                  group.py           the interface of every type
     commands.py         commands and results             membership.py      members and epochs of modern groups
     records.py          stored records                   subscribers.py     topic subscriptions
-    offsets.py          committed offsets                decisions.py  queuing and offloading of decisions
+    offsets.py          committed offsets                modern_manager.py  queuing and offloading of decisions
     pending_offsets.py  offsets of open transactions     classic/  consumer/  share/  streams/
 
 This module routes each command to the manager of its group type, and handles what all types share: offsets, listing,
@@ -30,9 +30,8 @@ from pykbroker.core.groups import offsets, records
 from pykbroker.core.groups.classic.group import ClassicGroup
 from pykbroker.core.groups.classic.member_sessions import heartbeat
 from pykbroker.core.groups.commands import (
-    OWNERS,
-    READING,
-    CheckMember,
+    COMMAND_GROUP_TYPES,
+    READ_ONLY_COMMANDS,
     CommitOffsets,
     DeleteGroup,
     DeleteOffsets,
@@ -42,33 +41,34 @@ from pykbroker.core.groups.commands import (
     Heartbeat,
     ListedGroup,
     ListGroups,
+    ValidateOffsetFetch,
 )
-from pykbroker.core.groups.group import Directory, Group, Groups
-from pykbroker.core.groups.group_types import CLASSIC, part_of
+from pykbroker.core.groups.decision_context import DecisionContext
+from pykbroker.core.groups.group import Group, GroupManager, GroupTable
+from pykbroker.core.groups.group_types import CLASSIC, import_type_module
 from pykbroker.core.groups.offsets import Offsets
-from pykbroker.core.groups.records import GroupRecord, OffsetRecord, PartRecord, Record, WrittenRecord
+from pykbroker.core.groups.records import EncodedRecord, GroupRecord, OffsetRecord, PartRecord, Record
 from pykbroker.core.groups.rules import GroupRules
-from pykbroker.core.groups.turn import Turn
 from wire.errors import ErrorCode
 
 
 class GroupMachine:
     """All groups of one coordinator shard."""
 
-    replaces = True
+    last_record_wins = True
 
     def __init__(self, rules: GroupRules) -> None:
         self.rules = rules
-        self.directory = Directory(rules)
+        self.directory = GroupTable(rules)
         self.groups: dict[str, Group] = self.directory.by_id
         self.offsets = Offsets()
-        self._managers: dict[str, Groups] = {}  # Created on first use.
+        self._managers: dict[str, GroupManager] = {}  # Created on first use.
         self._is_expiration_scheduled = False
-        self._handlers: dict[type, Callable[[Turn, Any], Any]] = {
+        self._handlers: dict[type, Callable[[DecisionContext, Any], Any]] = {
             CommitOffsets: self._commit,
             EndGroupTransaction: self._end_transaction,
             FetchOffsets: lambda _turn, command: offsets.fetch(self.offsets, command),
-            CheckMember: self._validate_offset_fetch,
+            ValidateOffsetFetch: self._validate_offset_fetch,
             ListGroups: self._list,
             DeleteGroup: self._delete_group,
             DeleteOffsets: self._delete_offsets,
@@ -76,10 +76,10 @@ class GroupMachine:
             Expire: self._expire,
         }
 
-    def _manager(self, group_type: str) -> Groups:
+    def _manager(self, group_type: str) -> GroupManager:
         manager = self._managers.get(group_type)
         if manager is None:
-            created: Groups = part_of(group_type, "machine").GROUPS(self.directory)
+            created: GroupManager = import_type_module(group_type, "machine").GROUPS(self.directory)
             manager = self._managers[group_type] = created
         return manager
 
@@ -93,13 +93,13 @@ class GroupMachine:
             out: Decision[Record] = Decision()  # The fast path for the most frequent command.
             out.reply(ticket, heartbeat(out, group, command))
             return out
-        ctx = Turn(self.rules, now_ms, Decision())
-        is_overridden = group is not None and group.takes(kind)
+        ctx = DecisionContext(self.rules, now_ms, Decision())
+        is_overridden = group is not None and group.handles(kind)
         if not is_overridden and (handler := self._handlers.get(kind)) is not None:
             ctx.out.reply(ticket, handler(ctx, command))
         else:
-            was_discardable = group is not None and group.is_hollow
-            group_type = group.group_type if group and is_overridden else OWNERS.get(kind)
+            was_discardable = group is not None and group.is_discardable
+            group_type = group.group_type if group and is_overridden else COMMAND_GROUP_TYPES.get(kind)
             self._manager(group_type or command.group_type).decide(ctx, command, ticket)
             if (
                 not was_discardable
@@ -109,15 +109,15 @@ class GroupMachine:
             self._schedule_expiration(ctx)
         return ctx.out
 
-    def _schedule_expiration(self, ctx: Turn) -> None:
+    def _schedule_expiration(self, ctx: DecisionContext) -> None:
         self._is_expiration_scheduled = True
         ctx.out.timers.append(Timer(EXPIRE_KEY, self.rules.offsets_check_interval_ms, Expire()))
 
-    def only_reads(self, command: GroupCommand) -> bool:
-        return type(command) in READING
+    def is_read_only(self, command: GroupCommand) -> bool:
+        return type(command) in READ_ONLY_COMMANDS
 
     def apply(self, record: Record, producer: Producer | None = None) -> None:
-        if isinstance(record, WrittenRecord):
+        if isinstance(record, EncodedRecord):
             if record.group is not None:
                 self.groups[record.group.group_id] = record.group
                 return
@@ -148,7 +148,7 @@ class GroupMachine:
             if record.stored is None and (self.directory.is_loaded or group_type != CLASSIC):
                 return
             group = None
-        after = self._manager(group_type).applied(group, record)
+        after = self._manager(group_type).replay(group, record)
         if after is None:
             self.groups.pop(group_id, None)
         else:
@@ -157,12 +157,12 @@ class GroupMachine:
     def apply_marker(self, producer: Producer, committed: bool) -> None:
         self.offsets.end_transaction(producer.id, committed)
 
-    def loaded(self, now_ms: int) -> Decision[Record]:
+    def on_loaded(self, now_ms: int) -> Decision[Record]:
         """Start the sessions of the loaded members."""
         self.directory.is_loaded = True
-        ctx = Turn(self.rules, now_ms, Decision())
+        ctx = DecisionContext(self.rules, now_ms, Decision())
         for group in self.groups.values():
-            self._manager(group.group_type).begin(ctx, group)
+            self._manager(group.group_type).on_loaded(ctx, group)
         if self.groups:
             self._schedule_expiration(ctx)
         return ctx.out
@@ -177,28 +177,28 @@ class GroupMachine:
     def _discard_if_unused(self, group_id: str) -> None:
         """Drop a group that exists only in memory, for example for a pending member that never rejoined."""
         group = self.groups.get(group_id)
-        if group is not None and group.is_hollow and group_id not in self.offsets.by_group:
+        if group is not None and group.is_discardable and group_id not in self.offsets.by_group:
             del self.groups[group_id]
 
     # --- offsets -----------------------------------------------------------------------------------------------------
 
-    def _commit(self, ctx: Turn, command: CommitOffsets) -> Any:
+    def _commit(self, ctx: DecisionContext, command: CommitOffsets) -> Any:
         group = self.groups.get(command.group_id)
         if group is not None:
-            error = group.commit_error(ctx, command, self.directory.image or ClusterImage())
+            error = group.validate_offset_commit(ctx, command, self.directory.image or ClusterImage())
         else:
             error = ErrorCode.NONE if command.generation < 0 else ErrorCode.GROUP_ID_NOT_FOUND
-        return error if error is not ErrorCode.NONE else offsets.write(ctx, command)
+        return error if error is not ErrorCode.NONE else offsets.commit(ctx, command)
 
-    def _end_transaction(self, ctx: Turn, command: EndGroupTransaction) -> ErrorCode:
+    def _end_transaction(self, ctx: DecisionContext, command: EndGroupTransaction) -> ErrorCode:
         ctx.out.batches.append(Marker(*command))
         return ErrorCode.NONE
 
-    def _validate_offset_fetch(self, _turn: Turn, command: CheckMember) -> ErrorCode:
+    def _validate_offset_fetch(self, _turn: DecisionContext, command: ValidateOffsetFetch) -> ErrorCode:
         group = self.groups.get(command.group_id)
-        return ErrorCode.NONE if group is None else group.fetch_error(command)
+        return ErrorCode.NONE if group is None else group.validate_offset_fetch(command)
 
-    def _delete_offsets(self, ctx: Turn, command: DeleteOffsets) -> ErrorCode | list[ErrorCode]:
+    def _delete_offsets(self, ctx: DecisionContext, command: DeleteOffsets) -> ErrorCode | list[ErrorCode]:
         if not command.group_id:
             return ErrorCode.INVALID_GROUP_ID
         group = self.groups.get(command.group_id)
@@ -206,7 +206,7 @@ class GroupMachine:
             return ErrorCode.GROUP_ID_NOT_FOUND
         return offsets.delete(ctx, group, self.offsets, command)
 
-    def _image_changed(self, ctx: Turn, command: ImageChanged) -> None:
+    def _image_changed(self, ctx: DecisionContext, command: ImageChanged) -> None:
         """Adopt the new metadata image, and delete the offsets of deleted topics."""
         before, self.directory.image = self.directory.image, command.image
         if command.deleted_topics:
@@ -217,18 +217,18 @@ class GroupMachine:
                 old_topics[name].topic_id for name in command.deleted_topics if name in old_topics
             )
             for group in self.groups.values():
-                ctx.out.records.extend(group.forget_topics(deleted_ids))
+                ctx.out.records.extend(group.on_topics_deleted(deleted_ids))
 
-    def _expire(self, ctx: Turn, _command: Expire) -> None:
+    def _expire(self, ctx: DecisionContext, _command: Expire) -> None:
         """Delete expired offsets, and then empty groups without offsets. `decide` restarts the timer while groups exist."""
         self._is_expiration_scheduled = False
         for group in self.groups.values():
-            if group.keeps_offsets and offsets.expire(ctx, group, self.offsets) and group.is_over:
+            if group.keeps_offsets and offsets.expire(ctx, group, self.offsets) and group.can_expire:
                 ctx.out.records.extend(group.tombstones())
 
     # --- ListGroups and DeleteGroups ---------------------------------------------------------------------------------
 
-    def _list(self, _turn: Turn, command: ListGroups) -> list[ListedGroup]:
+    def _list(self, _turn: DecisionContext, command: ListGroups) -> list[ListedGroup]:
         """List the matching groups. Filters ignore case, states are trimmed, and unknown names match nothing."""
         types = {name.lower() for name in command.types}
         # In a filter, Kafka spells the state NotReady as not_ready.
@@ -240,7 +240,7 @@ class GroupMachine:
             and (not states or group.state.value.lower() in states)
         ]
 
-    def _delete_group(self, ctx: Turn, command: DeleteGroup) -> ErrorCode:
+    def _delete_group(self, ctx: DecisionContext, command: DeleteGroup) -> ErrorCode:
         """Delete an empty group and its offsets (KIP-229)."""
         group = self.groups.get(command.group_id)
         if group is None:

@@ -19,27 +19,27 @@ from typing import Any, Generic, NamedTuple, Self, TypeVar
 
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.coordinator_machine import Ticket, Timer
-from pykbroker.core.groups.commands import MemberIsLate, SessionExpired
+from pykbroker.core.groups.commands import MemberTimedOut, SessionExpired
+from pykbroker.core.groups.decision_context import SESSION, DecisionContext, session_timer
 from pykbroker.core.groups.group import Group
 from pykbroker.core.groups.records import CURRENT, EPOCH, MEMBER, TARGET, TARGET_EPOCH, PartRecord
-from pykbroker.core.groups.turn import SESSION, Turn, session_timer
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
-JOINS, LEAVES, LEFT_FOR_A_WHILE = 0, -1, -2  # Special member epochs in a heartbeat.
+JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH = 0, -1, -2  # Special member epochs in a heartbeat.
 # The kinds of timeout besides the session: for revoking an assignment, and for a classic member's JoinGroup and
 # SyncGroup.
 REVOCATION, JOIN, SYNC = "revocation", "JoinGroup", "SyncGroup"
-NOTHING: Mapping[Any, Any] = {}
-AT_ONCE = 1_000  # Partitions, topics and members per decision on the event loop: a few milliseconds.
+EMPTY_MAP: Mapping[Any, Any] = {}
+MAX_INLINE_WORK = 1_000  # Partitions, topics and members per decision on the event loop: a few milliseconds.
 
 Metadata = TypeVar("Metadata")
 Target = TypeVar("Target")
 Current = TypeVar("Current")
 
 
-class Later(Exception):
-    """The decision is too expensive for the event loop and must run in a worker thread (decisions.py)."""
+class NeedsOffload(Exception):
+    """The decision is too expensive for the event loop and must run in a worker thread (modern_manager.py)."""
 
 
 class GroupEpoch(NamedTuple):
@@ -75,14 +75,14 @@ class GroupState(Enum):
     STABLE = "Stable"
 
 
-class GroupReader(NamedTuple, Generic[Metadata, Current]):
+class GroupMember(NamedTuple, Generic[Metadata, Current]):
     """A member's metadata from its heartbeats, and its current assignment with the member epoch."""
 
     metadata: Metadata
     current: Current
 
 
-class MemberGroup(Group, Generic[Metadata, Target, Current]):
+class ModernGroup(Group, Generic[Metadata, Target, Current]):
     """The state that consumer, share and streams groups have in common.
 
     A subclass defines the empty values `no_metadata`, `no_target` and `no_current`.
@@ -102,11 +102,11 @@ class MemberGroup(Group, Generic[Metadata, Target, Current]):
         self.group_id = group_id
         self.epoch = self.first_epoch
         self.target_epoch = TargetEpoch(self.first_epoch.epoch)
-        self.members: dict[str, GroupReader[Metadata, Current]] = {}
+        self.members: dict[str, GroupMember[Metadata, Current]] = {}
         self.targets: dict[str, Target] = {}
         self.static_ids: dict[str, str] = {}
         self.volatile = volatile
-        self.changes = 0
+        self.version = 0
 
     def copy(self) -> Self:
         """Return a copy to which records can be applied without affecting this group."""
@@ -119,50 +119,50 @@ class MemberGroup(Group, Generic[Metadata, Target, Current]):
 
     def apply(self, record: PartRecord) -> None:
         """Apply any record except the tombstone of the group itself."""
-        self.changes += 1
+        self.version += 1
         _, part, _, name, stored = record
         if part == CURRENT:
             # In a compacted log, a member's assignment may precede its metadata.
             old = self.members.get(name)
             current = self.no_current if stored is None else stored
             if old is not None or current != self.no_current:
-                self._put(name, old, GroupReader(old.metadata if old else self.no_metadata, current))
+                self._put(name, old, GroupMember(old.metadata if old else self.no_metadata, current))
         elif part == MEMBER:
             old = self.members.get(name)
             current = old.current if old else self.no_current
-            self._put(name, old, None if stored is None else GroupReader(stored, current))
+            self._put(name, old, None if stored is None else GroupMember(stored, current))
         elif part == TARGET:
-            put(self.targets, name, stored)
+            set_or_delete(self.targets, name, stored)
         elif part == EPOCH:
             self.epoch = stored or self.first_epoch
         elif part == TARGET_EPOCH:
             self.target_epoch = stored or TargetEpoch(self.first_epoch.epoch)
         else:
-            self.apply_other(part, name, stored)
+            self.apply_extra_part(part, name, stored)
 
     def _put(
         self,
         member_id: str,
-        old: GroupReader[Metadata, Current] | None,
-        new: GroupReader[Metadata, Current] | None,
+        old: GroupMember[Metadata, Current] | None,
+        new: GroupMember[Metadata, Current] | None,
     ) -> None:
-        put(self.members, member_id, new)
+        set_or_delete(self.members, member_id, new)
         before, after = (getattr(each and each.metadata, "instance_id", None) for each in (old, new))
         if before != after and self.static_ids.get(before or "") == member_id:
             del self.static_ids[before or ""]
         if after is not None:
             self.static_ids[after] = member_id
-        self.member_changed(member_id, old, new)
+        self.on_member_changed(member_id, old, new)
 
-    def apply_other(self, part: str, name: str, stored: Any) -> None:
+    def apply_extra_part(self, part: str, name: str, stored: Any) -> None:
         """Apply a record that only this group type has."""
         raise AssertionError(f"a {self.group_type} group has no {part}")
 
-    def member_changed(
+    def on_member_changed(
         self,
         member_id: str,
-        old: GroupReader[Metadata, Current] | None,
-        new: GroupReader[Metadata, Current] | None,
+        old: GroupMember[Metadata, Current] | None,
+        new: GroupMember[Metadata, Current] | None,
     ) -> None:
         """Update the subclass's indexes after a member was added, changed or removed."""
 
@@ -173,13 +173,13 @@ class MemberGroup(Group, Generic[Metadata, Target, Current]):
             (TARGET, self.targets),
             (TARGET_EPOCH, ("",)),
             (MEMBER, self.members),
-            *self.other_parts(),
+            *self.extra_parts(),
             (EPOCH, ("",)),
         ):
             for name in names:
                 yield PartRecord(self.group_type, part, self.group_id, name, None)
 
-    def other_parts(self) -> Iterator[tuple[str, Any]]:
+    def extra_parts(self) -> Iterator[tuple[str, Any]]:
         """Yield each part that only this group type has, with the names of its records."""
         yield from ()
 
@@ -195,26 +195,26 @@ class MemberGroup(Group, Generic[Metadata, Target, Current]):
             return GroupState.STABLE
         return GroupState.RECONCILING
 
-    def is_reconciled(self, member: GroupReader[Metadata, Any]) -> bool:
+    def is_reconciled(self, member: GroupMember[Metadata, Any]) -> bool:
         current = member.current
         return current.state is MemberState.STABLE and bool(current.epoch == self.target_epoch.epoch)
 
-    def takes(self, command: type) -> bool:
-        return command in (SessionExpired, MemberIsLate)
+    def handles(self, command: type) -> bool:
+        return command in (SessionExpired, MemberTimedOut)
 
     def target(self, member_id: str) -> Target:
         return self.targets.get(member_id, self.no_target)
 
-    def has_all(self, _current: Current, _owned: Any) -> bool:
+    def owns_only_assigned(self, _current: Current, _owned: Any) -> bool:
         """Return whether everything that the member claims to own is in its current assignment."""
         return True
 
-    def is_replaceable(self, member: GroupReader[Metadata, Any]) -> bool:
+    def is_replaceable(self, member: GroupMember[Metadata, Any]) -> bool:
         """Return whether a new member with the same instance ID may replace this one."""
-        return bool(member.current.epoch == LEFT_FOR_A_WHILE)
+        return bool(member.current.epoch == STATIC_LEAVE_EPOCH)
 
 
-def put(entries: dict[str, Any], name: str, value: Any) -> None:
+def set_or_delete(entries: dict[str, Any], name: str, value: Any) -> None:
     """Set an entry, or delete it if the value is None."""
     if value is None:
         entries.pop(name, None)
@@ -222,7 +222,7 @@ def put(entries: dict[str, Any], name: str, value: Any) -> None:
         entries[name] = value
 
 
-AnyGroup = TypeVar("AnyGroup", bound=MemberGroup[Any, Any, Any])
+AnyGroup = TypeVar("AnyGroup", bound=ModernGroup[Any, Any, Any])
 
 
 class GroupDraft(Generic[AnyGroup]):
@@ -237,22 +237,22 @@ class GroupDraft(Generic[AnyGroup]):
 
     def __init__(
         self,
-        ctx: Turn,
+        ctx: DecisionContext,
         group: AnyGroup,
         image: ClusterImage,
         rules: Any,
         ticket: Ticket | None = None,
-        is_beside: bool = False,
+        is_offloaded: bool = False,
     ) -> None:
-        self.turn, self.out, self.now_ms = ctx, ctx.out, ctx.now_ms
+        self.ctx, self.out, self.now_ms = ctx, ctx.out, ctx.now_ms
         self.image = image
         self.rules = rules
-        self.settings = rules.of(image, group.group_id)
+        self.settings = rules.for_group(image, group.group_id)
         self.before = self._group = group
         self.volatile = group.volatile
         self.ticket = ticket
         self._unapplied: list[PartRecord] = []
-        self._is_offloaded = is_beside
+        self._is_offloaded = is_offloaded
 
     @property
     def group(self) -> AnyGroup:
@@ -265,10 +265,10 @@ class GroupDraft(Generic[AnyGroup]):
             self._unapplied.clear()
         return self._group
 
-    def looks_at(self, count: int) -> None:
+    def offload_if_large(self, count: int) -> None:
         """Raise `NeedsOffload` if processing `count` items would block the event loop."""
-        if count > AT_ONCE and not self._is_offloaded:
-            raise Later
+        if count > MAX_INLINE_WORK and not self._is_offloaded:
+            raise NeedsOffload
 
     def write(self, part: str, stored: Any, name: str = "") -> None:
         """Write a record, or a tombstone if `stored` is None."""
@@ -276,12 +276,12 @@ class GroupDraft(Generic[AnyGroup]):
         self._unapplied.append(record)
         self.out.records.append(record)
 
-    def note(self, **changes: Any) -> None:
+    def update_volatile(self, **changes: Any) -> None:
         self.volatile = self.volatile._replace(**changes)
 
     # --- epochs ------------------------------------------------------------------------------------------------------
 
-    def begin_epoch(self, **changes: Any) -> None:
+    def bump_epoch(self, **changes: Any) -> None:
         """Increment the group epoch, and store `changes` with it.
 
         An empty group has nothing to assign, so its assignment epoch follows at once, and the next member does not wait
@@ -297,7 +297,7 @@ class GroupDraft(Generic[AnyGroup]):
         return bool(self.group.epoch.epoch > self.group.target_epoch.epoch)
 
     @property
-    def has_to_wait(self) -> bool:
+    def is_in_assignment_interval(self) -> bool:
         """Whether the last target assignment is too recent to compute another."""
         computed_ms = self.group.target_epoch.computed_ms
         return bool(computed_ms) and 0 <= self.now_ms - computed_ms < self.settings.assignment_interval_ms
@@ -309,7 +309,7 @@ class GroupDraft(Generic[AnyGroup]):
         for member_id in changed:
             self.write(TARGET, targets[member_id], member_id)
         self.write(TARGET_EPOCH, TargetEpoch(epoch, computed_ms))
-        self.out.notes.append(
+        self.out.log_messages.append(
             f"Group {group.group_id} has a new target assignment for epoch {epoch}: {len(changed)} members changed"
         )
 
@@ -317,31 +317,31 @@ class GroupDraft(Generic[AnyGroup]):
 
     def admit(
         self, member_id: str, epoch: int, instance_id: str | None = None, owned: Any = None
-    ) -> GroupReader[Any, Any] | None:
+    ) -> GroupMember[Any, Any] | None:
         """Validate the sender of a heartbeat and return its state, or None if it is a new member.
 
         A rejoining static member replaces its predecessor. `owned` is the assignment that the member reports.
         """
         group = self.group
-        if epoch != JOINS:
-            member = self.identified(member_id, instance_id)
+        if epoch != JOIN_EPOCH:
+            member = self.get_member(member_id, instance_id)
             self._check_epoch(member.current, epoch, owned)
             return member
         former_id = member_id if instance_id is None else group.static_ids.get(instance_id, member_id)
         former = group.members.get(former_id)
         if former is None:
-            self.check_room()
+            self.check_max_size()
             return None
         if former_id != member_id and not group.is_replaceable(former):
             raise ApiError(
                 ErrorCode.UNRELEASED_INSTANCE_ID,
                 f"instance {instance_id} is still in use by member {former_id}, which must leave first",
             )
-        if former_id != member_id or former.current.epoch == LEFT_FOR_A_WHILE:
-            self.replace(former_id, member_id)
+        if former_id != member_id or former.current.epoch == STATIC_LEAVE_EPOCH:
+            self.replace_static_member(former_id, member_id)
         return self.group.members[member_id]
 
-    def check_room(self) -> None:
+    def check_max_size(self) -> None:
         """Raise GROUP_MAX_SIZE_REACHED if the group is full."""
         max_size = self.rules.max_size
         if len(self.group.members) >= max_size:
@@ -350,7 +350,7 @@ class GroupDraft(Generic[AnyGroup]):
                 f"group {self.group.group_id} has reached its maximum size of {max_size} members",
             )
 
-    def identified(self, member_id: str, instance_id: str | None) -> GroupReader[Any, Any]:
+    def get_member(self, member_id: str, instance_id: str | None) -> GroupMember[Any, Any]:
         """Return the member, or raise UNKNOWN_MEMBER_ID or FENCED_INSTANCE_ID."""
         group = self.group
         if instance_id is not None:
@@ -378,14 +378,18 @@ class GroupDraft(Generic[AnyGroup]):
         """
         if epoch == current.epoch:
             return
-        if epoch == current.previous_epoch and epoch < current.epoch and self.group.has_all(current, owned):
+        if (
+            epoch == current.previous_epoch
+            and epoch < current.epoch
+            and self.group.owns_only_assigned(current, owned)
+        ):
             return
         raise ApiError(
             ErrorCode.FENCED_MEMBER_EPOCH,
             f"the member epoch is {current.epoch}, not {epoch}; the member must abandon its assignment and rejoin",
         )
 
-    def replace(self, former_id: str, member_id: str) -> None:
+    def replace_static_member(self, former_id: str, member_id: str) -> None:
         """Transfer the state of a static member to its successor, which usually has a new member ID."""
         (metadata, current), target = self.group.members[former_id], self.group.target(former_id)
         self.remove(former_id)
@@ -393,58 +397,60 @@ class GroupDraft(Generic[AnyGroup]):
         self.write(TARGET, target, member_id)
         self.write(CURRENT, current._replace(epoch=0, previous_epoch=0), member_id)
 
-    def leave_for_a_while(self, member_id: str, assigned: Any) -> None:
+    def leave_static_member(self, member_id: str, assigned: Any) -> None:
         """Reserve a departing static member's assignment until its session expires.
 
         The caller resets the assignment epochs in `assigned`, so that the successor can commit offsets for all of it.
         """
         current = self.group.members[member_id].current
         departed = self.group.no_current._replace(
-            epoch=LEFT_FOR_A_WHILE, previous_epoch=current.previous_epoch, assigned=assigned
+            epoch=STATIC_LEAVE_EPOCH, previous_epoch=current.previous_epoch, assigned=assigned
         )
         self.write(CURRENT, departed, member_id)
-        self.has_done(REVOCATION, member_id)
+        self.cancel_timeout(REVOCATION, member_id)
 
     def remove(self, member_id: str) -> None:
         """Delete the member's records and cancel its timers."""
         for part in (CURRENT, TARGET, MEMBER):
             self.write(part, None, member_id)
         for kind in (SESSION, REVOCATION, JOIN, SYNC):
-            self.has_done(kind, member_id)
+            self.cancel_timeout(kind, member_id)
 
     # --- timers ------------------------------------------------------------------------------------------------------
 
-    def begin_session(self, member_id: str, timeout_ms: int | None = None) -> None:
+    def schedule_session_timeout(self, member_id: str, timeout_ms: int | None = None) -> None:
         """Restart the member's session timer, by default with the group's session timeout."""
         delay_ms = self.settings.session_timeout_ms if timeout_ms is None else timeout_ms
         self.out.timers.append(session_timer(self.before.group_id, member_id, delay_ms))
 
-    def expect(self, kind: str, member_id: str, delay_ms: int, epoch: int = -1) -> None:
+    def schedule_timeout(self, kind: str, member_id: str, delay_ms: int, epoch: int = -1) -> None:
         """Start a timer that fences the member. If `epoch` is given, it applies only while the member has that epoch."""
-        timed_out = MemberIsLate(self.before.group_id, member_id, kind, epoch)
+        timed_out = MemberTimedOut(self.before.group_id, member_id, kind, epoch)
         self.out.timers.append(Timer((kind, self.before.group_id, member_id), delay_ms, timed_out))
 
-    def has_done(self, kind: str, member_id: str) -> None:
+    def cancel_timeout(self, kind: str, member_id: str) -> None:
         self.out.cancel((kind, self.before.group_id, member_id))
 
-    def late_member(self, command: SessionExpired | MemberIsLate) -> str | None:
+    def expired_member(self, command: SessionExpired | MemberTimedOut) -> str | None:
         """Return the ID of the member to fence, or None if the timer is stale."""
         member = self.group.members.get(command.member_id)
         reason = "its session expired"
-        if isinstance(command, MemberIsLate):
+        if isinstance(command, MemberTimedOut):
             if member is not None and command.epoch not in (-1, member.current.epoch):
                 return None
-            reason = f"its {command.what} timed out"
+            reason = f"its {command.timeout_kind} timed out"
         if member is None:
             return None
-        self.out.notes.append(f"Removing member {command.member_id} from group {command.group_id}: {reason}")
+        self.out.log_messages.append(
+            f"Removing member {command.member_id} from group {command.group_id}: {reason}"
+        )
         return command.member_id
 
 
-def begin_sessions(draft: GroupDraft[Any]) -> None:
+def schedule_loaded_timeouts(draft: GroupDraft[Any]) -> None:
     """Start the session and revocation timers of all members of a loaded group."""
     for member_id, (metadata, current) in draft.group.members.items():
         classic = getattr(metadata, "classic", None)
-        draft.begin_session(member_id, classic and classic.session_timeout_ms)
+        draft.schedule_session_timeout(member_id, classic and classic.session_timeout_ms)
         if classic is None and getattr(current, "state", None) is MemberState.UNREVOKED:
-            draft.expect(REVOCATION, member_id, metadata.rebalance_timeout_ms, current.epoch)
+            draft.schedule_timeout(REVOCATION, member_id, metadata.rebalance_timeout_ms, current.epoch)

@@ -17,14 +17,14 @@ from pykbroker.core.groups.commands import (
     FetchOffsets,
     OffsetToCommit,
 )
+from pykbroker.core.groups.commit_size import CommitSize
+from pykbroker.core.groups.decision_context import DecisionContext
 from pykbroker.core.groups.group import Group
 from pykbroker.core.groups.pending_offsets import GroupPartition, PendingOffsets
 from pykbroker.core.groups.records import OffsetRecord, StoredOffset
-from pykbroker.core.groups.stored_sizes import OffsetSizes
-from pykbroker.core.groups.turn import Turn
 from wire.errors import ErrorCode
 
-NEVER_MS = 2**63 - 1
+MAX_TIMESTAMP_MS = 2**63 - 1
 TopicOffsets = dict[str, dict[int, StoredOffset]]  # Keyed by topic, then by partition.
 
 
@@ -41,7 +41,7 @@ class Offsets:
 
     def end_transaction(self, producer_id: int, committed: bool) -> None:
         if committed:
-            for key, stored in self.pending.end(producer_id):
+            for key, stored in self.pending.commit(producer_id):
                 self._put(key, stored)
         else:
             self.pending.abort(producer_id)
@@ -49,7 +49,7 @@ class Offsets:
     def apply(self, record: OffsetRecord) -> None:
         key, stored = record[:3], record.stored
         if stored is not None:
-            self.pending.overtake(key)
+            self.pending.supersede(key)
             self._put(key, stored)
         else:
             self.pending.drop(key)
@@ -70,38 +70,42 @@ class Offsets:
         if not topics:
             del self.by_group[group_id]
 
-    def of(self, group_id: str) -> TopicOffsets:
+    def of_group(self, group_id: str) -> TopicOffsets:
         return self.by_group.get(group_id, {})
 
     def tombstones(self, group_id: str, topics: Iterable[str] | None = None) -> Iterator[OffsetRecord]:
         """Yield tombstones for the group's committed and pending offsets, optionally only for some topics."""
-        for topic, partitions in self.of(group_id).items():
+        for topic, partitions in self.of_group(group_id).items():
             if topics is None or topic in topics:
                 for partition in partitions:
                     yield OffsetRecord(group_id, topic, partition, None)
-        for topic, partition in list(self.pending.of(group_id)):
-            if (topics is None or topic in topics) and partition not in self.of(group_id).get(topic, {}):
+        for topic, partition in list(self.pending.partitions_of(group_id)):
+            if (topics is None or topic in topics) and partition not in self.of_group(group_id).get(
+                topic, {}
+            ):
                 yield OffsetRecord(group_id, topic, partition, None)
 
 
 # --- commit -----------------------------------------------------------------------------------------------------------
 
 
-def write(ctx: Turn, command: CommitOffsets) -> CommitResult:
+def commit(ctx: DecisionContext, command: CommitOffsets) -> CommitResult:
     """Write the offsets of a commit that the group has already validated."""
     rules = ctx.rules
     max_bytes = rules.max_batch_bytes()
-    sizes = OffsetSizes(command.group_id, has_expiry=command.retention_ms != -1)
+    sizes = CommitSize(command.group_id, has_expiry=command.retention_ms != -1)
     results: list[ErrorCode] = []
     records: list[OffsetRecord] = []
-    expires_ms = -1 if command.retention_ms == -1 else min(ctx.now_ms + command.retention_ms, NEVER_MS)
+    expires_ms = (
+        -1 if command.retention_ms == -1 else min(ctx.now_ms + command.retention_ms, MAX_TIMESTAMP_MS)
+    )
     for offset in command.offsets:
         metadata = offset.metadata or ""
         if len(metadata) > rules.offset_metadata_max_bytes:
             results.append(ErrorCode.OFFSET_METADATA_TOO_LARGE)
             continue
         results.append(ErrorCode.NONE)
-        records.append(record_for(ctx, command.group_id, offset, metadata, expires_ms))
+        records.append(offset_record(ctx, command.group_id, offset, metadata, expires_ms))
         sizes.add(offset.topic, metadata)
         if sizes.total > max_bytes:
             return ErrorCode.INVALID_COMMIT_OFFSET_SIZE
@@ -112,8 +116,8 @@ def write(ctx: Turn, command: CommitOffsets) -> CommitResult:
     return results
 
 
-def record_for(
-    ctx: Turn, group_id: str, offset: OffsetToCommit, metadata: str, expires_ms: int
+def offset_record(
+    ctx: DecisionContext, group_id: str, offset: OffsetToCommit, metadata: str, expires_ms: int
 ) -> OffsetRecord:
     committed_ms = ctx.now_ms if offset.timestamp_ms == -1 else offset.timestamp_ms
     stored = StoredOffset(offset.offset, offset.leader_epoch, metadata, committed_ms, expires_ms)
@@ -125,7 +129,7 @@ def record_for(
 
 def fetch(offsets: Offsets, command: FetchOffsets) -> list[FetchedOffset]:
     """Return the requested offsets. An unknown group is treated as one without offsets."""
-    committed = offsets.of(command.group_id)
+    committed = offsets.of_group(command.group_id)
     topics = command.topics
     if topics is None:
         topics = tuple((topic, tuple(partitions)) for topic, partitions in committed.items())
@@ -139,22 +143,24 @@ def fetch(offsets: Offsets, command: FetchOffsets) -> list[FetchedOffset]:
             elif stored is None:
                 results.append(FetchedOffset(topic, partition))
             else:
-                results.append(fetched(topic, partition, stored))
+                results.append(to_fetched_offset(topic, partition, stored))
     return results
 
 
-def fetched(topic: str, partition: int, stored: StoredOffset) -> FetchedOffset:
+def to_fetched_offset(topic: str, partition: int, stored: StoredOffset) -> FetchedOffset:
     return FetchedOffset(topic, partition, stored.offset, stored.leader_epoch, stored.metadata)
 
 
 # --- delete and expire ------------------------------------------------------------------------------------------------
 
 
-def delete(ctx: Turn, group: Group, offsets: Offsets, command: DeleteOffsets) -> ErrorCode | list[ErrorCode]:
+def delete(
+    ctx: DecisionContext, group: Group, offsets: Offsets, command: DeleteOffsets
+) -> ErrorCode | list[ErrorCode]:
     """Delete the offsets of topics that the group does not subscribe to (KIP-496)."""
-    if group.hides_topics:
+    if group.has_unknown_subscriptions:
         return ErrorCode.NON_EMPTY_GROUP
-    committed = offsets.of(command.group_id)
+    committed = offsets.of_group(command.group_id)
     results: list[ErrorCode] = []
     for topic, partitions in command.topics:
         if group.is_subscribed_to(topic):
@@ -168,16 +174,16 @@ def delete(ctx: Turn, group: Group, offsets: Offsets, command: DeleteOffsets) ->
     return results
 
 
-def expire(ctx: Turn, group: Group, offsets: Offsets) -> bool:
+def expire(ctx: DecisionContext, group: Group, offsets: Offsets) -> bool:
     """Write tombstones for the group's expired offsets (KIP-211), and return whether no offsets remain."""
     group_id = group.group_id
-    if offsets.pending.of(group_id):
+    if offsets.pending.partitions_of(group_id):
         return False
     all_expired = True
-    for topic, partitions in offsets.of(group_id).items():
+    for topic, partitions in offsets.of_group(group_id).items():
         is_used = group.uses_offsets_of(topic)
         for partition, stored in partitions.items():
-            since_ms = group.unused_since_ms
+            since_ms = group.retention_start_ms
             if is_used or not is_expired(
                 ctx, stored, stored.commit_timestamp_ms if since_ms == -1 else since_ms
             ):
@@ -187,7 +193,7 @@ def expire(ctx: Turn, group: Group, offsets: Offsets) -> bool:
     return all_expired
 
 
-def is_expired(ctx: Turn, stored: StoredOffset, base_ms: int) -> bool:
+def is_expired(ctx: DecisionContext, stored: StoredOffset, base_ms: int) -> bool:
     if stored.expire_timestamp_ms != -1:
         return ctx.now_ms >= stored.expire_timestamp_ms
     return ctx.now_ms - base_ms >= ctx.rules.offsets_retention_ms

@@ -28,7 +28,7 @@ class PendingOffsets:
         by_producer[producer_id] = self._last_sequence, stored
         self._keys_by_producer.setdefault(producer_id, {})[key] = None
 
-    def end(self, producer_id: int) -> Iterator[tuple[GroupPartition, StoredOffset]]:
+    def commit(self, producer_id: int) -> Iterator[tuple[GroupPartition, StoredOffset]]:
         """Remove the producer's transaction and yield the offsets that it commits. The caller must exhaust the iterator."""
         for key in self._keys_by_producer.pop(producer_id, ()):
             sequence, stored = self._pending[key[0]][key[1:]].pop(producer_id)
@@ -42,7 +42,7 @@ class PendingOffsets:
             del self._pending[key[0]][key[1:]][producer_id]
             self._forget_if_empty(key)
 
-    def overtake(self, key: GroupPartition) -> None:
+    def supersede(self, key: GroupPartition) -> None:
         """Supersede all pending offsets of the partition after a non-transactional commit."""
         if key in self:
             self._supersede_before(key, self._last_sequence + 1)
@@ -71,5 +71,5 @@ class PendingOffsets:
     def __contains__(self, key: GroupPartition) -> bool:
         return key[1:] in self._pending.get(key[0], ())
 
-    def of(self, group_id: str) -> Collection[tuple[str, int]]:
+    def partitions_of(self, group_id: str) -> Collection[tuple[str, int]]:
         return self._pending.get(group_id, {}).keys()

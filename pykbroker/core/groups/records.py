@@ -15,18 +15,18 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from pykbroker.core.groups.group_types import CLASSIC, TYPES, part_of
-from pykbroker.core.version_prefix import INT16, prefix
+from pykbroker.core.groups.group_types import CLASSIC, RECORD_TYPES, import_type_module
+from pykbroker.core.version_prefix import INT16, read_prefix
 from wire.stored.group_metadata import GroupMetadataKey, GroupMetadataValue, MemberMetadata
 from wire.stored.offset_commit import OffsetCommitKey, OffsetCommitValue
 
-OFFSET_KINDS = (0, 1)
-OFFSET_KIND = 1
-GROUP_KIND = 2
-OFFSET_VALUE = 3
-OFFSET_VALUE_WITH_EXPIRY = 1
-GROUP_VALUE = 3
-PART_VALUE = 0
+OFFSET_RECORD_TYPES = (0, 1)
+OFFSET_RECORD_TYPE = 1
+GROUP_RECORD_TYPE = 2
+OFFSET_VALUE_VERSION = 3
+OFFSET_VALUE_VERSION_WITH_EXPIRY = 1
+GROUP_VALUE_VERSION = 3
+PART_VALUE_VERSION = 0
 
 # The parts that every modern group has. Each member has three: its metadata, target assignment and current assignment.
 EPOCH, TARGET_EPOCH = "epoch", "target epoch"
@@ -100,7 +100,7 @@ class PartRecord(NamedTuple):
     stored: Any
 
 
-class WrittenRecord(NamedTuple):
+class EncodedRecord(NamedTuple):
     """A record with its encoded key and value.
 
     If the decision was offloaded, `group` is the copy with all of the decision's records applied.
@@ -112,16 +112,16 @@ class WrittenRecord(NamedTuple):
     group: Any = None
 
 
-Record = OffsetRecord | GroupRecord | PartRecord | WrittenRecord
+Record = OffsetRecord | GroupRecord | PartRecord | EncodedRecord
 
 
-class Form(NamedTuple):
+class PartFormat(NamedTuple):
     """The format of one part: its key and value messages, and the conversions between `stored` and the value.
 
     `value` is None for an obsolete record type, which is only read and deleted.
     """
 
-    number: int
+    record_type: int
     key: Any
     value: Any = None
     to_wire: Any = None
@@ -130,14 +130,14 @@ class Form(NamedTuple):
 
 def encode(record: Record) -> tuple[bytes, bytes | None]:
     """Return the record's key and value. A tombstone's value is None."""
-    if isinstance(record, WrittenRecord):
+    if isinstance(record, EncodedRecord):
         return record.key, record.value
     if isinstance(record, OffsetRecord):
         return encode_offset(record)
     if isinstance(record, PartRecord):
         return encode_part(record)
-    key = INT16.pack(GROUP_KIND) + b"".join(
-        GroupMetadataKey.build(GROUP_KIND, GroupMetadataKey(group=record.group_id))
+    key = INT16.pack(GROUP_RECORD_TYPE) + b"".join(
+        GroupMetadataKey.build(GROUP_RECORD_TYPE, GroupMetadataKey(group=record.group_id))
     )
     stored = record.stored
     if stored is None:
@@ -162,16 +162,18 @@ def encode(record: Record) -> tuple[bytes, bytes | None]:
             for member in stored.members
         ],
     )
-    return key, INT16.pack(GROUP_VALUE) + b"".join(GroupMetadataValue.build(GROUP_VALUE, value))
+    return key, INT16.pack(GROUP_VALUE_VERSION) + b"".join(
+        GroupMetadataValue.build(GROUP_VALUE_VERSION, value)
+    )
 
 
 def encode_offset(record: OffsetRecord) -> tuple[bytes, bytes | None]:
     key_fields = OffsetCommitKey(group=record.group_id, topic=record.topic, partition=record.partition)
-    key = INT16.pack(OFFSET_KIND) + b"".join(OffsetCommitKey.build(OFFSET_KIND, key_fields))
+    key = INT16.pack(OFFSET_RECORD_TYPE) + b"".join(OffsetCommitKey.build(OFFSET_RECORD_TYPE, key_fields))
     stored = record.stored
     if stored is None:
         return key, None
-    version = OFFSET_VALUE if stored.expire_timestamp_ms < 0 else OFFSET_VALUE_WITH_EXPIRY
+    version = OFFSET_VALUE_VERSION if stored.expire_timestamp_ms < 0 else OFFSET_VALUE_VERSION_WITH_EXPIRY
     value = OffsetCommitValue(
         offset=stored.offset,
         leader_epoch=stored.leader_epoch,
@@ -184,40 +186,40 @@ def encode_offset(record: OffsetRecord) -> tuple[bytes, bytes | None]:
 
 def decode(key: bytes, value: bytes | None) -> Record | None:
     """Decode a record, or return None if its type is unknown. Raise `WireError` if it is malformed."""
-    record_type = prefix(key)
-    if record_type in OFFSET_KINDS:
+    record_type = read_prefix(key)
+    if record_type in OFFSET_RECORD_TYPES:
         offset_key, _ = OffsetCommitKey.parse(record_type, key, 2)
         return OffsetRecord(offset_key.group, offset_key.topic, offset_key.partition, decode_offset(value))
-    if record_type == GROUP_KIND:
+    if record_type == GROUP_RECORD_TYPE:
         group_key, _ = GroupMetadataKey.parse(record_type, key, 2)
         return GroupRecord(group_key.group, decode_group(value))
-    for group_type, record_types in TYPES.items():
+    for group_type, record_types in RECORD_TYPES.items():
         if record_type in record_types:
             return decode_part(group_type, record_type, key, value)
     return None
 
 
 def encode_part(record: PartRecord) -> tuple[bytes, bytes | None]:
-    form: Form = part_of(record.group_type, "records").FORMS[record.part]
+    form: PartFormat = import_type_module(record.group_type, "records").FORMS[record.part]
     names = (record.group_id, record.name)[: len(form.key.fields)]
-    key = INT16.pack(form.number) + b"".join(form.key.build(form.number, form.key(*names)))
+    key = INT16.pack(form.record_type) + b"".join(form.key.build(form.record_type, form.key(*names)))
     if record.stored is None:
         return key, None
     assert form.value is not None, "only tombstones are written for an obsolete record type"
-    value = form.value.build(PART_VALUE, form.to_wire(record.stored))
-    return key, INT16.pack(PART_VALUE) + b"".join(value)
+    value = form.value.build(PART_VALUE_VERSION, form.to_wire(record.stored))
+    return key, INT16.pack(PART_VALUE_VERSION) + b"".join(value)
 
 
 def decode_part(group_type: str, record_type: int, key: bytes, value: bytes | None) -> PartRecord:
-    forms: Mapping[str, Form] = part_of(group_type, "records").FORMS
-    part, form = next(each for each in forms.items() if each[1].number == record_type)
+    forms: Mapping[str, PartFormat] = import_type_module(group_type, "records").FORMS
+    part, form = next(each for each in forms.items() if each[1].record_type == record_type)
     fields, _ = form.key.parse(record_type, key, 2)
     group_id, *name = (getattr(fields, field.name) for field in form.key.fields)
     stored: Any = None
     if value is not None and form.value is None:
         stored = True
     elif value is not None:
-        fields, _ = form.value.parse(prefix(value), value, 2)
+        fields, _ = form.value.parse(read_prefix(value), value, 2)
         stored = form.from_wire(fields)
     return PartRecord(group_type, part, group_id, name[0] if name else "", stored)
 
@@ -225,7 +227,7 @@ def decode_part(group_type: str, record_type: int, key: bytes, value: bytes | No
 def decode_offset(value: bytes | None) -> StoredOffset | None:
     if value is None:
         return None
-    fields, _ = OffsetCommitValue.parse(prefix(value), value, 2)
+    fields, _ = OffsetCommitValue.parse(read_prefix(value), value, 2)
     return StoredOffset(
         fields.offset,
         fields.leader_epoch,
@@ -238,7 +240,7 @@ def decode_offset(value: bytes | None) -> StoredOffset | None:
 def decode_group(value: bytes | None) -> StoredGroup | None:
     if value is None:
         return None
-    fields, _ = GroupMetadataValue.parse(prefix(value), value, 2)
+    fields, _ = GroupMetadataValue.parse(read_prefix(value), value, 2)
     members = tuple(
         StoredMember(
             member.member_id,

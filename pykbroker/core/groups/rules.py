@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sized
 from typing import Any, NamedTuple, Protocol, Self, TypeVar
 
-from pykbroker.core.cluster.image import DEFAULT_ENTITY, NOTHING, ClusterImage
+from pykbroker.core.cluster.image import DEFAULT_ENTITY, EMPTY_MAP, ClusterImage
 from pykbroker.core.cluster.znodes import sanitize
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
@@ -19,7 +19,7 @@ class Settings(Protocol):
     def listing(self, name: str) -> list[str]: ...
 
 
-class Resolved(Protocol):
+class GroupTypeRules(Protocol):
     """The broker-level settings of one group type."""
 
     @classmethod
@@ -27,10 +27,10 @@ class Resolved(Protocol):
 
 
 SettingsT = TypeVar("SettingsT")
-RulesT = TypeVar("RulesT", bound=Resolved)
+RulesT = TypeVar("RulesT", bound=GroupTypeRules)
 
 
-def settings_of(
+def effective_settings(
     image: ClusterImage, group_id: str, settings: SettingsT, names: Mapping[str, str]
 ) -> tuple[SettingsT, Mapping[str, str]]:
     """Return a group's effective settings, and its raw group-level overrides.
@@ -42,14 +42,14 @@ def settings_of(
         names: The broker setting for each integer field. The group-level name lacks the prefix "group.".
     """
     if not image.configs:
-        return settings, NOTHING
+        return settings, EMPTY_MAP
     changes = {}
-    cluster_default = image.configs.get(f"brokers/{DEFAULT_ENTITY}", NOTHING).get(
+    cluster_default = image.configs.get(f"brokers/{DEFAULT_ENTITY}", EMPTY_MAP).get(
         names["assignment_interval_ms"]
     )
     if cluster_default:
         changes["assignment_interval_ms"] = int(cluster_default)
-    overrides = image.configs.get(f"groups/{sanitize(group_id)}", NOTHING)
+    overrides = image.configs.get(f"groups/{sanitize(group_id)}", EMPTY_MAP)
     if overrides:
         group_names = {field: name.removeprefix("group.") for field, name in names.items()}
         changes |= {field: int(overrides[name]) for field, name in group_names.items() if name in overrides}
@@ -57,16 +57,16 @@ def settings_of(
 
 
 # These limits bound the time for which one heartbeat can block the event loop.
-MOST_TOPICS = 10_000
-MOST_PARTITIONS = 100_000
+MAX_HEARTBEAT_TOPICS = 10_000
+MAX_HEARTBEAT_PARTITIONS = 100_000
 
 
-def check_counts(topics: Sized | None, partitions: int = 0) -> None:
+def check_heartbeat_size(topics: Sized | None, partitions: int = 0) -> None:
     """Raise INVALID_REQUEST if a heartbeat lists too many topics or partitions."""
-    if (topics is not None and len(topics) > MOST_TOPICS) or partitions > MOST_PARTITIONS:
+    if (topics is not None and len(topics) > MAX_HEARTBEAT_TOPICS) or partitions > MAX_HEARTBEAT_PARTITIONS:
         raise ApiError(
             ErrorCode.INVALID_REQUEST,
-            f"a heartbeat may list at most {MOST_TOPICS:,} topics and {MOST_PARTITIONS:,} partitions;"
+            f"a heartbeat may list at most {MAX_HEARTBEAT_TOPICS:,} topics and {MAX_HEARTBEAT_PARTITIONS:,} partitions;"
             " subscribe with a regular expression",
         )
 

@@ -11,12 +11,12 @@ from hashlib import blake2b
 from typing import Any, NamedTuple, Protocol, TypeVar
 
 from pykbroker.core.cluster.image import ClusterImage, TopicImage
-from pykbroker.core.groups.commands import JoinProtocol, PartitionsResult
+from pykbroker.core.groups.commands import GroupHeartbeatResult, JoinProtocol
 from pykbroker.core.groups.membership import (
     Current,
     GroupDraft,
-    GroupReader,
-    MemberGroup,
+    GroupMember,
+    ModernGroup,
     Target,
 )
 
@@ -27,7 +27,7 @@ Assignment = Mapping[bytes, frozenset[int]]
 Name = TypeVar("Name")
 
 
-class ClassicJoin(NamedTuple):
+class ClassicMetadata(NamedTuple):
     """The metadata of a consumer group member that uses the classic protocol."""
 
     session_timeout_ms: int
@@ -48,10 +48,10 @@ class Subscriber(NamedTuple):
     pattern: str = ""
     rebalance_timeout_ms: int = -1
     assignor: str | None = None
-    classic: ClassicJoin | None = None
+    classic: ClassicMetadata | None = None
 
 
-class Told(Protocol):
+class SubscriberHeartbeat(Protocol):
     """The heartbeat fields that consumer and share groups have in common. None means unchanged."""
 
     @property
@@ -66,7 +66,7 @@ class Told(Protocol):
     def topics(self) -> Any: ...
 
 
-def updated(old: Subscriber, command: Told) -> Subscriber:
+def updated_subscriber(old: Subscriber, command: SubscriberHeartbeat) -> Subscriber:
     """Merge the fields of a heartbeat into the member's metadata."""
     return old._replace(
         rack_id=old.rack_id if command.rack_id is None else command.rack_id,
@@ -76,7 +76,7 @@ def updated(old: Subscriber, command: Told) -> Subscriber:
     )
 
 
-class SubscribedGroup(MemberGroup[Subscriber, Target, Current]):
+class SubscribedGroup(ModernGroup[Subscriber, Target, Current]):
     """A group whose members subscribe to topics. `subscriptions` counts the members with each topic list."""
 
     no_metadata = Subscriber()
@@ -85,19 +85,19 @@ class SubscribedGroup(MemberGroup[Subscriber, Target, Current]):
         super().__init__(group_id, volatile)
         self.subscriptions: dict[tuple[str, ...], int] = {}
 
-    def member_changed(
+    def on_member_changed(
         self,
         member_id: str,
-        old: GroupReader[Subscriber, Current] | None,
-        new: GroupReader[Subscriber, Current] | None,
+        old: GroupMember[Subscriber, Current] | None,
+        new: GroupMember[Subscriber, Current] | None,
     ) -> None:
         if old is None or new is None or old.metadata is not new.metadata:
             for member, step in ((old, -1), (new, 1)):
                 if member is not None:
-                    self.count(member.metadata, step)
+                    self.count_member(member.metadata, step)
 
-    def count(self, metadata: Subscriber, step: int) -> None:
-        count(self.subscriptions, metadata.topics, step)
+    def count_member(self, metadata: Subscriber, step: int) -> None:
+        adjust_count(self.subscriptions, metadata.topics, step)
 
     def topics_of(self, metadata: Subscriber) -> Iterable[str]:
         """Return the topics that a member subscribes to."""
@@ -106,7 +106,7 @@ class SubscribedGroup(MemberGroup[Subscriber, Target, Current]):
     def subscribed_topics(self) -> set[str]:
         return {topic for names in self.subscriptions for topic in names}
 
-    def wanted(self) -> tuple[Any, ...]:
+    def subscription_key(self) -> tuple[Any, ...]:
         """Return a cheap value that changes whenever `subscribed_topics` may have changed."""
         return (self.subscriptions.keys(),)
 
@@ -114,7 +114,7 @@ class SubscribedGroup(MemberGroup[Subscriber, Target, Current]):
         return any(topic in names for names in self.subscriptions)
 
 
-def count(counts: dict[Name, int], name: Name, step: int) -> None:
+def adjust_count(counts: dict[Name, int], name: Name, step: int) -> None:
     number = counts.get(name, 0) + step
     if number:
         counts[name] = number
@@ -125,30 +125,30 @@ def count(counts: dict[Name, int], name: Name, step: int) -> None:
 # --- the group epoch --------------------------------------------------------------------------------------------------
 
 
-def renew_epoch(draft: GroupDraft[Any], has_changed: bool) -> None:
+def maybe_bump_epoch(draft: GroupDraft[Any], has_changed: bool) -> None:
     """Bump the group epoch if the caller reports a change, or if the metadata hash has changed."""
     group, image, last_image = draft.group, draft.image, draft.volatile.image
     metadata_hash = group.epoch.metadata_hash
     has_new_metadata = (
         last_image is None or last_image.topics is not image.topics or last_image.brokers is not image.brokers
     )
-    if has_new_metadata or group.wanted() != draft.before.wanted():
+    if has_new_metadata or group.subscription_key() != draft.before.subscription_key():
         topics = group.subscribed_topics()
-        draft.looks_at(len(topics))
-        metadata_hash = hash_of(image, topics)
+        draft.offload_if_large(len(topics))
+        metadata_hash = compute_metadata_hash(image, topics)
     if last_image is not image:
-        draft.note(image=image)
+        draft.update_volatile(image=image)
     if has_changed or metadata_hash != group.epoch.metadata_hash:
-        draft.begin_epoch(metadata_hash=metadata_hash)
+        draft.bump_epoch(metadata_hash=metadata_hash)
 
 
-def fence(draft: GroupDraft[Any], member_id: str) -> None:
+def fence_member(draft: GroupDraft[Any], member_id: str) -> None:
     """Remove the member. The next target assignment redistributes its partitions."""
     draft.remove(member_id)
-    renew_epoch(draft, has_changed=True)
+    maybe_bump_epoch(draft, has_changed=True)
 
 
-def hash_of(image: ClusterImage, topics: Iterable[str]) -> int:
+def compute_metadata_hash(image: ClusterImage, topics: Iterable[str]) -> int:
     """Return the metadata hash of the topics, or 0 if none of them exists."""
     existing = sorted(topic for topic in topics if topic in image.topics)
     if not existing:
@@ -159,11 +159,11 @@ def hash_of(image: ClusterImage, topics: Iterable[str]) -> int:
         topic = image.topics[name]
         digest.update(topic.topic_id + len(topic.partitions).to_bytes(4, "big"))
         if racks:
-            digest.update(racks_of(topic, racks))
+            digest.update(encode_racks(topic, racks))
     return int.from_bytes(digest.digest(), "big", signed=True) or 1
 
 
-def racks_of(topic: TopicImage, racks: dict[int, str]) -> bytes:
+def encode_racks(topic: TopicImage, racks: dict[int, str]) -> bytes:
     rows = (
         sorted({racks[replica] for replica in each.replicas if replica in racks}) for each in topic.partitions
     )
@@ -173,7 +173,7 @@ def racks_of(topic: TopicImage, racks: dict[int, str]) -> bytes:
 # --- partitions -------------------------------------------------------------------------------------------------------
 
 
-class ReadTopics:
+class SubscribedTopicIds:
     """The IDs of a member's subscribed topics. They are resolved lazily, so a few lookups are cheap."""
 
     def __init__(self, draft: GroupDraft[Any], metadata: Subscriber) -> None:
@@ -184,7 +184,7 @@ class ReadTopics:
         return self._name_of(topic_id) in self._names
 
 
-class TopicIds:
+class SubscriptionResolver:
     """Resolves subscriptions to the IDs of existing topics, with a cache because most members have the same one.
 
     `sizes` collects the partition count of each resolved topic.
@@ -195,7 +195,7 @@ class TopicIds:
         self._cache: dict[tuple[tuple[str, ...], str], frozenset[bytes]] = {}
         self.sizes: dict[bytes, int] = {}
 
-    def of(self, member_id: str) -> frozenset[bytes]:
+    def topic_ids_of(self, member_id: str) -> frozenset[bytes]:
         metadata: Subscriber = self._group.members[member_id].metadata
         key = metadata.topics, metadata.pattern
         topic_ids = self._cache.get(key)
@@ -206,17 +206,17 @@ class TopicIds:
             topic_ids = self._cache[key] = frozenset(topic.topic_id for topic in topics)
         return topic_ids
 
-    def readers(self) -> int:
+    def assignor_cost(self) -> int:
         """Estimate the assignor's work: one unit per member if all subscribe alike, otherwise one per member and topic."""
-        subscriptions = [self.of(member_id) for member_id in self._group.members]
+        subscriptions = [self.topic_ids_of(member_id) for member_id in self._group.members]
         return len(subscriptions) if len(set(subscriptions)) <= 1 else sum(map(len, subscriptions))
 
 
-def heard(
+def heartbeat_result(
     draft: GroupDraft[Any], member_id: str, current: Any, before: Any, is_full_request: bool
-) -> PartitionsResult:
+) -> GroupHeartbeatResult:
     """Build a heartbeat response. It includes the assignment if that has changed or the request was a full one."""
-    return PartitionsResult(
+    return GroupHeartbeatResult(
         member_id=member_id,
         epoch=current.epoch,
         heartbeat_interval_ms=draft.settings.heartbeat_interval_ms,

@@ -32,7 +32,7 @@ UNKNOWN = -1
 NEVER = -(1 << 62)  # A monotonic time long ago, in ms.
 
 
-class Follower:
+class FollowerState:
     """The state of one follower, from its fetches. The offsets are -1 until it fetches in this leader epoch.
 
     Attributes:
@@ -57,7 +57,7 @@ class Follower:
         self.fetched_ms = NEVER
         self.leader_end = UNKNOWN
 
-    def note(
+    def record_fetch(
         self, offset: int, log_start_offset: int, broker_epoch: int, leader_end: int, now_ms: int
     ) -> None:
         if offset >= leader_end:
@@ -73,11 +73,11 @@ class Follower:
     def keeps_up(self, leader_end: int, now_ms: int, lag_ms: int) -> bool:
         return self.log_end_offset == leader_end or now_ms - self.caught_up_ms <= lag_ms
 
-    def is_heard(self, now_ms: int, lag_ms: int) -> bool:
+    def has_fetched_recently(self, now_ms: int, lag_ms: int) -> bool:
         return now_ms - max(self.fetched_ms, self.caught_up_ms) <= lag_ms
 
 
-class IsrQuestion(NamedTuple):
+class IsrProposal(NamedTuple):
     """An ISR that the leader requests from the controller. It applies only to this partition epoch.
 
     Attributes:
@@ -90,7 +90,7 @@ class IsrQuestion(NamedTuple):
     broker_epochs: dict[int, int]
 
 
-class Leadership:
+class LeaderState:
     """The followers and the ISR of a partition during one leader epoch. Times are monotonic.
 
     Attributes:
@@ -129,17 +129,19 @@ class Leadership:
         self.min_isr = min_isr
         # ISR members were in sync a moment ago, so they get the full lag time to start fetching from this leader.
         self.followers = {
-            each: Follower(now_ms if each in isr else NEVER) for each in replicas if each != broker_id
+            each: FollowerState(now_ms if each in isr else NEVER) for each in replicas if each != broker_id
         }
-        self._proposal: IsrQuestion | None = None
+        self._proposal: IsrProposal | None = None
 
-    def change(self, replicas: Iterable[int], isr: tuple[int, ...], partition_epoch: int) -> None:
+    def update(self, replicas: Iterable[int], isr: tuple[int, ...], partition_epoch: int) -> None:
         """Apply a state that the controller has written in the same leader epoch."""
         if partition_epoch < self.partition_epoch:
             return
         self._set_isr(isr, partition_epoch)
         self.followers = {
-            each: self.followers.get(each) or Follower(NEVER) for each in replicas if each != self.broker_id
+            each: self.followers.get(each) or FollowerState(NEVER)
+            for each in replicas
+            if each != self.broker_id
         }
         if self._proposal is not None and self._proposal.partition_epoch < partition_epoch:
             self._proposal = None
@@ -151,12 +153,12 @@ class Leadership:
                 self.followers[each].caught_up_ms = NEVER
         self.isr, self.partition_epoch = isr, partition_epoch
 
-    def broker_died(self, broker_id: int) -> None:
+    def forget_dead_follower(self, broker_id: int) -> None:
         """Stop waiting for a dead follower outside the ISR, which cannot join anyway."""
         if broker_id in self.followers and broker_id not in self.isr:
             self.followers[broker_id].caught_up_ms = NEVER
 
-    def fetched(
+    def record_fetch(
         self,
         broker_id: int,
         offset: int,
@@ -169,10 +171,10 @@ class Leadership:
         follower = self.followers.get(broker_id)
         if follower is None:
             return False
-        follower.note(offset, log_start_offset, broker_epoch, leader_end, now_ms)
+        follower.record_fetch(offset, log_start_offset, broker_epoch, leader_end, now_ms)
         return True
 
-    def is_left(self, since_ms: int) -> bool:
+    def has_silent_follower(self, since_ms: int) -> bool:
         """Return whether an electable follower has not fetched since `since_ms`. It may lead or follow another leader."""
         return any(
             max(each.fetched_ms, each.caught_up_ms) < since_ms
@@ -211,9 +213,9 @@ class Leadership:
 
     # The ISR.
 
-    def question(
+    def propose_isr(
         self, high_watermark: int, leader_end: int, now_ms: int, eligible: Iterable[int]
-    ) -> IsrQuestion | None:
+    ) -> IsrProposal | None:
         """Create a proposal to shrink or expand the ISR, or return None if none is needed or one is pending.
 
         Only the brokers in `eligible` may join.
@@ -233,17 +235,17 @@ class Leadership:
         if not joining and len(kept) == len(self.isr):
             return None
         epochs = {each: self.followers[each].broker_epoch for each in joining}
-        self._proposal = IsrQuestion((*kept, *joining), self.partition_epoch, epochs)
+        self._proposal = IsrProposal((*kept, *joining), self.partition_epoch, epochs)
         return self._proposal
 
-    def smaller_isr(self, leader_end: int, now_ms: int) -> tuple[int, ...] | None:
+    def shrink_isr(self, leader_end: int, now_ms: int) -> tuple[int, ...] | None:
         """Return the ISR without lagging followers, or None if none lags or the rest would be below
         `min.insync.replicas`.
         """
         kept = self._in_sync_members(leader_end, now_ms)
         return tuple(kept) if self.min_isr <= len(kept) < len(self.isr) else None
 
-    def is_cut_off(self, leader_end: int, now_ms: int) -> bool:
+    def is_isolated(self, leader_end: int, now_ms: int) -> bool:
         """Return whether this leader has too few followers left to commit anything, while another leader might have
         enough.
 
@@ -254,7 +256,7 @@ class Leadership:
         fetching = [
             each
             for each in self._in_sync_members(leader_end, now_ms)
-            if each == self.broker_id or self.followers[each].is_heard(now_ms, self.lag_ms)
+            if each == self.broker_id or self.followers[each].has_fetched_recently(now_ms, self.lag_ms)
         ]
         return has_alternative and len(fetching) < self.min_isr
 
@@ -267,7 +269,7 @@ class Leadership:
         follower = self.followers.get(broker_id)
         return follower is not None and follower.keeps_up(leader_end, now_ms, self.lag_ms)
 
-    def refused(self) -> None:
+    def drop_proposal(self) -> None:
         """Drop the proposal, which the controller has not written and never will.
 
         Do not call this after a stale-epoch error, because an earlier attempt may have been written. In that case the

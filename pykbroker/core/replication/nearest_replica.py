@@ -9,14 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pykbroker.core.replication.in_sync_replicas import Leadership
+from pykbroker.core.replication.in_sync_replicas import LeaderState
 
 RACK_AWARE = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
 """The only supported value of `replica.selector.class`."""
 
 
-def nearest_replica(
-    leader: Leadership, rack: str, offset: int, racks: Mapping[int, str | None]
+def preferred_read_replica(
+    leader: LeaderState, rack: str, offset: int, racks: Mapping[int, str | None]
 ) -> int | None:
     """Return the most up-to-date follower in the consumer's rack, or None for the leader. `racks` covers the live
     brokers.

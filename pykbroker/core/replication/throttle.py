@@ -14,29 +14,29 @@ from __future__ import annotations
 from collections.abc import Container
 
 EVERY_REPLICA = "*"
-NO_BOUND = (1 << 63) - 1
-CREDIT_S = 1.0
+UNLIMITED_RATE = (1 << 63) - 1
+MAX_CREDIT_S = 1.0
 
 
-class Pace:
+class ReplicationThrottle:
     """Limits copying to `rate` bytes per second. The rate may change at any time, and times are monotonic."""
 
     __slots__ = ("_at_ms", "_debt", "rate")
 
-    def __init__(self, rate: int = NO_BOUND) -> None:
+    def __init__(self, rate: int = UNLIMITED_RATE) -> None:
         self.rate = rate
         self._debt = 0.0  # In bytes. A negative debt is credit.
         self._at_ms = 0
 
-    def copied(self, count: int, now_ms: int) -> None:
+    def record(self, count: int, now_ms: int) -> None:
         """Record that `count` bytes were copied."""
-        if self.rate < NO_BOUND:
+        if self.rate < UNLIMITED_RATE:
             self._pay(now_ms)
             self._debt += count
 
     def wait_ms(self, now_ms: int) -> float:
         """Return how long to wait before copying more, or 0."""
-        if self.rate >= NO_BOUND:
+        if self.rate >= UNLIMITED_RATE:
             self._debt = 0.0
         if self._debt <= 0:
             return 0.0
@@ -47,7 +47,7 @@ class Pace:
 
     def _pay(self, now_ms: int) -> None:
         paid = self.rate * (now_ms - self._at_ms) / 1000
-        self._debt = max(self._debt - paid, -CREDIT_S * self.rate)
+        self._debt = max(self._debt - paid, -MAX_CREDIT_S * self.rate)
         self._at_ms = now_ms
 
 
@@ -55,9 +55,13 @@ class Throttles:
     """A broker's throttles for sending to followers, fetching from leaders, and moving logs between directories."""
 
     def __init__(self) -> None:
-        self.sending, self.fetching, self.moving = Pace(), Pace(), Pace()
+        self.sending, self.fetching, self.moving = (
+            ReplicationThrottle(),
+            ReplicationThrottle(),
+            ReplicationThrottle(),
+        )
 
 
-def lists(throttled: Container[str], index: int, broker_id: int) -> bool:
+def is_throttled_replica(throttled: Container[str], index: int, broker_id: int) -> bool:
     """Return whether a `*.replication.throttled.replicas` list of `partition:broker` entries includes this replica."""
     return EVERY_REPLICA in throttled or f"{index}:{broker_id}" in throttled

@@ -12,127 +12,131 @@ from __future__ import annotations
 
 from functools import lru_cache
 
-from pykbroker.core.cluster.stored_json import MalformedZnode, Reading, parse, quote, text_of
+from pykbroker.core.cluster.stored_json import MalformedZnode, ZnodeJson, parse, parse_string, quote
 from pykbroker.core.security.acls import (
     ALL,
     ALLOW,
     DENY,
-    EVERY_HOST,
-    EVERYBODY,
     LITERAL,
     PREFIXED,
-    Entry,
-    Pattern,
-    Rules,
-    told_by,
+    WILDCARD_HOST,
+    WILDCARD_PRINCIPAL,
+    AclEntry,
+    AclRules,
+    ResourcePattern,
+    unpack_mask,
     with_entries,
 )
-from pykbroker.core.security.operations import AclOperation, Kind
+from pykbroker.core.security.operations import AclOperation, ResourceType
 
 ROOTS = {LITERAL: "/kafka-acl", PREFIXED: "/kafka-acl-extended/prefixed"}
-CHANGES = {LITERAL: "/kafka-acl-changes", PREFIXED: "/kafka-acl-extended-changes"}
-CHANGE_PREFIXES = {pattern_type: f"{directory}/acl_changes_" for pattern_type, directory in CHANGES.items()}
+CHANGE_ROOTS = {LITERAL: "/kafka-acl-changes", PREFIXED: "/kafka-acl-extended-changes"}
+CHANGE_PREFIXES = {
+    pattern_type: f"{directory}/acl_changes_" for pattern_type, directory in CHANGE_ROOTS.items()
+}
 
 
-def pascal(name: str) -> str:
+def pascal_case(name: str) -> str:
     return "".join(part.capitalize() for part in name.split("_"))
 
 
-KIND_NAMES = {int(resource_type): pascal(resource_type.name) for resource_type in Kind}
-OPERATION_NAMES = {ALL: "All"} | {int(each): pascal(each.name) for each in AclOperation}
+RESOURCE_TYPE_NAMES = {int(resource_type): pascal_case(resource_type.name) for resource_type in ResourceType}
+OPERATION_NAMES = {ALL: "All"} | {int(each): pascal_case(each.name) for each in AclOperation}
 PERMISSION_NAMES = {ALLOW: "Allow", DENY: "Deny"}
 
-KINDS = {name.upper(): resource_type for resource_type, name in KIND_NAMES.items()}
+RESOURCE_TYPES = {name.upper(): resource_type for resource_type, name in RESOURCE_TYPE_NAMES.items()}
 OPERATIONS = {name.upper(): operation for operation, name in OPERATION_NAMES.items()}
 PERMISSIONS = {name.upper(): permission for permission, name in PERMISSION_NAMES.items()}
 
-NOBODY: Rules = with_entries({}, [Entry(EVERYBODY, EVERY_HOST, ALL, DENY)])
+DENY_ALL: AclRules = with_entries({}, [AclEntry(WILDCARD_PRINCIPAL, WILDCARD_HOST, ALL, DENY)])
 """The substitute for ACLs that cannot be parsed, because they may have included a denial."""
 
 PATHS = (
-    *CHANGES.values(),
-    *(f"{root}/{resource_type}" for root in ROOTS.values() for resource_type in KIND_NAMES.values()),
+    *CHANGE_ROOTS.values(),
+    *(f"{root}/{resource_type}" for root in ROOTS.values() for resource_type in RESOURCE_TYPE_NAMES.values()),
 )
 """The znodes that every broker with an authorizer creates if they are missing."""
 
 
-def kind_path(resource_type: int, pattern_type: int) -> str:
-    return f"{ROOTS[pattern_type]}/{KIND_NAMES[resource_type]}"
+def resource_type_path(resource_type: int, pattern_type: int) -> str:
+    return f"{ROOTS[pattern_type]}/{RESOURCE_TYPE_NAMES[resource_type]}"
 
 
-def path_of(pattern: Pattern) -> str:
-    return f"{kind_path(pattern.kind, pattern.form)}/{pattern.name}"
+def path_of(pattern: ResourcePattern) -> str:
+    return f"{resource_type_path(pattern.resource_type, pattern.pattern_type)}/{pattern.name}"
 
 
-def pattern_of(path: str) -> Pattern | None:
+def pattern_of(path: str) -> ResourcePattern | None:
     for pattern_type, root in ROOTS.items():
         if path.startswith(f"{root}/"):
             resource_type, _, name = path.removeprefix(f"{root}/").partition("/")
-            if name and resource_type.upper() in KINDS:
-                return Pattern(KINDS[resource_type.upper()], name, pattern_type)
+            if name and resource_type.upper() in RESOURCE_TYPES:
+                return ResourcePattern(RESOURCE_TYPES[resource_type.upper()], name, pattern_type)
     return None
 
 
-def format_acls(rules: Rules) -> bytes:
+def format_acls(rules: AclRules) -> bytes:
     rows = ",".join(
         f'{{"principal":{quote(principal)},{permission},"host":{quote(host)}}}'
         for (principal, host), mask in rules.items()
-        for permission in formatted(mask)
+        for permission in format_mask(mask)
     )
     return f'{{"version":1,"acls":[{rows}]}}'.encode()
 
 
 @lru_cache(1000)
-def formatted(mask: int) -> list[str]:
+def format_mask(mask: int) -> list[str]:
     """Return the permissionType and operation JSON fields for each entry in a bit mask."""
     return [
         f'"permissionType":"{PERMISSION_NAMES[permission]}","operation":"{OPERATION_NAMES[operation]}"'
-        for operation, permission in told_by(mask)
+        for operation, permission in unpack_mask(mask)
     ]
 
 
-def parse_acls(path: str, data: bytes | None) -> Rules:
+def parse_acls(path: str, data: bytes | None) -> AclRules:
     """Parse a pattern's ACLs. Raise MalformedZnode if even one entry is invalid, because it may be a denial."""
     if not data:
         return {}
-    with Reading(path, data) as value:
+    with ZnodeJson(path, data) as value:
         if value["version"] != 1:
             raise ValueError(f"unknown ACL format version {value['version']!r}")
         return with_entries({}, [_parse_entry(each) for each in value["acls"]])
 
 
-def _parse_entry(value: dict[str, str]) -> Entry:
-    principal = text_of(value["principal"])
+def _parse_entry(value: dict[str, str]) -> AclEntry:
+    principal = parse_string(value["principal"])
     if ":" not in principal:
         raise ValueError(f"invalid principal {principal!r}; expected TYPE:NAME")
-    return Entry(
+    return AclEntry(
         principal,
-        text_of(value["host"]),
+        parse_string(value["host"]),
         OPERATIONS[value["operation"].upper()],
         PERMISSIONS[value["permissionType"].upper()],
     )
 
 
-def format_change(pattern: Pattern) -> bytes:
-    resource_type = Kind(pattern.kind).name
-    if pattern.form == LITERAL:
+def format_change(pattern: ResourcePattern) -> bytes:
+    resource_type = ResourceType(pattern.resource_type).name
+    if pattern.pattern_type == LITERAL:
         return f"{resource_type}:{pattern.name}".encode()
     return f'{{"version":1,"resourceType":"{resource_type}","name":{quote(pattern.name)},"patternType":"PREFIXED"}}'.encode()
 
 
-def parse_change(path: str, data: bytes | None) -> Pattern:
+def parse_change(path: str, data: bytes | None) -> ResourcePattern:
     """Return the pattern that a change notification refers to. Raise MalformedZnode if it is invalid."""
     try:
-        if path.startswith(f"{CHANGES[LITERAL]}/"):
+        if path.startswith(f"{CHANGE_ROOTS[LITERAL]}/"):
             resource_type, colon, name = (data or b"").decode().partition(":")
             if not colon:
                 raise ValueError("expected RESOURCE_TYPE:NAME")
-            return Pattern(_parse_resource_type(resource_type), name)
+            return ResourcePattern(_parse_resource_type(resource_type), name)
         value = parse(path, data)
         if value["patternType"].upper() not in ("PREFIXED", "LITERAL"):
             raise ValueError(f"unknown pattern type {value['patternType']!r}")
         pattern_type = PREFIXED if value["patternType"].upper() == "PREFIXED" else LITERAL
-        return Pattern(_parse_resource_type(value["resourceType"]), text_of(value["name"]), pattern_type)
+        return ResourcePattern(
+            _parse_resource_type(value["resourceType"]), parse_string(value["name"]), pattern_type
+        )
     except MalformedZnode:
         raise
     except (AttributeError, KeyError, TypeError, ValueError) as error:
@@ -141,4 +145,4 @@ def parse_change(path: str, data: bytes | None) -> Pattern:
 
 def _parse_resource_type(text: str) -> int:
     """Parse a resource type. Older Kafka versions wrote Topic, and newer ones write TOPIC."""
-    return KINDS[text.upper().replace("_", "")]
+    return RESOURCE_TYPES[text.upper().replace("_", "")]

@@ -22,33 +22,35 @@ from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 from typing import NamedTuple
 
-from pykbroker.core.security.operations import AclOperation, Kind, bits
+from pykbroker.core.security.operations import AclOperation, ResourceType, operation_bits
 
 ANY = 1  # In a filter, this matches every resource type, pattern type, operation or permission.
 ALL = 2  # The operation that stands for all operations.
 DENY, ALLOW = 2, 3
 MATCH, LITERAL, PREFIXED = 2, 3, 4
-EVERYTHING = "*"
-EVERYBODY = "User:*"
-EVERY_HOST = "*"
+WILDCARD_RESOURCE = "*"
+WILDCARD_PRINCIPAL = "User:*"
+WILDCARD_HOST = "*"
 
 OPERATIONS = frozenset({ALL, *AclOperation})
-EVERY_OPERATION = bits(*AclOperation)
-IMPLY_DESCRIBE = bits(AclOperation.READ, AclOperation.WRITE, AclOperation.DELETE, AclOperation.ALTER)
+ALL_OPERATION_BITS = operation_bits(*AclOperation)
+IMPLY_DESCRIBE = operation_bits(
+    AclOperation.READ, AclOperation.WRITE, AclOperation.DELETE, AclOperation.ALTER
+)
 ALL_BIT = 1 << ALL
-DENIED_FROM = 32
-LOW = (1 << DENIED_FROM) - 1
+DENY_SHIFT = 32
+ALLOW_MASK = (1 << DENY_SHIFT) - 1
 
 
-class Pattern(NamedTuple):
+class ResourcePattern(NamedTuple):
     """The resources that an ACL applies to. `pattern_type` is LITERAL or PREFIXED."""
 
-    kind: int
+    resource_type: int
     name: str
-    form: int = LITERAL
+    pattern_type: int = LITERAL
 
 
-class Entry(NamedTuple):
+class AclEntry(NamedTuple):
     """An ACL without its resource pattern. `permission` is ALLOW or DENY. Kafka counterpart: AccessControlEntry."""
 
     principal: str
@@ -57,22 +59,22 @@ class Entry(NamedTuple):
     permission: int
 
 
-Rules = Mapping[tuple[str, str], int]
+AclRules = Mapping[tuple[str, str], int]
 """The ACLs of one pattern, as bit masks by principal and host. It is replaced, never mutated."""
 
 
 @lru_cache(1000)
-def told_by(mask: int) -> tuple[tuple[int, int], ...]:
+def unpack_mask(mask: int) -> tuple[tuple[int, int], ...]:
     """Return the (operation, permission) pairs of a bit mask. It is cached because most principals have the same mask."""
     return tuple(
         (operation, permission)
         for operation in sorted(OPERATIONS)
-        for permission, shift in ((ALLOW, 0), (DENY, DENIED_FROM))
+        for permission, shift in ((ALLOW, 0), (DENY, DENY_SHIFT))
         if mask >> shift + operation & 1
     )
 
 
-def with_entries(rules: Rules, entries: Iterable[Entry]) -> Rules:
+def with_entries(rules: AclRules, entries: Iterable[AclEntry]) -> AclRules:
     result = dict(rules)
     for each in entries:
         key = (each.principal, each.host)
@@ -80,7 +82,7 @@ def with_entries(rules: Rules, entries: Iterable[Entry]) -> Rules:
     return result
 
 
-def without_entries(rules: Rules, entries: Iterable[Entry]) -> Rules:
+def without_entries(rules: AclRules, entries: Iterable[AclEntry]) -> AclRules:
     result = dict(rules)
     for each in entries:
         key = (each.principal, each.host)
@@ -90,47 +92,51 @@ def without_entries(rules: Rules, entries: Iterable[Entry]) -> Rules:
     return result
 
 
-def _bit(entry: Entry) -> int:
-    return 1 << entry.operation + (DENIED_FROM if entry.permission == DENY else 0)
+def _bit(entry: AclEntry) -> int:
+    return 1 << entry.operation + (DENY_SHIFT if entry.permission == DENY else 0)
 
 
-class Filter(NamedTuple):
+class AclFilter(NamedTuple):
     """A filter for ACLs. Kafka counterpart: AclBindingFilter.
 
     None and ANY match everything. The pattern type MATCH selects all patterns that apply to the resource `name`.
     """
 
-    kind: int = ANY
+    resource_type: int = ANY
     name: str | None = None
-    form: int = ANY
+    pattern_type: int = ANY
     principal: str | None = None
     host: str | None = None
     operation: int = ANY
     permission: int = ANY
 
-    def fits(self, pattern: Pattern) -> bool:
-        if self.kind not in (ANY, pattern.kind) or self.form not in (ANY, MATCH, pattern.form):
+    def matches_pattern(self, pattern: ResourcePattern) -> bool:
+        if self.resource_type not in (ANY, pattern.resource_type) or self.pattern_type not in (
+            ANY,
+            MATCH,
+            pattern.pattern_type,
+        ):
             return False
         if self.name is None or self.name == pattern.name:
             return True
-        if self.form != MATCH:
+        if self.pattern_type != MATCH:
             return False
-        if pattern.form == PREFIXED:
+        if pattern.pattern_type == PREFIXED:
             return self.name.startswith(pattern.name)
-        return pattern.name == EVERYTHING
+        return pattern.name == WILDCARD_RESOURCE
 
-    def chosen(self, rules: Rules) -> list[Entry]:
+    def matching_entries(self, rules: AclRules) -> list[AclEntry]:
         """Return the entries of one pattern that match the filter's principal, host, operation and permission."""
         return [
-            Entry(principal, host, operation, permission)
+            AclEntry(principal, host, operation, permission)
             for (principal, host), mask in rules.items()
             if self.principal in (None, principal) and self.host in (None, host)
-            for operation, permission in told_by(mask)
+            for operation, permission in unpack_mask(mask)
             if self.operation in (ANY, operation) and self.permission in (ANY, permission)
         ]
 
 
-def network_of(host: str) -> IPv4Network | IPv6Network:
+def parse_network(host: str) -> IPv4Network | IPv6Network:
     """Parse a network in CIDR notation. Raise ValueError if it is invalid."""
     address, slash, length = host.partition("/")
     if not slash or not (length.isascii() and length.isdigit()):
@@ -138,7 +144,7 @@ def network_of(host: str) -> IPv4Network | IPv6Network:
     return ip_network((address, int(length)), strict=False)
 
 
-class Networks:
+class NetworkIndex:
     """An index of the networks that ACLs name as hosts, by address prefix."""
 
     def __init__(self) -> None:
@@ -149,13 +155,13 @@ class Networks:
     def __bool__(self) -> bool:
         return bool(self._names)
 
-    def count(self, name: str, delta: int) -> None:
+    def adjust_count(self, name: str, delta: int) -> None:
         before = self._uses[name]
         self._uses[name] += delta
         if before and self._uses[name]:
             return
         try:
-            network = network_of(name)
+            network = parse_network(name)
         except ValueError:  # An invalid network matches no host.
             return
         prefix = int(network.network_address) >> network.max_prefixlen - network.prefixlen
@@ -171,9 +177,9 @@ class Networks:
         if before:
             del self._uses[name]
 
-    def around(self, host: str) -> list[str]:
+    def containing(self, host: str) -> list[str]:
         """Return the networks that contain the host, spelled as in the ACLs."""
-        address = address_of(host)
+        address = parse_address(host)
         if address is None:
             return []
         number = int(address)
@@ -185,7 +191,7 @@ class Networks:
 
 
 @lru_cache(1000)
-def address_of(host: str) -> IPv4Address | IPv6Address | None:
+def parse_address(host: str) -> IPv4Address | IPv6Address | None:
     try:
         return ip_address(host.partition("%")[0])
     except ValueError:
@@ -196,11 +202,11 @@ class _PatternIndex:
     __slots__ = ("lengths", "literal", "prefixed")
 
     def __init__(self) -> None:
-        self.literal: dict[str, Rules] = {}
-        self.prefixed: dict[str, Rules] = {}
+        self.literal: dict[str, AclRules] = {}
+        self.prefixed: dict[str, AclRules] = {}
         self.lengths: dict[int, int] = {}  # The number of prefixes of each length, sorted by length.
 
-    def of_pattern_type(self, pattern_type: int) -> dict[str, Rules]:
+    def of_pattern_type(self, pattern_type: int) -> dict[str, AclRules]:
         return self.prefixed if pattern_type == PREFIXED else self.literal
 
     def count(self, length: int, delta: int) -> None:
@@ -208,8 +214,8 @@ class _PatternIndex:
         counts[length] = counts.get(length, 0) + delta
         self.lengths = {each: counts[each] for each in sorted(counts) if counts[each]}
 
-    def matching_rules(self, name: str) -> list[Rules]:
-        found = [rules for rules in (self.literal.get(name), self.literal.get(EVERYTHING)) if rules]
+    def matching_rules(self, name: str) -> list[AclRules]:
+        found = [rules for rules in (self.literal.get(name), self.literal.get(WILDCARD_RESOURCE)) if rules]
         for length in self.lengths:
             if length > len(name):
                 break
@@ -219,30 +225,34 @@ class _PatternIndex:
         return found
 
 
-class Acls:
+class AclCache:
     """All ACLs of a cluster. `version` counts the changes.
 
     Only one thread may write at a time. Concurrent readers see either the old or the new ACLs of each pattern.
     """
 
     def __init__(self) -> None:
-        self._indexes = {int(resource_type): _PatternIndex() for resource_type in Kind}
-        self._patterns: dict[tuple[int, str], dict[Pattern, None]] = {}  # By resource type and principal.
-        self._networks = Networks()
+        self._indexes = {int(resource_type): _PatternIndex() for resource_type in ResourceType}
+        self._patterns: dict[
+            tuple[int, str], dict[ResourcePattern, None]
+        ] = {}  # By resource type and principal.
+        self._networks = NetworkIndex()
         self._count = 0
-        self.changes = 0
+        self.version = 0
 
     def __len__(self) -> int:
         """Return the number of (pattern, principal, host) combinations."""
         return self._count
 
-    def rules(self, pattern: Pattern) -> Rules:
-        return self._indexes[pattern.kind].of_pattern_type(pattern.form).get(pattern.name, {})
+    def rules(self, pattern: ResourcePattern) -> AclRules:
+        return (
+            self._indexes[pattern.resource_type].of_pattern_type(pattern.pattern_type).get(pattern.name, {})
+        )
 
-    def put(self, pattern: Pattern, rules: Rules) -> None:
+    def put(self, pattern: ResourcePattern, rules: AclRules) -> None:
         """Replace the ACLs of a pattern. Empty `rules` remove it."""
-        index = self._indexes[pattern.kind]
-        table = index.of_pattern_type(pattern.form)
+        index = self._indexes[pattern.resource_type]
+        table = index.of_pattern_type(pattern.pattern_type)
         before = table.get(pattern.name, {})
         if rules is before or rules == before:
             return
@@ -258,89 +268,91 @@ class Acls:
         for network in (
             new_networks - old_networks
         ):  # Index new networks first, so that a concurrent reader misses no denial.
-            self._networks.count(network, 1)
+            self._networks.adjust_count(network, 1)
         if rules:
             table[pattern.name] = rules
         else:
             table.pop(pattern.name, None)
-        if pattern.form == PREFIXED and bool(before) != bool(rules):
+        if pattern.pattern_type == PREFIXED and bool(before) != bool(rules):
             index.count(len(pattern.name), 1 if rules else -1)
         for network in old_networks - new_networks:
-            self._networks.count(network, -1)
+            self._networks.adjust_count(network, -1)
         for principal, _ in added:
-            self._patterns.setdefault((pattern.kind, principal), {})[pattern] = None
+            self._patterns.setdefault((pattern.resource_type, principal), {})[pattern] = None
         kept = {principal for principal, _ in rules} if removed else set()
         for principal in {principal for principal, _ in removed} - kept:
-            named = self._patterns[pattern.kind, principal]
+            named = self._patterns[pattern.resource_type, principal]
             del named[pattern]
             if not named:
-                del self._patterns[pattern.kind, principal]
-        self.changes += 1
+                del self._patterns[pattern.resource_type, principal]
+        self.version += 1
 
-    def patterns(self) -> list[tuple[Pattern, Rules]]:
+    def patterns(self) -> list[tuple[ResourcePattern, AclRules]]:
         """Return a snapshot of all patterns with their ACLs."""
         return [
-            (Pattern(resource_type, name, pattern_type), rules)
+            (ResourcePattern(resource_type, name, pattern_type), rules)
             for resource_type, index in self._indexes.items()
             for pattern_type in (LITERAL, PREFIXED)
             for name, rules in list(index.of_pattern_type(pattern_type).items())
         ]
 
-    def find(self, acl_filter: Filter) -> list[tuple[Pattern, list[Entry]]]:
+    def find(self, acl_filter: AclFilter) -> list[tuple[ResourcePattern, list[AclEntry]]]:
         found = []
         for pattern, rules in self._candidates(acl_filter):
-            if acl_filter.fits(pattern):
-                entries = acl_filter.chosen(rules)
+            if acl_filter.matches_pattern(pattern):
+                entries = acl_filter.matching_entries(rules)
                 if entries:
                     found.append((pattern, entries))
         return found
 
-    def _candidates(self, acl_filter: Filter) -> Iterable[tuple[Pattern, Rules]]:
-        if acl_filter.name is None or acl_filter.form == MATCH:
+    def _candidates(self, acl_filter: AclFilter) -> Iterable[tuple[ResourcePattern, AclRules]]:
+        if acl_filter.name is None or acl_filter.pattern_type == MATCH:
             return self.patterns()
         resource_types = (
-            Kind
-            if acl_filter.kind == ANY
-            else [resource_type for resource_type in Kind if resource_type == acl_filter.kind]
+            ResourceType
+            if acl_filter.resource_type == ANY
+            else [
+                resource_type for resource_type in ResourceType if resource_type == acl_filter.resource_type
+            ]
         )
         named = (
-            Pattern(int(resource_type), acl_filter.name, pattern_type)
+            ResourcePattern(int(resource_type), acl_filter.name, pattern_type)
             for resource_type in resource_types
             for pattern_type in (LITERAL, PREFIXED)
         )
         return [(pattern, self.rules(pattern)) for pattern in named]
 
-    def rights(self, principal: str, host: str, resource_type: int, name: str) -> int | None:
+    def allowed_operations(self, principal: str, host: str, resource_type: int, name: str) -> int | None:
         """Return the bit field of allowed operations, or None if no ACL applies to the resource."""
         found = self._indexes[resource_type].matching_rules(name)
         if not found:
             return None
         mask = 0
         any_host, any_principal, any_both = (
-            (principal, EVERY_HOST),
-            (EVERYBODY, host),
-            (EVERYBODY, EVERY_HOST),
+            (principal, WILDCARD_HOST),
+            (WILDCARD_PRINCIPAL, host),
+            (WILDCARD_PRINCIPAL, WILDCARD_HOST),
         )
         for rules in found:
             get = rules.get
             mask |= get((principal, host), 0) | get(any_host, 0) | get(any_principal, 0) | get(any_both, 0)
-        others = self._networks.around(host) if self._networks else []
+        others = self._networks.containing(host) if self._networks else []
         if ":" in host:
-            others.append(in_javas_words(host))
+            others.append(java_address(host))
         for alias in others:
             for rules in found:
-                mask |= rules.get((principal, alias), 0) | rules.get((EVERYBODY, alias), 0)
-        return effective(mask)
+                mask |= rules.get((principal, alias), 0) | rules.get((WILDCARD_PRINCIPAL, alias), 0)
+        return effective_operations(mask)
 
-    def patterns_for(self, principal: str, resource_type: int) -> list[Pattern]:
+    def patterns_for(self, principal: str, resource_type: int) -> list[ResourcePattern]:
         return [
             *self._patterns.get((resource_type, principal), ()),
-            *self._patterns.get((resource_type, EVERYBODY), ()),
+            *self._patterns.get((resource_type, WILDCARD_PRINCIPAL), ()),
         ]
 
 
 @lru_cache(1000)
-def in_javas_words(host: str) -> str:
+def java_address(host: str) -> str:
     """Format an IPv6 address as Java does, such as 0:0:0:0:0:0:0:1 for ::1. ACLs written for Kafka use this form."""
     address, percent, zone = host.partition("%")
     try:
@@ -350,13 +362,13 @@ def in_javas_words(host: str) -> str:
     return ":".join(f"{int(each, 16):x}" for each in groups) + percent + zone
 
 
-def effective(mask: int) -> int:
+def effective_operations(mask: int) -> int:
     """Return the bit field of operations that a combined mask allows, including implied ones."""
-    allowed, denied = mask & LOW, mask >> DENIED_FROM
+    allowed, denied = mask & ALLOW_MASK, mask >> DENY_SHIFT
     if denied & ALL_BIT:
         return 0
     if allowed & ALL_BIT:
-        return EVERY_OPERATION & ~denied
+        return ALL_OPERATION_BITS & ~denied
     if allowed & IMPLY_DESCRIBE:
         allowed |= 1 << AclOperation.DESCRIBE
     if allowed >> AclOperation.ALTER_CONFIGS & 1:
@@ -364,28 +376,30 @@ def effective(mask: int) -> int:
     return allowed & ~denied
 
 
-class Decisions:
+class AclEvaluator:
     """Decides authorization for one broker. `allow_if_no_acl` is allow.everyone.if.no.acl.found."""
 
     UNNAMED = "\0"  # No resource name contains this character.
 
-    def __init__(self, acls: Acls, super_users: Iterable[str] = (), allow_if_no_acl: bool = False) -> None:
+    def __init__(
+        self, acls: AclCache, super_users: Iterable[str] = (), allow_if_no_acl: bool = False
+    ) -> None:
         self.acls = acls
         self._super_users = frozenset(super_users)
-        self._default_operations = EVERY_OPERATION if allow_if_no_acl else 0
+        self._default_operations = ALL_OPERATION_BITS if allow_if_no_acl else 0
 
-    def rights(self, principal: str, host: str, resource_type: int, name: str) -> int:
+    def allowed_operations(self, principal: str, host: str, resource_type: int, name: str) -> int:
         if principal in self._super_users:
-            return EVERY_OPERATION
-        allowed = self.acls.rights(principal, host, resource_type, name)
+            return ALL_OPERATION_BITS
+        allowed = self.acls.allowed_operations(principal, host, resource_type, name)
         return self._default_operations if allowed is None else allowed
 
     def allows_on_any(self, principal: str, host: str, operation: int, resource_type: int) -> bool:
         """Return whether the operation is allowed on at least one resource of this type, whether or not it exists."""
-        if self.rights(principal, host, resource_type, self.UNNAMED) >> operation & 1:
+        if self.allowed_operations(principal, host, resource_type, self.UNNAMED) >> operation & 1:
             return True
         return any(
-            self.rights(
+            self.allowed_operations(
                 principal, host, resource_type, name if pattern_type == LITERAL else name + self.UNNAMED
             )
             >> operation

@@ -14,13 +14,13 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
-from pykbroker.machine.der import dotted, elements
+from pykbroker.machine.der import decode_oid, elements
 
 if TYPE_CHECKING:
-    from pykbroker.text.bounded_match import Found
+    from pykbroker.text.bounded_match import Captures
     from pykbroker.text.java_patterns import JavaPattern
 
-NAMES = {
+ATTRIBUTE_NAMES = {
     "2.5.4.3": "CN",
     "2.5.4.6": "C",
     "2.5.4.7": "L",
@@ -32,11 +32,11 @@ NAMES = {
     "0.9.2342.19200300.100.1.1": "UID",
 }
 ESCAPED = ',=+<>#;"\\'
-BLANK = " \r"
+WHITESPACE = " \r"
 
-LONGEST = 4096  # Most attributes are limited to 64 characters.
-VERSION = 0xA0  # The DER tag of the optional version field.
-TEXTS = (0x0C, 0x13, 0x14, 0x16, 0x1B, 0x1C, 0x1E)
+MAX_SUBJECT_BYTES = 4096  # Most attributes are limited to 64 characters.
+VERSION_TAG = 0xA0  # The DER tag of the optional version field.
+STRING_TAGS = (0x0C, 0x13, 0x14, 0x16, 0x1B, 0x1C, 0x1E)
 """The DER tags of string types. Java decodes all of them as UTF-8."""
 
 
@@ -48,32 +48,34 @@ def subject_of(certificate: bytes) -> str:
     try:
         _, start, end = next(elements(certificate, 0, len(certificate)))
         _, start, end = next(elements(certificate, start, end))  # The TBSCertificate.
-        parts = [each for each in elements(certificate, start, end) if each[0] != VERSION]
+        parts = [each for each in elements(certificate, start, end) if each[0] != VERSION_TAG]
         _, start, end = parts[4]  # After the serial number, algorithm, issuer and validity.
-        if end - start > LONGEST:
+        if end - start > MAX_SUBJECT_BYTES:
             raise ValueError
-        rdns = [row_of(certificate, *each[1:]) for each in elements(certificate, start, end)]
+        rdns = [format_rdn(certificate, *each[1:]) for each in elements(certificate, start, end)]
     except (ValueError, IndexError, StopIteration):
         raise ValueError("the subject of the client certificate is too long or malformed") from None
     return ",".join(reversed(rdns))
 
 
-def row_of(data: bytes, start: int, end: int) -> str:
+def format_rdn(data: bytes, start: int, end: int) -> str:
     """Format one relative distinguished name, which may have several values: `CN=alice+UID=7`."""
     values = []
     for _, at, until in elements(data, start, end):
         (_, oid_start, oid_end), (tag, value_start, value_end) = elements(data, at, until)
-        oid = dotted(data[oid_start:oid_end])
-        if oid in NAMES and tag in TEXTS:
-            values.append(f"{NAMES[oid]}={escaped(data[value_start:value_end].decode('utf-8', 'replace'))}")
+        oid = decode_oid(data[oid_start:oid_end])
+        if oid in ATTRIBUTE_NAMES and tag in STRING_TAGS:
+            values.append(
+                f"{ATTRIBUTE_NAMES[oid]}={escape_value(data[value_start:value_end].decode('utf-8', 'replace'))}"
+            )
         else:
             values.append(f"{oid}=#{data[oid_end:value_end].hex()}")
     return "+".join(values)
 
 
-def escaped(value: str) -> str:
+def escape_value(value: str) -> str:
     text = "".join(f"\\{char}" if char in ESCAPED else char for char in value).replace("\0", "\\00")
-    inner = text.strip(BLANK)
+    inner = text.strip(WHITESPACE)
     if not inner:
         return "".join(f"\\{char}" for char in text)
     before, after = text[: text.index(inner)], text[text.index(inner) + len(inner) :]
@@ -84,19 +86,19 @@ def escaped(value: str) -> str:
 
 RULE = re.compile(r"\s*(?:(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))?\s*(?:,|$)")
 REFERENCE = re.compile(r"\\(.)|\$(?:([0-9]+)|\{([a-zA-Z][a-zA-Z0-9]*)\})|([\\$])", re.DOTALL)
-MOST_KNOWN = 1000
+MAX_CACHED_SUBJECTS = 1000
 
-Mapping = Callable[[str], str | ValueError | None]
+PrincipalMapper = Callable[[str], str | ValueError | None]
 """Maps a subject to a user name. It returns None if no rule matches, and a ValueError if matching fails."""
 
 
-def parse_rules(text: str) -> Mapping:
+def parse_rules(text: str) -> PrincipalMapper:
     """Compile ssl.principal.mapping.rules. Raise ValueError if a rule is invalid.
 
     The rules are `RULE:pattern/replacement/[LU]` or DEFAULT, separated by commas. The first one whose pattern matches
     the entire subject applies.
     """
-    rules: list[Mapping] = []
+    rules: list[PrincipalMapper] = []
     at, text = 0, text.strip()
     while at < len(text):
         match = RULE.match(text, at)
@@ -111,7 +113,7 @@ def parse_rules(text: str) -> Mapping:
             rules.append(_compile_rule(pattern, replacement, case))
         at = match.end()
 
-    @lru_cache(MOST_KNOWN)
+    @lru_cache(MAX_CACHED_SUBJECTS)
     def name_of(subject: str) -> str | ValueError | None:
         try:
             return next((name for rule in rules if (name := rule(subject)) is not None), None)
@@ -121,7 +123,7 @@ def parse_rules(text: str) -> Mapping:
     return name_of
 
 
-def _compile_rule(pattern: str, replacement: str, case: str) -> Mapping:
+def _compile_rule(pattern: str, replacement: str, case: str) -> PrincipalMapper:
     from pykbroker.text.bounded_match import BoundedPattern  # Few brokers have rules.
     from pykbroker.text.java_patterns import parse
 
@@ -132,14 +134,14 @@ def _compile_rule(pattern: str, replacement: str, case: str) -> Mapping:
         raise ValueError(f"the regular expression {pattern!r} cannot be used: {error}") from None
     parts = _parse_replacement(replacement, parsed)
 
-    def substitute(subject: str, match: Found) -> str:
+    def substitute(subject: str, match: Captures) -> str:
         return "".join(
             part if isinstance(part, str) else subject[max(match[2 * part], 0) : max(match[2 * part + 1], 0)]
             for part in parts
         )
 
     def name_of(subject: str) -> str | None:
-        name = bounded.replaced(
+        name = bounded.replace_all(
             subject, substitute
         )  # As in Java, `.*` also matches the empty string at the end.
         return name if name is None or not case else name.lower() if case == "L" else name.upper()

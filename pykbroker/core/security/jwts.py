@@ -9,14 +9,14 @@ import math
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-LATEST_MS = 2**53
+MAX_TIMESTAMP_MS = 2**53
 
 
 class InvalidToken(Exception):
     """A token is rejected. The message gives the reason and contains no part of the token."""
 
 
-class Rules(NamedTuple):
+class ClaimRules(NamedTuple):
     """The requirements for a token's claims.
 
     Attributes:
@@ -42,7 +42,7 @@ class Jwt(NamedTuple):
     signature: bytes
 
 
-class Admitted(NamedTuple):
+class TokenIdentity(NamedTuple):
     user: str
     expires_ms: int
 
@@ -51,11 +51,13 @@ def parse_jwt(token: str) -> Jwt:
     parts = token.split(".")
     if len(parts) != 3:
         raise InvalidToken("the token is not a valid JWT")
-    header, claims, signature = map(decoded, parts)
-    return Jwt(parsed(header), parsed(claims), token.rpartition(".")[0].encode(), signature)
+    header, claims, signature = map(decode_base64url, parts)
+    return Jwt(
+        parse_json_object(header), parse_json_object(claims), token.rpartition(".")[0].encode(), signature
+    )
 
 
-def decoded(part: str) -> bytes:
+def decode_base64url(part: str) -> bytes:
     from base64 import urlsafe_b64decode
 
     try:
@@ -64,7 +66,7 @@ def decoded(part: str) -> bytes:
         raise InvalidToken("the token is not a valid JWT") from None
 
 
-def parsed(text: bytes) -> Mapping[str, Any]:
+def parse_json_object(text: bytes) -> Mapping[str, Any]:
     import json
 
     try:
@@ -76,40 +78,40 @@ def parsed(text: bytes) -> Mapping[str, Any]:
     return value
 
 
-def admitted(claims: Mapping[str, Any], rules: Rules, now_ms: int) -> Admitted:
+def validate_claims(claims: Mapping[str, Any], rules: ClaimRules, now_ms: int) -> TokenIdentity:
     """Return the token's user and expiry time. Raise InvalidToken if the claims violate the rules."""
     now_s = now_ms / 1000
-    expires_s = moment(claims, "exp")
-    if expires_s is None or moment(claims, "iat") is None:
+    expires_s = time_claim(claims, "exp")
+    if expires_s is None or time_claim(claims, "iat") is None:
         raise InvalidToken("the token lacks the iat or exp claim")
     if now_s >= expires_s + rules.skew_s:
         raise InvalidToken("the token has expired")
-    if any((moment(claims, name) or 0) > now_s + rules.skew_s for name in ("nbf", "iat")):
+    if any((time_claim(claims, name) or 0) > now_s + rules.skew_s for name in ("nbf", "iat")):
         raise InvalidToken("the token is not valid yet")
     if rules.issuer is not None and claims.get("iss") != rules.issuer:
         raise InvalidToken("the token has an unexpected issuer")
-    if rules.audiences is not None and rules.audiences.isdisjoint(texts(claims, "aud")):
+    if rules.audiences is not None and rules.audiences.isdisjoint(string_claims(claims, "aud")):
         raise InvalidToken("the token is for another audience")
-    scopes = {scope for text in texts(claims, rules.scope_claim) for scope in text.split()}
+    scopes = {scope for text in string_claims(claims, rules.scope_claim) for scope in text.split()}
     if not rules.scopes <= scopes:
         raise InvalidToken("the token lacks a required scope")
     user = claims.get(rules.user_claim)
     if not isinstance(user, str) or not user.strip():
         raise InvalidToken("the token names no user")
-    return Admitted(user, min(int((expires_s + rules.skew_s) * 1000), LATEST_MS))
+    return TokenIdentity(user, min(int((expires_s + rules.skew_s) * 1000), MAX_TIMESTAMP_MS))
 
 
-def moment(claims: Mapping[str, Any], name: str) -> float | None:
+def time_claim(claims: Mapping[str, Any], name: str) -> float | None:
     """Return a time claim in Unix seconds, or None if it is absent."""
     value = claims.get(name)
     if value is None:
         return None
-    if type(value) not in (int, float) or not 0 <= value <= LATEST_MS or not math.isfinite(value):
+    if type(value) not in (int, float) or not 0 <= value <= MAX_TIMESTAMP_MS or not math.isfinite(value):
         raise InvalidToken(f"the token's claim {name} is not a valid timestamp")
     return float(value)
 
 
-def texts(claims: Mapping[str, Any], name: str) -> list[str]:
+def string_claims(claims: Mapping[str, Any], name: str) -> list[str]:
     """Return a claim that is a string or a list of strings as a list, which is empty if the claim is absent."""
     value = claims.get(name, [])
     values = [value] if isinstance(value, str) else value

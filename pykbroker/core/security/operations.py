@@ -7,7 +7,7 @@ from enum import IntEnum
 from typing import Any, NamedTuple
 
 
-class Kind(IntEnum):
+class ResourceType(IntEnum):
     """Kafka counterpart: org.apache.kafka.common.resource.ResourceType."""
 
     TOPIC = 2
@@ -35,12 +35,12 @@ class AclOperation(IntEnum):
     DESCRIBE_TOKENS = 14
     TWO_PHASE_COMMIT = 15
 
-    def on(self, resource_type: Kind, **details: Any) -> Need:
+    def on(self, resource_type: ResourceType, **details: Any) -> RequiredPermission:
         """Require this operation on each resource of the type. `details` are further fields of `RequiredPermission`."""
-        return Need(self, resource_type, **details)
+        return RequiredPermission(self, resource_type, **details)
 
 
-class Need(NamedTuple):
+class RequiredPermission(NamedTuple):
     """A permission that a request requires.
 
     Attributes:
@@ -53,20 +53,20 @@ class Need(NamedTuple):
     """
 
     operation: AclOperation
-    kind: Kind
+    resource_type: ResourceType
     when: Callable[[Any, Any, str], bool] | None = None
     or_cluster: AclOperation | None = None
-    or_any: tuple[AclOperation, Kind] | None = None
-    told_as: Kind | None = None
-    shown: bool = False
-    together: bool = False
+    or_any: tuple[AclOperation, ResourceType] | None = None
+    reported_as: ResourceType | None = None
+    filters_response: bool = False
+    all_or_nothing: bool = False
 
     def __str__(self) -> str:
-        return f"{self.operation.name} {self.kind.name}"
+        return f"{self.operation.name} {self.resource_type.name}"
 
 
-MEANT = {
-    Kind.TOPIC: (
+SUPPORTED_OPERATIONS = {
+    ResourceType.TOPIC: (
         AclOperation.READ,
         AclOperation.WRITE,
         AclOperation.CREATE,
@@ -76,14 +76,14 @@ MEANT = {
         AclOperation.DESCRIBE_CONFIGS,
         AclOperation.ALTER_CONFIGS,
     ),
-    Kind.GROUP: (
+    ResourceType.GROUP: (
         AclOperation.READ,
         AclOperation.DELETE,
         AclOperation.DESCRIBE,
         AclOperation.DESCRIBE_CONFIGS,
         AclOperation.ALTER_CONFIGS,
     ),
-    Kind.CLUSTER: (
+    ResourceType.CLUSTER: (
         AclOperation.CREATE,
         AclOperation.ALTER,
         AclOperation.DESCRIBE,
@@ -92,13 +92,13 @@ MEANT = {
         AclOperation.ALTER_CONFIGS,
         AclOperation.IDEMPOTENT_WRITE,
     ),
-    Kind.TRANSACTIONAL_ID: (AclOperation.WRITE, AclOperation.DESCRIBE, AclOperation.TWO_PHASE_COMMIT),
-    Kind.DELEGATION_TOKEN: (AclOperation.DESCRIBE,),
-    Kind.USER: (AclOperation.CREATE_TOKENS, AclOperation.DESCRIBE_TOKENS),
+    ResourceType.TRANSACTIONAL_ID: (AclOperation.WRITE, AclOperation.DESCRIBE, AclOperation.TWO_PHASE_COMMIT),
+    ResourceType.DELEGATION_TOKEN: (AclOperation.DESCRIBE,),
+    ResourceType.USER: (AclOperation.CREATE_TOKENS, AclOperation.DESCRIBE_TOKENS),
 }
 """The operations that apply to each resource type, as in Kafka's AclEntry. ACLs for others are stored but never checked."""
 
 
-def bits(*operations: int) -> int:
+def operation_bits(*operations: int) -> int:
     """Return the bit field of KIP-430, in which bit n stands for AclOperation n."""
     return sum(1 << operation for operation in operations)

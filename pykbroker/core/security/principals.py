@@ -13,12 +13,12 @@ class Principal(NamedTuple):
         token_authenticated: Whether the client authenticated with a delegation token.
     """
 
-    kind: str
+    principal_type: str
     name: str
-    by_token: bool = False
+    token_authenticated: bool = False
 
     def __str__(self) -> str:
-        return f"{self.kind}:{self.name}"
+        return f"{self.principal_type}:{self.name}"
 
 
 ANONYMOUS = Principal("User", "ANONYMOUS")

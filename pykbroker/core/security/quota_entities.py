@@ -32,12 +32,12 @@ REQUEST = "request_percentage"
 MUTATION = "controller_mutation_rate"
 CONNECTION = "connection_creation_rate"
 
-MOST = {PRODUCE: (1 << 63) - 1, FETCH: (1 << 63) - 1, CONNECTION: (1 << 31) - 1}
+MAX_INTEGER_QUOTAS = {PRODUCE: (1 << 63) - 1, FETCH: (1 << 63) - 1, CONNECTION: (1 << 31) - 1}
 """The quotas that are integers, each with the largest value that Kafka can read."""
-OF_CLIENTS = (PRODUCE, FETCH, REQUEST, MUTATION)
-OF_ADDRESSES = (CONNECTION,)
+CLIENT_QUOTA_KEYS = (PRODUCE, FETCH, REQUEST, MUTATION)
+IP_QUOTA_KEYS = (CONNECTION,)
 
-ALMOST_WHOLE = 1e-6
+INTEGER_TOLERANCE = 1e-6
 
 EXACT, DEFAULT, ANY = range(3)  # The match types of a filter.
 
@@ -45,14 +45,14 @@ Entity = Mapping[str, str | None]
 """Names by entity type. None is the default entity of that type."""
 
 
-class Change(NamedTuple):
+class QuotaChange(NamedTuple):
     """A change to one quota. A `value` of None removes it."""
 
     key: str
     value: float | None
 
 
-class Component(NamedTuple):
+class FilterComponent(NamedTuple):
     """One component of a quota filter. `match` is EXACT, DEFAULT or ANY."""
 
     type: str
@@ -118,7 +118,7 @@ def is_address(text: str) -> bool:
 def quotas_in(config: Mapping[str, str]) -> dict[str, float]:
     """Return the quotas in an entity's config, skipping values that are not numbers."""
     quotas = {}
-    for key in (*OF_CLIENTS, *OF_ADDRESSES):
+    for key in (*CLIENT_QUOTA_KEYS, *IP_QUOTA_KEYS):
         text = config.get(key)
         if text is not None:
             try:
@@ -128,7 +128,7 @@ def quotas_in(config: Mapping[str, str]) -> dict[str, float]:
     return quotas
 
 
-def changed(config: Mapping[str, str], is_of_address: bool, changes: Iterable[Change]) -> dict[str, str]:
+def apply_changes(config: Mapping[str, str], is_ip: bool, changes: Iterable[QuotaChange]) -> dict[str, str]:
     """Return the entity's config with the changes applied. Raise ApiError with INVALID_REQUEST if one is invalid."""
     after = dict(config)
     seen: set[str] = set()
@@ -137,10 +137,10 @@ def changed(config: Mapping[str, str], is_of_address: bool, changes: Iterable[Ch
             raise _invalid(f"The quota {key} is listed twice.")
         seen.add(key)
         if value is None:
-            if key in OF_CLIENTS or key in OF_ADDRESSES:  # Do not remove a user's SCRAM credentials.
+            if key in CLIENT_QUOTA_KEYS or key in IP_QUOTA_KEYS:  # Do not remove a user's SCRAM credentials.
                 after.pop(key, None)
         else:
-            after[key] = _format_quota(key, value, OF_ADDRESSES if is_of_address else OF_CLIENTS)
+            after[key] = _format_quota(key, value, IP_QUOTA_KEYS if is_ip else CLIENT_QUOTA_KEYS)
     return after
 
 
@@ -149,17 +149,17 @@ def _format_quota(key: str, value: float, valid_keys: Sequence[str]) -> str:
         raise _invalid(f"The quota {key} is not valid for this entity; use one of {', '.join(valid_keys)}.")
     if not math.isfinite(value) or value <= 0:
         raise _invalid(f"The quota {key} must be a number above 0, but is {value}.")
-    maximum = MOST.get(key)
+    maximum = MAX_INTEGER_QUOTAS.get(key)
     if maximum is None:
         return repr(value)
     if value > float(maximum):  # The largest int64 has no exact float.
         raise _invalid(f"The quota {key} must be at most {maximum}, but is {value}.")
-    if value % 1 > ALMOST_WHOLE:
+    if value % 1 > INTEGER_TOLERANCE:
         raise _invalid(f"The quota {key} must be a whole number, but is {value}.")
     return str(min(int(value), maximum))
 
 
-def check_filter(components: Sequence[Component]) -> None:
+def check_filter(components: Sequence[FilterComponent]) -> None:
     """Validate a filter. Raise ApiError with INVALID_REQUEST, or UNSUPPORTED_VERSION for an unknown entity type."""
     types: set[str] = set()
     for entity_type, match, name in components:
@@ -183,8 +183,8 @@ def check_filter(components: Sequence[Component]) -> None:
         raise _invalid("An IP filter cannot be combined with a user or a client ID.")
 
 
-def matching(
-    configs: Mapping[str, Mapping[str, str]], components: Sequence[Component], strict: bool
+def matching_entities(
+    configs: Mapping[str, Mapping[str, str]], components: Sequence[FilterComponent], strict: bool
 ) -> Iterator[tuple[Entity, dict[str, float]]]:
     """Yield each entity that has quotas and matches all components, with its quotas.
 

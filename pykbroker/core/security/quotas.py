@@ -30,22 +30,22 @@ class Scope(Enum):
     ALL = "all"  # The quota does not depend on this name.
 
 
-Name = str | Scope
-Whom = tuple[Name, Name]
+EntityName = str | Scope
+QuotaKey = tuple[EntityName, EntityName]
 """A user and a client ID."""
 
 DEFAULT, ALL = Scope.DEFAULT, Scope.ALL
-LONGEST_WAIT_MS = (1 << 31) - 1
+MAX_THROTTLE_MS = (1 << 31) - 1
 
 
-class Found(NamedTuple):
+class ResolvedQuota(NamedTuple):
     """The quota that applies to a client. All clients with the same `usage_key` share it."""
 
     limit: float
-    sharers: Whom
+    usage_key: QuotaKey
 
 
-def quota_of(quotas: Mapping[Whom, float], user: str, client_id: str) -> Found | None:
+def resolve_quota(quotas: Mapping[QuotaKey, float], user: str, client_id: str) -> ResolvedQuota | None:
     """Return the most specific of `quotas`, which are of one type, that applies to the client."""
     both, by_user, by_client = (user, client_id), (user, ALL), (ALL, client_id)
     for entity, usage_key in (
@@ -60,7 +60,7 @@ def quota_of(quotas: Mapping[Whom, float], user: str, client_id: str) -> Found |
     ):
         limit = quotas.get(entity)
         if limit is not None:
-            return Found(limit, usage_key)
+            return ResolvedQuota(limit, usage_key)
     return None
 
 
@@ -99,7 +99,7 @@ class Rate:
         samples.append((now_ms, now_ms, amount))
         return self._used
 
-    def wait_ms(self, limit: float, now_ms: int, extra: float = 0.0) -> int:
+    def throttle_ms(self, limit: float, now_ms: int, extra: float = 0.0) -> int:
         """Return the throttle time until the usage plus `extra` is within `limit` units per second.
 
         It is 0 if there is no recent usage, so a request larger than the windows allow succeeds after an idle period.
@@ -114,10 +114,10 @@ class Rate:
         elapsed_ms = now_ms - samples[0][0]
         elapsed_ms += max(0, number - 1 - elapsed_ms // length_ms) * length_ms
         over_ms = 1000 * (self._used + extra) / limit - max(1, elapsed_ms)
-        return rounded(over_ms) if over_ms > 0 else 0
+        return round_throttle_ms(over_ms) if over_ms > 0 else 0
 
 
-class Purse:
+class TokenBucket:
     """Limits a rate while allowing bursts up to the bucket's capacity. Times are monotonic milliseconds."""
 
     __slots__ = ("__weakref__", "_tokens", "_updated_ms", "_windows")
@@ -127,13 +127,13 @@ class Purse:
         self._tokens: float | None = None  # None means full.
         self._updated_ms = 0
 
-    def spend(self, amount: float, limit: float, now_ms: int) -> None:
+    def consume(self, amount: float, limit: float, now_ms: int) -> None:
         """Take tokens, going into debt if necessary. `limit` is the refill rate per second."""
         self._tokens = self._available(limit, now_ms) - amount
         self._updated_ms = now_ms
 
-    def wait_ms(self, limit: float, now_ms: int) -> int:
-        return rounded(-1000 * self._available(limit, now_ms) / limit)
+    def throttle_ms(self, limit: float, now_ms: int) -> int:
+        return round_throttle_ms(-1000 * self._available(limit, now_ms) / limit)
 
     def _available(self, limit: float, now_ms: int) -> float:
         capacity = limit * self._windows.total_ms / 1000
@@ -144,6 +144,6 @@ class Purse:
         )
 
 
-def rounded(wait_ms: float) -> int:
+def round_throttle_ms(wait_ms: float) -> int:
     """Round a throttle time to the int32 of a response. A positive time never rounds to 0."""
-    return min(max(1, round(wait_ms)), LONGEST_WAIT_MS) if wait_ms > 0 else 0
+    return min(max(1, round(wait_ms)), MAX_THROTTLE_MS) if wait_ms > 0 else 0

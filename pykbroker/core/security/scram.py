@@ -17,12 +17,12 @@ from binascii import Error as Base64Error
 from binascii import a2b_base64, b2a_base64
 from typing import NamedTuple
 
-from pykbroker.core.security.scram_limits import LEAST_ITERATIONS
+from pykbroker.core.security.scram_limits import MIN_ITERATIONS
 
 HASHES = {"SCRAM-SHA-256": "sha256", "SCRAM-SHA-512": "sha512"}
 """The hash function of each mechanism."""
 
-SALT_LETTERS = "0123456789abcdefghijklmnopqrstuvwxyz"
+SALT_ALPHABET = "0123456789abcdefghijklmnopqrstuvwxyz"
 
 
 class ScramCredential(NamedTuple):
@@ -40,27 +40,27 @@ def salted_password(mechanism: str, password: str, salt: bytes, iterations: int)
     return hashlib.pbkdf2_hmac(HASHES[mechanism], password.encode(), salt, iterations)
 
 
-def credential_of(mechanism: str, salted: bytes, salt: bytes, iterations: int) -> ScramCredential:
+def credential_from_salted(mechanism: str, salted: bytes, salt: bytes, iterations: int) -> ScramCredential:
     name = HASHES[mechanism]
     client_key = hmac.digest(salted, b"Client Key", name)
     server_key = hmac.digest(salted, b"Server Key", name)
     return ScramCredential(salt, hashlib.new(name, client_key).digest(), server_key, iterations)
 
 
-def credential_of_password(
-    mechanism: str, password: str, salt: bytes, iterations: int = LEAST_ITERATIONS
+def credential_from_password(
+    mechanism: str, password: str, salt: bytes, iterations: int = MIN_ITERATIONS
 ) -> ScramCredential:
     """Derive a credential from a password, which takes a few milliseconds."""
     salted = salted_password(mechanism, password, salt, iterations)
-    return credential_of(mechanism, salted, salt, iterations)
+    return credential_from_salted(mechanism, salted, salt, iterations)
 
 
-def stored_credential(password: str, mechanism: str, salt: bytes, iterations: int = LEAST_ITERATIONS) -> str:
+def stored_credential(password: str, mechanism: str, salt: bytes, iterations: int = MIN_ITERATIONS) -> str:
     """Derive a credential and format it for /config/users, which takes a few milliseconds."""
-    return format_credential(credential_of_password(mechanism, password, salt, iterations))
+    return format_credential(credential_from_password(mechanism, password, salt, iterations))
 
 
-def salt_of(random: bytes) -> bytes:
+def make_salt(random: bytes) -> bytes:
     """Turn at least 17 random bytes into a salt of 26 letters and digits.
 
     Kafka's tools use the same form, so a salt reveals nothing about its user.
@@ -68,8 +68,8 @@ def salt_of(random: bytes) -> bytes:
     number = int.from_bytes(random, "big")
     letters = []
     for _ in range(26):
-        number, digit = divmod(number, len(SALT_LETTERS))
-        letters.append(SALT_LETTERS[digit])
+        number, digit = divmod(number, len(SALT_ALPHABET))
+        letters.append(SALT_ALPHABET[digit])
     return "".join(letters).encode()
 
 

@@ -6,12 +6,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from pykbroker.core.cluster.znodes import desanitize
-from pykbroker.core.security.scram import HASHES, credential_of, format_credential, parse_credential
-from pykbroker.core.security.scram_limits import LEAST_ITERATIONS, MECHANISM_IDS, MOST_ITERATIONS
+from pykbroker.core.security.scram import HASHES, credential_from_salted, format_credential, parse_credential
+from pykbroker.core.security.scram_limits import MAX_ITERATIONS, MECHANISM_IDS, MIN_ITERATIONS
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
-USERS = "users/"
+USER_PREFIX = "users/"
 KEY_BYTES = {"SCRAM-SHA-256": 32, "SCRAM-SHA-512": 64}
 
 
@@ -32,7 +32,7 @@ def mechanism_of(number: int) -> str:
     return MECHANISM_IDS[number]
 
 
-def insertion(
+def upsertion(
     number: int, salt: bytes, salted: bytes, iterations: int, checks_length: bool = True
 ) -> ScramChange:
     """Return the change that stores a salted password.
@@ -42,22 +42,24 @@ def insertion(
             of any length but 0 is acceptable.
     """
     mechanism = mechanism_of(number)
-    if not LEAST_ITERATIONS <= iterations <= MOST_ITERATIONS:
-        raise unacceptable(
-            f"The iteration count must be {LEAST_ITERATIONS} to {MOST_ITERATIONS}, but is {iterations}."
+    if not MIN_ITERATIONS <= iterations <= MAX_ITERATIONS:
+        raise unacceptable_credential(
+            f"The iteration count must be {MIN_ITERATIONS} to {MAX_ITERATIONS}, but is {iterations}."
         )
     if not salt or not salted or (checks_length and len(salted) != KEY_BYTES[mechanism]):
-        raise unacceptable(
+        raise unacceptable_credential(
             f"{mechanism} needs a salt, and a salted password of {KEY_BYTES[mechanism]} bytes."
         )
-    return ScramChange(mechanism, format_credential(credential_of(mechanism, salted, salt, iterations)))
+    return ScramChange(
+        mechanism, format_credential(credential_from_salted(mechanism, salted, salt, iterations))
+    )
 
 
-def unacceptable(message: str) -> ApiError:
+def unacceptable_credential(message: str) -> ApiError:
     return ApiError(ErrorCode.UNACCEPTABLE_CREDENTIAL, message)
 
 
-def changed(stored: Mapping[str, str], changes: Sequence[ScramChange]) -> Mapping[str, str]:
+def apply_changes(stored: Mapping[str, str], changes: Sequence[ScramChange]) -> Mapping[str, str]:
     """Return the user's config with all changes applied. Raise ApiError if a credential to delete does not exist."""
     after = dict(stored)
     for mechanism, credential in changes:
@@ -82,5 +84,5 @@ def iterations_of(config: Mapping[str, str]) -> dict[str, int]:
 
 def users_with_credentials(configs: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
     for entity, config in configs.items():
-        if entity.startswith(USERS) and "/" not in entity[len(USERS) :] and iterations_of(config):
-            yield desanitize(entity[len(USERS) :])
+        if entity.startswith(USER_PREFIX) and "/" not in entity[len(USER_PREFIX) :] and iterations_of(config):
+            yield desanitize(entity[len(USER_PREFIX) :])

@@ -20,28 +20,28 @@ from binascii import b2a_base64
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from pykbroker.core.cluster.stored_json import Reading, number, quote, text_of
+from pykbroker.core.cluster.stored_json import ZnodeJson, parse_int, parse_string, quote
 from pykbroker.core.cluster.znodes import desanitize, sanitize
 from pykbroker.core.security.principals import Principal
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
-TOKENS = "/delegation_token/tokens"
-CHANGES = "/delegation_token/token_changes"
-CHANGE_PREFIX = f"{CHANGES}/token_change_"
-FORMAT = 3  # Earlier versions of the znode have no requester.
-LATEST_MS = 2**63 - 1
-LONGEST_ID = 100
+TOKENS_PATH = "/delegation_token/tokens"
+CHANGES_PATH = "/delegation_token/token_changes"
+CHANGE_PREFIX = f"{CHANGES_PATH}/token_change_"
+FORMAT_VERSION = 3  # Earlier versions of the znode have no requester.
+MAX_TIMESTAMP_MS = 2**63 - 1
+MAX_ID_LENGTH = 100
 
 
-class Lifetimes(NamedTuple):
+class TokenLifetimes(NamedTuple):
     """The settings delegation.token.max.lifetime.ms and delegation.token.expiry.time.ms."""
 
-    longest_ms: int
+    max_lifetime_ms: int
     period_ms: int
 
 
-class Token(NamedTuple):
+class DelegationToken(NamedTuple):
     """A delegation token. Times are Unix milliseconds.
 
     Attributes:
@@ -56,18 +56,18 @@ class Token(NamedTuple):
     renewers: tuple[Principal, ...]
     issued_ms: int
     expires_ms: int
-    ends_ms: int
+    max_ms: int
 
-    def holds(self, now_ms: int) -> bool:
-        return now_ms < min(self.expires_ms, self.ends_ms)
+    def is_valid(self, now_ms: int) -> bool:
+        return now_ms < min(self.expires_ms, self.max_ms)
 
     @property
-    def people(self) -> tuple[Principal, ...]:
+    def principals(self) -> tuple[Principal, ...]:
         """The principals that may describe the token without an ACL."""
         return self.owner, self.requester, *self.renewers
 
 
-class TokenLogin(NamedTuple):
+class TokenCredential(NamedTuple):
     """What SCRAM needs to authenticate a token's holder as `owner`. `password` is the encoded secret."""
 
     owner: Principal
@@ -78,9 +78,11 @@ class TokenLogin(NamedTuple):
         return f"TokenLogin({self.owner}, expires_ms={self.expires_ms})"
 
 
-def is_id(text: str) -> bool:
+def is_token_id(text: str) -> bool:
     """Return whether the text can be a token ID, which is short URL-safe base64."""
-    return 0 < len(text) <= LONGEST_ID and text.isascii() and text.replace("-", "").replace("_", "").isalnum()
+    return (
+        0 < len(text) <= MAX_ID_LENGTH and text.isascii() and text.replace("-", "").replace("_", "").isalnum()
+    )
 
 
 def secret_of(token_id: str, key: bytes) -> bytes:
@@ -103,62 +105,66 @@ def new_token(
     renewers: Sequence[Principal],
     now_ms: int,
     lifetime_ms: int,
-    lifetimes: Lifetimes,
-) -> Token:
+    lifetimes: TokenLifetimes,
+) -> DelegationToken:
     """Create a token. A `lifetime_ms` of 0 or less selects the maximum lifetime.
 
     Raises:
         ApiError: INVALID_PRINCIPAL_TYPE if a renewer is not a user.
     """
     for each in renewers:
-        if each.kind != "User":
+        if each.principal_type != "User":
             raise ApiError(
                 ErrorCode.INVALID_PRINCIPAL_TYPE,
                 f"{each} cannot renew a token; specify renewers as User:NAME.",
             )
-    max_lifetime_ms = lifetimes.longest_ms
+    max_lifetime_ms = lifetimes.max_lifetime_ms
     max_ms = now_ms + (min(lifetime_ms, max_lifetime_ms) if lifetime_ms > 0 else max_lifetime_ms)
     expires_ms = min(now_ms + lifetimes.period_ms, max_ms)
-    return Token(
+    return DelegationToken(
         token_id,
         owner,
         requester,
         tuple(renewers),
         now_ms,
-        min(expires_ms, LATEST_MS),
-        min(max_ms, LATEST_MS),
+        min(expires_ms, MAX_TIMESTAMP_MS),
+        min(max_ms, MAX_TIMESTAMP_MS),
     )
 
 
-def renewed(token: Token, caller: Principal, now_ms: int, period_ms: int, lifetimes: Lifetimes) -> Token:
+def renew_token(
+    token: DelegationToken, caller: Principal, now_ms: int, period_ms: int, lifetimes: TokenLifetimes
+) -> DelegationToken:
     """Extend the token to `period_ms` from now, or the default period if that is 0 or less.
 
     Raise ApiError if the caller may not renew it or it has expired.
     """
-    check_may_change(token, caller)
-    check_holds(token, now_ms)
+    check_owner_or_renewer(token, caller)
+    check_not_expired(token, now_ms)
     period_ms = period_ms if period_ms > 0 else lifetimes.period_ms
-    return token._replace(expires_ms=min(now_ms + period_ms, token.ends_ms))
+    return token._replace(expires_ms=min(now_ms + period_ms, token.max_ms))
 
 
-def shortened(token: Token, caller: Principal, now_ms: int, period_ms: int) -> Token | None:
+def expire_token(
+    token: DelegationToken, caller: Principal, now_ms: int, period_ms: int
+) -> DelegationToken | None:
     """Make the token expire after `period_ms`, or return None to delete it if that is negative. Errors are as for
     `renew_token`.
     """
-    check_may_change(token, caller)
+    check_owner_or_renewer(token, caller)
     if period_ms < 0:
         return None
-    check_holds(token, now_ms)
-    return token._replace(expires_ms=min(now_ms + period_ms, token.ends_ms))
+    check_not_expired(token, now_ms)
+    return token._replace(expires_ms=min(now_ms + period_ms, token.max_ms))
 
 
-def check_may_change(token: Token, caller: Principal) -> None:
+def check_owner_or_renewer(token: DelegationToken, caller: Principal) -> None:
     if caller != token.owner and caller not in token.renewers:
         raise ApiError(ErrorCode.DELEGATION_TOKEN_OWNER_MISMATCH)
 
 
-def check_holds(token: Token, now_ms: int) -> None:
-    if not token.holds(now_ms):
+def check_not_expired(token: DelegationToken, now_ms: int) -> None:
+    if not token.is_valid(now_ms):
         raise ApiError(ErrorCode.DELEGATION_TOKEN_EXPIRED)
 
 
@@ -166,15 +172,15 @@ def check_holds(token: Token, now_ms: int) -> None:
 
 
 def token_path(token_id: str) -> str:
-    return f"{TOKENS}/{token_id}"
+    return f"{TOKENS_PATH}/{token_id}"
 
 
-def format_token(token: Token) -> bytes:
+def format_token(token: DelegationToken) -> bytes:
     renewers = ",".join(_format_principal(each) for each in token.renewers)
     return (
         f'{{"issueTimestamp":{token.issued_ms},"renewers":[{renewers}],"tokenRequester":{_format_principal(token.requester)},'
         f'"tokenId":{quote(token.id)},"owner":{_format_principal(token.owner)},"expiryTimestamp":{token.expires_ms},'
-        f'"maxTimestamp":{token.ends_ms},"version":{FORMAT}}}'
+        f'"maxTimestamp":{token.max_ms},"version":{FORMAT_VERSION}}}'
     ).encode()
 
 
@@ -182,27 +188,27 @@ def _format_principal(principal: Principal) -> str:
     return quote(sanitize(str(principal)))
 
 
-def parse_token(token_id: str, data: bytes | None) -> Token:
+def parse_token(token_id: str, data: bytes | None) -> DelegationToken:
     """Parse the znode named `token_id`. Raise MalformedZnode if it is invalid."""
     path = token_path(token_id)
-    with Reading(path, data) as value:
+    with ZnodeJson(path, data) as value:
         if value["tokenId"] != token_id:
             raise ValueError("its tokenId differs from the znode's name")
-        number(value["version"], 1, FORMAT)
+        parse_int(value["version"], 1, FORMAT_VERSION)
         owner = _parse_principal(value["owner"])
-        return Token(
+        return DelegationToken(
             token_id,
             owner,
-            _parse_principal(value["tokenRequester"]) if value["version"] >= FORMAT else owner,
+            _parse_principal(value["tokenRequester"]) if value["version"] >= FORMAT_VERSION else owner,
             tuple(map(_parse_principal, value["renewers"])),
-            number(value["issueTimestamp"], most=LATEST_MS),
-            number(value["expiryTimestamp"], most=LATEST_MS),
-            number(value["maxTimestamp"], most=LATEST_MS),
+            parse_int(value["issueTimestamp"], maximum=MAX_TIMESTAMP_MS),
+            parse_int(value["expiryTimestamp"], maximum=MAX_TIMESTAMP_MS),
+            parse_int(value["maxTimestamp"], maximum=MAX_TIMESTAMP_MS),
         )
 
 
 def _parse_principal(value: object) -> Principal:
-    principal_type, colon, name = desanitize(text_of(value)).partition(":")
+    principal_type, colon, name = desanitize(parse_string(value)).partition(":")
     if not colon or not principal_type:
         raise ValueError(f"invalid principal {value!r}; expected TYPE:NAME")
     return Principal(principal_type, name)

@@ -15,20 +15,20 @@ from base64 import urlsafe_b64encode
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from pykbroker.core.security.jwts import Rules
+from pykbroker.core.security.jwts import ClaimRules
 
 LOGIN, VALIDATOR = "unsecuredLogin", "unsecuredValidator"
 LIFETIME = f"{LOGIN}LifetimeSeconds"
-HOUR_S = "3600"
-SET_HERE = ("iat", "exp")
+DEFAULT_LIFETIME_S = "3600"
+RESERVED_CLAIMS = ("iat", "exp")
 
 
-def asks_for_them(options: Mapping[str, str]) -> bool:
+def has_unsecured_options(options: Mapping[str, str]) -> bool:
     """Return whether any option is one for unsecured tokens, which enables them."""
     return any(name.startswith((LOGIN, VALIDATOR)) for name in options)
 
 
-def rules_of(options: Mapping[str, str], defaults: Rules) -> Rules:
+def claim_rules(options: Mapping[str, str], defaults: ClaimRules) -> ClaimRules:
     """Return `defaults` with the validator options applied. Raise ValueError if one is invalid."""
 
     def option(name: str) -> str:
@@ -45,25 +45,25 @@ def rules_of(options: Mapping[str, str], defaults: Rules) -> Rules:
     )
 
 
-def made_token(options: Mapping[str, str], now_ms: int) -> str:
+def create_token(options: Mapping[str, str], now_ms: int) -> str:
     """Create a token that is issued now. Raise ValueError if an option is invalid."""
     import json
 
     claims: dict[str, Any] = {}
     for option, value in options.items():
         kind, _, claim = option.removeprefix(LOGIN).partition("_")
-        if not option.startswith(LOGIN) or kind not in MAKE or not claim:
+        if not option.startswith(LOGIN) or kind not in CLAIM_PARSERS or not claim:
             continue
-        if claim in SET_HERE:
+        if claim in RESERVED_CLAIMS:
             raise ValueError(f"{option} cannot be set, because this claim is generated")
         try:
-            claims[claim] = MAKE[kind](value)
+            claims[claim] = CLAIM_PARSERS[kind](value)
         except ValueError:
             raise ValueError(f"{option} must be a number") from None
     user = claims.get(options.get(f"{LOGIN}PrincipalClaimName", "").strip() or "sub")
     if not isinstance(user, str) or not user.strip():
         raise ValueError(f'the token has no principal claim; set {LOGIN}StringClaim_sub="NAME"')
-    lifetime_s = options.get(LIFETIME, HOUR_S).strip()
+    lifetime_s = options.get(LIFETIME, DEFAULT_LIFETIME_S).strip()
     if not lifetime_s.isdecimal():
         raise ValueError(f"{LIFETIME} must be a number of seconds")
     claims |= {"iat": now_ms / 1000, "exp": now_ms / 1000 + int(lifetime_s)}
@@ -76,9 +76,13 @@ def extensions_of(options: Mapping[str, str]) -> dict[str, str]:
     return {name.removeprefix(prefix): value for name, value in options.items() if name.startswith(prefix)}
 
 
-def listed(value: str) -> list[str]:
+def parse_list(value: str) -> list[str]:
     """Split a list whose first character is the delimiter."""
     return value[1:].split(value[0]) if len(value) > 1 else []
 
 
-MAKE: Mapping[str, Callable[[str], Any]] = {"StringClaim": str, "NumberClaim": float, "ListClaim": listed}
+CLAIM_PARSERS: Mapping[str, Callable[[str], Any]] = {
+    "StringClaim": str,
+    "NumberClaim": float,
+    "ListClaim": parse_list,
+}

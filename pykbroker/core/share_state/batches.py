@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from pykbroker.core.share_state.records import StateBatch
 
 
-def combined(
+def combine_batches(
     batches: Sequence[StateBatch], later: Iterable[StateBatch], start_offset: int = -1
 ) -> tuple[StateBatch, ...]:
     """Overlay `later` on `batches`. The result is sorted and merged, and has no offsets before `start_offset`."""
@@ -15,7 +15,7 @@ def combined(
     for new in later:
         if new.last < new.first or new.last < start_offset:
             continue
-        low = first_behind(result, new.first)
+        low = find_batch(result, new.first)
         high = low
         kept = []
         while high < len(result) and result[high].first <= new.last:
@@ -27,10 +27,10 @@ def combined(
             high += 1
         split = 1 if kept and kept[0].first < new.first else 0
         result[low:high] = [*kept[:split], new, *kept[split:]]
-    return tuple(merged(result, start_offset))
+    return tuple(merge_adjacent(result, start_offset))
 
 
-def not_outdated(known: Sequence[StateBatch], written: Iterable[StateBatch]) -> Iterator[StateBatch]:
+def drop_stale(known: Sequence[StateBatch], written: Iterable[StateBatch]) -> Iterator[StateBatch]:
     """Yield the parts of `written` that are not older than what is `known`.
 
     A leader retries a write that got no response, so the first attempt may arrive after later writes. Delivery counts
@@ -39,7 +39,7 @@ def not_outdated(known: Sequence[StateBatch], written: Iterable[StateBatch]) -> 
     """
     for new in written:
         first = new.first
-        for old in known[first_behind(known, first) :]:
+        for old in known[find_batch(known, first) :]:
             if old.first > new.last:
                 break
             if (old.deliveries, old.state) > (new.deliveries, new.state) and new.deliveries:
@@ -50,7 +50,7 @@ def not_outdated(known: Sequence[StateBatch], written: Iterable[StateBatch]) -> 
             yield new._replace(first=first)
 
 
-def first_behind(batches: Sequence[StateBatch], offset: int) -> int:
+def find_batch(batches: Sequence[StateBatch], offset: int) -> int:
     """Return the index of the first batch that ends at or after `offset`."""
     low, high = 0, len(batches)
     while low < high:
@@ -62,7 +62,7 @@ def first_behind(batches: Sequence[StateBatch], offset: int) -> int:
     return low
 
 
-def merged(batches: Iterable[StateBatch], start_offset: int) -> Iterable[StateBatch]:
+def merge_adjacent(batches: Iterable[StateBatch], start_offset: int) -> Iterable[StateBatch]:
     last: StateBatch | None = None
     for batch in batches:
         if batch.first < start_offset:

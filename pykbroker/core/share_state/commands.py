@@ -13,14 +13,14 @@ from pykbroker.core.share_state.records import UNKNOWN, ShareKey, StateBatch
 from wire.errors import ErrorCode
 
 
-class MakeState(NamedTuple):
+class InitializeState(NamedTuple):
     """An InitializeShareGroupState request, which creates or resets the state. The leader resolves a start offset of -1."""
 
     key: ShareKey
     epoch: int
     start_offset: int = UNKNOWN
 
-    def answered_with(self) -> ErrorCode: ...
+    def result_type(self) -> ErrorCode: ...
 
 
 class ReadState(NamedTuple):
@@ -29,7 +29,7 @@ class ReadState(NamedTuple):
     key: ShareKey
     leader_epoch: int
 
-    def answered_with(self) -> ReadResult: ...
+    def result_type(self) -> ReadResult: ...
 
 
 class ReadResult(NamedTuple):
@@ -46,42 +46,42 @@ class WriteState(NamedTuple):
     epoch: int
     leader_epoch: int
     start_offset: int
-    done: int
+    complete_count: int
     batches: tuple[StateBatch, ...]
 
-    def answered_with(self) -> ErrorCode: ...
+    def result_type(self) -> ErrorCode: ...
 
 
-class DropState(NamedTuple):
+class DeleteState(NamedTuple):
     key: ShareKey
 
-    def answered_with(self) -> ErrorCode: ...
+    def result_type(self) -> ErrorCode: ...
 
 
-class Summarize(NamedTuple):
+class ReadSummary(NamedTuple):
     key: ShareKey
 
-    def answered_with(self) -> Summary: ...
+    def result_type(self) -> StateSummary: ...
 
 
-class Summary(NamedTuple):
+class StateSummary(NamedTuple):
     """A ReadShareGroupStateSummary response. The defaults describe a share-partition without state."""
 
     error: ErrorCode = ErrorCode.NONE
     epoch: int = 0
     leader_epoch: int = 0
     start_offset: int = UNKNOWN
-    done: int = UNKNOWN
+    complete_count: int = UNKNOWN
 
 
-class Sweep(NamedTuple):
+class PruneLog(NamedTuple):
     """A timer command that starts a check for redundant records in the log."""
 
 
 class MeasureLog(NamedTuple):
     """An effect that sends `SnapshotAll` with the log end offset if the log has more than `max_records` records."""
 
-    most: int
+    max_records: int
 
 
 class SnapshotAll(NamedTuple):
@@ -96,4 +96,13 @@ class DeleteBefore(NamedTuple):
     offset: int
 
 
-StateCommand = MakeState | ReadState | WriteState | DropState | Summarize | ImageChanged | Sweep | SnapshotAll
+StateCommand = (
+    InitializeState
+    | ReadState
+    | WriteState
+    | DeleteState
+    | ReadSummary
+    | ImageChanged
+    | PruneLog
+    | SnapshotAll
+)

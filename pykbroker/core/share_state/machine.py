@@ -15,19 +15,19 @@ from typing import Any, NamedTuple
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.coordinator_machine import Decision, ImageChanged, Producer, Ticket, Timer
 from pykbroker.core.share_state import records
-from pykbroker.core.share_state.batches import combined, not_outdated
+from pykbroker.core.share_state.batches import combine_batches, drop_stale
 from pykbroker.core.share_state.commands import (
     DeleteBefore,
-    DropState,
-    MakeState,
+    DeleteState,
+    InitializeState,
     MeasureLog,
+    PruneLog,
     ReadResult,
     ReadState,
+    ReadSummary,
     SnapshotAll,
     StateCommand,
-    Summarize,
-    Summary,
-    Sweep,
+    StateSummary,
     WriteState,
 )
 from pykbroker.core.share_state.records import (
@@ -35,40 +35,42 @@ from pykbroker.core.share_state.records import (
     Record,
     ShareKey,
     ShareState,
+    ShareUpdate,
     SnapshotRecord,
-    Update,
     UpdateRecord,
 )
 from wire.errors import ErrorCode
 
-SWEEP = ("sweep",)
-FEW_RECORDS = 1_000  # The log is pruned when it has this many records more than two per share-partition.
+PRUNE_TIMER = ("sweep",)
+PRUNE_SLACK_RECORDS = (
+    1_000  # The log is pruned when it has this many records more than two per share-partition.
+)
 
 
-class StateRules(NamedTuple):
+class ShareCoordinatorRules(NamedTuple):
     """The share coordinator's settings, with Kafka's defaults."""
 
     updates_per_snapshot: int = 500
-    sweep_interval_ms: int = 300_000
+    prune_interval_ms: int = 300_000
 
 
 class ShareStateMachine:
-    replaces = False  # Updates are incremental, so replay needs all of them.
+    last_record_wins = False  # Updates are incremental, so replay needs all of them.
 
-    def __init__(self, rules: StateRules) -> None:
+    def __init__(self, rules: ShareCoordinatorRules) -> None:
         self._rules = rules
         self.states: dict[ShareKey, ShareState] = {}
         self._updates: dict[ShareKey, int] = {}  # The number of updates since the last snapshot.
         self._image: ClusterImage | None = None
         self._is_prune_scheduled = False
         self._handlers: dict[type, Callable[[Any, int, Decision[Record]], Any]] = {
-            MakeState: self._initialize,
+            InitializeState: self._initialize,
             ReadState: self._read,
             WriteState: self._write,
-            DropState: self._delete,
-            Summarize: self._summarize,
+            DeleteState: self._delete,
+            ReadSummary: self._summarize,
             ImageChanged: self._image_changed,
-            Sweep: self._prune,
+            PruneLog: self._prune,
             SnapshotAll: self._snapshot_all,
         }
 
@@ -83,8 +85,8 @@ class ShareStateMachine:
             self._schedule_prune(out)
         return out
 
-    def only_reads(self, command: StateCommand) -> bool:
-        return isinstance(command, Summarize)
+    def is_read_only(self, command: StateCommand) -> bool:
+        return isinstance(command, ReadSummary)
 
     def apply(self, record: Record, _producer: Producer | None = None) -> None:
         key = record.key
@@ -95,13 +97,13 @@ class ShareStateMachine:
             else:
                 self.states[key] = record.stored
         elif record.stored is not None and key in self.states:
-            self.states[key] = updated(self.states[key], record.stored)
+            self.states[key] = apply_update(self.states[key], record.stored)
             self._updates[key] = self._updates.get(key, 0) + 1
 
     def apply_marker(self, _producer: Producer, _committed: bool) -> None:
         """Do nothing, because this log has no transactions."""
 
-    def loaded(self, _now_ms: int) -> Decision[Record]:
+    def on_loaded(self, _now_ms: int) -> Decision[Record]:
         out: Decision[Record] = Decision()
         if self.states:
             self._schedule_prune(out)
@@ -124,7 +126,7 @@ class ShareStateMachine:
             return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         return ErrorCode.NONE
 
-    def _initialize(self, command: MakeState, now_ms: int, out: Decision[Record]) -> ErrorCode:
+    def _initialize(self, command: InitializeState, now_ms: int, out: Decision[Record]) -> ErrorCode:
         key, epoch, start_offset = command
         old = self.states.get(key)
         if old is not None and old.epoch > epoch != UNKNOWN:
@@ -155,7 +157,12 @@ class ShareStateMachine:
             return ReadResult(error)
         if leader_epoch not in (UNKNOWN, state.leader_epoch):
             self._write_update(
-                key, state, leader_epoch, WriteState(key, 0, 0, UNKNOWN, state.done, ()), now_ms, out
+                key,
+                state,
+                leader_epoch,
+                WriteState(key, 0, 0, UNKNOWN, state.complete_count, ()),
+                now_ms,
+                out,
             )
         return ReadResult(ErrorCode.NONE, state.epoch, state.start_offset, state.batches)
 
@@ -183,34 +190,38 @@ class ShareStateMachine:
     ) -> None:
         # A retried write may arrive after a newer one, so the start offset never moves back.
         start_offset = command.start_offset if command.start_offset > state.start_offset else UNKNOWN
-        complete_count = command.done if start_offset != UNKNOWN else state.done
+        complete_count = command.complete_count if start_offset != UNKNOWN else state.complete_count
         if command.start_offset == state.start_offset:
-            complete_count = max(command.done, state.done)
-        update = Update(
+            complete_count = max(command.complete_count, state.complete_count)
+        update = ShareUpdate(
             state.snapshot_epoch,
             leader_epoch,
             start_offset,
             complete_count,
-            combined((), not_outdated(state.batches, command.batches), max(start_offset, state.start_offset)),
+            combine_batches(
+                (), drop_stale(state.batches, command.batches), max(start_offset, state.start_offset)
+            ),
         )
         if self._updates.get(key, 0) < self._rules.updates_per_snapshot:
             out.records.append(UpdateRecord(key, update))
         else:
-            out.records.append(snapshot(key, updated(state, update), now_ms))
+            out.records.append(snapshot(key, apply_update(state, update), now_ms))
 
-    def _delete(self, command: DropState, _now_ms: int, out: Decision[Record]) -> ErrorCode:
+    def _delete(self, command: DeleteState, _now_ms: int, out: Decision[Record]) -> ErrorCode:
         """Delete the state. This succeeds if there is none."""
         error = self._partition_error(command.key)
         if error is ErrorCode.NONE and command.key in self.states:
             out.records.append(SnapshotRecord(command.key, None))
         return error
 
-    def _summarize(self, command: Summarize, _now_ms: int, _out: Decision[Record]) -> Summary:
+    def _summarize(self, command: ReadSummary, _now_ms: int, _out: Decision[Record]) -> StateSummary:
         error = self._partition_error(command.key)
         state = self.states.get(command.key)
         if error is not ErrorCode.NONE or state is None:
-            return Summary(error)
-        return Summary(ErrorCode.NONE, state.epoch, state.leader_epoch, state.start_offset, state.done)
+            return StateSummary(error)
+        return StateSummary(
+            ErrorCode.NONE, state.epoch, state.leader_epoch, state.start_offset, state.complete_count
+        )
 
     def _image_changed(self, command: ImageChanged, _now_ms: int, out: Decision[Record]) -> None:
         """Delete the state of deleted topics."""
@@ -226,24 +237,24 @@ class ShareStateMachine:
 
     def _schedule_prune(self, out: Decision[Record]) -> None:
         self._is_prune_scheduled = True
-        out.timers.append(Timer(SWEEP, self._rules.sweep_interval_ms, Sweep()))
+        out.timers.append(Timer(PRUNE_TIMER, self._rules.prune_interval_ms, PruneLog()))
 
-    def _prune(self, _command: Sweep, _now_ms: int, out: Decision[Record]) -> None:
+    def _prune(self, _command: PruneLog, _now_ms: int, out: Decision[Record]) -> None:
         self._is_prune_scheduled = False
-        out.effects.append(MeasureLog(2 * len(self.states) + FEW_RECORDS))
+        out.effects.append(MeasureLog(2 * len(self.states) + PRUNE_SLACK_RECORDS))
 
     def _snapshot_all(self, command: SnapshotAll, now_ms: int, out: Decision[Record]) -> None:
         out.records.extend(snapshot(key, state, now_ms) for key, state in self.states.items())
         out.effects.append(DeleteBefore(command.end_offset))
 
 
-def updated(state: ShareState, update: Update) -> ShareState:
+def apply_update(state: ShareState, update: ShareUpdate) -> ShareState:
     start_offset = state.start_offset if update.start_offset == UNKNOWN else update.start_offset
     return state._replace(
         start_offset=start_offset,
         leader_epoch=state.leader_epoch if update.leader_epoch == UNKNOWN else update.leader_epoch,
-        done=update.done,
-        batches=combined(state.batches, update.batches, start_offset),
+        complete_count=update.complete_count,
+        batches=combine_batches(state.batches, update.batches, start_offset),
     )
 
 

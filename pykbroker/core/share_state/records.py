@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-from pykbroker.core.version_prefix import INT16, prefix
+from pykbroker.core.version_prefix import INT16, read_prefix
 from pykbroker.uuids import format_uuid
 from wire.stored.share_state import ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue
 from wire.stored.share_state import StateBatch as StoredBatch
 
-SNAPSHOT_KIND, UPDATE_KIND = 0, 1
+SNAPSHOT_RECORD_TYPE, UPDATE_RECORD_TYPE = 0, 1
 VALUE_VERSION = 0
 AVAILABLE, ACQUIRED, ACKNOWLEDGED, ARCHIVING, ARCHIVED = range(5)
 """Delivery states. ACQUIRED is never stored. ARCHIVING records are waiting to be written to the dead-letter topic."""
@@ -29,7 +29,7 @@ class ShareKey(NamedTuple):
     partition: int
 
     @property
-    def text(self) -> str:
+    def coordinator_key(self) -> str:
         """The key that FindCoordinator uses."""
         return f"{self.group_id}:{format_uuid(self.topic_id)}:{self.partition}"
 
@@ -56,7 +56,7 @@ class ShareState(NamedTuple):
     epoch: int
     start_offset: int = UNKNOWN
     leader_epoch: int = UNKNOWN
-    done: int = UNKNOWN
+    complete_count: int = UNKNOWN
     batches: tuple[StateBatch, ...] = ()
     snapshot_epoch: int = 0
     created_ms: int = 0
@@ -67,19 +67,19 @@ class SnapshotRecord(NamedTuple):
     stored: ShareState | None
 
 
-class Update(NamedTuple):
+class ShareUpdate(NamedTuple):
     """A change to a `ShareState`. An epoch or offset of -1 means unchanged."""
 
     snapshot_epoch: int
     leader_epoch: int
     start_offset: int
-    done: int
+    complete_count: int
     batches: tuple[StateBatch, ...]
 
 
 class UpdateRecord(NamedTuple):
     key: ShareKey
-    stored: Update | None
+    stored: ShareUpdate | None
 
 
 Record = SnapshotRecord | UpdateRecord
@@ -89,7 +89,7 @@ def encode(record: Record) -> tuple[bytes, bytes | None]:
     """Return the record's key and value. A tombstone's value is None."""
     group_id, topic_id, partition = record.key
     is_snapshot = isinstance(record, SnapshotRecord)
-    record_type = SNAPSHOT_KIND if is_snapshot else UPDATE_KIND
+    record_type = SNAPSHOT_RECORD_TYPE if is_snapshot else UPDATE_RECORD_TYPE
     message: Any = ShareSnapshotKey if is_snapshot else ShareUpdateKey
     fields = message(group_id=group_id, topic_id=topic_id, partition=partition)
     key = INT16.pack(record_type) + b"".join(message.build(record_type, fields))
@@ -108,7 +108,7 @@ def encode(record: Record) -> tuple[bytes, bytes | None]:
                 state_epoch=stored.epoch,
                 leader_epoch=stored.leader_epoch,
                 start_offset=stored.start_offset,
-                delivery_complete_count=stored.done,
+                delivery_complete_count=stored.complete_count,
                 create_timestamp=stored.created_ms,
                 write_timestamp=stored.created_ms,
                 state_batches=batches,
@@ -122,7 +122,7 @@ def encode(record: Record) -> tuple[bytes, bytes | None]:
                 snapshot_epoch=update.snapshot_epoch,
                 leader_epoch=update.leader_epoch,
                 start_offset=update.start_offset,
-                delivery_complete_count=update.done,
+                delivery_complete_count=update.complete_count,
                 state_batches=batches,
             ),
         )
@@ -131,11 +131,11 @@ def encode(record: Record) -> tuple[bytes, bytes | None]:
 
 def decode(key: bytes, value: bytes | None) -> Record | None:
     """Decode a record, or return None if its type is unknown. Raise `WireError` if it is malformed."""
-    record_type = prefix(key)
-    if record_type == SNAPSHOT_KIND:
+    record_type = read_prefix(key)
+    if record_type == SNAPSHOT_RECORD_TYPE:
         fields, _ = ShareSnapshotKey.parse(record_type, key, 2)
         return SnapshotRecord(key_of(fields), None if value is None else read_snapshot(value))
-    if record_type == UPDATE_KIND:
+    if record_type == UPDATE_RECORD_TYPE:
         names, _ = ShareUpdateKey.parse(record_type, key, 2)
         return UpdateRecord(key_of(names), None if value is None else read_update(value))
     return None
@@ -146,7 +146,7 @@ def key_of(fields: ShareSnapshotKey | ShareUpdateKey) -> ShareKey:
 
 
 def read_snapshot(value: bytes) -> ShareState:
-    fields, _ = ShareSnapshotValue.parse(prefix(value), value, 2)
+    fields, _ = ShareSnapshotValue.parse(read_prefix(value), value, 2)
     return ShareState(
         fields.state_epoch,
         fields.start_offset,
@@ -158,9 +158,9 @@ def read_snapshot(value: bytes) -> ShareState:
     )
 
 
-def read_update(value: bytes) -> Update:
-    fields, _ = ShareUpdateValue.parse(prefix(value), value, 2)
-    return Update(
+def read_update(value: bytes) -> ShareUpdate:
+    fields, _ = ShareUpdateValue.parse(read_prefix(value), value, 2)
+    return ShareUpdate(
         fields.snapshot_epoch,
         fields.leader_epoch,
         fields.start_offset,

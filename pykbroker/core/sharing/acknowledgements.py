@@ -8,10 +8,10 @@ from typing import NamedTuple
 from pykbroker.core.share_state.records import ACKNOWLEDGED, ARCHIVED, AVAILABLE
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)  # Acknowledge types.
-FATES = {GAP: ARCHIVED, ACCEPT: ACKNOWLEDGED, RELEASE: AVAILABLE, REJECT: ARCHIVED}
+STATE_BY_ACKNOWLEDGE_TYPE = {GAP: ARCHIVED, ACCEPT: ACKNOWLEDGED, RELEASE: AVAILABLE, REJECT: ARCHIVED}
 
 
-class Acknowledged(NamedTuple):
+class AcknowledgementBatch(NamedTuple):
     """Acknowledgements for a range of offsets, with either one type for all of them or one type for each."""
 
     first: int
@@ -19,7 +19,7 @@ class Acknowledged(NamedTuple):
     types: Sequence[int]
 
 
-def fates_of(batch: Acknowledged) -> Iterator[tuple[int, int, int]]:
+def split_by_type(batch: AcknowledgementBatch) -> Iterator[tuple[int, int, int]]:
     """Yield the first offset, last offset and type of each range that has a single type."""
     first, last, types = batch
     if len(types) == 1:

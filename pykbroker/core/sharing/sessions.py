@@ -14,11 +14,11 @@ from pykbroker.errors import ApiError
 from pykbroker.partition_ids import TopicIdPartition
 from wire.errors import ErrorCode
 
-BEGIN, END = 0, -1
-LAST = 2**31 - 1
+INITIAL_EPOCH, FINAL_EPOCH = 0, -1
+MAX_EPOCH = 2**31 - 1
 
 
-class Sharer(NamedTuple):
+class ShareSessionKey(NamedTuple):
     group_id: str
     member_id: str
 
@@ -31,40 +31,40 @@ class ShareSession:
         unreported: The partitions that have not been in a response yet. They are included even without records.
     """
 
-    __slots__ = ("epoch", "partitions", "unheard")
+    __slots__ = ("epoch", "partitions", "unreported")
 
     def __init__(self, partitions: Iterable[TopicIdPartition]) -> None:
         self.epoch = 1
         self.partitions = dict.fromkeys(partitions)
-        self.unheard = set(self.partitions)
+        self.unreported = set(self.partitions)
 
-    def turn(self) -> list[TopicIdPartition]:
+    def rotated_partitions(self) -> list[TopicIdPartition]:
         """Return the partitions, starting with a different one for each request so that none starves."""
         ordered = list(self.partitions)
         start = self.epoch % len(ordered) if ordered else 0
         return ordered[start:] + ordered[:start]
 
 
-class Sessions:
+class ShareSessionCache:
     """The share sessions of a broker."""
 
     def __init__(self, max_sessions: int) -> None:
         self._max_sessions = max_sessions
-        self.by_member: dict[Sharer, ShareSession] = {}
-        self.of_group: Counter[str] = Counter()
+        self.by_member: dict[ShareSessionKey, ShareSession] = {}
+        self.count_by_group: Counter[str] = Counter()
 
-    def begin(self, key: Sharer, partitions: Iterable[TopicIdPartition]) -> ShareSession:
+    def open(self, key: ShareSessionKey, partitions: Iterable[TopicIdPartition]) -> ShareSession:
         """Open or replace a member's session. Raise SHARE_SESSION_LIMIT_REACHED if the cache is full."""
         if key not in self.by_member:
             if len(self.by_member) >= self._max_sessions:
                 raise ApiError(ErrorCode.SHARE_SESSION_LIMIT_REACHED)
-            self.of_group[key.group_id] += 1
+            self.count_by_group[key.group_id] += 1
         session = self.by_member[key] = ShareSession(partitions)
         return session
 
-    def go_on(
+    def update(
         self,
-        key: Sharer,
+        key: ShareSessionKey,
         epoch: int,
         added: Iterable[TopicIdPartition] = (),
         forgotten: Collection[TopicIdPartition] = (),
@@ -73,25 +73,25 @@ class Sessions:
         session = self.by_member.get(key)
         if session is None:
             raise ApiError(ErrorCode.SHARE_SESSION_NOT_FOUND)
-        if epoch == END:
+        if epoch == FINAL_EPOCH:
             return session
         if epoch != session.epoch:
             raise ApiError(
                 ErrorCode.INVALID_SHARE_SESSION_EPOCH,
                 f"expected share session epoch {session.epoch}, not {epoch}",
             )
-        session.epoch = 1 if epoch == LAST else epoch + 1
-        session.unheard.update(partition for partition in added if partition not in session.partitions)
+        session.epoch = 1 if epoch == MAX_EPOCH else epoch + 1
+        session.unreported.update(partition for partition in added if partition not in session.partitions)
         session.partitions.update(dict.fromkeys(added))
         for partition in forgotten:
             session.partitions.pop(partition, None)
-            session.unheard.discard(partition)
+            session.unreported.discard(partition)
         return session
 
-    def end(self, key: Sharer) -> ShareSession | None:
+    def close(self, key: ShareSessionKey) -> ShareSession | None:
         session = self.by_member.pop(key, None)
         if session is not None:
-            self.of_group[key.group_id] -= 1
-            if not self.of_group[key.group_id]:
-                del self.of_group[key.group_id]
+            self.count_by_group[key.group_id] -= 1
+            if not self.count_by_group[key.group_id]:
+                del self.count_by_group[key.group_id]
         return session

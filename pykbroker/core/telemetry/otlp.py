@@ -22,11 +22,11 @@ DOUBLE, SIGNED_64 = struct.Struct("<d"), struct.Struct("<q")
 Attributes = tuple[tuple[str, str], ...]
 
 
-class Malformed(Exception):
+class MalformedMetrics(Exception):
     """The data is not a valid MetricsData message, or exceeds a limit."""
 
 
-class Point(NamedTuple):
+class DataPoint(NamedTuple):
     """One data point. `attributes` has those of the resource, then its own. A delta is added to the previous value."""
 
     name: str
@@ -44,13 +44,13 @@ class Field(NamedTuple):
     end: int
 
 
-class PushReader:
+class MetricsDataReader:
     def __init__(self, data: bytes) -> None:
         self._data = data
         self._remaining_fields = MAX_FIELDS
 
-    def points(self) -> list[Point]:
-        parsed: list[Point] = []
+    def points(self) -> list[DataPoint]:
+        parsed: list[DataPoint] = []
         try:
             for resource in self._messages(0, len(self._data), 1):
                 resource_attributes: Attributes = ()
@@ -60,12 +60,12 @@ class PushReader:
                     for metric in self._messages(scope.value, scope.end, 2):
                         parsed += self._metric(metric, resource_attributes)
                         if len(parsed) > MAX_POINTS:
-                            raise Malformed(f"the payload has more than {MAX_POINTS} data points")
+                            raise MalformedMetrics(f"the payload has more than {MAX_POINTS} data points")
         except (IndexError, struct.error, UnicodeDecodeError) as error:
-            raise Malformed(f"the payload is not a valid OTLP message: {error}") from None
+            raise MalformedMetrics(f"the payload is not a valid OTLP message: {error}") from None
         return parsed
 
-    def _metric(self, metric: Field, resource_attributes: Attributes) -> Iterator[Point]:
+    def _metric(self, metric: Field, resource_attributes: Attributes) -> Iterator[DataPoint]:
         name = ""
         for field in self._fields(metric.value, metric.end):
             if field.wire_type != BYTES:
@@ -80,7 +80,9 @@ class PushReader:
                     value = self._value(point)
                     if value is not None:
                         is_delta = field.number == 7 and temporalities == [DELTA]
-                        yield Point(name, resource_attributes + self._attributes(point, 7), value, is_delta)
+                        yield DataPoint(
+                            name, resource_attributes + self._attributes(point, 7), value, is_delta
+                        )
 
     def _value(self, point: Field) -> float | None:
         for field in self._fields(point.value, point.end):
@@ -95,7 +97,7 @@ class PushReader:
             if (attribute := self._attribute(each)) is not None:
                 parsed.append(attribute)
             if len(parsed) > MAX_ATTRIBUTES:
-                raise Malformed(f"a resource or data point has more than {MAX_ATTRIBUTES} attributes")
+                raise MalformedMetrics(f"a resource or data point has more than {MAX_ATTRIBUTES} attributes")
         return tuple(parsed)
 
     def _attribute(self, pair: Field) -> tuple[str, str] | None:
@@ -125,7 +127,7 @@ class PushReader:
         while position < end:
             self._remaining_fields -= 1
             if self._remaining_fields < 0:
-                raise Malformed(f"the payload has more than {MAX_FIELDS} fields")
+                raise MalformedMetrics(f"the payload has more than {MAX_FIELDS} fields")
             tag, position = self._varint(position)
             number, wire_type = tag >> 3, tag & 7
             if wire_type == VARINT:
@@ -138,9 +140,9 @@ class PushReader:
                 value = position
                 position = after = position + (8 if wire_type == FIXED_64 else 4)
             else:
-                raise Malformed(f"a field has the unknown wire type {wire_type}")
+                raise MalformedMetrics(f"a field has the unknown wire type {wire_type}")
             if position > end:
-                raise Malformed("a field extends past the end of its message")
+                raise MalformedMetrics("a field extends past the end of its message")
             yield Field(number, wire_type, value, after)
 
     def _varint(self, position: int) -> tuple[int, int]:
@@ -151,9 +153,9 @@ class PushReader:
             value |= (byte & 0x7F) << 7 * index
             if byte < 0x80:
                 return value, position + index + 1
-        raise Malformed(f"a varint is longer than {MAX_VARINT_BYTES} bytes")
+        raise MalformedMetrics(f"a varint is longer than {MAX_VARINT_BYTES} bytes")
 
 
-def points_of(data: bytes) -> list[Point]:
+def parse_metrics(data: bytes) -> list[DataPoint]:
     """Return the data points of all gauges and sums in a MetricsData message. Raise `MalformedMetrics` if it is invalid."""
-    return PushReader(data).points()
+    return MetricsDataReader(data).points()

@@ -9,16 +9,16 @@ from collections.abc import Generator, Iterable, Mapping
 from typing import NamedTuple, cast
 from zlib import crc32
 
-from pykbroker.config.client_metrics import CLIENT_METRICS, patterns_of
+from pykbroker.config.client_metrics import CLIENT_METRICS, parse_match
 from pykbroker.core.patterns import Pattern
 from pykbroker.program_log import get_logger
 
 logger = get_logger(__name__)
 
-ENTITIES = "client-metrics/"
+ENTITY_PREFIX = "client-metrics/"
 ALL = "*"
 DEFAULT_INTERVAL_MS = 300_000
-LONGEST_TEXT = 1000  # A longer client attribute matches no pattern.
+MAX_ATTRIBUTE_LENGTH = 1000  # A longer client attribute matches no pattern.
 
 
 class Subscription(NamedTuple):
@@ -29,7 +29,7 @@ class Subscription(NamedTuple):
     patterns: Mapping[str, Pattern]
 
 
-class AskedMetrics(NamedTuple):
+class ClientSubscription(NamedTuple):
     """The merged subscription of one client.
 
     `metrics` has name prefixes, or "*" for all. If it is empty, the client only asks again after the interval.
@@ -44,32 +44,32 @@ class AskedMetrics(NamedTuple):
         return number - (1 << 32) if number >> 31 else number
 
 
-def subscriptions_of(configs: Mapping[str, Mapping[str, str]]) -> list[Subscription]:
+def parse_subscriptions(configs: Mapping[str, Mapping[str, str]]) -> list[Subscription]:
     """Parse the subscriptions in the entity configs. Skip any with an unsupported pattern that an older version stored."""
     subscriptions = []
     for entity, settings in configs.items():
-        if entity.startswith(ENTITIES):
+        if entity.startswith(ENTITY_PREFIX):
             try:
-                subscriptions.append(subscription(settings))
+                subscriptions.append(parse_subscription(settings))
             except ValueError as error:
                 logger.warning("Ignoring the unsupported client metrics subscription %s: %s", entity, error)
     return subscriptions
 
 
-def subscription(settings: Mapping[str, str]) -> Subscription:
+def parse_subscription(settings: Mapping[str, str]) -> Subscription:
 
     def value(name: str) -> object:
         setting = CLIENT_METRICS[name]
         return setting.parse(settings.get(name, setting.default or ""))
 
     metrics = tuple(cast("Iterable[str]", value("metrics")))
-    patterns = {attribute: Pattern(each) for attribute, each in patterns_of(settings.get("match", ""))}
+    patterns = {attribute: Pattern(each) for attribute, each in parse_match(settings.get("match", ""))}
     return Subscription(metrics, cast("int", value("interval.ms")), patterns)
 
 
-def asked_of(
+def subscription_for(
     client: Mapping[str, str], subscriptions: Iterable[Subscription]
-) -> Generator[None, None, AskedMetrics]:
+) -> Generator[None, None, ClientSubscription]:
     """Merge the subscriptions that match the client's attributes. It yields so that other tasks can run."""
     metrics: set[str] = set()
     interval_ms = DEFAULT_INTERVAL_MS
@@ -77,12 +77,12 @@ def asked_of(
         if (yield from matches(client, each.patterns)):
             metrics.update(each.metrics)
             interval_ms = min(interval_ms, each.interval_ms)
-    return AskedMetrics((ALL,) if ALL in metrics else tuple(sorted(metrics)), interval_ms)
+    return ClientSubscription((ALL,) if ALL in metrics else tuple(sorted(metrics)), interval_ms)
 
 
 def matches(client: Mapping[str, str], patterns: Mapping[str, Pattern]) -> Generator[None, None, bool]:
     for attribute, pattern in patterns.items():
         text = client.get(attribute)
-        if text is None or len(text) > LONGEST_TEXT or not (yield from pattern.matches(text)):
+        if text is None or len(text) > MAX_ATTRIBUTE_LENGTH or not (yield from pattern.matches(text)):
             return False
     return True

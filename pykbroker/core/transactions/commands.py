@@ -12,22 +12,22 @@ from pykbroker.core.transactions.records import Transaction
 from pykbroker.partition_ids import TopicPartition
 from wire.errors import ErrorCode
 
-NOBODY = Producer(-1, -1)
+NO_PRODUCER = Producer(-1, -1)
 
 
-class Begin(NamedTuple):
+class InitProducerId(NamedTuple):
     """InitProducerId with a transactional ID. `expected` is the client's current ID and epoch, if it sent them (KIP-360)."""
 
     transactional_id: str
     timeout_ms: int
     expected: Producer | None = None
 
-    def answered_with(self) -> ProducerResult: ...
+    def result_type(self) -> ProducerResult: ...
 
 
 class ProducerResult(NamedTuple):
     error: ErrorCode
-    producer: Producer = NOBODY
+    producer: Producer = NO_PRODUCER
 
 
 class AddPartitions(NamedTuple):
@@ -42,7 +42,7 @@ class AddPartitions(NamedTuple):
     partitions: frozenset[TopicPartition]
     client_version: int = 0
 
-    def answered_with(self) -> ErrorCode: ...
+    def result_type(self) -> ErrorCode: ...
 
 
 class VerifyPartitions(NamedTuple):
@@ -55,7 +55,7 @@ class VerifyPartitions(NamedTuple):
     producer: Producer
     partitions: tuple[TopicPartition, ...]
 
-    def answered_with(self) -> ErrorCode | list[ErrorCode]: ...
+    def result_type(self) -> ErrorCode | list[ErrorCode]: ...
 
 
 class EndTransaction(NamedTuple):
@@ -66,19 +66,19 @@ class EndTransaction(NamedTuple):
     committed: bool
     raises_epoch: bool = False
 
-    def answered_with(self) -> ProducerResult: ...
+    def result_type(self) -> ProducerResult: ...
 
 
-class Describe(NamedTuple):
+class DescribeTransaction(NamedTuple):
     """DescribeTransactions for one transactional ID. The result is None if the ID is unknown."""
 
     transactional_id: str
 
-    def answered_with(self) -> Transaction | None: ...
+    def result_type(self) -> Transaction | None: ...
 
 
 class ListTransactions(NamedTuple):
-    def answered_with(self) -> list[Transaction]: ...
+    def result_type(self) -> list[Transaction]: ...
 
 
 # --- effects and their results -----------------------------------------------------------------------------------------
@@ -116,7 +116,7 @@ class MarkersWritten(NamedTuple):
 # --- timer commands ----------------------------------------------------------------------------------------------------
 
 
-class TimedOut(NamedTuple):
+class TransactionTimedOut(NamedTuple):
     """The timeout of the transaction that began at `started_ms`. It is ignored if that transaction has ended."""
 
     transactional_id: str
@@ -124,21 +124,21 @@ class TimedOut(NamedTuple):
     started_ms: int
 
 
-class WriteComplete(NamedTuple):
+class WriteCompletions(NamedTuple):
     """A command that writes the deferred CompleteCommit and CompleteAbort records."""
 
 
 TransactionCommand = (
-    Begin
+    InitProducerId
     | AddPartitions
     | VerifyPartitions
     | EndTransaction
-    | Describe
+    | DescribeTransaction
     | ListTransactions
     | ImageChanged
     | ProducerIdAllocated
     | MarkersWritten
-    | TimedOut
-    | WriteComplete
+    | TransactionTimedOut
+    | WriteCompletions
     | Expire
 )

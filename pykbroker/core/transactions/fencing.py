@@ -14,14 +14,14 @@ from __future__ import annotations
 from pykbroker.core.coordinator_machine import Producer
 from pykbroker.core.transactions.commands import EndTransaction, ProducerResult
 from pykbroker.core.transactions.records import NO_ID, Transaction
-from pykbroker.core.transactions.states import DECIDED, IDLE, State
+from pykbroker.core.transactions.states import DECIDED, IDLE, TxnState
 from wire.errors import ErrorCode
 
-LAST_EPOCH = 2**15 - 2  # The next epoch is reserved for fencing the producer ID.
-RAISES_EPOCH = 2  # From this transaction version on, every EndTxn bumps the epoch.
+MAX_PRODUCER_EPOCH = 2**15 - 2  # The next epoch is reserved for fencing the producer ID.
+EPOCH_BUMP_VERSION = 2  # From this transaction version on, every EndTxn bumps the epoch.
 
 
-def owned(
+def validate_producer(
     transaction: Transaction | None, transactional_id: str, producer: Producer
 ) -> Transaction | ErrorCode:
     """Return the transaction if `producer` owns it and it is not being completed, or else the error code."""
@@ -29,28 +29,28 @@ def owned(
         return ErrorCode.INVALID_REQUEST
     if transaction is None or transaction.producer.id != producer.id:
         return ErrorCode.INVALID_PRODUCER_ID_MAPPING
-    if transaction.producer.epoch != producer.epoch or producer.epoch > LAST_EPOCH:
+    if transaction.producer.epoch != producer.epoch or producer.epoch > MAX_PRODUCER_EPOCH:
         return ErrorCode.PRODUCER_FENCED
     return ErrorCode.CONCURRENT_TRANSACTIONS if transaction.state in DECIDED else transaction
 
 
-def older_end(command: EndTransaction, old: Transaction | None) -> Transaction | ProducerResult:
+def validate_end_v1(command: EndTransaction, old: Transaction | None) -> Transaction | ProducerResult:
     """Return the transaction to end, or the result, for EndTxn up to v4.
 
     A retry has the same epoch as the original, so only the state distinguishes them.
     """
-    transaction = owned(old, command.transactional_id, command.producer)
+    transaction = validate_producer(old, command.transactional_id, command.producer)
     if transaction is ErrorCode.CONCURRENT_TRANSACTIONS:
         assert old is not None
-        return same_end(old, command.committed, ErrorCode.CONCURRENT_TRANSACTIONS)
+        return retried_end_result(old, command.committed, ErrorCode.CONCURRENT_TRANSACTIONS)
     if isinstance(transaction, ErrorCode):
         return ProducerResult(transaction)
-    if transaction.state is State.ONGOING:
+    if transaction.state is TxnState.ONGOING:
         return transaction
-    return same_end(transaction, command.committed, ErrorCode.NONE)
+    return retried_end_result(transaction, command.committed, ErrorCode.NONE)
 
 
-def newer_end(command: EndTransaction, old: Transaction | None) -> Transaction | ProducerResult:
+def validate_end_v2(command: EndTransaction, old: Transaction | None) -> Transaction | ProducerResult:
     """Return the transaction to end, or the result, for EndTxn v5+ (KIP-890).
 
     The current epoch means a new request, and the previous epoch a retry. An abort is valid without an ongoing
@@ -61,31 +61,31 @@ def newer_end(command: EndTransaction, old: Transaction | None) -> Transaction |
     if old is None:
         return ProducerResult(ErrorCode.INVALID_PRODUCER_ID_MAPPING)
     requested, current = command.producer, old.producer
-    has_new_id = requested == (old.previous_id, LAST_EPOCH) and current.epoch == 0
+    has_new_id = requested == (old.previous_id, MAX_PRODUCER_EPOCH) and current.epoch == 0
     # Otherwise the current epoch was never given to a producer, and only fences.
-    is_issued = current.epoch <= LAST_EPOCH or old.next_id != NO_ID
+    is_issued = current.epoch <= MAX_PRODUCER_EPOCH or old.next_id != NO_ID
     is_retry = has_new_id or (
-        is_issued and old.client_version >= RAISES_EPOCH and current.epoch == requested.epoch + 1
+        is_issued and old.client_version >= EPOCH_BUMP_VERSION and current.epoch == requested.epoch + 1
     )
     if requested.id != current.id and not has_new_id:
         return ProducerResult(ErrorCode.INVALID_PRODUCER_ID_MAPPING)
     if is_retry and old.state in DECIDED:
-        return same_end(old, command.committed, ErrorCode.CONCURRENT_TRANSACTIONS)
-    if is_retry and old.state in IDLE and old.state is not State.EMPTY:
-        return same_end(old, command.committed, ErrorCode.NONE)
-    if requested.epoch != current.epoch or requested.epoch > LAST_EPOCH:
+        return retried_end_result(old, command.committed, ErrorCode.CONCURRENT_TRANSACTIONS)
+    if is_retry and old.state in IDLE and old.state is not TxnState.EMPTY:
+        return retried_end_result(old, command.committed, ErrorCode.NONE)
+    if requested.epoch != current.epoch or requested.epoch > MAX_PRODUCER_EPOCH:
         return ProducerResult(ErrorCode.PRODUCER_FENCED)
     # A client may abort its next transaction while the markers of the previous one are being written.
     if old.state in DECIDED:
         return ProducerResult(ErrorCode.CONCURRENT_TRANSACTIONS)
-    if old.state is State.ONGOING or not command.committed:
+    if old.state is TxnState.ONGOING or not command.committed:
         return old
     return ProducerResult(ErrorCode.INVALID_TXN_STATE)
 
 
-def same_end(old: Transaction, committed: bool, code: ErrorCode) -> ProducerResult:
+def retried_end_result(old: Transaction, committed: bool, code: ErrorCode) -> ProducerResult:
     """Return the result of a retried EndTxn: `code` if it matches the decided outcome, or else INVALID_TXN_STATE."""
-    was_committed = old.state in (State.PREPARE_COMMIT, State.COMPLETE_COMMIT)
-    if old.state is State.EMPTY or was_committed != committed:
+    was_committed = old.state in (TxnState.PREPARE_COMMIT, TxnState.COMPLETE_COMMIT)
+    if old.state is TxnState.EMPTY or was_committed != committed:
         return ProducerResult(ErrorCode.INVALID_TXN_STATE)
     return ProducerResult(code, old.producer) if code is ErrorCode.NONE else ProducerResult(code)

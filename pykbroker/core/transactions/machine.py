@@ -30,36 +30,53 @@ from pykbroker.core.coordinator_machine import (
     Producer,
     Ticket,
     Timer,
-    check_move,
+    check_transition,
 )
 from pykbroker.core.transactions import records
 from pykbroker.core.transactions.commands import (
     AddPartitions,
     AllocateProducerId,
-    Begin,
-    Describe,
+    DescribeTransaction,
     EndTransaction,
+    InitProducerId,
     ListTransactions,
     MarkersWritten,
     ProducerIdAllocated,
     ProducerResult,
     SendMarkers,
-    TimedOut,
     TransactionCommand,
+    TransactionTimedOut,
     VerifyPartitions,
-    WriteComplete,
+    WriteCompletions,
 )
-from pykbroker.core.transactions.fencing import LAST_EPOCH, RAISES_EPOCH, newer_end, older_end, owned
-from pykbroker.core.transactions.records import NO_EPOCH, NO_ID, NO_PARTITIONS, Forgotten, Record, Transaction
-from pykbroker.core.transactions.states import COMPLETE, DECIDED, IDLE, MOVES, State
+from pykbroker.core.transactions.fencing import (
+    EPOCH_BUMP_VERSION,
+    MAX_PRODUCER_EPOCH,
+    validate_end_v1,
+    validate_end_v2,
+    validate_producer,
+)
+from pykbroker.core.transactions.records import (
+    NO_EPOCH,
+    NO_ID,
+    NO_PARTITIONS,
+    Record,
+    Transaction,
+    TransactionTombstone,
+)
+from pykbroker.core.transactions.states import COMPLETE, DECIDED, IDLE, TRANSITIONS, TxnState
 from wire.errors import ErrorCode
 
-WRITE_KEY = ("write complete",)
-COMPLETE_WRITTEN_MS = 100  # Counted from the first completion that is not yet written.
-READING = frozenset({VerifyPartitions, Describe, ListTransactions, ImageChanged, MarkersWritten})
-SPARE_BYTES = 250  # What the batch header and the prepare record add to an ongoing transaction's record.
-PARTITION_BYTES = 260  # An upper bound for one partition, including its topic name.
-MOMENT_MS = 10_000  # For a loaded transaction that is long overdue.
+COMPLETION_TIMER = ("write complete",)
+COMPLETION_DELAY_MS = 100  # Counted from the first completion that is not yet written.
+READ_ONLY_COMMANDS = frozenset(
+    {VerifyPartitions, DescribeTransaction, ListTransactions, ImageChanged, MarkersWritten}
+)
+RECORD_OVERHEAD_BYTES = (
+    250  # What the batch header and the prepare record add to an ongoing transaction's record.
+)
+MAX_BYTES_PER_PARTITION = 260  # An upper bound for one partition, including its topic name.
+OVERDUE_GRACE_MS = 10_000  # For a loaded transaction that is long overdue.
 
 
 class TransactionRules(NamedTuple):
@@ -80,7 +97,7 @@ class TransactionRules(NamedTuple):
     max_batch_bytes: Callable[[], int] = lambda: 1_048_588
 
 
-class TransactionTurn(NamedTuple):
+class TransactionContext(NamedTuple):
     now_ms: int
     out: Decision[Record]
 
@@ -88,7 +105,7 @@ class TransactionTurn(NamedTuple):
 class TransactionMachine:
     """The state of all transactional IDs in one partition."""
 
-    replaces = True
+    last_record_wins = True
 
     def __init__(self, rules: TransactionRules) -> None:
         self.rules = rules
@@ -97,19 +114,21 @@ class TransactionMachine:
         self._is_loaded = False
         self._is_expiry_scheduled = False
         # Requests that wait for a producer ID, by transactional ID.
-        self._waiting: dict[str, list[tuple[Begin | EndTransaction, Ticket[ProducerResult] | None]]] = {}
-        self._handlers: dict[type, Callable[[TransactionTurn, Any, Ticket | None], None]] = {
-            Begin: self._init_producer_id,
+        self._waiting: dict[
+            str, list[tuple[InitProducerId | EndTransaction, Ticket[ProducerResult] | None]]
+        ] = {}
+        self._handlers: dict[type, Callable[[TransactionContext, Any, Ticket | None], None]] = {
+            InitProducerId: self._init_producer_id,
             AddPartitions: self._add_partitions,
             VerifyPartitions: self._verify_partitions,
             EndTransaction: self._end_transaction,
-            Describe: self._describe,
+            DescribeTransaction: self._describe,
             ListTransactions: self._list,
             ImageChanged: self._ignore,
             ProducerIdAllocated: self._on_id_allocated,
             MarkersWritten: self._complete,
-            TimedOut: self._abort_on_timeout,
-            WriteComplete: self._write_completions,
+            TransactionTimedOut: self._abort_on_timeout,
+            WriteCompletions: self._write_completions,
             Expire: self._expire,
         }
 
@@ -118,36 +137,38 @@ class TransactionMachine:
     def decide(
         self, command: TransactionCommand, now_ms: int, ticket: Ticket | None = None
     ) -> Decision[Record]:
-        ctx = TransactionTurn(now_ms, Decision())
+        ctx = TransactionContext(now_ms, Decision())
         self._handlers[type(command)](ctx, command, ticket)
         if not self._is_expiry_scheduled and (self.transactions or ctx.out.records):
             self._schedule_expiry(ctx)
         return ctx.out
 
-    def only_reads(self, command: TransactionCommand) -> bool:
-        return type(command) in READING
+    def is_read_only(self, command: TransactionCommand) -> bool:
+        return type(command) in READ_ONLY_COMMANDS
 
     def apply(self, record: Record, producer: Producer | None = None) -> None:
-        if isinstance(record, Forgotten):
+        if isinstance(record, TransactionTombstone):
             self.transactions.pop(record.transactional_id, None)
             return
         before = self.transactions.get(record.transactional_id)
         if self._is_loaded and before is not None and before is not record:
-            check_move(MOVES, f"transactional ID {record.transactional_id}", before.state, record.state)
+            check_transition(
+                TRANSITIONS, f"transactional ID {record.transactional_id}", before.state, record.state
+            )
         self.transactions[record.transactional_id] = record
 
     def apply_marker(self, producer: Producer, committed: bool) -> None:
         """Do nothing, because __transaction_state has no transactional records."""
 
-    def loaded(self, now_ms: int) -> Decision[Record]:
+    def on_loaded(self, now_ms: int) -> Decision[Record]:
         """Resend the markers of decided transactions, and restart the timeouts of ongoing ones."""
         self._is_loaded = True
-        ctx = TransactionTurn(now_ms, Decision())
+        ctx = TransactionContext(now_ms, Decision())
         for transaction in self.transactions.values():
             if transaction.state in DECIDED:
-                ctx.out.effects.append(markers_for(transaction))
-            elif transaction.state is State.ONGOING:
-                ctx.out.timers.append(timeout_of(transaction, now_ms))
+                ctx.out.effects.append(send_markers_effect(transaction))
+            elif transaction.state is TxnState.ONGOING:
+                ctx.out.timers.append(timeout_timer(transaction, now_ms))
         if self.transactions:
             self._schedule_expiry(ctx)
         return ctx.out
@@ -157,7 +178,7 @@ class TransactionMachine:
             yield from (ticket for _, ticket in waiting if ticket is not None)
 
     def encode(self, record: Record) -> tuple[bytes, bytes | None]:
-        return records.encode(record, records.LATEST if self.rules.version() else 0)
+        return records.encode(record, records.VALUE_VERSION if self.rules.version() else 0)
 
     decode = staticmethod(records.decode)
 
@@ -165,8 +186,8 @@ class TransactionMachine:
 
     def _init_producer_id(
         self,
-        ctx: TransactionTurn,
-        command: Begin,
+        ctx: TransactionContext,
+        command: InitProducerId,
         ticket: Ticket[ProducerResult] | None,
         new_id: int = NO_ID,
     ) -> None:
@@ -182,19 +203,19 @@ class TransactionMachine:
                 self._allocate_producer_id(ctx, command, ticket)
                 return
             producer, last_epoch, previous_id = Producer(new_id, 0), NO_EPOCH, NO_ID
-        elif old.state is State.ONGOING:
+        elif old.state is TxnState.ONGOING:
             self._prepare(ctx, old, False, raises_epoch=True)
             ctx.out.reply(ticket, ProducerResult(ErrorCode.CONCURRENT_TRANSACTIONS))
             return
         elif expected is not None and expected.epoch not in (old.producer.epoch, old.last_epoch):
             ctx.out.reply(ticket, ProducerResult(ErrorCode.PRODUCER_FENCED))
             return
-        elif expected is not None and expected.epoch != old.producer.epoch <= LAST_EPOCH:
+        elif expected is not None and expected.epoch != old.producer.epoch <= MAX_PRODUCER_EPOCH:
             # This is a retry after a lost response.
             producer, last_epoch, previous_id = old.producer, old.last_epoch, old.previous_id
         else:
             last_epoch = NO_EPOCH if expected is None else expected.epoch
-            if old.producer.epoch < LAST_EPOCH:
+            if old.producer.epoch < MAX_PRODUCER_EPOCH:
                 producer, previous_id = Producer(old.producer.id, old.producer.epoch + 1), old.previous_id
             elif new_id == NO_ID:
                 self._allocate_producer_id(ctx, command, ticket)
@@ -213,7 +234,7 @@ class TransactionMachine:
         )
         ctx.out.reply(ticket, ProducerResult(ErrorCode.NONE, producer))
 
-    def _validate_init(self, command: Begin, old: Transaction | None) -> ErrorCode:
+    def _validate_init(self, command: InitProducerId, old: Transaction | None) -> ErrorCode:
         if not command.transactional_id:
             return ErrorCode.INVALID_REQUEST
         if not 0 < command.timeout_ms <= self.rules.max_timeout_ms:
@@ -223,13 +244,16 @@ class TransactionMachine:
             return ErrorCode.NONE if self._fits(new) else ErrorCode.UNKNOWN_SERVER_ERROR
         expected = command.expected
         if expected is not None and expected.id != old.producer.id:
-            is_retry = expected.id == old.previous_id and expected.epoch >= LAST_EPOCH
+            is_retry = expected.id == old.previous_id and expected.epoch >= MAX_PRODUCER_EPOCH
             if not is_retry:
                 return ErrorCode.PRODUCER_FENCED
         return ErrorCode.CONCURRENT_TRANSACTIONS if old.state in DECIDED else ErrorCode.NONE
 
     def _allocate_producer_id(
-        self, ctx: TransactionTurn, command: Begin | EndTransaction, ticket: Ticket[ProducerResult] | None
+        self,
+        ctx: TransactionContext,
+        command: InitProducerId | EndTransaction,
+        ticket: Ticket[ProducerResult] | None,
     ) -> None:
         waiting = self._waiting.setdefault(command.transactional_id, [])
         waiting.append((command, ticket))
@@ -237,7 +261,7 @@ class TransactionMachine:
             ctx.out.effects.append(AllocateProducerId(command.transactional_id))
 
     def _on_id_allocated(
-        self, ctx: TransactionTurn, command: ProducerIdAllocated, _ticket: Ticket | None
+        self, ctx: TransactionContext, command: ProducerIdAllocated, _ticket: Ticket | None
     ) -> None:
         """Resume the first request that waits for the producer ID. The others get CONCURRENT_TRANSACTIONS and retry."""
         (first, ticket), *rest = self._waiting.pop(command.transactional_id)
@@ -245,7 +269,7 @@ class TransactionMachine:
             for _, each in ((first, ticket), *rest):
                 ctx.out.reply(each, ProducerResult(command.error))
             return
-        if isinstance(first, Begin):
+        if isinstance(first, InitProducerId):
             self._init_producer_id(ctx, first, ticket, command.producer_id)
         else:
             self._end_transaction(ctx, first, ticket, command.producer_id)
@@ -256,16 +280,16 @@ class TransactionMachine:
 
     def _validate_producer(self, command: AddPartitions | VerifyPartitions) -> Transaction | ErrorCode:
         old = self.transactions.get(command.transactional_id)
-        return owned(old, command.transactional_id, command.producer)
+        return validate_producer(old, command.transactional_id, command.producer)
 
     def _add_partitions(
-        self, ctx: TransactionTurn, command: AddPartitions, ticket: Ticket[ErrorCode] | None
+        self, ctx: TransactionContext, command: AddPartitions, ticket: Ticket[ErrorCode] | None
     ) -> None:
         old = self._validate_producer(command)
         if isinstance(old, ErrorCode):
             ctx.out.reply(ticket, old)
             return
-        if old.state is State.ONGOING:
+        if old.state is TxnState.ONGOING:
             if command.partitions <= old.partitions:
                 ctx.out.reply(ticket, ErrorCode.NONE)
                 return
@@ -273,14 +297,14 @@ class TransactionMachine:
         else:
             partitions, started_ms = command.partitions, ctx.now_ms
         new = old._replace(
-            state=State.ONGOING,
+            state=TxnState.ONGOING,
             partitions=partitions,
             started_ms=started_ms,
             updated_ms=ctx.now_ms,
             client_version=command.client_version,
         )
         if not self._fits(new):
-            ctx.out.notes.append(
+            ctx.out.log_messages.append(
                 f"Cannot add partitions to the transaction of {new.transactional_id}: with {len(partitions)}"
                 " partitions its record would exceed max.message.bytes (UNKNOWN_SERVER_ERROR)"
             )
@@ -288,23 +312,23 @@ class TransactionMachine:
             return
         ctx.out.reply(ticket, ErrorCode.NONE)
         ctx.out.records.append(new)
-        if old.state is not State.ONGOING:
-            ctx.out.timers.append(timeout_of(new, ctx.now_ms))
+        if old.state is not TxnState.ONGOING:
+            ctx.out.timers.append(timeout_timer(new, ctx.now_ms))
 
     def _fits(self, new: Transaction) -> bool:
         """Return whether the log accepts this record and the later prepare record.
 
         Kafka attempts the append instead, and returns the same error if it fails.
         """
-        max_bytes = self.rules.max_batch_bytes() - SPARE_BYTES
-        if 4 * len(new.transactional_id) + PARTITION_BYTES * len(new.partitions) <= max_bytes:
+        max_bytes = self.rules.max_batch_bytes() - RECORD_OVERHEAD_BYTES
+        if 4 * len(new.transactional_id) + MAX_BYTES_PER_PARTITION * len(new.partitions) <= max_bytes:
             return True
         key, value = self.encode(new)
         return len(key) + len(value or b"") <= max_bytes
 
     def _verify_partitions(
         self,
-        ctx: TransactionTurn,
+        ctx: TransactionContext,
         command: VerifyPartitions,
         ticket: Ticket[ErrorCode | list[ErrorCode]] | None,
     ) -> None:
@@ -312,7 +336,7 @@ class TransactionMachine:
         if isinstance(old, ErrorCode):
             ctx.out.reply(ticket, old)
             return
-        added = old.partitions if old.state is State.ONGOING else frozenset()
+        added = old.partitions if old.state is TxnState.ONGOING else frozenset()
         codes = [
             ErrorCode.NONE if each in added else ErrorCode.TRANSACTION_ABORTABLE
             for each in command.partitions
@@ -323,18 +347,18 @@ class TransactionMachine:
 
     def _end_transaction(
         self,
-        ctx: TransactionTurn,
+        ctx: TransactionContext,
         command: EndTransaction,
         ticket: Ticket[ProducerResult] | None,
         new_id: int = NO_ID,
     ) -> None:
         """Commit or abort a transaction. `new_id` is the next producer ID, allocated if the epochs are exhausted."""
         old = self.transactions.get(command.transactional_id)
-        current = newer_end(command, old) if command.raises_epoch else older_end(command, old)
+        current = validate_end_v2(command, old) if command.raises_epoch else validate_end_v1(command, old)
         if isinstance(current, ProducerResult):
             ctx.out.reply(ticket, current)
             return
-        needs_id = command.raises_epoch and current.producer.epoch >= LAST_EPOCH
+        needs_id = command.raises_epoch and current.producer.epoch >= MAX_PRODUCER_EPOCH
         if needs_id and new_id == NO_ID:
             self._allocate_producer_id(ctx, command, ticket)
             return
@@ -344,7 +368,7 @@ class TransactionMachine:
 
     def _prepare(
         self,
-        ctx: TransactionTurn,
+        ctx: TransactionContext,
         old: Transaction,
         committed: bool,
         raises_epoch: bool,
@@ -356,26 +380,28 @@ class TransactionMachine:
         """
         epoch = old.producer.epoch
         decided = old._replace(
-            state=State.PREPARE_COMMIT if committed else State.PREPARE_ABORT,
+            state=TxnState.PREPARE_COMMIT if committed else TxnState.PREPARE_ABORT,
             producer=Producer(old.producer.id, epoch + 1) if raises_epoch else old.producer,
             last_epoch=epoch if raises_epoch else old.last_epoch,
             started_ms=ctx.now_ms if old.state in IDLE else old.started_ms,
             partitions=frozenset() if old.state in IDLE else old.partitions,
             updated_ms=ctx.now_ms,
             next_id=next_id,
-            client_version=RAISES_EPOCH if raises_epoch else 0,
+            client_version=EPOCH_BUMP_VERSION if raises_epoch else 0,
         )
         ctx.out.records.append(decided)
-        ctx.out.effects.append(markers_for(decided))
+        ctx.out.effects.append(send_markers_effect(decided))
         return decided
 
-    def _complete(self, ctx: TransactionTurn, command: MarkersWritten, _ticket: Ticket | None) -> None:
+    def _complete(self, ctx: TransactionContext, command: MarkersWritten, _ticket: Ticket | None) -> None:
         old = self.transactions.get(command.transactional_id)
         if old is None or old.producer != command.producer or old.state not in DECIDED:
             return  # A duplicate.
         has_new_id = old.next_id != NO_ID
         self.transactions[command.transactional_id] = old._replace(
-            state=State.COMPLETE_COMMIT if old.state is State.PREPARE_COMMIT else State.COMPLETE_ABORT,
+            state=TxnState.COMPLETE_COMMIT
+            if old.state is TxnState.PREPARE_COMMIT
+            else TxnState.COMPLETE_ABORT,
             partitions=NO_PARTITIONS,
             updated_ms=ctx.now_ms,
             producer=Producer(old.next_id, 0) if has_new_id else old.producer,
@@ -383,23 +409,25 @@ class TransactionMachine:
             next_id=NO_ID,
         )
         if not self._unwritten:
-            ctx.out.timers.append(Timer(WRITE_KEY, COMPLETE_WRITTEN_MS, WriteComplete()))
+            ctx.out.timers.append(Timer(COMPLETION_TIMER, COMPLETION_DELAY_MS, WriteCompletions()))
         self._unwritten.add(command.transactional_id)
 
     def _write_completions(
-        self, ctx: TransactionTurn, _command: WriteComplete, _ticket: Ticket | None
+        self, ctx: TransactionContext, _command: WriteCompletions, _ticket: Ticket | None
     ) -> None:
         current = [self.transactions[each] for each in self._unwritten if each in self.transactions]
         ctx.out.records += [each for each in current if each.state in COMPLETE]
         self._unwritten.clear()
 
-    def _abort_on_timeout(self, ctx: TransactionTurn, command: TimedOut, _ticket: Ticket | None) -> None:
+    def _abort_on_timeout(
+        self, ctx: TransactionContext, command: TransactionTimedOut, _ticket: Ticket | None
+    ) -> None:
         old = self.transactions.get(command.transactional_id)
-        if old is None or old.state is not State.ONGOING:
+        if old is None or old.state is not TxnState.ONGOING:
             return
         if (old.producer, old.started_ms) != (command.producer, command.started_ms):
             return  # The timer is stale: it was deferred while the log rejected appends.
-        ctx.out.notes.append(
+        ctx.out.log_messages.append(
             f"The transaction of {old.transactional_id} is aborted: it timed out after {old.timeout_ms} ms"
         )
         self._prepare(ctx, old, False, raises_epoch=True)
@@ -407,45 +435,45 @@ class TransactionMachine:
     # --- queries and expiration --------------------------------------------------------------------------------------
 
     def _describe(
-        self, ctx: TransactionTurn, command: Describe, ticket: Ticket[Transaction | None] | None
+        self, ctx: TransactionContext, command: DescribeTransaction, ticket: Ticket[Transaction | None] | None
     ) -> None:
         ctx.out.reply(ticket, self.transactions.get(command.transactional_id))
 
     def _list(
-        self, ctx: TransactionTurn, _command: ListTransactions, ticket: Ticket[list[Transaction]] | None
+        self, ctx: TransactionContext, _command: ListTransactions, ticket: Ticket[list[Transaction]] | None
     ) -> None:
         ctx.out.reply(ticket, list(self.transactions.values()))
 
-    def _ignore(self, _turn: TransactionTurn, _command: ImageChanged, _ticket: Ticket | None) -> None:
+    def _ignore(self, _turn: TransactionContext, _command: ImageChanged, _ticket: Ticket | None) -> None:
         """Do nothing, because the marker writer itself skips deleted partitions."""
 
-    def _schedule_expiry(self, ctx: TransactionTurn) -> None:
+    def _schedule_expiry(self, ctx: TransactionContext) -> None:
         self._is_expiry_scheduled = True
         ctx.out.timers.append(Timer(EXPIRE_KEY, self.rules.expiry_interval_ms, Expire()))
 
-    def _expire(self, ctx: TransactionTurn, _command: Expire, _ticket: Ticket | None) -> None:
+    def _expire(self, ctx: TransactionContext, _command: Expire, _ticket: Ticket | None) -> None:
         self._is_expiry_scheduled = False
         for each in self.transactions.values():
             if each.state in IDLE and ctx.now_ms - each.updated_ms >= self.rules.expiration_ms:
-                ctx.out.records.append(Forgotten(each.transactional_id))
+                ctx.out.records.append(TransactionTombstone(each.transactional_id))
 
 
-def markers_for(decided: Transaction) -> SendMarkers:
+def send_markers_effect(decided: Transaction) -> SendMarkers:
     return SendMarkers(
         decided.transactional_id,
         decided.producer,
-        decided.state is State.PREPARE_COMMIT,
+        decided.state is TxnState.PREPARE_COMMIT,
         decided.partitions,
         decided.client_version,
     )
 
 
-def timeout_of(transaction: Transaction, now_ms: int) -> Timer:
+def timeout_timer(transaction: Transaction, now_ms: int) -> Timer:
     remaining_ms = transaction.started_ms + transaction.timeout_ms - now_ms
     if remaining_ms < -transaction.timeout_ms:
         remaining_ms = (
-            MOMENT_MS  # The clock may have jumped forward, and the producer may be about to commit.
+            OVERDUE_GRACE_MS  # The clock may have jumped forward, and the producer may be about to commit.
         )
     remaining_ms = min(max(remaining_ms, 0), transaction.timeout_ms)
-    command = TimedOut(transaction.transactional_id, transaction.producer, transaction.started_ms)
+    command = TransactionTimedOut(transaction.transactional_id, transaction.producer, transaction.started_ms)
     return Timer(("timeout", transaction.transactional_id), remaining_ms, command)

@@ -13,14 +13,14 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from pykbroker.core.coordinator_machine import Producer
-from pykbroker.core.transactions.states import BY_NUMBER, State
-from pykbroker.core.version_prefix import INT16, prefix
+from pykbroker.core.transactions.states import STATE_BY_NUMBER, TxnState
+from pykbroker.core.version_prefix import INT16, read_prefix
 from pykbroker.partition_ids import TopicPartition
 from wire.errors import WireError
 from wire.stored.transaction_log import PartitionsSchema, TransactionLogKey, TransactionLogValue
 
-KEY_KIND = 0
-LATEST = 1
+KEY_TYPE = 0
+VALUE_VERSION = 1
 NO_ID = -1
 NO_EPOCH = -1
 NO_TIME = -1
@@ -43,7 +43,7 @@ class Transaction(NamedTuple):
     transactional_id: str
     producer: Producer
     timeout_ms: int
-    state: State = State.EMPTY
+    state: TxnState = TxnState.EMPTY
     partitions: frozenset[TopicPartition] = frozenset()
     started_ms: int = NO_TIME
     updated_ms: int = NO_TIME
@@ -53,18 +53,18 @@ class Transaction(NamedTuple):
     client_version: int = 0
 
 
-class Forgotten(NamedTuple):
+class TransactionTombstone(NamedTuple):
     """The tombstone of an expired transactional ID."""
 
     transactional_id: str
 
 
-Record = Transaction | Forgotten
+Record = Transaction | TransactionTombstone
 
 
-def encode(record: Record, version: int = LATEST) -> tuple[bytes, bytes | None]:
-    if isinstance(record, Forgotten):
-        return key_of(record.transactional_id), None
+def encode(record: Record, version: int = VALUE_VERSION) -> tuple[bytes, bytes | None]:
+    if isinstance(record, TransactionTombstone):
+        return encode_key(record.transactional_id), None
     name, producer, timeout_ms, state, partitions, started_ms, updated_ms, _, previous_id, next_id, client = (
         record
     )
@@ -80,14 +80,14 @@ def encode(record: Record, version: int = LATEST) -> tuple[bytes, bytes | None]:
         transaction_start_timestamp_ms=started_ms,
         client_transaction_version=client,
     )
-    return key_of(name), b"".join((INT16.pack(version), *TransactionLogValue.build(version, value)))
+    return encode_key(name), b"".join((INT16.pack(version), *TransactionLogValue.build(version, value)))
 
 
 @lru_cache(maxsize=4096)
-def key_of(transactional_id: str) -> bytes:
+def encode_key(transactional_id: str) -> bytes:
     """Encode the record key. It is cached because every state change needs it."""
     key = TransactionLogKey(transactional_id=transactional_id)
-    return b"".join((INT16.pack(KEY_KIND), *TransactionLogKey.build(0, key)))
+    return b"".join((INT16.pack(KEY_TYPE), *TransactionLogKey.build(0, key)))
 
 
 new_value = TransactionLogValue.cls
@@ -96,19 +96,19 @@ new_topic = PartitionsSchema.cls  # Takes the topic name and the partition index
 
 def decode(key: bytes, value: bytes | None) -> Record | None:
     """Decode a record, or return None if its key has another type. Raise WireError if it is malformed."""
-    if prefix(key) != KEY_KIND:
+    if read_prefix(key) != KEY_TYPE:
         return None
     transactional_id = TransactionLogKey.parse(0, key, INT16.size)[0].transactional_id
     if value is None:
-        return Forgotten(transactional_id)
-    fields, _ = TransactionLogValue.parse(prefix(value), value, INT16.size)
-    if fields.transaction_status not in BY_NUMBER:
+        return TransactionTombstone(transactional_id)
+    fields, _ = TransactionLogValue.parse(read_prefix(value), value, INT16.size)
+    if fields.transaction_status not in STATE_BY_NUMBER:
         raise WireError(f"unknown transaction state {fields.transaction_status}")
     return Transaction(
         transactional_id,
         Producer(fields.producer_id, fields.producer_epoch),
         fields.transaction_timeout_ms,
-        BY_NUMBER[fields.transaction_status],
+        STATE_BY_NUMBER[fields.transaction_status],
         frozenset(
             [(each.topic, index) for each in fields.transaction_partitions for index in each.partition_ids]
         )

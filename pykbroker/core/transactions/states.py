@@ -9,7 +9,7 @@ from __future__ import annotations
 from enum import Enum
 
 
-class State(Enum):
+class TxnState(Enum):
     """A transaction state, with its number in __transaction_state and its name in DescribeTransactions."""
 
     # The producer has an ID and epoch but no transaction. InitProducerId bumps the epoch, and adding partitions leads to
@@ -44,32 +44,36 @@ class State(Enum):
     __hash__ = object.__hash__
 
 
-BY_NUMBER = {state.number: state for state in State}
-DECIDED = frozenset({State.PREPARE_COMMIT, State.PREPARE_ABORT})
-COMPLETE = frozenset({State.COMPLETE_COMMIT, State.COMPLETE_ABORT})
-IDLE = COMPLETE | {State.EMPTY}
+STATE_BY_NUMBER = {state.number: state for state in TxnState}
+DECIDED = frozenset({TxnState.PREPARE_COMMIT, TxnState.PREPARE_ABORT})
+COMPLETE = frozenset({TxnState.COMPLETE_COMMIT, TxnState.COMPLETE_ABORT})
+IDLE = COMPLETE | {TxnState.EMPTY}
 
-MOVES: dict[State, frozenset[State]] = {
+TRANSITIONS: dict[TxnState, frozenset[TxnState]] = {
     # Partitions are added; InitProducerId; an abort without a transaction (KIP-890); expiration.
-    State.EMPTY: frozenset({State.ONGOING, State.EMPTY, State.PREPARE_ABORT, State.DEAD}),
+    TxnState.EMPTY: frozenset({TxnState.ONGOING, TxnState.EMPTY, TxnState.PREPARE_ABORT, TxnState.DEAD}),
     # More partitions are added; EndTxn, a timeout or a new producer decides the outcome.
-    State.ONGOING: frozenset({State.ONGOING, State.PREPARE_COMMIT, State.PREPARE_ABORT}),
+    TxnState.ONGOING: frozenset({TxnState.ONGOING, TxnState.PREPARE_COMMIT, TxnState.PREPARE_ABORT}),
     # The markers are written.
-    State.PREPARE_COMMIT: frozenset({State.COMPLETE_COMMIT}),
-    State.PREPARE_ABORT: frozenset({State.COMPLETE_ABORT}),
+    TxnState.PREPARE_COMMIT: frozenset({TxnState.COMPLETE_COMMIT}),
+    TxnState.PREPARE_ABORT: frozenset({TxnState.COMPLETE_ABORT}),
     # The same as for Empty.
-    State.COMPLETE_COMMIT: frozenset({State.ONGOING, State.EMPTY, State.PREPARE_ABORT, State.DEAD}),
-    State.COMPLETE_ABORT: frozenset({State.ONGOING, State.EMPTY, State.PREPARE_ABORT, State.DEAD}),
-    State.DEAD: frozenset(),
-    State.PREPARE_EPOCH_FENCE: frozenset({State.PREPARE_ABORT}),
+    TxnState.COMPLETE_COMMIT: frozenset(
+        {TxnState.ONGOING, TxnState.EMPTY, TxnState.PREPARE_ABORT, TxnState.DEAD}
+    ),
+    TxnState.COMPLETE_ABORT: frozenset(
+        {TxnState.ONGOING, TxnState.EMPTY, TxnState.PREPARE_ABORT, TxnState.DEAD}
+    ),
+    TxnState.DEAD: frozenset(),
+    TxnState.PREPARE_EPOCH_FENCE: frozenset({TxnState.PREPARE_ABORT}),
 }
 
 
 def diagram() -> str:
     """Return the transitions as a Mermaid state diagram, for docs/transactions.md."""
-    lines = ["stateDiagram-v2", f"    [*] --> {State.EMPTY.label}"]
-    shown = [state for state in State if state is not State.PREPARE_EPOCH_FENCE]
+    lines = ["stateDiagram-v2", f"    [*] --> {TxnState.EMPTY.label}"]
+    shown = [state for state in TxnState if state is not TxnState.PREPARE_EPOCH_FENCE]
     for state in shown:
-        lines.extend(f"    {state.label} --> {other.label}" for other in shown if other in MOVES[state])
-    lines.append(f"    {State.DEAD.label} --> [*]")
+        lines.extend(f"    {state.label} --> {other.label}" for other in shown if other in TRANSITIONS[state])
+    lines.append(f"    {TxnState.DEAD.label} --> [*]")
     return "\n".join(lines)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 from pykbroker.registry.fields import Document
-from pykbroker.registry.stored import AVRO, Change, Reference
+from pykbroker.registry.records import AVRO, Reference, StoreRecord
 
 LATEST = -1
 """The version number that stands for a subject's latest version."""
@@ -17,7 +17,7 @@ LATEST = -1
 class Decision(NamedTuple):
     """The records to write, and the result for the client once they have been applied."""
 
-    changes: tuple[Change, ...]
+    changes: tuple[StoreRecord, ...]
     result: Any
 
 

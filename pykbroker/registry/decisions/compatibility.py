@@ -10,8 +10,8 @@ from pykbroker.registry.decisions.loader import invalid_schema_errors, load
 from pykbroker.registry.decisions.lookup import Candidate, schema_key
 from pykbroker.registry.decisions.request_cache import cached
 from pykbroker.registry.fields import Document
+from pykbroker.registry.records import Version
 from pykbroker.registry.schemas import Schema
-from pykbroker.registry.stored import Version
 from pykbroker.registry.subjects import Subjects
 
 MAX_QUOTED_LENGTH = 10 * 1024  # In characters, of the earlier schema.

@@ -15,8 +15,7 @@ from pykbroker.registry.decisions.commands import (
     DeleteVersion,
 )
 from pykbroker.registry.decisions.registration import require_writable
-from pykbroker.registry.names import context_prefix, parse_subject
-from pykbroker.registry.refusals import (
+from pykbroker.registry.errors import (
     context_not_empty,
     reference_exists,
     subject_not_found,
@@ -26,16 +25,17 @@ from pykbroker.registry.refusals import (
     version_not_soft_deleted,
     version_soft_deleted,
 )
-from pykbroker.registry.stored import (
+from pykbroker.registry.names import context_prefix, parse_subject
+from pykbroker.registry.records import (
     CONFIG,
     CONTEXT,
     DELETE_SUBJECT,
     MODE,
     NOOP,
-    Change,
     Key,
+    StoreRecord,
     Version,
-    settings_change,
+    settings_record,
 )
 from pykbroker.registry.subjects import HIGHEST_IDS, Subjects
 
@@ -53,7 +53,7 @@ def delete_version(subjects: Subjects, command: DeleteVersion) -> Decision:
     if subjects.referrers(subject, version.version, include_deleted=permanent):
         raise reference_exists(subject, version.version)
     if not permanent:
-        return Decision((version._replace(is_deleted=True).change(),), version.version)
+        return Decision((version._replace(is_deleted=True).to_record(),), version.version)
     if not version.is_deleted:
         raise version_not_soft_deleted(subject, version.version)
     changes = hard_delete(subjects, [version]) + (
@@ -79,7 +79,7 @@ def delete_subject(subjects: Subjects, command: DeleteSubject) -> Decision:
             raise subject_not_soft_deleted(subject)
     numbers = [version.version for version in versions]
     if not permanent:
-        return Decision((settings_change(DELETE_SUBJECT, subject, {"version": numbers[-1]}),), numbers)
+        return Decision((settings_record(DELETE_SUBJECT, subject, {"version": numbers[-1]}),), numbers)
     # Newest first, because a version can refer to older versions of the same subject.
     changes = hard_delete(subjects, reversed(versions)) + delete_settings(subjects, subject)
     return Decision(tuple(changes), numbers)
@@ -88,18 +88,18 @@ def delete_subject(subjects: Subjects, command: DeleteSubject) -> Decision:
 def delete_context(subjects: Subjects, command: DeleteContext) -> Decision:
     if subjects.has_subjects(context_prefix(command.context), include_deleted=True):
         raise context_not_empty(command.context)
-    return Decision((Change(Key(CONTEXT, command.context), None),), None)
+    return Decision((StoreRecord(Key(CONTEXT, command.context), None),), None)
 
 
-def hard_delete(subjects: Subjects, versions: Iterable[Version]) -> list[Change]:
+def hard_delete(subjects: Subjects, versions: Iterable[Version]) -> list[StoreRecord]:
     """Return tombstones, after a record of the highest IDs. A client can cache an ID forever, so none is reused."""
-    highest_ids = Change(Key(NOOP), {HIGHEST_IDS: dict(subjects.highest_ids)})
-    return [highest_ids, *(Change(version.key, None) for version in versions)]
+    highest_ids = StoreRecord(Key(NOOP), {HIGHEST_IDS: dict(subjects.highest_ids)})
+    return [highest_ids, *(StoreRecord(version.key, None) for version in versions)]
 
 
-def delete_settings(subjects: Subjects, subject: str) -> list[Change]:
+def delete_settings(subjects: Subjects, subject: str) -> list[StoreRecord]:
     """Return tombstones for the config and mode of a subject that loses its last version."""
     if not parse_subject(subject).subject:  # A subject with an empty name shares these keys with its context.
         return []
     stores = ((MODE, subjects.modes), (CONFIG, subjects.configs))
-    return [Change(Key(kind, subject), None) for kind, store in stores if subject in store]
+    return [StoreRecord(Key(kind, subject), None) for kind, store in stores if subject in store]

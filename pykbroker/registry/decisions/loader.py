@@ -9,10 +9,10 @@ from functools import lru_cache
 from pykbroker.registry import schemas
 from pykbroker.registry.decisions.commands import LATEST
 from pykbroker.registry.decisions.request_cache import reserve_large_slot
+from pykbroker.registry.errors import invalid_schema
 from pykbroker.registry.names import qualify_with_parent
-from pykbroker.registry.refusals import invalid_schema
+from pykbroker.registry.records import Key, Reference, Version
 from pykbroker.registry.schemas import InvalidSchema, Schema
-from pykbroker.registry.stored import Key, Reference, Version
 from pykbroker.registry.subjects import Subjects
 
 CACHE_SIZE = 500
@@ -88,6 +88,6 @@ class SchemaLoader:
 
 
 def parse(schema_type: str, text: str, references: Sequence[schemas.Reference], is_stored: bool) -> Schema:
-    length = len(text) + sum(len(name) + schema.characters for name, schema in references)
+    length = len(text) + sum(len(name) + schema.total_length for name, schema in references)
     parser = parse_cached if length <= MAX_CACHED_LENGTH else schemas.parse
     return parser(schema_type, text, references, is_stored)

@@ -14,11 +14,11 @@ from pykbroker.registry.contracts import merge_metadata, merge_rule_sets, proper
 from pykbroker.registry.decisions.commands import SchemaRequest
 from pykbroker.registry.decisions.loader import invalid_schema_errors, load, referenced_version
 from pykbroker.registry.decisions.request_cache import cached
+from pykbroker.registry.errors import RegistryError, invalid_schema
 from pykbroker.registry.fields import Document
 from pykbroker.registry.names import context_of
-from pykbroker.registry.refusals import RegistryError, invalid_schema
+from pykbroker.registry.records import AVRO, Version, digest_of
 from pykbroker.registry.schemas import Schema
-from pykbroker.registry.stored import AVRO, Version, digest_of
 from pykbroker.registry.subjects import Subjects
 
 IMPORT_MODES = ("IMPORT", "FORWARD")

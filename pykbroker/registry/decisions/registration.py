@@ -13,10 +13,10 @@ from pykbroker.registry.decisions.lookup import (
     prepare,
     with_inherited,
 )
+from pykbroker.registry.errors import incompatible_schema, invalid_schema, not_permitted
 from pykbroker.registry.fields import MAX_INT, Document
 from pykbroker.registry.names import DEFAULT_CONTEXT, context_of
-from pykbroker.registry.refusals import incompatible_schema, invalid_schema, not_permitted
-from pykbroker.registry.stored import CONTEXT, TENANT, Change, Key, Version
+from pykbroker.registry.records import CONTEXT, TENANT, Key, StoreRecord, Version
 from pykbroker.registry.subjects import Subjects
 
 READ_ONLY_MODES = ("READONLY", "READONLY_OVERRIDE")
@@ -88,12 +88,12 @@ def register(subjects: Subjects, command: Register) -> Decision:
         )
     # A soft-deleted schema that is registered again gets a new version number, and the old version is removed.
     tombstones = [
-        Change(version.key, None)
+        StoreRecord(version.key, None)
         for version in history
         if version.is_deleted and version.id == new.id and version.version < new.version
         if not subjects.referrers(subject, version.version, include_deleted=True)
     ]
-    return Decision((*create_context(subjects, subject), *tombstones, new.change()), new)
+    return Decision((*create_context(subjects, subject), *tombstones, new.to_record()), new)
 
 
 def check_mode(subjects: Subjects, subject: str, request: SchemaRequest) -> None:
@@ -126,11 +126,11 @@ def completed_request(
     )
 
 
-def create_context(subjects: Subjects, subject: str) -> list[Change]:
+def create_context(subjects: Subjects, subject: str) -> list[StoreRecord]:
     context = context_of(subject)
     if context == DEFAULT_CONTEXT or context in subjects.contexts:
         return []
-    return [Change(Key(CONTEXT, context), {"tenant": TENANT, "context": context})]
+    return [StoreRecord(Key(CONTEXT, context), {"tenant": TENANT, "context": context})]
 
 
 def assign_id(subjects: Subjects, wanted: Version, requested_id: int) -> int:

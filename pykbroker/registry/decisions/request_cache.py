@@ -15,7 +15,7 @@ from contextlib import ExitStack, contextmanager
 from threading import BoundedSemaphore, local
 from typing import Any, Literal, TypeVar
 
-from pykbroker.registry.refusals import RegistryError
+from pykbroker.registry.errors import RegistryError
 
 T = TypeVar("T")
 OnMiss = Literal["compute", "raise", "compute without waiting"]

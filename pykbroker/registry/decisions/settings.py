@@ -6,15 +6,23 @@ from pykbroker.registry.decisions.commands import Decision, DeleteConfig, Delete
 from pykbroker.registry.decisions.compatibility import LEVELS
 from pykbroker.registry.decisions.deletion import hard_delete
 from pykbroker.registry.decisions.registration import require_writable
-from pykbroker.registry.names import GLOBAL_CONTEXT, context_of, is_in_scope, parse_subject
-from pykbroker.registry.refusals import (
+from pykbroker.registry.errors import (
     invalid_compatibility_level,
     invalid_mode,
     not_permitted,
     reference_exists,
     subject_not_found,
 )
-from pykbroker.registry.stored import CLEAR_SUBJECT, CONFIG, MODE, Change, Key, read_config, settings_change
+from pykbroker.registry.names import GLOBAL_CONTEXT, context_of, is_in_scope, parse_subject
+from pykbroker.registry.records import (
+    CLEAR_SUBJECT,
+    CONFIG,
+    MODE,
+    Key,
+    StoreRecord,
+    read_config,
+    settings_record,
+)
 from pykbroker.registry.subjects import Subjects
 
 MODES = ("READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT", "FORWARD")
@@ -30,7 +38,7 @@ def update_config(subjects: Subjects, command: UpdateConfig) -> Decision:
         fields = {**fields, "compatibilityLevel": level.upper()}
     require_writable(subjects, scope)
     config = read_config({**subjects.configs.get(scope, {}), **fields})
-    return Decision((settings_change(CONFIG, scope, config),), config)
+    return Decision((settings_record(CONFIG, scope, config),), config)
 
 
 def delete_config(subjects: Subjects, command: DeleteConfig) -> Decision:
@@ -39,7 +47,7 @@ def delete_config(subjects: Subjects, command: DeleteConfig) -> Decision:
     if old is None:
         raise subject_not_found(command.scope or "")
     require_writable(subjects, command.scope)
-    return Decision((Change(Key(CONFIG, command.scope), None),), old)
+    return Decision((StoreRecord(Key(CONFIG, command.scope), None),), old)
 
 
 def set_mode(subjects: Subjects, command: SetMode) -> Decision:
@@ -53,13 +61,13 @@ def set_mode(subjects: Subjects, command: SetMode) -> Decision:
         raise invalid_mode("Forward mode only supported on global level")
     require_mutable_mode(subjects)
     if mode is None:
-        return Decision((Change(Key(MODE, scope), None),), None)
+        return Decision((StoreRecord(Key(MODE, scope), None),), None)
     starts_import = mode == "IMPORT" and subjects.effective_mode(scope) != "IMPORT" and not force
     changes = clear_for_import(subjects, scope) if starts_import else []
-    return Decision((*changes, settings_change(MODE, scope, {"mode": mode})), mode)
+    return Decision((*changes, settings_record(MODE, scope, {"mode": mode})), mode)
 
 
-def clear_for_import(subjects: Subjects, scope: str | None) -> list[Change]:
+def clear_for_import(subjects: Subjects, scope: str | None) -> list[StoreRecord]:
     """Hard-delete the soft-deleted versions in a scope, because an import must start from an empty one."""
     versions = [*subjects.versions_in_scope(scope)]
     if any(not version.is_deleted for version in versions):
@@ -67,7 +75,7 @@ def clear_for_import(subjects: Subjects, scope: str | None) -> list[Change]:
     for version in versions:
         if subjects.referrers(version.subject, version.version, include_deleted=True):
             raise reference_exists(version.subject, version.version)
-    return [*hard_delete(subjects, versions), settings_change(CLEAR_SUBJECT, scope, {})]
+    return [*hard_delete(subjects, versions), settings_record(CLEAR_SUBJECT, scope, {})]
 
 
 def delete_mode(subjects: Subjects, command: DeleteMode) -> Decision:
@@ -85,7 +93,7 @@ def delete_mode(subjects: Subjects, command: DeleteMode) -> Decision:
             if name is not None and name != scope and is_in_scope(name, scope or "")
             if context_of(name) != GLOBAL_CONTEXT
         ]
-    return Decision(tuple(Change(Key(MODE, name), None) for name in names), old)
+    return Decision(tuple(StoreRecord(Key(MODE, name), None) for name in names), old)
 
 
 def require_mutable_mode(subjects: Subjects) -> None:

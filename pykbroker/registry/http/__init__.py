@@ -1,7 +1,7 @@
 """The registry's REST API, with the paths, parameters and error codes of Confluent Schema Registry.
 
 server.py   connections, error responses, and forwarding to the leader
-logins.py   HTTP basic authentication
+basic_auth.py   HTTP basic authentication
 routes.py   the handler for each path and method
 request.py  the validated path, query and body of a request
 reads.py    handlers that only read

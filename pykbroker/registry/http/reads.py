@@ -16,6 +16,15 @@ from pykbroker.registry.decisions.commands import LATEST
 from pykbroker.registry.decisions.compatibility import check_compatibility
 from pykbroker.registry.decisions.loader import invalid_schema_errors, load
 from pykbroker.registry.decisions.lookup import look_up, prepare
+from pykbroker.registry.errors import (
+    RegistryError,
+    config_not_found,
+    mode_not_found,
+    schema_not_found,
+    store_unavailable,
+    subject_not_found,
+    version_not_found,
+)
 from pykbroker.registry.http.request import RestRequest
 from pykbroker.registry.names import (
     CONTEXT_WILDCARD,
@@ -25,22 +34,13 @@ from pykbroker.registry.names import (
     parse_subject,
     qualify_with_parent,
 )
-from pykbroker.registry.refusals import (
-    RegistryError,
-    config_not_found,
-    mode_not_found,
-    schema_not_found,
-    store_failed,
-    subject_not_found,
-    version_not_found,
-)
+from pykbroker.registry.records import Version
 from pykbroker.registry.schemas import TYPES, Schema
-from pykbroker.registry.stored import Version
 from pykbroker.registry.subjects import has_prefix
 
 MAX_SCHEMAS = 1000  # In one response.
 FORMATS: dict[str, Callable[[Schema], str]] = {
-    "resolved": lambda schema: schema.whole,
+    "resolved": lambda schema: schema.resolved_text,
     "serialized": lambda schema: schema.serialized,
     "ignore_extensions": lambda schema: schema.without_extensions,
 }
@@ -343,7 +343,7 @@ def get_cluster_id(request: RestRequest) -> Any:
     try:
         kafka_cluster, group = request.cluster_ids()
     except StartError as error:
-        raise store_failed(str(error)) from None
+        raise store_unavailable(str(error)) from None
     clusters = {"kafka-cluster": kafka_cluster, "schema-registry-cluster": group}
     return {"scope": {"path": [], "clusters": clusters}}
 

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from pykbroker.registry.contracts import parse_metadata, parse_rule_set
 from pykbroker.registry.decisions.commands import LATEST, SchemaRequest
+from pykbroker.registry.errors import RegistryError, invalid_schema, invalid_subject, invalid_version
 from pykbroker.registry.fields import (
     MAX_INT,
     Document,
@@ -27,8 +28,7 @@ from pykbroker.registry.names import (
     normalize_subject,
     qualify_with_parent,
 )
-from pykbroker.registry.refusals import RegistryError, invalid_schema, invalid_subject, invalid_version
-from pykbroker.registry.stored import AVRO, Reference
+from pykbroker.registry.records import AVRO, Reference
 from pykbroker.registry.subjects import Subjects
 
 T = TypeVar("T")

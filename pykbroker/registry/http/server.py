@@ -17,21 +17,21 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import parse_qs, quote, unquote, urlsplit
 
 from pykbroker.machine.clock import SystemClock
-from pykbroker.machine.open_port import OpenPort
-from pykbroker.machine.web_server import HttpRefusal, WebHandler, WebServer
+from pykbroker.machine.lazy_port import LazyPort
+from pykbroker.machine.web_server import HttpError, WebHandler, WebServer
 from pykbroker.program_log import get_logger
 from pykbroker.registry.decisions.commands import Register
 from pykbroker.registry.decisions.registration import already_registered
 from pykbroker.registry.decisions.request_cache import request_cache
+from pykbroker.registry.errors import RegistryError, forwarding_failed, unknown_leader
 from pykbroker.registry.http.request import RestRequest, parse_body
 from pykbroker.registry.http.routes import WriteHandler, match_route
 from pykbroker.registry.names import DEFAULT_CONTEXT, parse_context
-from pykbroker.registry.refusals import RegistryError, forwarding_failed, unknown_leader
-from pykbroker.registry.writing import NotLeader
+from pykbroker.registry.store_writer import NotLeader
 
 if TYPE_CHECKING:
     from pykbroker.registry.election import Identity
-    from pykbroker.registry.registry import Parts, Registry
+    from pykbroker.registry.registry import Components, Registry
 
 logger = get_logger(__name__)
 
@@ -62,10 +62,10 @@ class LeaderUnreachable(Exception):
 
 
 class RegistryServer(WebServer):
-    most_connections = 1000
+    max_connections = 1000
     request_queue_size = 1000
 
-    def __init__(self, registry: Registry, port: OpenPort) -> None:
+    def __init__(self, registry: Registry, port: LazyPort) -> None:
         self.registry = registry
         self._large_bodies: dict[Any, None] = {}  # The connections that are sending one, oldest first.
         self._lock = Lock()
@@ -93,16 +93,14 @@ class RegistryServer(WebServer):
 class RegistryHandler(WebHandler):
     server: RegistryServer
     json_types = (*RESPONSE_TYPES, "application/octet-stream")
-    with_body = ("POST", "PUT")
-    most_body_bytes = (
-        2 * 1024 * 1024
-    )  # A schema of the maximum size, with a backslash before every character.
+    methods_with_body = ("POST", "PUT")
+    max_body_bytes = 2 * 1024 * 1024  # A schema of the maximum size, with a backslash before every character.
 
     def do_GET(self) -> None:
         try:
             with request_cache():
                 status, response = 200, self._handle()
-        except HttpRefusal as error:
+        except HttpError as error:
             status, response = error.status, {"error_code": error.status, "message": str(error)}
         except RegistryError as error:
             status, response = error.status, {"error_code": error.code, "message": str(error)}
@@ -154,18 +152,18 @@ class RegistryHandler(WebHandler):
             with self.server.reading_large_body(self.connection):
                 data = self._body()
         self.server.idle.pop(self.connection, None)
-        if self.command not in self.with_body:
+        if self.command not in self.methods_with_body:
             return b""
         if "Content-Type" in self.headers and self.headers.get_content_type() not in self.json_types:
-            raise HttpRefusal(415, f"Unsupported media type; send Content-Type: {RESPONSE_TYPES[0]}")
+            raise HttpError(415, f"Unsupported media type; send Content-Type: {RESPONSE_TYPES[0]}")
         return data
 
     def _handle(self) -> Any:
         self.close_connection = True  # Until the whole request has been read.
         if "Origin" in self.headers:
-            raise HttpRefusal(403, "Requests from web pages (with an Origin header) are not allowed")
+            raise HttpError(403, "Requests from web pages (with an Origin header) are not allowed")
         registry = self.server.registry
-        registry.check_login(self.headers.get("Authorization"))
+        registry.authenticate(self.headers.get("Authorization"))
         data = self._read_body()
         self.close_connection = self.headers.get("Connection", "").lower() == "close"
         try:
@@ -173,19 +171,19 @@ class RegistryHandler(WebHandler):
             segments = [unquote(segment, errors="strict") for segment in url.path.split("/") if segment]
             query = parse_qs(url.query, keep_blank_values=True, max_num_fields=100, errors="strict")
         except ValueError as error:
-            raise HttpRefusal(400, f"Invalid URL; it must be percent-encoded UTF-8: {error}") from None
+            raise HttpError(400, f"Invalid URL; it must be percent-encoded UTF-8: {error}") from None
         route = match_route(segments)
         if route is None:
-            raise HttpRefusal(404, f"Unknown path {url.path[:200]}")
+            raise HttpError(404, f"Unknown path {url.path[:200]}")
         handler = route.handlers.get("GET" if self.command == "HEAD" else self.command)
         if handler is None:
-            raise HttpRefusal(405, f"Method not allowed; this path supports {', '.join(route.handlers)}")
+            raise HttpError(405, f"Method not allowed; this path supports {', '.join(route.handlers)}")
         body = parse_body(data)
-        registry.meet(self.command, url.path)
+        registry.before_request(self.command, url.path)
         try:
             context = DEFAULT_CONTEXT if route.context is None else parse_context(route.context)
         except ValueError as error:
-            raise HttpRefusal(400, str(error)) from None
+            raise HttpError(400, str(error)) from None
         parts = registry.ready(LOAD_TIMEOUT_S)
         client = self.headers.get("Confluent-Client-Version", "")
         request = RestRequest(
@@ -197,7 +195,7 @@ class RegistryHandler(WebHandler):
             else handler(request)
         )
 
-    def _write(self, handler: WriteHandler, request: RestRequest, data: bytes, parts: Parts) -> Any:
+    def _write(self, handler: WriteHandler, request: RestRequest, data: bytes, parts: Components) -> Any:
         command = handler.command(request)
         if isinstance(command, Register) and (existing := already_registered(request.subjects, command)):
             return handler.response(request, existing)
@@ -205,9 +203,9 @@ class RegistryHandler(WebHandler):
         deadline_ms = clock.monotonic_ms() + WRITE_TIMEOUT_MS
         while True:
             parts.election.wait(ELECTION_TIMEOUT_S)
-            leader = parts.election.writer
+            leader = parts.election.leader
             try:
-                if parts.election.is_mine:
+                if parts.election.is_leader:
                     return handler.response(request, parts.writer.execute(command))
                 if leader is None or FORWARD_HEADER in self.headers:
                     raise unknown_leader()
@@ -215,13 +213,13 @@ class RegistryHandler(WebHandler):
             except (NotLeader, LeaderUnreachable) as error:  # Another registry is about to become the leader.
                 if clock.monotonic_ms() > deadline_ms:
                     raise unknown_leader() from error
-                parts.follower.rest(RETRY_BACKOFF_S)
+                parts.follower.sleep(RETRY_BACKOFF_S)
 
     def _forward(self, leader: Identity, data: bytes, is_idempotent: bool) -> RelayedResponse:
         headers = {"Content-Type": RESPONSE_TYPES[0], FORWARD_HEADER: "true"}
         if "Authorization" in self.headers:
             headers["Authorization"] = self.headers["Authorization"]
-        connection = connect_to(leader, self.server.registry.trusted)
+        connection = connect_to(leader, self.server.registry.forwarding_tls)
         may_have_arrived = False
         try:
             connection.connect()

@@ -16,12 +16,12 @@ from pykbroker.registry.decisions.commands import (
     SetMode,
     UpdateConfig,
 )
+from pykbroker.registry.errors import RegistryError, invalid_schema
 from pykbroker.registry.fields import Document, as_string
 from pykbroker.registry.http.reads import formatted, to_json
 from pykbroker.registry.http.request import RestRequest
 from pykbroker.registry.names import parse_context
-from pykbroker.registry.refusals import RegistryError, invalid_schema
-from pykbroker.registry.stored import Version
+from pykbroker.registry.records import Version
 
 
 def register(request: RestRequest) -> Command:

@@ -50,18 +50,18 @@ def parser_for(schema_type: str) -> Callable[[str, Sequence[Reference], bool], S
             case "AVRO":
                 from pykbroker.registry.schemas.avro.schema import AvroSchema
 
-                return AvroSchema.of
+                return AvroSchema.parse
             case "JSON":
                 from pykbroker.registry.schemas.json_schema.schema import JsonSchema
 
-                return JsonSchema.of
+                return JsonSchema.parse
             case "PROTOBUF":
                 from pykbroker.registry.schemas.protobuf.schema import ProtobufSchema
 
-                return ProtobufSchema.of
+                return ProtobufSchema.parse
     except ImportError as error:
-        from pykbroker.machine.installing import to_add_extra
+        from pykbroker.machine.install_commands import extra_install_command
 
         cause = f"schemas of the type {schema_type} need {error.name}, which is not installed"
-        raise InvalidSchema(f"{cause}; run `{to_add_extra('registry')}`") from None
+        raise InvalidSchema(f"{cause}; run `{extra_install_command('registry')}`") from None
     raise InvalidSchema(f"unknown schema type {schema_type!r:.100}; use one of {', '.join(TYPES)}")

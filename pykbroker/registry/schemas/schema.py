@@ -6,7 +6,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import ClassVar, NamedTuple
 
-from pykbroker.errors import shortened
+from pykbroker.errors import shorten
 
 MAX_DETAIL_LENGTH = 2000
 """In characters, for a path or a detail in a message. One long name can appear in a thousand messages."""
@@ -35,8 +35,8 @@ class Incompatibility(NamedTuple):
         """Format one entry of `messages` in a response. One of `reader` and `writer` is "new" and the other "old"."""
         # A name in the description can contain braces, so str.format cannot be used.
         text = self.description.replace("{reader}", reader).replace("{writer}", writer)
-        path = shortened(self.path, MAX_DETAIL_LENGTH)
-        info = f", additionalInfo:'{shortened(self.detail, MAX_DETAIL_LENGTH)}'" if self.detail else ""
+        path = shorten(self.path, MAX_DETAIL_LENGTH)
+        info = f", additionalInfo:'{shorten(self.detail, MAX_DETAIL_LENGTH)}'" if self.detail else ""
         return f"{{errorType:'{self.type}', description:'{text} (path {path})'{info}}}"
 
 
@@ -47,7 +47,7 @@ class Reference(NamedTuple):
     schema: Schema
 
 
-def with_inner(references: Iterable[Reference]) -> Iterator[Reference]:
+def transitive_references(references: Iterable[Reference]) -> Iterator[Reference]:
     """Yield the references and their transitive references, breadth first.
 
     Each is yielded once: a chain of ten schemas that each refer to the next twice already has 1,024 paths.
@@ -75,7 +75,7 @@ class Schema(ABC):
     def __init__(self, text: str, references: Sequence[Reference]) -> None:
         self.text = text
         self.references = tuple(references)
-        self.characters: int = len(text) + sum(reference.schema.characters for reference in references)
+        self.total_length: int = len(text) + sum(reference.schema.total_length for reference in references)
 
     @property
     @abstractmethod
@@ -83,7 +83,7 @@ class Schema(ABC):
         """The text that is stored and compared with `normalize=true`."""
 
     @property
-    def whole(self) -> str:
+    def resolved_text(self) -> str:
         """The text for `format=resolved`. Avro inlines the referenced types."""
         return self.text
 

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.program_log import get_logger
 from pykbroker.registry.election import DEFAULT_GROUP_ID
-from pykbroker.registry.registry import Authenticator, Place, Registry, RegistryOptions, Way
+from pykbroker.registry.registry import Authenticator, ClusterAccess, HttpListener, Registry, RegistryOptions
 from pykbroker.registry.settings.authentication import METHOD, read_authenticator
 from pykbroker.registry.settings.jaas_file import JaasFile
 from pykbroker.registry.settings.kafkastore import read_kafkastore
@@ -25,7 +25,7 @@ from pykbroker.registry.settings.keys import check_unused
 from pykbroker.registry.settings.listeners import read_listeners
 from pykbroker.registry.settings.properties import Properties, variable_lines
 from pykbroker.registry.topic import SchemasTopic
-from pykbroker.text.addresses import HIGHEST_PORT
+from pykbroker.text.addresses import MAX_PORT
 
 if TYPE_CHECKING:
     from pykbroker.client.settings import ClientSettings
@@ -68,8 +68,8 @@ class RegistrySettings(NamedTuple):
         notices: Lines for the log about settings that have no effect.
     """
 
-    way: Way
-    listeners: tuple[Place, ...]
+    way: ClusterAccess
+    listeners: tuple[HttpListener, ...]
     authenticator: Authenticator | None
     allows_anonymous: bool
     options: RegistryOptions
@@ -81,11 +81,13 @@ class RegistrySettings(NamedTuple):
         for notice in self.notices:
             logger.warning("%s", notice)
         if missing := [kind for kind, module in OPTIONAL_TYPES.items() if not is_installed(module)]:
-            from pykbroker.machine.installing import to_add_extra
+            from pykbroker.machine.install_commands import extra_install_command
 
             kinds = " and ".join(missing)
             logger.warning(
-                "This registry rejects %s schemas; to accept them, run: %s", kinds, to_add_extra("registry")
+                "This registry rejects %s schemas; to accept them, run: %s",
+                kinds,
+                extra_install_command("registry"),
             )
 
     def open(self) -> Registry:
@@ -131,7 +133,7 @@ def read_settings(
         group_id=properties.text("schema.registry.group.id") or DEFAULT_GROUP_ID,
         is_leader_eligible=properties.boolean("leader.eligibility") is not False,
         advertised_host=advertised_host,
-        advertised_port=properties.integer("host.port", 0, HIGHEST_PORT),
+        advertised_port=properties.integer("host.port", 0, MAX_PORT),
         forwarding_tls=listeners.forwarding_tls,
         requires_https=listeners.requires_https,
         default_config=read_default_config(properties),

@@ -18,7 +18,7 @@ from typing import NamedTuple
 from pykbroker.config.jaas import parse_jaas
 from pykbroker.config.properties import parse_properties
 from pykbroker.errors import ConfigError
-from pykbroker.machine.web_server import HttpRefusal
+from pykbroker.machine.web_server import HttpError
 from pykbroker.registry.settings.jaas_file import OPTION, JaasFile
 from pykbroker.registry.settings.properties import Properties
 from pykbroker.text.files import read_text
@@ -54,18 +54,18 @@ class PasswordFileAuthenticator:
         """Check the Authorization header of a request. Raises: HttpRefusal."""
         scheme, _, encoded = (authorization or "").partition(" ")
         if scheme.lower() != "basic":
-            raise HttpRefusal(401, "Unauthorized: this registry requires HTTP Basic authentication")
+            raise HttpError(401, "Unauthorized: this registry requires HTTP Basic authentication")
         try:
             name, _, password = b64decode(encoded.strip(), validate=True).partition(b":")
         except ValueError:
-            raise HttpRefusal(401, "Unauthorized: the credentials are not USER:PASSWORD in base64") from None
+            raise HttpError(401, "Unauthorized: the credentials are not USER:PASSWORD in base64") from None
         user = self._users.get(name.decode(errors="replace"))
         if user is None or not user.has_password(password):
-            raise HttpRefusal(401, "Unauthorized: wrong user name or password")
+            raise HttpError(401, "Unauthorized: wrong user name or password")
         if not (
             ANY_USER in self._roles or (user.roles if ANY_ROLE in self._roles else user.roles & self._roles)
         ):
-            raise HttpRefusal(403, f"Forbidden: this user has none of the roles in {ROLES}")
+            raise HttpError(403, f"Forbidden: this user has none of the roles in {ROLES}")
 
 
 def read_authenticator(properties: Properties, jaas: JaasFile) -> PasswordFileAuthenticator | None:

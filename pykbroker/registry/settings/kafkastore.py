@@ -9,12 +9,12 @@ from pykbroker.client.setting_names import KNOWN
 from pykbroker.client.settings import ADDRESS, CHECKS_CERTIFICATE, JAAS, ClientSettings
 from pykbroker.config.broker import BROKER
 from pykbroker.config.listeners import PROTOCOLS
-from pykbroker.config.refused_settings import refusal
+from pykbroker.config.refused_settings import refusal_reason
 from pykbroker.errors import ConfigError
-from pykbroker.registry.registry import Way
+from pykbroker.registry.registry import ClusterAccess
 from pykbroker.registry.settings.jaas_file import JaasFile
 from pykbroker.registry.settings.properties import Properties
-from pykbroker.text.addresses import addresses_of, host_and_port
+from pykbroker.text.addresses import format_address, parse_addresses
 
 PREFIX = "kafkastore."
 PROTOCOL = "security.protocol"
@@ -46,7 +46,7 @@ def read_kafkastore(
     jaas: JaasFile,
     command_config: ClientSettings | None,
     bootstrap_server: str | None,
-) -> Way:
+) -> ClusterAccess:
     """Combine the properties with the command-line options, which override them. Raises: StartError."""
     values = client_properties(properties)
     endpoints = properties.listing(PREFIX + ADDRESS)
@@ -76,7 +76,7 @@ def read_kafkastore(
             fix = f"the registry does not use ZooKeeper; set {PREFIX}{ADDRESS}"
             raise properties.error(f"{PREFIX}connection.url", fix)
         properties.ignore(f"{PREFIX}connection.url", "the registry does not use ZooKeeper")
-    return Way(client.servers(bootstrap_server), client)
+    return ClusterAccess(client.servers(bootstrap_server), client)
 
 
 def client_properties(properties: Properties) -> dict[str, str]:
@@ -86,7 +86,7 @@ def client_properties(properties: Properties) -> dict[str, str]:
         name = full_name.removeprefix(PREFIX)
         if name in CLIENT_ONLY or (name.startswith(SECURITY_PREFIXES) and name in KNOWN and name in BROKER):
             value = properties.text(full_name)
-            if refusal(name, value) is not None:
+            if refusal_reason(name, value) is not None:
                 raise properties.error(full_name, "this security setting is not supported; remove it")
             values[name] = properties.host_path(value) if value and name.endswith(".location") else value
     return values
@@ -98,7 +98,7 @@ def check_command_config(client: ClientSettings, protocol: str | None) -> None:
         name for name in client.unknown if name.lower().replace("_", ".").startswith(SECURITY_PREFIXES)
     ]
     unsupported += [
-        name for name, value in client.values.items() if name in UNENFORCED or refusal(name, value)
+        name for name, value in client.values.items() if name in UNENFORCED or refusal_reason(name, value)
     ]
     if unsupported:
         fix = "the schema registry does not support this security setting; remove it from --command-config"
@@ -129,7 +129,7 @@ def matching_endpoints(properties: Properties, protocol: str) -> str:
     if len(matching) < len(endpoints):
         properties.notices.append(f"Using only the {protocol} endpoints of {properties.origin(name)}")
     try:
-        return ",".join(map(host_and_port, addresses_of(",".join(matching), protocol)))
+        return ",".join(map(format_address, parse_addresses(",".join(matching), protocol)))
     except ValueError as error:
         raise properties.error(name, str(error)) from None
 

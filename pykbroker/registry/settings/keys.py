@@ -11,7 +11,7 @@ from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING
 
 from pykbroker.errors import ConfigError
-from pykbroker.text.words import list_of, nearest
+from pykbroker.text.words import closest_name, parse_list
 
 if TYPE_CHECKING:
     from pykbroker.registry.settings.properties import Properties
@@ -103,7 +103,7 @@ def reason_to_ignore(properties: Properties, name: str) -> str:
     """Return the reason for the notice. Raises: ConfigError if the property must not be ignored."""
     value = properties.text(name)
     if name in REJECTED:
-        if not {each.lower() for each in list_of(value)} <= {each.lower() for each in REJECTED[name]}:
+        if not {each.lower() for each in parse_list(value)} <= {each.lower() for each in REJECTED[name]}:
             raise properties.error(
                 name, "this is not supported, and ignoring it could weaken security; remove it"
             )
@@ -118,7 +118,7 @@ def reason_to_ignore(properties: Properties, name: str) -> str:
     for reason, patterns in IGNORED.items():
         if any(fnmatchcase(name, pattern) for pattern in patterns.split()) and not is_confluent_security:
             return reason
-    similar = nearest(name.lower(), SECURITY_NAMES, 0.85)
+    similar = closest_name(name.lower(), SECURITY_NAMES, 0.85)
     if value and (similar or SECURITY_WORDS.search(name.lower())):
         fix = f"did you mean {similar}?" if similar else "remove it"
         raise ConfigError(

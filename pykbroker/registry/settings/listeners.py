@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from pykbroker.registry.registry import Place
+from pykbroker.registry.registry import HttpListener
 from pykbroker.registry.settings.properties import Properties
-from pykbroker.text.addresses import HIGHEST_PORT, split_address
+from pykbroker.text.addresses import MAX_PORT, split_address
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -39,7 +39,7 @@ class ListenerSpec(NamedTuple):
 class Listeners(NamedTuple):
     """The listeners, of which the first is advertised, and how writes are forwarded to the leader."""
 
-    places: tuple[Place, ...]
+    places: tuple[HttpListener, ...]
     forwarding_tls: SSLContext | None
     requires_https: bool
 
@@ -62,14 +62,14 @@ def read_listeners(
     specs.sort(key=lambda spec: spec is not advertised)
     if all(spec.scheme == "http" for spec in specs):
         reject_tls_without_https(properties, "")
-    places = tuple(Place(spec.host, spec.port, server_tls(properties, spec)) for spec in specs)
+    places = tuple(HttpListener(spec.host, spec.port, server_tls(properties, spec)) for spec in specs)
     return Listeners(places, forwarding_tls(properties, advertised), protocol == "https")
 
 
 def parse_listeners(properties: Properties, default_host: str) -> list[ListenerSpec]:
     """Parse `listeners`, or else the deprecated `port`. Raises: ConfigError."""
     urls = properties.listing("listeners")
-    port = properties.integer("port", 0, HIGHEST_PORT)
+    port = properties.integer("port", 0, MAX_PORT)
     pairs = [entry.lower().partition(":") for entry in properties.listing("listener.protocol.map")]
     schemes = {name.strip(): scheme.strip() for name, _, scheme in pairs}
     if not urls:
@@ -168,7 +168,7 @@ def server_tls(properties: Properties, spec: ListenerSpec) -> ServerTls | None:
 
     settings = tls_settings(properties, spec)
     with properties.naming_origins(own_prefix(spec), ""):
-        tls = ListenerTls(settings, DiskFiles(), by_login=False)
+        tls = ListenerTls(settings, DiskFiles(), uses_sasl=False)
     return ServerTls(tls.context, tls.check_suite)
 
 
@@ -180,11 +180,11 @@ def forwarding_tls(properties: Properties, advertised: ListenerSpec) -> SSLConte
     if advertised.scheme == "http" and not properties.names("ssl."):
         return None
     from pykbroker.machine.files import DiskFiles
-    from pykbroker.server.net.tls_settings import client_context, identity_in
+    from pykbroker.server.net.tls_settings import client_context, read_key_store
 
     settings = tls_settings(properties, advertised)
     with properties.naming_origins(own_prefix(advertised), ""):
         context = client_context(settings, DiskFiles())
-    if not settings.text("ssl.truststore.location") and (identity := identity_in(settings, DiskFiles())):
+    if not settings.text("ssl.truststore.location") and (identity := read_key_store(settings, DiskFiles())):
         context.load_verify_locations(cadata=identity.certificates)
     return context

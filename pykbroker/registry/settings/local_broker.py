@@ -20,20 +20,20 @@ from pykbroker.client.settings import (
     ClientSettings,
     read_client_settings,
 )
-from pykbroker.config.between_brokers import between_brokers
 from pykbroker.config.broker import BROKER, BrokerConfig
-from pykbroker.config.jaas import PLAIN_MODULE, SCRAM_MODULE, login_options, parse_options, quoted
+from pykbroker.config.inter_broker import inter_broker_listener
+from pykbroker.config.jaas import PLAIN_MODULE, SCRAM_MODULE, login_options, parse_options, quote_value
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.listeners import ListenerAddress
-from pykbroker.config.loading import advertised_of, listeners_of
+from pykbroker.config.loading import advertised_listeners, broker_listeners
 from pykbroker.errors import ConfigError
-from pykbroker.machine.announcing import reached_at
+from pykbroker.machine.announcing import connect_address
 from pykbroker.machine.clock import SystemClock
-from pykbroker.machine.web_server import HttpRefusal
-from pykbroker.registry.http.logins import MECHANISMS, Logins
-from pykbroker.registry.registry import Authenticator, Way
+from pykbroker.machine.web_server import HttpError
+from pykbroker.registry.http.basic_auth import MECHANISMS, BrokerAuthenticator
+from pykbroker.registry.registry import Authenticator, ClusterAccess
 from pykbroker.registry.settings import CommandLine, RegistrySettings, read_settings
-from pykbroker.text.addresses import address_of
+from pykbroker.text.addresses import parse_host_port
 
 OPTION = "--schema-registry"
 COMMAND_CONFIG = "PYKBROKER_COMMAND_CONFIG"
@@ -45,10 +45,10 @@ def settings_for_local_broker(
     broker: BrokerConfig, variables: Mapping[str, str], host: str | None, port: int
 ) -> RegistrySettings:
     """Read the settings of a registry that listens at `host` and `port`. Raises: StartError."""
-    listeners = [listener for listener in listeners_of(broker) if listener.port]
+    listeners = [listener for listener in broker_listeners(broker) if listener.port]
     if not listeners:
         raise ConfigError(
-            "listeners", listeners_of(broker)[0], f"{OPTION} needs a listener with a fixed port"
+            "listeners", broker_listeners(broker)[0], f"{OPTION} needs a listener with a fixed port"
         )
     path = variables.get(COMMAND_CONFIG)
     command_line = CommandLine(
@@ -62,15 +62,15 @@ def settings_for_local_broker(
     else:
         listener = listener_with_protocol(listeners, client.protocol)
         local_client = ClientSettings(client.values | {CHECKS_HOST: ""})
-    bound = reached_at(listener.host, listener.port)
-    own_addresses = {address_of(bound)} | {
-        (each.host, each.port) for each in advertised_of(broker) or () if each.name == listener.name
+    bound = connect_address(listener.host, listener.port)
+    own_addresses = {parse_host_port(bound)} | {
+        (each.host, each.port) for each in advertised_listeners(broker) or () if each.name == listener.name
     }
-    connector = partial(connect_locally, address_of(bound), own_addresses, local_client, client)
-    settings = settings._replace(way=Way(bound, client, connector=connector))
+    connector = partial(connect_locally, parse_host_port(bound), own_addresses, local_client, client)
+    settings = settings._replace(way=ClusterAccess(bound, client, connector=connector))
     if settings.authenticator is None and not settings.allows_anonymous:
         secured = next(
-            (each for each in (listener, listeners_of(broker)[0]) if "SASL" in each.protocol), None
+            (each for each in (listener, broker_listeners(broker)[0]) if "SASL" in each.protocol), None
         )
         if secured is not None:
             settings = settings._replace(authenticator=broker_users(broker, secured))
@@ -109,7 +109,7 @@ def choose_listener(
     broker: BrokerConfig, listeners: Sequence[ListenerAddress]
 ) -> tuple[ListenerAddress, ClientSettings]:
     """Return the inter-broker listener, or else the first one with known credentials. Raises: ConfigError."""
-    inter_broker = between_brokers(broker).listener
+    inter_broker = inter_broker_listener(broker).listener
     for listener in sorted(listeners, key=lambda each: each.name != inter_broker):
         values = {"security.protocol": listener.protocol} | client_values(broker, listener, "ssl.")
         if "SASL" not in listener.protocol:
@@ -173,7 +173,9 @@ def password_credentials(broker: BrokerConfig, listener: ListenerAddress, mechan
     super_users = {name.strip() for name in (broker.raw("super.users") or "").split(";")}
     user = min(users, key=lambda name: f"User:{name}" not in super_users, default=None)
     return (
-        None if user is None else f"{module} required username={quoted(user)} password={quoted(users[user])};"
+        None
+        if user is None
+        else f"{module} required username={quote_value(user)} password={quote_value(users[user])};"
     )
 
 
@@ -187,9 +189,12 @@ def broker_users(broker: BrokerConfig, listener: ListenerAddress) -> Authenticat
         )
         raise ConfigError("listeners", listener, fix)
     values = {"security.protocol": listener.protocol} | client_values(broker, listener, "ssl.") | UNVERIFIED
-    servers = reached_at(listener.host, listener.port)
+    servers = connect_address(listener.host, listener.port)
     return AnyAuthenticator(
-        [Logins(servers, ClientSettings(values | {"sasl.mechanism": each})) for each in mechanisms]
+        [
+            BrokerAuthenticator(servers, ClientSettings(values | {"sasl.mechanism": each}))
+            for each in mechanisms
+        ]
     )
 
 
@@ -203,6 +208,6 @@ class AnyAuthenticator:
         """Check the Authorization header of a request. Raises: HttpRefusal."""
         *others, last = self._authenticators
         for authenticator in others:
-            with suppress(HttpRefusal):
+            with suppress(HttpError):
                 return authenticator.check(authorization)
         return last.check(authorization)

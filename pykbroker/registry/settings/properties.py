@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
-from pykbroker.config import written_lines
-from pykbroker.config.config_providers import PROVIDERS, resolved
+from pykbroker.config import property_lines
+from pykbroker.config.config_providers import PROVIDERS, resolve_placeholders
 from pykbroker.config.properties import parse_properties
 from pykbroker.errors import ConfigError, ExitCode, StartError
 from pykbroker.registry.settings.keys import ALIASES, is_secret
 from pykbroker.text.files import read_text
-from pykbroker.text.words import list_of, unquoted, yes_or_no
+from pykbroker.text.words import parse_bool, parse_list, strip_quotes
 
 PREFIX = "SCHEMA_REGISTRY_"
 KUBERNETES_PREFIXES = ("SCHEMA_REGISTRY_SERVICE_", "SCHEMA_REGISTRY_PORT_")
@@ -42,9 +42,9 @@ class Properties:
                 self._add(parse_properties(read_text(file, "--config", code_page="latin-1")), {})
             except ValueError as error:
                 raise StartError(f"--config {file}: {error}", ExitCode.CONFIG) from None
-        self._add(*written_lines.read(variable_lines(variables)))
+        self._add(*property_lines.parse_lines(variable_lines(variables)))
         with self.naming_origins():
-            self._values = resolved(self._values, variables)
+            self._values = resolve_placeholders(self._values, variables)
         self._used.update(self.names(PROVIDERS))
 
     def _add(self, values: Mapping[str, str], origins: Mapping[str, str]) -> None:
@@ -70,15 +70,15 @@ class Properties:
         """Return the value, or an empty string if it is not set, and mark the property as used."""
         self._used.add(name)
         value = self._values.get(name, "")
-        return value if is_secret(name) else unquoted(value)
+        return value if is_secret(name) else strip_quotes(value)
 
     def listing(self, name: str) -> Sequence[str]:
-        return list_of(self.text(name))
+        return parse_list(self.text(name))
 
     def boolean(self, name: str) -> bool | None:
         """Return None if the property is not set. Raises: ConfigError."""
         try:
-            return yes_or_no(text) if (text := self.text(name)) else None
+            return parse_bool(text) if (text := self.text(name)) else None
         except ValueError:
             raise self.error(name, "use true or false") from None
 
@@ -118,7 +118,7 @@ class Properties:
             raise ConfigError(self.origin(name), error.value, error.fix) from None
 
 
-def variable_lines(variables: Mapping[str, str]) -> Iterator[written_lines.Line]:
+def variable_lines(variables: Mapping[str, str]) -> Iterator[property_lines.PropertyLine]:
     """Convert variables as Confluent's image does: `_` becomes `.`, `__` becomes `_`, and `___` becomes `-`."""
     for variable, value in sorted(variables.items()):
         is_injected = variable.startswith(KUBERNETES_PREFIXES) or (
@@ -127,4 +127,4 @@ def variable_lines(variables: Mapping[str, str]) -> Iterator[written_lines.Line]
         if variable.startswith(PREFIX) and not is_injected:
             words = variable.removeprefix(PREFIX).lower().replace("___", "-").split("__")
             name = "_".join(word.replace("_", ".") for word in words)
-            yield written_lines.copied(name, value, variable)
+            yield property_lines.verbatim_line(name, value, variable)

@@ -9,14 +9,14 @@ from functools import lru_cache
 from typing import Any
 from uuid import UUID
 
-from pykbroker.errors import shortened
+from pykbroker.errors import shorten
 from pykbroker.registry.schemas.avro.types import (
     NO_DEFAULT,
     AvroType,
+    Container,
     Enum,
     Field,
     Fixed,
-    Items,
     Record,
     Union,
 )
@@ -70,7 +70,7 @@ class TypeMismatch(Exception):
         return TypeMismatch(self.kind, self.value, self.reason, (*self.path, step))
 
     def message(self, root: str) -> str:
-        where = shortened(root + "".join(reversed(self.path)), 200)
+        where = shorten(root + "".join(reversed(self.path)), 200)
         if self.kind is None:
             return f"{where} {self.reason}"
         name = (
@@ -113,7 +113,7 @@ class AvroWriter:
         """Records and collections are encoded inline, so that each level of nesting takes one Python frame."""
         if isinstance(kind, Union):
             return self._union(kind, value)
-        if not isinstance(kind, Record | Items):
+        if not isinstance(kind, Record | Container):
             try:
                 return self._scalar(kind, value)
             except ValueError as error:
@@ -219,7 +219,7 @@ class AvroWriter:
         """Encode a primitive, enum or fixed value. Raises: ValueError with the reason, which may be empty."""
         if isinstance(kind, Enum):
             if not isinstance(value, str) or value not in symbol_positions(kind):
-                raise ValueError(f"use one of {shortened(', '.join(kind.symbols[:80]), 80)}")
+                raise ValueError(f"use one of {shorten(', '.join(kind.symbols[:80]), 80)}")
             return encode_varint(symbol_positions(kind)[value])
         if kind.kind == "null" and value is None:
             return b""
@@ -331,7 +331,7 @@ def object_branches(union: Union) -> tuple[dict[str, list[int]], list[int]]:
 
 
 def branch_names(union: Union) -> str:
-    return shortened(", ".join(map(type_name, union.branches[:40])), 80)
+    return shorten(", ".join(map(type_name, union.branches[:40])), 80)
 
 
 @lru_cache(maxsize=10_000)
@@ -343,5 +343,5 @@ def encoded_default(field: Field) -> bytes | str:
     try:
         data = AvroWriter(JsonForm.DEFAULT).encode(field.type, field.default, "its default")
     except ValueError as error:
-        return shortened(str(error), 300)
+        return shorten(str(error), 300)
     return data if len(data) <= MAX_DEFAULT_BYTES else f"its default has more than {MAX_DEFAULT_BYTES} bytes"

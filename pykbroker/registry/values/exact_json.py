@@ -11,8 +11,8 @@ from decimal import Decimal
 from secrets import token_hex
 from typing import Any, NoReturn
 
-from pykbroker.errors import shortened
-from pykbroker.text.json_text import cause_of
+from pykbroker.errors import shorten
+from pykbroker.text.json_text import diagnose
 
 Json = Any
 MAX_DEPTH = 400
@@ -50,10 +50,10 @@ def decimal_of(value: Json) -> Decimal:
     """Return the exact value of a number, or of a string that contains one. Raises: ValueError."""
     text = value.text if isinstance(value, ExactFloat) else str(value)
     if len(text) > MAX_DIGITS or not NUMBER.fullmatch(text):
-        raise ValueError(f"{shortened(text, 40)} is not a number of at most {MAX_DIGITS} digits")
+        raise ValueError(f"{shorten(text, 40)} is not a number of at most {MAX_DIGITS} digits")
     number = Decimal(text)
     if abs(number.adjusted()) > MAX_DIGITS:
-        raise ValueError(f"the exponent of {shortened(text, 40)} is out of range")
+        raise ValueError(f"the exponent of {shorten(text, 40)} is out of range")
     return number
 
 
@@ -102,7 +102,7 @@ def parse_typed(text: str) -> Json:
             object_pairs_hook=unique_keys,
         )
     except json.JSONDecodeError as error:
-        raise ValueError(cause_of(text, error)[1]) from None
+        raise ValueError(diagnose(text, error)[1]) from None
     except RecursionError:
         raise ValueError(TOO_DEEP) from None
     return within_depth(value)
@@ -126,7 +126,7 @@ def unique_keys(pairs: list[tuple[str, Json]]) -> dict[str, Json]:
     fields = {}
     for name, value in pairs:
         if name in fields:
-            raise ValueError(f"the key {shortened(name, 40)!r} appears twice in one object")
+            raise ValueError(f"the key {shorten(name, 40)!r} appears twice in one object")
         fields[name] = value
     return fields
 
@@ -175,4 +175,4 @@ def to_json(value: Json, **options: Any) -> str:
 
 def preview(value: Json) -> str:
     """Return the beginning and the end of a value, for an error message."""
-    return shortened(to_json(value, ensure_ascii=False), 80)
+    return shorten(to_json(value, ensure_ascii=False), 80)

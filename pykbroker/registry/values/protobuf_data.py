@@ -19,7 +19,7 @@ from google.protobuf.json_format import MessageToDict, ParseDict
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
-from pykbroker.errors import shortened
+from pykbroker.errors import shorten
 from pykbroker.registry.values.exact_json import MAX_DEPTH, TOO_DEEP, Json, within_depth
 from pykbroker.registry.values.framing import Frame, encode_indexes, read_indexes, read_unsigned_varint
 from pykbroker.registry.values.protobuf_checks import checked_message
@@ -53,7 +53,7 @@ class AnyTypes:
             return descriptor
         if name not in WELL_KNOWN_TYPES:
             raise ValueError(
-                f"an Any contains {shortened(name, 100)!r}, which the schema neither declares nor imports"
+                f"an Any contains {shorten(name, 100)!r}, which the schema neither declares nor imports"
             )
         return WELL_KNOWN_TYPES[name]
 
@@ -81,7 +81,7 @@ def message_to_json(
     message = new_message(schema, indexes)
     try:
         # A message takes at least two bytes and a field ten characters, so most data needs no counting.
-        if len(data) * schema.characters > 20 * MAX_FIELDS:
+        if len(data) * schema.total_length > 20 * MAX_FIELDS:
             check_field_count(message.DESCRIPTOR, data, AnyTypes(schema))
         message.ParseFromString(data)
         value = MessageToDict(
@@ -152,7 +152,7 @@ def encode_message(schema: ProtobufSchema, value: Json, type_name: str | None, n
 
 
 def reason_of(error: Exception) -> str:
-    return TOO_DEEP if isinstance(error, RecursionError) else shortened(" ".join(str(error).split()), 400)
+    return TOO_DEEP if isinstance(error, RecursionError) else shorten(" ".join(str(error).split()), 400)
 
 
 def message_types(schema: ProtobufSchema) -> Iterator[tuple[str, list[int]]]:
@@ -171,7 +171,7 @@ def find_message(schema: ProtobufSchema, name: str) -> list[int]:
     types = dict(message_types(schema))
     indexes = types.get(name.lstrip(".")) or types.get(f"{schema.resolved.package}.{name}")
     if indexes is None:
-        raise ValueError(f"the schema declares no message {name!r}, only {shortened(', '.join(types), 200)}")
+        raise ValueError(f"the schema declares no message {name!r}, only {shorten(', '.join(types), 200)}")
     return indexes
 
 

@@ -21,8 +21,8 @@ from urllib.parse import unquote, urljoin, urlsplit
 from pykbroker.errors import StartError
 from pykbroker.registry.schemas import InvalidSchema, java_json
 from pykbroker.registry.schemas.avro.types import PRIMITIVES, Name
+from pykbroker.registry.values.client import MAX_REFERENCE_DEPTH, Document, RegistryClient, schema_document
 from pykbroker.registry.values.exact_json import Json
-from pykbroker.registry.values.source import MAX_REFERENCE_DEPTH, Document, SchemaSource, schema_document
 from pykbroker.text.files import read_text
 
 SCHEMA_TYPES = {".avsc": "AVRO", ".json": "JSON", ".proto": "PROTOBUF"}
@@ -63,11 +63,11 @@ class SchemaFiles:
         self._versions: dict[Path, int] = {}
         self._references: dict[Path, list[Document]] = {}
 
-    def register_dependencies(self, source: SchemaSource) -> Document:
+    def register_dependencies(self, source: RegistryClient) -> Document:
         """Register all dependencies, and return the `schema_document` of the main file."""
         return self._document(source, [self._main])
 
-    def _document(self, source: SchemaSource, chain: list[Path]) -> Document:
+    def _document(self, source: RegistryClient, chain: list[Path]) -> Document:
         """`chain` leads from the main file to the one whose document is returned."""
         path = chain[-1]
         text = read_text(str(path), self._option)
@@ -203,7 +203,9 @@ def avro_names(schema: Json) -> tuple[list[str], list[tuple[str, str]]]:
             name = Name.of(str(node.get("name")), str(node.get("namespace", namespace) or ""))
             declared.append(name.full)
             fields = node.get("fields") if isinstance(node.get("fields"), list) else []
-            pending += [(field.get("type"), name.space) for field in fields or () if isinstance(field, dict)]
+            pending += [
+                (field.get("type"), name.namespace) for field in fields or () if isinstance(field, dict)
+            ]
         elif isinstance(node, dict):
             inner = (
                 "items" if node.get("type") == "array" else "values" if node.get("type") == "map" else "type"

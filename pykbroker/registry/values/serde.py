@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple, cast
 
-from pykbroker.errors import shortened
+from pykbroker.errors import shorten
 from pykbroker.registry.schemas import Schema
 from pykbroker.registry.schemas.avro.schema import AvroSchema
-from pykbroker.registry.values.avro_data import AvroReader, format_bytes
+from pykbroker.registry.values.avro_reader import AvroReader, format_bytes
 from pykbroker.registry.values.avro_writer import AvroWriter, JsonForm
+from pykbroker.registry.values.client import RegisteredSchema, RegistryClient
 from pykbroker.registry.values.exact_json import (
     Json,
     decimal_of,
@@ -19,8 +20,7 @@ from pykbroker.registry.values.exact_json import (
     to_json,
 )
 from pykbroker.registry.values.framing import Frame, Headers, parse_frame, with_schema_id
-from pykbroker.registry.values.source import RegisteredSchema, SchemaSource
-from wire.records.json_lines import plain_of
+from wire.records.json_lines import to_json_value
 
 if TYPE_CHECKING:
     from pykbroker.registry.schemas.json_schema.schema import JsonSchema
@@ -41,15 +41,15 @@ class Deserialized(NamedTuple):
     error: str = ""
 
 
-def deserialize(source: SchemaSource, part: str, data: bytes | None, headers: Headers = ()) -> Deserialized:
+def deserialize(source: RegistryClient, part: str, data: bytes | None, headers: Headers = ()) -> Deserialized:
     """Decode data to the readable form. `part` is "key" or "value"."""
     frame = None if data is None else parse_frame(part, data, headers)
     if frame is None:
-        return Deserialized(plain_of(data))
+        return Deserialized(to_json_value(data))
     try:
         return Deserialized(decode(source.by_id(frame.schema_id), frame), frame.schema_id)
     except ValueError as error:
-        return Deserialized(plain_of(data), frame.schema_id, str(error))
+        return Deserialized(to_json_value(data), frame.schema_id, str(error))
 
 
 def decode(schema: Schema, frame: Frame, *, avro_json: bool = False, keep_field_names: bool = True) -> Json:
@@ -69,7 +69,7 @@ def decode(schema: Schema, frame: Frame, *, avro_json: bool = False, keep_field_
             schema.root.kind == "bytes"
         ):  # Confluent's serializers write a top-level bytes value without its length
             return format_bytes(schema.root, frame.data, avro_json)
-        return AvroReader(frame.data, avro_json).whole(schema.root)
+        return AvroReader(frame.data, avro_json).read(schema.root)
     if schema.type == "JSON":
         return parse_stored(frame.data)
     from pykbroker.registry.values.protobuf_data import decode_message
@@ -121,7 +121,7 @@ class Serializer(NamedTuple):
 
 def validate_json(schema: JsonSchema, value: Json, name: str) -> None:
     """Validate a value, comparing its numbers exactly. Raises: ValueError."""
-    from pykbroker.registry.schemas.json_schema.validators import refusal
+    from pykbroker.registry.schemas.json_schema.validators import validation_error
 
-    if reason := refusal(schema, map_floats(value, decimal_of)):
-        raise ValueError(shortened(reason.replace("the value", name, 1)))
+    if reason := validation_error(schema, map_floats(value, decimal_of)):
+        raise ValueError(shorten(reason.replace("the value", name, 1)))

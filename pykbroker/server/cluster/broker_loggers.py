@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 
 from pykbroker.core.controller.config_changes import Operation, check_changes
-from pykbroker.core.controller.config_rules import Alteration, check_broker_name
+from pykbroker.core.controller.config_rules import ConfigAlteration, check_broker_name
 from pykbroker.errors import ApiError
 from pykbroker.program_log import get_logger
 from wire.errors import ErrorCode
@@ -38,7 +38,7 @@ def levels() -> dict[str, str]:
     return {name: _name_of(_logger(name).getEffectiveLevel()) for name in [ROOT, *sorted(names)]}
 
 
-def alter_levels(alteration: Alteration, broker_id: int, validate_only: bool) -> None:
+def alter_levels(alteration: ConfigAlteration, broker_id: int, validate_only: bool) -> None:
     """Set or reset log levels, either all or none. Raise ApiError with INVALID_REQUEST or INVALID_CONFIG."""
     check_changes(alteration.changes)
     check_broker_name(alteration.name, broker_id)

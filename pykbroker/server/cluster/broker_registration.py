@@ -17,10 +17,10 @@ from pykbroker.core.cluster.image import BrokerImage
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.machine.clock import Clock, random_uuid
 from pykbroker.program_log import get_logger
-from pykbroker.server.cluster import restore_progress
-from pykbroker.server.cluster.controller_election import ControllerTerm, candidacy
-from pykbroker.server.cluster.image_loading import below
-from pykbroker.server.cluster.watches import OneChange
+from pykbroker.server.cluster import recovery_progress
+from pykbroker.server.cluster.controller_election import ControllerTerm, election_steps
+from pykbroker.server.cluster.image_loading import subtree
+from pykbroker.server.cluster.watches import OneShotWatch
 from pykbroker.uuids import format_uuid
 from zk.errors import ConnectionLoss, MultiError, NodeExists, NoNode
 from zk.operations import Create, Delete, SetData, Step
@@ -32,7 +32,9 @@ logger = get_logger(__name__)
 TRANSACTION_VERSION, GROUP_VERSION, STREAMS_VERSION, SHARE_VERSION = 2, 1, 1, 2
 
 
-async def prepare(store: Store, known_id: str | None, clock: Clock, wanted_id: str | None = None) -> str:
+async def prepare_cluster(
+    store: Store, known_id: str | None, clock: Clock, configured_id: str | None = None
+) -> str:
     """Create the persistent paths, and return the cluster ID.
 
     Args:
@@ -44,7 +46,7 @@ async def prepare(store: Store, known_id: str | None, clock: Clock, wanted_id: s
     """
     while True:
         try:
-            return await _prepare(store, known_id, clock, wanted_id)
+            return await _prepare(store, known_id, clock, configured_id)
         except ConnectionLoss:
             continue  # The outcome is unknown, so read the state again.
         except MultiError as error:  # Brokers that start together race to create the paths.
@@ -52,7 +54,7 @@ async def prepare(store: Store, known_id: str | None, clock: Clock, wanted_id: s
                 raise
 
 
-async def _prepare(store: Store, known_id: str | None, clock: Clock, wanted_id: str | None) -> str:
+async def _prepare(store: Store, known_id: str | None, clock: Clock, configured_id: str | None) -> str:
     missing = await store.missing((*znodes.PERSISTENT_PATHS, "/cluster", znodes.CONTROLLER_EPOCH))
     ops: list[Step] = [Create(path, None) for path in znodes.PERSISTENT_PATHS if path in missing]
     try:
@@ -64,15 +66,15 @@ async def _prepare(store: Store, known_id: str | None, clock: Clock, wanted_id: 
                 " let it finish, or run it again",
                 ExitCode.TEMPFAIL,
             ) from None
-        cluster_id = known_id or wanted_id or format_uuid(random_uuid(clock))
+        cluster_id = known_id or configured_id or format_uuid(random_uuid(clock))
         if "/cluster" in missing:
             ops.append(Create("/cluster", None))
         ops.append(Create(znodes.CLUSTER_ID, znodes.format_cluster_id(cluster_id)))
         if known_id is not None:
             # The metadata was lost. From now on every broker must report its logs, even if this startup is interrupted.
-            previous, stat = await restore_progress.find(store)
-            ops += restore_progress.beginning(
-                stat, restore_progress.RestoreProgress(losses=previous.losses + 1)
+            previous, stat = await recovery_progress.read_progress(store)
+            ops += recovery_progress.start_steps(
+                stat, recovery_progress.RecoveryProgress(losses=previous.losses + 1)
             )
     else:
         try:
@@ -91,9 +93,9 @@ async def _prepare(store: Store, known_id: str | None, clock: Clock, wanted_id: 
             " lost and a broker with an empty disk then created a new cluster, see docs/operations.md",
             ExitCode.DATAERR,
         )
-    if known_id is None and wanted_id not in (None, cluster_id):
+    if known_id is None and configured_id not in (None, cluster_id):
         raise StartError(
-            f"this node is configured for cluster {wanted_id}, but the metadata belongs to cluster {cluster_id}"
+            f"this node is configured for cluster {configured_id}, but the metadata belongs to cluster {cluster_id}"
             " (INCONSISTENT_CLUSTER_ID); correct pykbroker.cluster.id or the ID given to `kafka-storage format`, or"
             " connect the node to the other cluster",
             ExitCode.CONFIG,
@@ -103,7 +105,9 @@ async def _prepare(store: Store, known_id: str | None, clock: Clock, wanted_id: 
     return cluster_id
 
 
-async def join(store: Store, broker: BrokerImage, now_ms: int) -> tuple[BrokerImage, ControllerTerm]:
+async def register_broker(
+    store: Store, broker: BrokerImage, now_ms: int
+) -> tuple[BrokerImage, ControllerTerm]:
     """Register the broker, and make it the controller if there is none.
 
     Return the registration, with its broker epoch and supported feature levels, and the current controller. Raise
@@ -122,7 +126,7 @@ async def join(store: Store, broker: BrokerImage, now_ms: int) -> tuple[BrokerIm
         SetData(path, format_broker(broker, now_ms), 0),
     ]
     while True:
-        election, term = await candidacy(store, broker_id, now_ms)
+        election, term = await election_steps(store, broker_id, now_ms)
         try:
             await store.multi([*register, *election])
         except ConnectionLoss:
@@ -132,19 +136,19 @@ async def join(store: Store, broker: BrokerImage, now_ms: int) -> tuple[BrokerIm
                 await store.ensure_paths(znodes.PERSISTENT_PATHS)  # A parent znode was deleted.
             elif error.index < len(register):
                 with suppress(ConnectionLoss):
-                    if not await withdraw(store, broker_id):
-                        raise registered_already(broker_id) from None
+                    if not await deregister(store, broker_id):
+                        raise already_registered(broker_id) from None
             continue  # Or another broker has just won the election.
         _, stat = await store.get(path)
         return broker._replace(epoch=stat.czxid), term
 
 
-class RegisteredAlready(StartError):
+class AlreadyRegistered(StartError):
     """Another process, or a session that has not expired yet, has registered this broker ID."""
 
 
-def registered_already(broker_id: int) -> RegisteredAlready:
-    return RegisteredAlready(
+def already_registered(broker_id: int) -> AlreadyRegistered:
+    return AlreadyRegistered(
         f"another broker is already registered with broker.id={broker_id}; stop it, or give this one a different broker.id",
         ExitCode.CANTCREAT,
     )
@@ -154,7 +158,7 @@ async def wait_unregistered(store: Store, broker_id: int) -> None:
     """Wait until no session holds this broker ID. A persistent znode, such as a hand-written one, does not count."""
     path = znodes.broker_path(broker_id)
     while True:
-        changed = OneChange()
+        changed = OneShotWatch()
         stat = await store.exists(path, changed)
         if stat is None or not stat.ephemeral_owner:
             return
@@ -162,7 +166,7 @@ async def wait_unregistered(store: Store, broker_id: int) -> None:
         await changed.wait()
 
 
-async def withdraw(store: Store, broker_id: int) -> bool:
+async def deregister(store: Store, broker_id: int) -> bool:
     """Delete this session's registration, and return whether there was one.
 
     An attempt whose response was lost may have created it. A persistent znode at that path represents no broker, and is
@@ -174,5 +178,5 @@ async def withdraw(store: Store, broker_id: int) -> bool:
         return False
     if not stat.ephemeral_owner:
         logger.warning("Deleting %s: it belongs to no session, so it represents no broker", path)
-    await store.multi([Delete(each) for each in await below(store, path)])
+    await store.multi([Delete(each) for each in await subtree(store, path)])
     return True

@@ -16,7 +16,7 @@ import trio
 
 from pykbroker.core.cluster import znodes
 from pykbroker.errors import ConfigError, ExitCode, StartError
-from pykbroker.log.znodes_copy import TRANSACTIONS, Count
+from pykbroker.log.metadata_copy import TRANSACTIONS, ChangeCount
 from zk.database import Database, Sync
 from zk.errors import CorruptStore, DirectoryInUse, StoreOpenError
 from zk.operations import CloseSession
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 # On a full disk this allows a few hundred more writes, for restarts and topic deletions.
 RESERVE_BYTES = 256 * 1024
 # The limit for a ZooKeeper client's transaction. One of this size blocks the broker's event loop for about 30 ms.
-MOST_OPERATIONS = 1000
+MAX_OPERATIONS = 1000
 DATABASE_THREADS = 2  # A sync and a snapshot never wait for the shared worker threads.
 RECOVER = (
     "For a broker's embedded metadata, `pykbroker recover --data-dir DIR` rebuilds the topics from their logs"
@@ -49,14 +49,14 @@ class BrokerStore:
     is_shared: bool  # Other brokers can join, and one of them can be the controller.
     servers = ""  # `zookeeper.connect`, or empty for an embedded store
 
-    async def found_count(self) -> Count:
+    async def stored_change_count(self) -> ChangeCount:
         """Return the change count that this broker found in the store.
 
         It only increases, unless the metadata is lost or restored from a backup.
         """
         raise NotImplementedError
 
-    async def next_count(self) -> Count:
+    async def next_change_count(self) -> ChangeCount:
         """Return a durable change count for the current metadata. It is larger than the last if the metadata has changed."""
         raise NotImplementedError
 
@@ -64,7 +64,7 @@ class BrokerStore:
         """Return the time on the store's server, or None if the store uses this broker's clock."""
         return None
 
-    async def run(self, lost: Callable[[], Awaitable[None]]) -> OSError | None:
+    async def run(self, on_new_session: Callable[[], Awaitable[None]]) -> OSError | None:
         """Run the store until it is closed or fails permanently, and return the failure, if any.
 
         Args:
@@ -75,7 +75,7 @@ class BrokerStore:
     async def wait_ready(self) -> None:
         """Wait until the broker can register, or raise StartError."""
 
-    def bounded_silence(self) -> AbstractContextManager[None]:
+    def startup_reconnect_limit(self) -> AbstractContextManager[None]:
         """Return a context for startup's requests, which raises StartInterrupted if the servers reject a reconnect."""
         return nullcontext()
 
@@ -85,7 +85,7 @@ class BrokerStore:
     def make_durable(self) -> None:
         """Make every later write wait until it is on disk, as it always does in an ensemble."""
 
-    async def hurry(self) -> None:
+    async def bound_shutdown_time(self) -> None:
         """Until cancelled, make writes fail instead of waiting for unreachable servers, so that shutdown can finish."""
 
     async def close(self) -> None:
@@ -98,9 +98,9 @@ def open_store(
     directory: str,
     world: World,
     port: ListeningSocket | None = None,
-    first: Callable[[Database], None] | None = None,
+    on_open: Callable[[Database], None] | None = None,
     controller: ControllerNetwork | None = None,
-    noted: Count = Count(),  # noqa: B008 - it never changes
+    local_count: ChangeCount = ChangeCount(),  # noqa: B008 - it never changes
     cluster_id: str | None = None,
 ) -> BrokerStore:
     """Open the metadata store that the settings ask for, or raise StartError.
@@ -114,13 +114,13 @@ def open_store(
     """
     servers = config.text("zookeeper.connect")
     if not servers:
-        with opening(directory):
-            refuse_quorum_member(world.files, directory)
-            database = open_database(directory, world, "background", first)
+        with open_errors(directory):
+            reject_quorum_member(world.files, directory)
+            database = open_database(directory, world, "background", on_open)
             try:
                 is_shared = port is not None or (controller is not None and bool(controller.listeners))
                 close_stale_sessions(database, broker_id, is_alone=not is_shared)
-                return OwnStore(database, world, is_shared, port, controller)
+                return InProcessStore(database, world, is_shared, port, controller)
             except BaseException:
                 database.storage.close()
                 raise
@@ -131,20 +131,20 @@ def open_store(
     from pykbroker.server.cluster.ensemble_store import EnsembleStore
 
     connect = world.network.connect if controller is None else controller.connect
-    has_run = noted.number > 0
+    has_run = local_count.number > 0
     arguments = broker_id, config, servers, world.clock, connect, world.files, f"{directory}.session", has_run
     if controller is None or not controller.plan.is_ensemble_member:
         return EnsembleStore(*arguments)
     from pykbroker.server.cluster.voter import QuorumVoter, VoterStore, set_aside_standalone_metadata
 
-    with opening(directory):
-        set_aside_standalone_metadata(world.files, directory, noted, world.clock.now_ms())
+    with open_errors(directory):
+        set_aside_standalone_metadata(world.files, directory, local_count, world.clock.now_ms())
     return VoterStore(
         QuorumVoter(config, controller, directory, world, cluster_id), world.threads, *arguments
     )
 
 
-def refuse_quorum_member(files: Files, directory: str) -> None:
+def reject_quorum_member(files: Files, directory: str) -> None:
     """Raise StartError if a node is about to use a voter's metadata without the other voters."""
     if files.exists(f"{directory}/{DATA_NAME}/{MEMBER_NAME}"):
         raise StartError(
@@ -167,7 +167,11 @@ def check_configured_cluster_id(config: BrokerConfig, stored_id: str | None, dir
 
 
 def open_database(
-    directory: str, world: World, sync: Sync, first: Callable[[Database], None] | None = None, **options: Any
+    directory: str,
+    world: World,
+    sync: Sync,
+    on_open: Callable[[Database], None] | None = None,
+    **options: Any,
 ) -> Database:
     """Call `Database.open` with a broker's clock, disk and threads."""
     run_blocking = partial(world.threads.run, limiter=trio.CapacityLimiter(DATABASE_THREADS))
@@ -178,7 +182,7 @@ def open_database(
         sync=sync,
         run_blocking=run_blocking,
         reserve_bytes=RESERVE_BYTES,
-        first=first,
+        on_open=on_open,
         **options,
     )
 
@@ -200,7 +204,7 @@ async def serve_znodes(database: Database, port: ListeningSocket, clock: Clock) 
     """Serve ZooKeeper clients on a broker's loop until cancelled. The caller runs the database."""
     from zk.server import Limits, Server
 
-    limits = Limits(max_operations=MOST_OPERATIONS)
+    limits = Limits(max_operations=MAX_OPERATIONS)
     await Server(database, database.storage.secret(clock.random_bytes), limits=limits).run([port])
 
 
@@ -210,7 +214,7 @@ async def serve_only_voter(
     """Serve a single voter's metadata on its controller listeners, and on `port` if there is one, until cancelled."""
     from zk.server import Limits, Server
 
-    limits = Limits(max_connections_per_ip=0, max_operations=MOST_OPERATIONS)
+    limits = Limits(max_connections_per_ip=0, max_operations=MAX_OPERATIONS)
     server = Server(database, database.storage.secret(world.clock.random_bytes), limits=limits)
     async with trio.open_nursery() as nursery:
         poller = world.network.new_poller(world.clock)
@@ -220,7 +224,7 @@ async def serve_only_voter(
         nursery.cancel_scope.cancel()
 
 
-async def serve_many(
+async def serve_dedicated(
     database: Database,
     port: ListeningSocket,
     world: World,
@@ -249,7 +253,7 @@ async def serve_many(
 
 
 @contextmanager
-def opening(directory: str, fix: str = RECOVER) -> Iterator[None]:
+def open_errors(directory: str, fix: str = RECOVER) -> Iterator[None]:
     """Convert any failure to open the store into a StartError. `fix` is the advice for a corrupt store."""
     try:
         yield
@@ -267,7 +271,7 @@ def opening(directory: str, fix: str = RECOVER) -> Iterator[None]:
         ) from error
 
 
-class OwnStore(BrokerStore):
+class InProcessStore(BrokerStore):
     """A store in the broker's process. Its session lasts as long as the broker, and opening it closes the previous one."""
 
     def __init__(
@@ -285,15 +289,15 @@ class OwnStore(BrokerStore):
         # Once this process has taken a count, later comparisons use the current zxid.
         self._is_counted = False
 
-    async def found_count(self) -> Count:
-        zxid = self.database.durable_zxid if self._is_counted else self.database.found_zxid
-        return Count(zxid, TRANSACTIONS)
+    async def stored_change_count(self) -> ChangeCount:
+        zxid = self.database.durable_zxid if self._is_counted else self.database.recovered_zxid
+        return ChangeCount(zxid, TRANSACTIONS)
 
-    async def next_count(self) -> Count:
+    async def next_change_count(self) -> ChangeCount:
         self._is_counted = True
-        return Count(self.database.durable_zxid, TRANSACTIONS)
+        return ChangeCount(self.database.durable_zxid, TRANSACTIONS)
 
-    async def run(self, lost: Callable[[], Awaitable[None]]) -> OSError | None:
+    async def run(self, on_new_session: Callable[[], Awaitable[None]]) -> OSError | None:
         async with trio.open_nursery() as nursery:
             if self._controller is not None and self._controller.listeners:
                 nursery.start_soon(serve_only_voter, self.database, self._world, self._controller, self._port)

@@ -28,23 +28,23 @@ import trio
 
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import ClusterImage, TopicImage
-from pykbroker.core.controller.broker_changes import changes
+from pykbroker.core.controller.partition_changes import diff_partitions
 from pykbroker.errors import ApiError
 from pykbroker.machine.clock import Clock, random_uuid
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import controller_election, image_loading
 from pykbroker.server.cluster.image_loading import state_write
-from pykbroker.server.cluster.living_brokers import Connect, LivingBrokers
+from pykbroker.server.cluster.liveness_check import Connect, LivenessCheck
 from pykbroker.server.cluster.metadata_cache import MetadataCache
-from pykbroker.server.cluster.pipelined import each_of
+from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.cluster.registered_brokers import RegisteredBrokers
 from pykbroker.server.cluster.stored_topics import TopicsReader
-from pykbroker.server.cluster.topic_deletion import DeletedLogs, TopicDeletions
+from pykbroker.server.cluster.topic_deletion import DeletedLogs, TopicDeletionManager
 from pykbroker.server.cluster.unreadable_znodes import UnreadableZnodes
 from wire.errors import ErrorCode
 from zk.errors import ConnectionLoss, MultiError, NoNode, SessionExpired, StorageError, ZkError
-from zk.operations import MAX_MULTI_BYTES, Check, Step, bytes_of
+from zk.operations import MAX_MULTI_BYTES, Check, Step, max_size
 from zk.store import Store
 
 logger = get_logger(__name__)
@@ -62,7 +62,7 @@ class ClusterWriter:
         epoch_version: The version of /controller_epoch at this broker's election, or -1 if it is not the controller.
         is_stale: The store may be ahead of the image, so the next change reloads first.
         elect: Replaces the dead leaders in a loaded image. It also gets each partition's ISR members that have
-            restarted (server/controller/leaders.py).
+            restarted (server/controller/partition_state_machine.py).
     """
 
     elect: Callable[[ClusterImage, Mapping[TopicPartition, Collection[int]]], Awaitable[ClusterImage]]
@@ -88,9 +88,9 @@ class ClusterWriter:
         self._client_queue = trio.Lock()
         self.epoch_version = -1
         self._session = 0  # the store session in which the metadata was loaded
-        self.is_behind = False
+        self.is_stale = False
         self._response_lost = trio.Event()
-        self.deletions = TopicDeletions(self, logs)
+        self.deletions = TopicDeletionManager(self, logs)
 
     async def start(self, image: ClusterImage, epoch_version: int) -> None:
         """Load the metadata and publish it.
@@ -113,7 +113,7 @@ class ClusterWriter:
             self.epoch_version = -1
             image = self._metadata.image
             if image.controller_id != controller_id:
-                epoch = await controller_election.epoch_of_controller(self.store, image.controller_epoch)
+                epoch = await controller_election.read_controller_epoch(self.store, image.controller_epoch)
                 self._metadata.swap(image.with_controller(controller_id, epoch))
 
     @asynccontextmanager
@@ -133,16 +133,16 @@ class ClusterWriter:
         """
         return self.store.session_id != self._session
 
-    def living(self, image: ClusterImage) -> LivingBrokers:
+    def liveness_check(self, image: ClusterImage) -> LivenessCheck:
         """Return a check of which brokers in the image are really alive."""
-        return LivingBrokers(image, self._connect)
+        return LivenessCheck(image, self._connect)
 
-    def hear(self, image: ClusterImage) -> None:
+    def publish(self, image: ClusterImage) -> None:
         """Publish an image whose changes are already in the store. The caller must hold the lock."""
         self._metadata.swap(image)
 
     @asynccontextmanager
-    async def change(self, anywhere: bool = False) -> AsyncIterator[ClusterImage]:
+    async def change(self, any_broker: bool = False) -> AsyncIterator[ClusterImage]:
         """Lock and yield the image on which to decide a change.
 
         Args:
@@ -152,25 +152,25 @@ class ClusterWriter:
             ApiError: NOT_CONTROLLER or KAFKA_STORAGE_ERROR.
         """
         async with self._lock:
-            if (self.epoch_version < 0 or self._has_lost_session) and not anywhere:
+            if (self.epoch_version < 0 or self._has_lost_session) and not any_broker:
                 raise ApiError(
                     ErrorCode.NOT_CONTROLLER,
                     "This broker is not the controller; send the request to the controller in the Metadata response.",
                 )
             try:
-                if self.is_behind and not self._has_lost_session:
+                if self.is_stale and not self._has_lost_session:
                     await self._load(self._metadata.image)
                 yield self._metadata.image
             except ZkError as error:  # This includes the caller's reads.
                 raise _to_api_error(error) from error
 
     @asynccontextmanager
-    async def change_for_client(self, anywhere: bool = False) -> AsyncIterator[ClusterImage]:
+    async def change_for_client(self, any_broker: bool = False) -> AsyncIterator[ClusterImage]:
         """Like `change`, but wait for earlier client requests first."""
-        async with self._client_queue, self.change(anywhere) as image:
+        async with self._client_queue, self.change(any_broker) as image:
             yield image
 
-    async def commit_settings(self, steps: Sequence[Step], image: ClusterImage) -> None:
+    async def commit_config(self, steps: Sequence[Step], image: ClusterImage) -> None:
         """Like `commit`, for a single config transaction, which any broker may write. Raise ZkError if it fails.
 
         A failure needs no reload: the transaction is atomic, and if it was applied, its notification updates the image.
@@ -190,17 +190,17 @@ class ClusterWriter:
         """
         # A client that disconnects must not leave the image and the store inconsistent.
         with trio.CancelScope(shield=True):
-            await self.write_or_tell(groups)
+            await self.write_or_reload(groups)
             self._metadata.swap(image)
 
-    async def write_or_tell(self, groups: Sequence[Sequence[Step]]) -> None:
+    async def write_or_reload(self, groups: Sequence[Sequence[Step]]) -> None:
         """Write the steps. On failure, reload the image if that is possible, and raise ApiError."""
         try:
             await self.write(groups)
         except ZkError as error:
             if self.epoch_version < 0:  # The controller sends this broker the current state.
                 raise _to_api_error(error) from error
-            self.is_behind = True
+            self.is_stale = True
             if isinstance(error, ConnectionLoss):
                 self._response_lost.set()
             elif not isinstance(error, SessionExpired):  # The store is reachable.
@@ -208,7 +208,7 @@ class ClusterWriter:
                     await self._load(self._metadata.image)
             raise _to_api_error(error) from error
 
-    async def look_after_lost_answers(self) -> None:
+    async def reload_after_lost_responses(self) -> None:
         """Reload the image after each write whose response was lost, until cancelled.
 
         Such a write may have elected a leader, and the next change could be minutes away.
@@ -229,7 +229,7 @@ class ClusterWriter:
         guard = [Check(znodes.CONTROLLER_EPOCH, self.epoch_version)] if is_controller else []
         # The store applies a session's requests in order. If it rejects one, it may still apply a later one. The result
         # is the same as an interrupted change, which the next reload detects.
-        batch = [[*guard, *steps] for steps in transactions(groups)]
+        batch = [[*guard, *steps] for steps in pack_transactions(groups)]
         turn = trio.Lock()
 
         async def write_one(steps: list[Step]) -> None:
@@ -244,7 +244,7 @@ class ClusterWriter:
                 await self.store.ensure_paths(znodes.PERSISTENT_PATHS)
                 await self.store.multi(steps)
 
-        await each_of(batch, write_one, WRITES_IN_FLIGHT)
+        await map_concurrently(batch, write_one, WRITES_IN_FLIGHT)
 
     async def _load(self, image: ClusterImage, *, starting: bool = False) -> None:
         """Load the image from the store. `starting` is true at startup and at the start of a controller term."""
@@ -261,7 +261,7 @@ class ClusterWriter:
         if is_controller:
             elected = await self.elect(loaded.image, loaded.restarted)
             repairs = await loaded.all_repairs(self.store)
-            for name, partitions in changes(loaded.image, elected).items():
+            for name, partitions in diff_partitions(loaded.image, elected).items():
                 repairs += [state_write(name, each, image.controller_epoch) for each in partitions]
             loaded.image = elected
         if is_controller and not starting:
@@ -276,41 +276,41 @@ class ClusterWriter:
                 len(repairs),
             )
             await self.write([repairs])
-        self.is_behind = False
+        self.is_stale = False
         self._metadata.swap(loaded.image)
         if is_controller:
-            self.deletions.remains = frozenset()  # A removal whose response was lost may have succeeded.
-            await self.deletions.end(loaded.doomed)
+            self.deletions.unremoved = frozenset()  # A removal whose response was lost may have succeeded.
+            await self.deletions.complete(loaded.marked_for_deletion)
 
 
 def vanished_topics(known: ClusterImage, loaded: image_loading.LoadedImage) -> list[TopicImage]:
     """Return the known topics whose znodes have disappeared without being marked for deletion."""
     loaded_image = loaded.image
     marked = {
-        *loaded.doomed,
+        *loaded.marked_for_deletion,
         *loaded_image.unreadable,
         *(each.name for each in loaded_image.deleted.values()),
     }
     return [known.topics[name] for name in known.topics.keys() - loaded_image.topics.keys() - marked]
 
 
-def transactions(groups: Sequence[Sequence[Step]], most: int = MAX_STEPS) -> Iterator[list[Step]]:
+def pack_transactions(groups: Sequence[Sequence[Step]], max_steps: int = MAX_STEPS) -> Iterator[list[Step]]:
     """Pack the steps into as few transactions as possible. A group is split only if it exceeds one transaction."""
     batch: list[Step] = []
     size = 0
     for group in groups:
-        group_size = sum(map(bytes_of, group))
-        if batch and (len(batch) + len(group) > most or size + group_size > MAX_MULTI_BYTES):
+        group_size = sum(map(max_size, group))
+        if batch and (len(batch) + len(group) > max_steps or size + group_size > MAX_MULTI_BYTES):
             yield batch
             batch, size = [], 0
         for step in group:
-            step_size = bytes_of(step)
-            if batch and (len(batch) == most or size + step_size > MAX_MULTI_BYTES):
+            step_size = max_size(step)
+            if batch and (len(batch) == max_steps or size + step_size > MAX_MULTI_BYTES):
                 yield batch
                 batch, size = [], 0
             batch.append(step)
             size += step_size
-        if len(group) > most or group_size > MAX_MULTI_BYTES:
+        if len(group) > max_steps or group_size > MAX_MULTI_BYTES:
             yield batch
             batch, size = [], 0
     if batch:

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import NO_CONTROLLER
 from pykbroker.program_log import get_logger
-from pykbroker.server.cluster.image_loading import below
+from pykbroker.server.cluster.image_loading import subtree
 from zk.data import WatchEvent
 from zk.errors import MultiError, NoNode
 from zk.operations import Create, Delete, SetData, Step
@@ -40,10 +40,12 @@ class ControllerZnode(NamedTuple):
 
     controller_id: int
     version: int
-    is_odd: bool = False
+    is_malformed: bool = False
 
 
-async def controller(store: Store, watch: Callable[[WatchEvent], object] | None = None) -> ControllerZnode:
+async def read_controller(
+    store: Store, watch: Callable[[WatchEvent], object] | None = None
+) -> ControllerZnode:
     """Read /controller. Raise NoNode if it does not exist."""
     data, stat = await store.get(znodes.CONTROLLER, watch)
     if not stat.ephemeral_owner:
@@ -54,7 +56,7 @@ async def controller(store: Store, watch: Callable[[WatchEvent], object] | None 
     except znodes.MalformedZnode as error:
         broker_id = await _broker_of(store, stat.ephemeral_owner)
         logger.error("%s; its session belongs to broker %d", error, broker_id)
-        return ControllerZnode(broker_id, stat.version, is_odd=True)
+        return ControllerZnode(broker_id, stat.version, is_malformed=True)
 
 
 async def _broker_of(store: Store, session_id: int) -> int:
@@ -69,9 +71,9 @@ async def _broker_of(store: Store, session_id: int) -> int:
     return NO_CONTROLLER
 
 
-async def stand(store: Store, broker_id: int, now_ms: int, least_epoch: int = 0) -> ControllerTerm | None:
+async def try_elect(store: Store, broker_id: int, now_ms: int, min_epoch: int = 0) -> ControllerTerm | None:
     """Try to become the controller. Return the term, or None if another broker is the controller."""
-    steps, term = await candidacy(store, broker_id, now_ms, least_epoch)
+    steps, term = await election_steps(store, broker_id, now_ms, min_epoch)
     if steps:
         try:
             await store.multi(steps)
@@ -80,8 +82,8 @@ async def stand(store: Store, broker_id: int, now_ms: int, least_epoch: int = 0)
     return term if term.controller_id == broker_id else None
 
 
-async def candidacy(
-    store: Store, broker_id: int, now_ms: int, least_epoch: int = 0
+async def election_steps(
+    store: Store, broker_id: int, now_ms: int, min_epoch: int = 0
 ) -> tuple[list[Step], ControllerTerm]:
     """Return the writes that elect this broker, and the resulting term. If there is a controller, there are no writes.
 
@@ -91,18 +93,18 @@ async def candidacy(
     steps: list[Step] = []
     current = await _read_if_present(store)
     # Read the epoch second, because a controller writes it together with /controller.
-    epoch, version = await _epoch(store, least_epoch)
+    epoch, version = await _epoch(store, min_epoch)
     if (
         current is not None
         and current.controller_id == broker_id
         and await _read_if_present(store) != current
     ):
         # /controller was deleted in between, so the epoch may be the next controller's.
-        return await candidacy(store, broker_id, now_ms, least_epoch)
+        return await election_steps(store, broker_id, now_ms, min_epoch)
     if current is not None:
         if current.controller_id != NO_CONTROLLER:
             return [], ControllerTerm(current.controller_id, epoch, version)
-        *descendants, _ = await below(store, znodes.CONTROLLER)
+        *descendants, _ = await subtree(store, znodes.CONTROLLER)
         steps += [*map(Delete, descendants), Delete(znodes.CONTROLLER, current.version)]
     steps.append(Create(znodes.CONTROLLER, znodes.format_controller(broker_id, now_ms), ephemeral=True))
     data = znodes.format_controller_epoch(epoch + 1)
@@ -115,23 +117,23 @@ async def candidacy(
 
 async def _read_if_present(store: Store) -> ControllerZnode | None:
     with suppress(NoNode):
-        return await controller(store)
+        return await read_controller(store)
     return None
 
 
-async def _epoch(store: Store, least: int) -> tuple[int, int]:
+async def _epoch(store: Store, min_epoch: int) -> tuple[int, int]:
     """Return the last controller epoch, and its znode's version or MISSING."""
     try:
         data, stat = await store.get(znodes.CONTROLLER_EPOCH)
     except NoNode:
-        return least, MISSING
+        return min_epoch, MISSING
     try:
-        return max(least, znodes.parse_controller_epoch(data)), stat.version
+        return max(min_epoch, znodes.parse_controller_epoch(data)), stat.version
     except znodes.MalformedZnode as error:
         logger.error("%s; the next controller will rewrite it", error)
-        return max(least, stat.version + 1), stat.version  # Each election has written it once.
+        return max(min_epoch, stat.version + 1), stat.version  # Each election has written it once.
 
 
-async def epoch_of_controller(store: Store, least: int) -> int:
+async def read_controller_epoch(store: Store, min_epoch: int) -> int:
     """Return the current controller epoch, which is at least `min_epoch`."""
-    return (await _epoch(store, least))[0]
+    return (await _epoch(store, min_epoch))[0]

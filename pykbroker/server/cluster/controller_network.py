@@ -76,7 +76,7 @@ class ControllerNetwork:
 
     def detach(self, stream: trio.abc.Stream) -> Transport:
         """Return the connection of a stream from `listeners` or `connect_peer`, for a poller. Raise OSError."""
-        return self._world.network.for_poller(stream)
+        return self._world.network.to_transport(stream)
 
     def close(self) -> None:
         for socket in self.sockets:

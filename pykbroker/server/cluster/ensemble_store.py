@@ -26,29 +26,29 @@ from pykbroker.config.broker import BROKER
 from pykbroker.config.values import TypedValues, Value
 from pykbroker.core.cluster import znodes
 from pykbroker.errors import ConfigError, ExitCode, StartError, StartInterrupted
-from pykbroker.log.znodes_copy import Count
+from pykbroker.log.metadata_copy import ChangeCount
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.broker_registration import wait_unregistered
 from pykbroker.server.cluster.broker_stores import BrokerStore
-from pykbroker.server.cluster.session_note import read_note, write_note
+from pykbroker.server.cluster.saved_session import load_session, save_session
 from zk.client import ClientStore, with_tls
+from zk.client_session import SessionCredentials
 from zk.data import KeeperState, Stat
 from zk.errors import MultiError, NoAuth, NoNode, SessionExpired, ZkError
-from zk.link import Ticket
 from zk.operations import Step
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.machine.clock import Clock
     from pykbroker.machine.files import Files
-    from zk.link import Connect
+    from zk.client_session import Connect
 
 logger = get_logger(__name__)
 
-NOTES = "notes"  # the kind of change count: writes of the local metadata copy
-PATIENCE_S = 3.0  # how long a broker that is shutting down waits for a server
+COPY_WRITES = "notes"  # the kind of change count: writes of the local metadata copy
+SHUTDOWN_WAIT_S = 3.0  # how long a broker that is shutting down waits for a server
 FIRST_WARNING_S, WARNING_INTERVAL_S = 6.0, 300.0  # for the warning that no server responds; each has 5 s
-LONGEST_ENDING_S = 5.0  # for a short-lived extra session
+EXTRA_SESSION_TIMEOUT_S = 5.0  # for a short-lived extra session
 MAX_CHROOTS = 1000  # searched for the cluster's metadata
 
 
@@ -88,22 +88,22 @@ class EnsembleStore(BrokerStore):
         """
         self._broker_id = broker_id
         self._files, self._session_path = files, session_path
-        self._former = read_note(files, session_path)
-        self._has_run = has_run or self._former is not None
+        self._previous_session = load_session(files, session_path)
+        self._has_run = has_run or self._previous_session is not None
         self.servers = servers
         timeout_ms = config.integer("zookeeper.session.timeout.ms")
         wait_ms = config.value("zookeeper.connection.timeout.ms")
         self._wait_ms = int(wait_ms) if wait_ms else None  # for a server at startup; None is unlimited
         self._reconnect_timeout_s = (self._wait_ms or timeout_ms) / 1000  # for a reconnect during startup
-        tls = tls_of(config, files)
+        tls = client_tls_context(config, files)
 
-        def client(ticket: Ticket | None = None, address: str = servers) -> ClientStore:
+        def client(ticket: SessionCredentials | None = None, address: str = servers) -> ClientStore:
             return BrokerClient(
                 address,
                 timeout_ms=timeout_ms,
                 random_bytes=clock.random_bytes,
                 connect=connect if tls is None else with_tls(connect, tls),
-                ticket=ticket,
+                session_credentials=ticket,
             )
 
         self._connected_at = 0.0
@@ -117,29 +117,29 @@ class EnsembleStore(BrokerStore):
         except ValueError as error:
             raise ConfigError("zookeeper.connect", servers, str(error)) from None
         self._client.listen(self._on_state_change)
-        self._client.on_refusal(self._on_rejected)
+        self._client.on_handshake_closed(self._on_rejected)
         self.store = self._client
 
     # An ensemble's zxids jump with each new leader, so each broker keeps its change count in a znode of its own.
 
-    async def found_count(self) -> Count:
-        await self._client.sync(znodes.BROKER_NOTES)  # The server may lag behind the leader.
+    async def stored_change_count(self) -> ChangeCount:
+        await self._client.sync(znodes.CHANGE_COUNTS)  # The server may lag behind the leader.
         try:
-            data, _ = await self._client.get(znodes.note_path(self._broker_id))
+            data, _ = await self._client.get(znodes.change_count_path(self._broker_id))
         except NoNode:
-            return Count(0, NOTES)
-        return Count(znodes.parse_note(data), NOTES)
+            return ChangeCount(0, COPY_WRITES)
+        return ChangeCount(znodes.parse_change_count(data), COPY_WRITES)
 
-    async def next_count(self) -> Count:
-        path = znodes.note_path(self._broker_id)
+    async def next_change_count(self) -> ChangeCount:
+        path = znodes.change_count_path(self._broker_id)
         await self._client.ensure_paths([path])
-        found = await self.found_count()
+        found = await self.stored_change_count()
         await self._client.set(path, b"%d" % (found.number + 1))
-        return Count(found.number + 1, NOTES)
+        return ChangeCount(found.number + 1, COPY_WRITES)
 
     async def now_ms(self) -> int | None:
         # A server reveals its time only in the mtime of a write.
-        path = f"{znodes.note_path(self._broker_id)}/time"
+        path = f"{znodes.change_count_path(self._broker_id)}/time"
         try:
             stat = await self._client.set(path, None)
         except NoNode:
@@ -156,28 +156,28 @@ class EnsembleStore(BrokerStore):
             self._startup_scope.deadline = math.inf
             logger.info("Connected to the metadata store with session 0x%x", self._client.session_id)
             with suppress(OSError):  # Without the file, the next startup waits for the session to expire.
-                write_note(self._files, self._session_path, self._client.ticket)
+                save_session(self._files, self._session_path, self._client.session_credentials)
 
-    async def _end_former(self) -> None:
+    async def _close_previous_session(self) -> None:
         """Close the session of this broker's last run if that was killed, which removes its registration."""
-        if self._former is None:
+        if self._previous_session is None:
             return
-        if self._former.is_anothers(self._files, self._session_path):
+        if self._previous_session.may_be_in_use(self._files, self._session_path):
             logger.info(
                 "Not closing the session in %s: the file is from another process, directory or boot, so a running"
                 " broker may own the session",
                 self._session_path,
             )
             return
-        with trio.move_on_after(LONGEST_ENDING_S), suppress(SessionExpired):
-            async with self._make_client(self._former.ticket).running() as previous:
+        with trio.move_on_after(EXTRA_SESSION_TIMEOUT_S), suppress(SessionExpired):
+            async with self._make_client(self._previous_session.ticket).running() as previous:
                 await previous.exists("/")
                 logger.info("Closing session 0x%x of this broker's last run", previous.session_id)
 
     async def check_chroot(self, cluster_id: str) -> None:
         hosts, _, chroot = self.servers.partition("/")
         async with self._make_client(address=hosts).running() as client:
-            found = await chroot_of(client, cluster_id)
+            found = await find_chroot(client, cluster_id)
         # If it is in our own chroot, another broker has just recovered it.
         if found not in (None, f"/{chroot}".rstrip("/")):
             raise StartError(
@@ -186,7 +186,7 @@ class EnsembleStore(BrokerStore):
                 ExitCode.CONFIG,
             )
 
-    async def run(self, lost: Callable[[], Awaitable[None]]) -> OSError | None:
+    async def run(self, on_new_session: Callable[[], Awaitable[None]]) -> OSError | None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._client.run)
             nursery.start_soon(self._detect_outdated_servers)
@@ -202,7 +202,7 @@ class EnsembleStore(BrokerStore):
                 except SessionExpired:  # The client was closed, because the broker is shutting down.
                     nursery.cancel_scope.cancel()
                     return None
-                await lost()
+                await on_new_session()
 
     async def _warn_while_disconnected(self) -> None:
         """Warn while no server is reachable, soon at first and then rarely, until cancelled."""
@@ -215,7 +215,7 @@ class EnsembleStore(BrokerStore):
                     logger.warning(
                         "Waiting for the metadata store (ZooKeeper or controller quorum) at %s (%s)",
                         self.servers,
-                        self._client.trouble,
+                        self._client.connect_error,
                     )
                     pause_s = WARNING_INTERVAL_S
             await self._state_changed.wait()
@@ -225,12 +225,13 @@ class EnsembleStore(BrokerStore):
         limit = "" if self._wait_ms is None else f" for up to {self._wait_ms} ms"
         logger.info("Connecting to the metadata store at %s%s", self.servers, limit)
         with trio.move_on_after(math.inf if self._wait_ms is None else self._wait_ms / 1000) as scope:
-            await self._client.make_chroot()
-            await self._end_former()
+            await self._client.create_chroot()
+            await self._close_previous_session()
         if scope.cancelled_caught:
             raise StartError(
                 f"cannot connect to the metadata store at {self.servers} within {self._wait_ms} ms"
-                f" ({self._client.trouble}); start the server in zookeeper.connect (for example with `pykbroker zookeeper`),"
+                f" ({self._client.connect_error}); start the server in zookeeper.connect"
+                " (for example with `pykbroker zookeeper`),"
                 " or a majority of controller.quorum.voters. With neither setting, a broker keeps its metadata itself",
                 ExitCode.TEMPFAIL,
             )
@@ -259,26 +260,26 @@ class EnsembleStore(BrokerStore):
             await self._rejected.wait()
             # Read this before the query, during which another server may accept this client and advance its zxid.
             seen = self._client.last_zxid
-            are_outdated = self._has_started and await self._told_zxid() < seen
+            are_outdated = self._has_started and await self._server_zxid() < seen
             if are_outdated and self._client.state is KeeperState.DISCONNECTED:
                 logger.warning(
                     "The metadata store was lost or restored from a backup; starting a new session"
                 )
-                self._client.give_up()
-            await trio.sleep(PATIENCE_S)
+                self._client.abandon_session()
+            await trio.sleep(SHUTDOWN_WAIT_S)
             self._rejected = trio.Event()
 
-    async def _told_zxid(self) -> float:
+    async def _server_zxid(self) -> float:
         """Return the latest zxid that the servers report to a new client, or infinity if they do not respond."""
         found = math.inf
-        with trio.move_on_after(LONGEST_ENDING_S), suppress(ZkError):
+        with trio.move_on_after(EXTRA_SESSION_TIMEOUT_S), suppress(ZkError):
             async with self._make_client().running() as new_client:
                 await new_client.sync()  # The server may lag behind the leader.
                 found = new_client.last_zxid
         return found
 
     @contextmanager
-    def bounded_silence(self) -> Iterator[None]:
+    def startup_reconnect_limit(self) -> Iterator[None]:
         """Interrupt startup if reconnects keep failing. Servers with older metadata accept only the next attempt's
         client.
         """
@@ -287,12 +288,13 @@ class EnsembleStore(BrokerStore):
             self._has_started = True
         if self._startup_scope.cancelled_caught:
             raise StartInterrupted(
-                f"could not reconnect to the metadata store within {self._reconnect_timeout_s:g} s ({self._client.trouble})"
+                f"could not reconnect to the metadata store within {self._reconnect_timeout_s:g} s"
+                f" ({self._client.connect_error})"
             )
 
-    async def hurry(self) -> None:
+    async def bound_shutdown_time(self) -> None:
         while not self._client.closed:
-            await trio.sleep(PATIENCE_S)
+            await trio.sleep(SHUTDOWN_WAIT_S)
             if self._client.state is KeeperState.DISCONNECTED:
                 logger.warning("Shutting down without deregistering: the metadata store is unreachable")
                 await self._client.close()
@@ -303,7 +305,7 @@ class EnsembleStore(BrokerStore):
             self._files.unlink(self._session_path)
 
 
-async def chroot_of(client: ClientStore, cluster_id: str) -> str | None:
+async def find_chroot(client: ClientStore, cluster_id: str) -> str | None:
     """Return the top-level chroot that holds this cluster's metadata, "" for the root, or None if there is none."""
     names: Sequence[str] = ()
     with suppress(NoAuth):
@@ -330,7 +332,7 @@ class EnsembleTls(TypedValues):
         return self._config.parsed(name) if name in BROKER else None
 
 
-def tls_of(config: BrokerConfig, files: Files) -> ssl.SSLContext | None:
+def client_tls_context(config: BrokerConfig, files: Files) -> ssl.SSLContext | None:
     """Return the TLS context for `zookeeper.ssl.*`, or None if TLS is disabled. Raise ConfigError if it is unusable."""
     if not config.boolean("zookeeper.ssl.client.enable"):
         return None

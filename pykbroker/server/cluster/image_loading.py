@@ -2,7 +2,7 @@
 
 A new controller can find a topic without an ID (written by an old tool), partitions without a state (their creation was
 interrupted, or a tool added them), or an unfinished deletion. It decides the repairs from what it has read, and writes
-them as its own changes, together with the resulting elections (server/controller/leaders.py).
+them as its own changes, together with the resulting elections (server/controller/partition_state_machine.py).
 
 A broker may also have restarted while there was no controller. Its registration is then newer than the state of a
 partition that has it in the ISR (`restarted_replicas`).
@@ -21,7 +21,7 @@ from itertools import chain
 import trio
 
 from pykbroker.core.cluster import znodes
-from pykbroker.core.cluster.broker_znodes import FIRST_LIFE
+from pykbroker.core.cluster.broker_znodes import FIRST_INCARNATION
 from pykbroker.core.cluster.entity_configs import EntityConfigs
 from pykbroker.core.cluster.image import (
     NO_LEADER,
@@ -31,10 +31,10 @@ from pykbroker.core.cluster.image import (
     PartitionImage,
     TopicImage,
 )
-from pykbroker.core.controller.leader_election import lives_of
+from pykbroker.core.controller.leader_election import incarnations_of
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
-from pykbroker.server.cluster.pipelined import each_of
+from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.cluster.stored_topics import StoredTopic, TopicsReader, entity_config
 from pykbroker.server.cluster.unreadable_znodes import UnreadableZnodes
 from zk.errors import NoNode
@@ -43,7 +43,7 @@ from zk.store import Store
 
 logger = get_logger(__name__)
 
-CONFIGURED = ("brokers", "groups", "client-metrics", "users", "clients", "ips")
+CONFIGURED_TYPES = ("brokers", "groups", "client-metrics", "users", "clients", "ips")
 """The entity types, other than topics, whose configs the image holds. User configs contain credentials and quotas."""
 PARTITIONS_PER_YIELD = 200  # About a millisecond of work.
 
@@ -62,12 +62,12 @@ class LoadedImage:
         self.image = image
         self.missing: dict[str, list[PartitionImage]] = {}
         self.repairs: list[Step] = []
-        self.doomed: list[str] = []
+        self.marked_for_deletion: list[str] = []
         self.restarted: dict[TopicPartition, Collection[int]] = {}
 
     async def all_repairs(self, store: Store) -> list[Step]:
         """Return the writes that create the missing states, followed by `repairs`."""
-        creations = await state_creations(store, self.missing, self.image.controller_epoch)
+        creations = await state_creation_steps(store, self.missing, self.image.controller_epoch)
         return [*chain.from_iterable(creations), *self.repairs]
 
 
@@ -95,14 +95,16 @@ async def load(
             lost.add(stored)
         elif stored.name in doomed:
             unrepaired = LoadedImage(loaded.image)
-            topic = await complete(stored, unrepaired, new_id)
+            topic = await complete_topic(stored, unrepaired, new_id)
             deleted[topic.topic_id] = deletion_of(topic)
         else:
-            topics.append(await complete(stored, loaded, new_id, intact))
+            topics.append(await complete_topic(stored, loaded, new_id, intact))
     loaded.image = loaded.image.with_topics(topics)._replace(
         unreadable=frozenset(lost - doomed), deleted=deleted
     )
-    loaded.doomed = sorted(doomed - {each.name for each in deleted.values() if not each.is_replaced})
+    loaded.marked_for_deletion = sorted(
+        doomed - {each.name for each in deleted.values() if not each.is_replaced}
+    )
     configs = await entity_configs(store, reader.known, unreadable)
     loaded.image = loaded.image._replace(configs=configs)
     return loaded
@@ -115,16 +117,18 @@ async def entity_configs(store: Store, known: ClusterImage, unreadable: Unreadab
         try:
             return (await entity_config(store, entity))[0]
         except znodes.MalformedZnode as error:
-            unreadable.tell(error, "keeping the previous config; set it again")
+            unreadable.report(error, "keeping the previous config; set it again")
             return known.config(entity)
 
     async def entities_below(path: str) -> list[str]:
         return [f"{path}/{name}" for name in await children(store, znodes.config_path(path))]
 
-    entities = [entity for found in await each_of(CONFIGURED, entities_below) for entity in found]
+    entities = [
+        entity for found in await map_concurrently(CONFIGURED_TYPES, entities_below) for entity in found
+    ]
     users = [f"{entity}/clients" for entity in entities if entity.startswith("users/")]
-    entities += [entity for found in await each_of(users, entities_below) for entity in found]
-    found = zip(entities, await each_of(entities, config), strict=True)
+    entities += [entity for found in await map_concurrently(users, entities_below) for entity in found]
+    found = zip(entities, await map_concurrently(entities, config), strict=True)
     return EntityConfigs.of((entity, config) for entity, config in found if config)
 
 
@@ -137,10 +141,12 @@ async def replaced_topics(store: Store, unreadable: UnreadableZnodes) -> dict[by
         except NoNode:
             return None
         except znodes.MalformedZnode as error:
-            unreadable.tell(error, "logs of a deleted topic may remain on a broker's disk; delete that znode")
+            unreadable.report(
+                error, "logs of a deleted topic may remain on a broker's disk; delete that znode"
+            )
             return None
 
-    found = await each_of(await children(store, znodes.DELETED_LOGS), replaced)
+    found = await map_concurrently(await children(store, znodes.DELETED_LOGS), replaced)
     return {each.topic_id: each for each in found if each is not None}
 
 
@@ -155,7 +161,7 @@ def deletion_of(topic: TopicImage) -> DeletedTopic:
     )
 
 
-async def complete(
+async def complete_topic(
     stored: StoredTopic, loaded: LoadedImage, new_id: Callable[[], bytes], intact: int | None = None
 ) -> TopicImage:
     """Build a topic's image, and add the writes that it needs to `loaded`.
@@ -172,17 +178,17 @@ async def complete(
             await trio.lowlevel.checkpoint()
         if state is None:
             missing.append(
-                znodes.new_partition(index, assignment.replicas[index], lives_of(brokers))._replace(
+                znodes.new_partition(index, assignment.replicas[index], incarnations_of(brokers))._replace(
                     adding=assignment.adding.get(index, ()),
                     removing=assignment.removing.get(index, ()),
                 )
             )
             partitions.append(missing[-1])
             continue
-        partition = with_lives(state.partition, state.written, brokers, intact)
-        if since := restarted_replicas(partition, state.written, brokers, intact):
+        partition = with_incarnations(state.partition, state.zxid, brokers, intact)
+        if since := restarted_replicas(partition, state.zxid, brokers, intact):
             loaded.restarted[name, index] = since
-        if state.is_odd and partition.isr:
+        if state.is_malformed and partition.isr:
             partition = partition._replace(partition_epoch=partition.partition_epoch + 1)
             loaded.repairs.append(state_write(name, partition, loaded.image.controller_epoch))
         partitions.append(partition)
@@ -202,7 +208,7 @@ def state_write(topic: str, partition: PartitionImage, controller_epoch: int) ->
     return SetData(znodes.state_path(topic, partition.index), data, partition.partition_epoch - 1)
 
 
-def with_lives(
+def with_incarnations(
     partition: PartitionImage, written: int, brokers: Mapping[int, BrokerImage], intact: int | None = None
 ) -> PartitionImage:
     """Add the ISR's log incarnations to a state that Apache Kafka or an earlier pykbroker version wrote without them.
@@ -210,13 +216,18 @@ def with_lives(
     A broker that has run since before the state was written (at zxid `written`) is intact in its current incarnation.
     Any other is intact only in its first incarnation, because then it has never lost anything.
     """
-    if len(partition.replicas) == 1 or partition.whole.keys() >= {*partition.isr}:
+    if len(partition.replicas) == 1 or partition.isr_incarnations.keys() >= {*partition.isr}:
         return partition
     known = {
-        each.id: each.log_life for each in brokers.values() if each.since <= written or each.id == intact
+        each.id: each.log_incarnation
+        for each in brokers.values()
+        if each.running_since <= written or each.id == intact
     }
     return partition._replace(
-        whole={each: partition.whole.get(each, known.get(each, FIRST_LIFE)) for each in partition.isr}
+        isr_incarnations={
+            each: partition.isr_incarnations.get(each, known.get(each, FIRST_INCARNATION))
+            for each in partition.isr
+        }
     )
 
 
@@ -225,7 +236,9 @@ def restarted_replicas(
 ) -> frozenset[int]:
     """Return the ISR members that have restarted since the state was written at zxid `written`."""
     return frozenset(
-        each for each in partition.isr if each != intact and each in brokers and brokers[each].since > written
+        each
+        for each in partition.isr
+        if each != intact and each in brokers and brokers[each].running_since > written
     )
 
 
@@ -268,7 +281,7 @@ async def stored_partitions(
         with suppress(NoNode, znodes.MalformedZnode):
             data, stat = await store.get(znodes.state_path(name, index))
             found = znodes.parse_state(name, index, data, stat.version, assignment)
-            return with_lives(found, stat.mzxid, brokers)
+            return with_incarnations(found, stat.mzxid, brokers)
         return None
 
     indexes = [
@@ -276,10 +289,10 @@ async def stored_partitions(
         for index, replicas in enumerate(assignment.replicas)
         if predicate(PartitionImage(index, NO_LEADER, 0, (), replicas))
     ]
-    return [each for each in await each_of(indexes, state) if each is not None]
+    return [each for each in await map_concurrently(indexes, state) if each is not None]
 
 
-async def staying_topics(store: Store, names: Iterable[str]) -> dict[str, znodes.Assignment]:
+async def existing_topics(store: Store, names: Iterable[str]) -> dict[str, znodes.Assignment]:
     """Return the assignments of those topics that currently exist and are not marked for deletion."""
     await store.sync(znodes.BROKER_TOPICS)
     doomed = {*await children(store, znodes.DELETE_TOPICS)}
@@ -291,7 +304,7 @@ async def staying_topics(store: Store, names: Iterable[str]) -> dict[str, znodes
             return znodes.UNREADABLE  # `load` reports it.
 
     indexes = [name for name in names if name not in doomed]
-    found = zip(indexes, await each_of(indexes, assignment), strict=True)
+    found = zip(indexes, await map_concurrently(indexes, assignment), strict=True)
     return {name: topic for name, topic in found if topic is not None}
 
 
@@ -304,7 +317,7 @@ async def children(store: Store, path: str) -> list[str]:
     return sorted(names)
 
 
-async def state_creations(
+async def state_creation_steps(
     store: Store, partitions: Mapping[str, Iterable[PartitionImage]], controller_epoch: int
 ) -> list[list[Step]]:
     """Return, for each topic, the steps that create these partitions' states and any missing parents."""
@@ -325,10 +338,10 @@ async def state_creations(
             steps.append(Create(znodes.state_path(topic, each.index), state))
         return steps
 
-    return await each_of([*partitions], creations)
+    return await map_concurrently([*partitions], creations)
 
 
-async def removals(store: Store, topics: Sequence[str]) -> list[list[Step]]:
+async def removal_steps(store: Store, topics: Sequence[str]) -> list[list[Step]]:
     """Return, for each topic, the steps that delete its znodes from the leaves up, and finally its deletion marker."""
     roots = [
         path
@@ -346,7 +359,7 @@ async def removals(store: Store, topics: Sequence[str]) -> list[list[Step]]:
     ]
 
 
-async def below(store: Store, path: str) -> list[str]:
+async def subtree(store: Store, path: str) -> list[str]:
     """Return a path and all its descendants, in an order in which they can be deleted."""
     return (await subtrees(store, [path]))[0]
 
@@ -365,7 +378,7 @@ async def subtrees(store: Store, roots: Sequence[str]) -> list[list[str]]:
     level = list(enumerate(roots))
     while level:
         deeper: list[tuple[int, str]] = []
-        for (root, path), names in zip(level, await each_of(level, list_children), strict=True):
+        for (root, path), names in zip(level, await map_concurrently(level, list_children), strict=True):
             if names is not None:
                 found[root].append(path)
                 deeper += names

@@ -4,7 +4,7 @@ Every broker watches /controller. When it disappears, all brokers attempt the sa
 the metadata, completes interrupted changes, and moves leaderships as soon as a broker joins, leaves or restarts. A
 deposed controller simply stops deciding; the store would reject its writes anyway, because the epoch has advanced. A
 controller that reaches too few brokers deletes /controller itself, and lets the others run for election first
-(server/controller/majority.py).
+(server/controller/isolation_check.py).
 
 Kafka counterpart: the ControllerChangeHandler and BrokerChangeHandler of KafkaController.
 """
@@ -24,7 +24,7 @@ from pykbroker.machine.clock import Clock
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import controller_election
 from pykbroker.server.cluster.metadata_cache import MetadataCache
-from pykbroker.server.cluster.watches import OneChange
+from pykbroker.server.cluster.watches import OneShotWatch
 from zk.errors import NoNode, SessionExpired, ZkError
 from zk.store import Store
 
@@ -38,7 +38,7 @@ SESSION_WAIT_S = 0.01
 ELECTION_DELAY_S = 3.0  # how long a controller that has resigned waits before it runs again
 
 
-class Membership:
+class ClusterMembership:
     """One broker's part in controller elections, and its view of the registered brokers.
 
     Args:
@@ -71,7 +71,7 @@ class Membership:
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._keep_running, self._watch_controller)
-            nursery.start_soon(self._keep_running, self._controller.configs.follow)
+            nursery.start_soon(self._keep_running, self._controller.configs.watch_changes)
 
     async def _keep_running(self, follow: Callable[[], Awaitable[None]]) -> None:
         """Run a watcher forever. After a lost session, wait for the new registration before restarting it."""
@@ -96,9 +96,9 @@ class Membership:
         while True:
             # A new session may have begun, and its metadata may need recovery first.
             await self._registered()
-            changed = OneChange()
+            changed = OneShotWatch()
             try:
-                current = await controller_election.controller(self._store, changed)
+                current = await controller_election.read_controller(self._store, changed)
             except NoNode:
                 await self._defer_election()
                 await self._run_for_election()
@@ -108,7 +108,7 @@ class Membership:
                 continue
             is_controller = current.controller_id == self._broker_id
             if is_controller:
-                if current.is_odd:  # Other brokers read it too.
+                if current.is_malformed:  # Other brokers read it too.
                     data = znodes.format_controller(self._broker_id, self._clock.now_ms())
                     await self._store.set(znodes.CONTROLLER, data, current.version)
                     continue
@@ -118,12 +118,12 @@ class Membership:
                 await self._controller.resign(current.controller_id)
             async with trio.open_nursery() as nursery:
                 if is_controller:
-                    nursery.start_soon(self._controller.announce)
-                    nursery.start_soon(self._controller.keep_balance)
+                    nursery.start_soon(self._controller.run_channels)
+                    nursery.start_soon(self._controller.run_leader_rebalance)
                     nursery.start_soon(self._controller.compare_logs)
                     nursery.start_soon(self._keep_running, self._watch_epoch)
                     nursery.start_soon(self._keep_running, self._step_down)
-                    for follow in self._controller.znode_requests.follows:
+                    for follow in self._controller.znode_requests.tasks:
                         nursery.start_soon(self._keep_running, follow)
                 nursery.start_soon(self._watch_brokers)
                 await changed.wait()
@@ -131,20 +131,22 @@ class Membership:
 
     async def _run_for_election(self) -> None:
         min_epoch = self._metadata.image.controller_epoch
-        term = await controller_election.stand(self._store, self._broker_id, self._clock.now_ms(), min_epoch)
+        term = await controller_election.try_elect(
+            self._store, self._broker_id, self._clock.now_ms(), min_epoch
+        )
         if term is not None:
             await self._controller.take_over(term)
 
     async def _step_down(self) -> None:
         """Resign once this controller reaches too few brokers."""
-        await self._controller.majority_lost()
+        await self._controller.wait_until_isolated()
         self._defers_election = True
         await self._delete_controller_znode()
 
     async def _defer_election(self) -> None:
         """Give the other brokers a head start if this broker has just resigned."""
         defers, self._defers_election = self._defers_election, False
-        changed = OneChange()
+        changed = OneShotWatch()
         if defers and await self._store.exists(znodes.CONTROLLER, changed) is None:
             with trio.move_on_after(ELECTION_DELAY_S):
                 await changed.wait()
@@ -158,7 +160,7 @@ class Membership:
     async def _watch_epoch(self) -> None:
         """Force an election if /controller_epoch is changed externally, because this controller's writes then fail."""
         while True:
-            changed = OneChange()
+            changed = OneShotWatch()
             stat = await self._store.exists(znodes.CONTROLLER_EPOCH, changed)
             if stat is None or stat.version != self._controller.epoch_version:
                 logger.warning(
@@ -170,7 +172,7 @@ class Membership:
     async def _watch_brokers(self) -> None:
         while True:
             await self._registered()
-            changed = OneChange()
+            changed = OneShotWatch()
             try:
                 known = self._metadata.image.brokers
                 brokers = await self._controller.registered_brokers.read(known, changed)
@@ -182,7 +184,7 @@ class Membership:
                     )
                     await self._register()
                     continue
-                await self._controller.brokers_are(brokers)
+                await self._controller.update_brokers(brokers)
             except SessionExpired:
                 await trio.sleep(SESSION_WAIT_S)  # as in `_keep_running`
                 continue

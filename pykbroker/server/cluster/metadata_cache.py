@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import trio
 
 from pykbroker.core.cluster.image import ClusterImage, TopicImage
-from pykbroker.server.cluster.kept_answers import KeptAnswers
+from pykbroker.server.cluster.response_cache import ResponseCache
 
 if TYPE_CHECKING:
     from wire.messages.metadata import MetadataResponseTopic
@@ -32,8 +32,8 @@ class MetadataCache:
 
     def __init__(self, image: ClusterImage | None = None) -> None:
         self.image = image or ClusterImage()
-        self.parts: dict[tuple[Any, ...], tuple[TopicImage, object, MetadataResponseTopic]] = {}
-        self.answers = KeptAnswers()
+        self.topic_responses: dict[tuple[Any, ...], tuple[TopicImage, object, MetadataResponseTopic]] = {}
+        self.responses = ResponseCache()
         self._subscribers: list[Subscriber] = []
         self._waiters = trio.lowlevel.ParkingLot()
 
@@ -47,14 +47,14 @@ class MetadataCache:
     def swap(self, image: ClusterImage) -> None:
         """Publish a new image. Call this only within `ClusterWriter.hold` or `change`."""
         old, self.image = self.image, image
-        self.answers = KeptAnswers()
-        if old.brokers is not image.brokers or len(self.parts) > 8 * len(image.topics) + 64:
-            self.parts.clear()
+        self.responses = ResponseCache()
+        if old.brokers is not image.brokers or len(self.topic_responses) > 8 * len(image.topics) + 64:
+            self.topic_responses.clear()
         for callback in self._subscribers:
             callback(old, image)
         self._waiters.unpark_all()
 
-    def stir(self) -> None:
+    def wake_waiters(self) -> None:
         """Wake the waiters because related state, such as the ACLs, has changed."""
         self._waiters.unpark_all()
 

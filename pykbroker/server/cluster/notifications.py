@@ -17,15 +17,15 @@ from itertools import islice
 
 from pykbroker.machine.clock import Clock
 from pykbroker.server.cluster.image_loading import children
-from pykbroker.server.cluster.pipelined import each_of
-from pykbroker.server.cluster.watches import OneChange
+from pykbroker.server.cluster.pipelined import map_concurrently
+from pykbroker.server.cluster.watches import OneShotWatch
 from zk.errors import ZkError
 from zk.operations import Create, Delete, Step
 from zk.store import Store
 
-LIFE_MS = 15 * 60 * 1000
-OUTDATED_AT_ONCE = 100
-TIDIES_EACH_MS = 60_000
+RETENTION_MS = 15 * 60 * 1000
+PURGE_BATCH_SIZE = 100
+PURGE_INTERVAL_MS = 60_000
 DIGITS = 10  # in the suffix of a sequential znode
 
 
@@ -45,49 +45,52 @@ class Notifications:
     def create(self, data: bytes) -> Step:
         return Create(self.prefix, data, sequential=True)
 
-    async def follow(self, take_in: Callable[[Sequence[str]], Awaitable[None]]) -> None:
+    async def watch(self, handle: Callable[[Sequence[str]], Awaitable[None]]) -> None:
         """Pass the paths of all existing notifications to `handle`, in order, and then those of new ones, until
         cancelled.
         """
         seen = ""
         while True:
-            changed = OneChange()
+            changed = OneShotWatch()
             names, _ = await self.store.children(self.directory, changed)
-            new_names = sorted(name for name in names if name > seen and self.are(name))
-            await take_in([f"{self.directory}/{name}" for name in new_names])
+            new_names = sorted(name for name in names if name > seen and self.is_notification(name))
+            await handle([f"{self.directory}/{name}" for name in new_names])
             seen = max([seen, *new_names])
             await changed.wait()
 
-    async def tidy(self) -> None:
+    async def purge(self) -> None:
         """Delete expired notifications before a change. This is rate-limited: with a remote store it outlasts the change."""
-        if abs(self._clock.now_ms() - self._purged_ms) < TIDIES_EACH_MS:
+        if abs(self._clock.now_ms() - self._purged_ms) < PURGE_INTERVAL_MS:
             return
         with suppress(ZkError):  # Another broker may be purging too.
-            outdated = await self.outdated()
+            outdated = await self.expired_deletes()
             if outdated:
                 await self.store.multi(outdated)
-            if len(outdated) < OUTDATED_AT_ONCE:
+            if len(outdated) < PURGE_BATCH_SIZE:
                 self._purged_ms = self._clock.now_ms()
 
-    async def outdated(self) -> list[Step]:
+    async def expired_deletes(self) -> list[Step]:
         """Return the deletes for the oldest notifications that every broker must have seen."""
         names = await children(self.store, self.directory)  # There can be thousands.
-        last = next(filter(self.are, reversed(names)), None)
+        last = next(filter(self.is_notification, reversed(names)), None)
         if last is None:
             return []
-        paths = [f"{self.directory}/{name}" for name in islice(filter(self.are, names), OUTDATED_AT_ONCE)]
-        oldest, latest = await each_of([paths[0], f"{self.directory}/{last}"], self.store.exists)
-        oldest_ms = 0 if latest is None else latest.ctime - LIFE_MS
+        paths = [
+            f"{self.directory}/{name}"
+            for name in islice(filter(self.is_notification, names), PURGE_BATCH_SIZE)
+        ]
+        oldest, latest = await map_concurrently([paths[0], f"{self.directory}/{last}"], self.store.exists)
+        oldest_ms = 0 if latest is None else latest.ctime - RETENTION_MS
         if oldest is None or oldest.ctime >= oldest_ms:
             return []
-        stats = zip(paths, await each_of(paths, self.store.exists), strict=True)
+        stats = zip(paths, await map_concurrently(paths, self.store.exists), strict=True)
         return [
             Delete(path)
             for path, stat in stats
             if stat is not None and stat.ctime < oldest_ms and not stat.num_children
         ]
 
-    def are(self, name: str) -> bool:
+    def is_notification(self, name: str) -> bool:
         """Return whether a child is named like a notification. Any other name could sort last and hide real ones."""
         number = f"{self.directory}/{name}".removeprefix(self.prefix)
         return len(number) == DIGITS and number.isascii() and number.isdecimal()

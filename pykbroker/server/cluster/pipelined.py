@@ -15,12 +15,12 @@ import trio
 Item = TypeVar("Item")
 Result = TypeVar("Result")
 
-IN_FLIGHT = 256
+MAX_IN_FLIGHT = 256
 REQUESTS_PER_YIELD = 64  # Yield to other tasks this often, even if no request blocks.
 
 
-async def each_of(
-    items: Sequence[Item], request: Callable[[Item], Awaitable[Result]], most: int = IN_FLIGHT
+async def map_concurrently(
+    items: Sequence[Item], request: Callable[[Item], Awaitable[Result]], max_in_flight: int = MAX_IN_FLIGHT
 ) -> list[Result]:
     """Call `request` for each item concurrently, and return the results in the order of the items.
 
@@ -47,7 +47,7 @@ async def each_of(
                 return
 
     async with trio.open_nursery() as nursery:
-        for _ in range(most):
+        for _ in range(max_in_flight):
             if started == len(items):
                 break
             nursery.start_soon(work)

@@ -29,11 +29,11 @@ from zk.store import Store
 logger = get_logger(__name__)
 
 PATH = "/latest_producer_id_block"
-BLOCK = 1000
-LAST_ID = (1 << 63) - 1
+BLOCK_SIZE = 1000
+MAX_PRODUCER_ID = (1 << 63) - 1
 
 
-class ProducerIds:
+class ProducerIdManager:
     """The producer ID allocator of one broker. `now_ms` is the wall clock."""
 
     def __init__(self, store: Store, broker_id: int, now_ms: Callable[[], int] = lambda: 0) -> None:
@@ -44,7 +44,7 @@ class ProducerIds:
         self._end = 0  # exclusive
         self._lock = trio.Lock()
 
-    def take(self) -> int | None:
+    def next_nowait(self) -> int | None:
         """Return the next ID of the current block, or None if the block is used up."""
         if self._next >= self._end:
             return None
@@ -59,7 +59,7 @@ class ProducerIds:
                 IDs are left.
         """
         async with self._lock:
-            producer_id = self.take()
+            producer_id = self.next_nowait()
             if producer_id is None:
                 try:
                     self._next, self._end = await self.allocate(self._broker_id)
@@ -68,7 +68,7 @@ class ProducerIds:
                         ErrorCode.COORDINATOR_NOT_AVAILABLE,
                         f"Failed to allocate a block of producer IDs: {error}",
                     ) from error
-                producer_id = self.take()
+                producer_id = self.next_nowait()
                 assert producer_id is not None
             return producer_id
 
@@ -82,19 +82,19 @@ class ProducerIds:
                     await self._store.create(PATH, None)
                 continue
             start = self._next_block_start(data)
-            if start > LAST_ID - BLOCK:
+            if start > MAX_PRODUCER_ID - BLOCK_SIZE:
                 raise ApiError(ErrorCode.UNKNOWN_SERVER_ERROR, "The cluster has exhausted all producer IDs.")
             try:
-                await self._store.set(PATH, block_from(broker_id, start), stat.version)
+                await self._store.set(PATH, format_block(broker_id, start), stat.version)
             except BadVersion:
                 continue
-            return start, start + BLOCK
+            return start, start + BLOCK_SIZE
 
     def _next_block_start(self, data: bytes | None) -> int:
         """Return the first ID of the next block, given the znode's data."""
-        least = self._now_ms() * BLOCK
+        least = self._now_ms() * BLOCK_SIZE
         try:
-            return max(_after(data), least)
+            return max(_parse_block_end(data), least)
         except ValueError as error:
             if not least:
                 raise ApiError(ErrorCode.UNKNOWN_SERVER_ERROR, str(error)) from error
@@ -102,13 +102,13 @@ class ProducerIds:
             return least
 
 
-def block_from(broker_id: int, start: int) -> bytes:
+def format_block(broker_id: int, start: int) -> bytes:
     """Return the znode's data for the block that starts at `start`."""
-    end = start + BLOCK - 1
+    end = start + BLOCK_SIZE - 1
     return f'{{"version":1,"broker":{broker_id},"block_start":"{start}","block_end":"{end}"}}'.encode()
 
 
-def _after(data: bytes | None) -> int:
+def _parse_block_end(data: bytes | None) -> int:
     """Return the first ID after the block in the znode, or 0 if it has none. Raise ValueError if it is malformed."""
     if not data:
         return 0

@@ -10,9 +10,9 @@ from collections.abc import Callable, Mapping
 
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.broker_znodes import format_broker, parse_broker
-from pykbroker.core.cluster.image import NOTHING, BrokerImage
+from pykbroker.core.cluster.image import EMPTY_MAP, BrokerImage
 from pykbroker.machine.clock import Clock
-from pykbroker.server.cluster.pipelined import each_of
+from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.cluster.unreadable_znodes import UnreadableZnodes
 from zk.data import WatchEvent
 from zk.errors import BadVersion, NoNode
@@ -33,17 +33,17 @@ class RegisteredBrokers:
         store: Store,
         clock: Clock,
         unreadable: UnreadableZnodes,
-        counted: Callable[[Mapping[int, BrokerImage]], dict[int, BrokerImage]],
+        with_awaited: Callable[[Mapping[int, BrokerImage]], dict[int, BrokerImage]],
     ) -> None:
         self._broker_id = broker_id
         self._store = store
         self._clock = clock
         self._unreadable = unreadable
-        self._with_awaited = counted
+        self._with_awaited = with_awaited
 
     async def read(
         self,
-        known: Mapping[int, BrokerImage] = NOTHING,
+        known: Mapping[int, BrokerImage] = EMPTY_MAP,
         watch: Callable[[WatchEvent], object] | None = None,
     ) -> dict[int, BrokerImage]:
         """Return all live brokers.
@@ -58,10 +58,12 @@ class RegisteredBrokers:
             try:
                 return await self._broker(znodes.parse_broker_id(name), known, watch)
             except znodes.MalformedZnode as error:
-                self._unreadable.tell(error, "ignoring this registration; delete it if it is not a broker's")
+                self._unreadable.report(
+                    error, "ignoring this registration; delete it if it is not a broker's"
+                )
                 return None
 
-        brokers = [each for each in await each_of(names, read) if each is not None]
+        brokers = [each for each in await map_concurrently(names, read) if each is not None]
         return self._with_awaited({each.id: each for each in brokers})
 
     async def _broker(
@@ -82,7 +84,7 @@ class RegisteredBrokers:
         try:
             return parse_broker(broker_id, data, stat.czxid)
         except znodes.MalformedZnode as error:
-            self._unreadable.tell(error, "keeping the previous registration until its broker rewrites it")
+            self._unreadable.report(error, "keeping the previous registration until its broker rewrites it")
         if broker_id == self._broker_id:
             await self._rewrite(before, stat.version)
         return before

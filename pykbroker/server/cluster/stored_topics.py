@@ -17,12 +17,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from pykbroker.config.stored import KEEPS_ALL, readable
+from pykbroker.config.stored import RETAIN_FOREVER, drop_invalid_values
 from pykbroker.config.topic import TOPIC
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import NO_LEADER, ClusterImage, PartitionImage, TopicImage
 from pykbroker.core.cluster.topics import invalid_topic_name
-from pykbroker.server.cluster.pipelined import each_of
+from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.cluster.unreadable_znodes import UnreadableZnodes
 from zk.errors import BadArguments, NoNode
 from zk.store import Store
@@ -32,8 +32,8 @@ class StoredState(NamedTuple):
     """A partition state and the zxid that wrote it. If the znode `is_malformed`, this is the last known state."""
 
     partition: PartitionImage
-    written: int
-    is_odd: bool = False
+    zxid: int
+    is_malformed: bool = False
 
 
 class StoredTopic(NamedTuple):
@@ -63,14 +63,14 @@ class TopicsReader:
 
     async def read(self, names: Sequence[str]) -> list[StoredTopic | str]:
         """Read these topics. An unreadable topic is returned as its name, and a missing one is omitted."""
-        topics = [each for each in await each_of(names, self._topic) if each is not None]
+        topics = [each for each in await map_concurrently(names, self._topic) if each is not None]
         partitions = [
             (topic, index)
             for topic in topics
             if isinstance(topic, StoredTopic)
             for index in range(len(topic.assignment.replicas))
         ]
-        states = iter(await each_of(partitions, self._state))
+        states = iter(await map_concurrently(partitions, self._state))
         return [
             topic._replace(states=[next(states) for _ in topic.assignment.replicas])
             if isinstance(topic, StoredTopic)
@@ -91,11 +91,11 @@ class TopicsReader:
         except znodes.MalformedZnode as error:
             known = self.known.topics.get(name)
             if known is None:
-                self._unreadable.tell(
+                self._unreadable.report(
                     error, "ignoring the topic and keeping its logs; fix or delete that znode"
                 )
                 return name
-            self._unreadable.tell(error, "keeping the previous assignment until the controller rewrites it")
+            self._unreadable.report(error, "keeping the previous assignment until the controller rewrites it")
             assignment = assignment_of(known)
         return StoredTopic(name, assignment, await self.config(name))
 
@@ -105,10 +105,12 @@ class TopicsReader:
         except znodes.MalformedZnode as error:
             known = self.known.topics.get(name)
             if known is not None:
-                self._unreadable.tell(error, "keeping the topic's previous config; set it again")
+                self._unreadable.report(error, "keeping the topic's previous config; set it again")
                 return known.config
-            self._unreadable.tell(error, "retention is disabled for the topic until its config is set again")
-            return KEEPS_ALL
+            self._unreadable.report(
+                error, "retention is disabled for the topic until its config is set again"
+            )
+            return RETAIN_FOREVER
 
     async def _state(self, key: tuple[StoredTopic, int]) -> StoredState | None:
         topic, index = key
@@ -121,7 +123,7 @@ class TopicsReader:
             return StoredState(partition, stat.mzxid)
         except znodes.MalformedZnode as error:
             return StoredState(
-                self._fallback_state(topic, index, stat.version, error), stat.mzxid, is_odd=True
+                self._fallback_state(topic, index, stat.version, error), stat.mzxid, is_malformed=True
             )
 
     def _fallback_state(
@@ -134,11 +136,11 @@ class TopicsReader:
         if previous is not None and self.known.topics[topic.name].topic_id != assignment.topic_id:
             previous = None
         if previous is not None and (self._is_current or version == previous.partition_epoch + 1):
-            self._unreadable.tell(
+            self._unreadable.report(
                 error, "keeping the previous partition state until the controller rewrites it"
             )
         else:
-            self._unreadable.tell(error, "the replica with the most complete log will become the leader")
+            self._unreadable.report(error, "the replica with the most complete log will become the leader")
             previous = PartitionImage(
                 index, NO_LEADER, 0, replicas, replicas, lost=dict.fromkeys(replicas, 0)
             )
@@ -177,11 +179,11 @@ async def entity_config(store: Store, entity: str) -> tuple[dict[str, str], int 
     config = znodes.parse_config(path, data)
     kind = entity.partition("/")[0]
     if kind == "topics":
-        config = readable(path, TOPIC, config)
+        config = drop_invalid_values(path, TOPIC, config)
     elif kind == "groups":  # Broker settings depend on the static config, so config.dynamic checks them.
         from pykbroker.config.group import GROUP
 
-        config = readable(path, GROUP, config)
+        config = drop_invalid_values(path, GROUP, config)
     return config, stat.version
 
 
@@ -191,4 +193,4 @@ async def topic_configs(store: Store, topics: Iterable[str]) -> dict[str, Mappin
     if names:  # The controller may be connected to a server that is ahead of this broker's.
         await store.sync(znodes.BROKER_TOPICS)
     reader = TopicsReader(store, UnreadableZnodes(), ClusterImage(), is_current=False)
-    return dict(zip(names, await each_of(names, reader.config), strict=True))
+    return dict(zip(names, await map_concurrently(names, reader.config), strict=True))

@@ -24,7 +24,7 @@ from pykbroker.core.cluster.image import ClusterImage, DeletedTopic
 from pykbroker.errors import ApiError
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import image_loading
-from pykbroker.server.cluster.pipelined import each_of
+from pykbroker.server.cluster.pipelined import map_concurrently
 from zk.errors import ZkError
 from zk.operations import Create, Delete, Step
 
@@ -37,7 +37,7 @@ RETRY_S = 1.0
 
 
 class DeletedLogs(Protocol):
-    """The operations on this broker's logs that deletion needs (server/partitions/replicas.py)."""
+    """The operations on this broker's logs that deletion needs (server/partitions/replica_manager.py)."""
 
     async def delete_logs(self, topic: str, indexes: Sequence[int]) -> None:
         """Delete the local logs of a topic that is marked for deletion."""
@@ -46,7 +46,7 @@ class DeletedLogs(Protocol):
         """Wait until the deletions would survive a power failure, or raise OSError."""
 
 
-class TopicDeletions:
+class TopicDeletionManager:
     """The controller's topic deletions. Except for `on_logs_deleted` and `run`, call the methods within `change`.
 
     Attributes:
@@ -56,11 +56,11 @@ class TopicDeletions:
     def __init__(self, writer: ClusterWriter, logs: DeletedLogs) -> None:
         self._writer = writer
         self._logs = logs
-        self.remains: frozenset[str] = frozenset()
+        self.unremoved: frozenset[str] = frozenset()
         self._done: set[tuple[int, bytes]] = set()  # (broker, topic ID) for the logs that are deleted
         self._wakeup = trio.Event()
 
-    async def begin(self, names: Collection[str], are_marked: bool = False) -> None:
+    async def start(self, names: Collection[str], are_marked: bool = False) -> None:
         """Start to delete these topics. `are_marked` means that they are already in /admin/delete_topics.
 
         Raise ApiError as `ClusterWriter.commit` does. Some of the topics may be deleted even then.
@@ -68,7 +68,7 @@ class TopicDeletions:
         with trio.CancelScope(shield=True):
             if not are_marked:
                 marks: list[list[Step]] = [[Create(znodes.delete_topic_path(name))] for name in names]
-                await self._writer.write_or_tell(marks)
+                await self._writer.write_or_reload(marks)
             image = self._writer.image
             started = [
                 image_loading.deletion_of(image.topics[name]) for name in names if name in image.topics
@@ -79,10 +79,10 @@ class TopicDeletions:
             for each in started:
                 await self._logs.delete_logs(each.name, each.holders.get(image.controller_id, ()))
             deleted = {**image.deleted, **with_remote_logs}
-            self._writer.hear(image.without_topics(names)._replace(deleted=deleted))
-            await self.end({*names} - {each.name for each in deleted.values() if not each.is_replaced})
+            self._writer.publish(image.without_topics(names)._replace(deleted=deleted))
+            await self.complete({*names} - {each.name for each in deleted.values() if not each.is_replaced})
 
-    def heard(self, broker_id: int, topics: Iterable[bytes]) -> None:
+    def on_logs_deleted(self, broker_id: int, topics: Iterable[bytes]) -> None:
         """Record that a broker has deleted its logs of these topics."""
         self._done.update((broker_id, each) for each in topics)
         self._wakeup.set()
@@ -94,13 +94,13 @@ class TopicDeletions:
             self._wakeup = trio.Event()
             try:
                 async with self._writer.change():
-                    await self.end()
+                    await self.complete()
             except ApiError as error:
                 logger.debug("Failed to complete topic deletions; retrying: %s", error)
                 self._wakeup.set()
                 await trio.sleep(RETRY_S)
 
-    async def end(self, names: Collection[str] = ()) -> None:
+    async def complete(self, names: Collection[str] = ()) -> None:
         """Remove the znodes of deleted topics that have no logs left. `names` are marked topics that are in no image."""
         image = self._writer.image
         completed: list[DeletedTopic] = []
@@ -116,7 +116,7 @@ class TopicDeletions:
             else:
                 completed.append(topic)
         if waiting != image.deleted:
-            self._writer.hear(image._replace(deleted=waiting))
+            self._writer.publish(image._replace(deleted=waiting))
         if not (completed or names):
             return
         if await self._remove_znodes(
@@ -130,24 +130,24 @@ class TopicDeletions:
             await self._logs.sync_names()  # A log that reappeared after a power failure would be a stray.
             store = self._writer.store
             records = [znodes.deleted_logs_path(each.topic_id) for each in completed if each.is_replaced]
-            existing = zip(records, await each_of(records, store.exists), strict=True)
+            existing = zip(records, await map_concurrently(records, store.exists), strict=True)
             await self._writer.write(
                 [
-                    *await image_loading.removals(store, [*names]),
+                    *await image_loading.removal_steps(store, [*names]),
                     *[[Delete(path)] for path, stat in existing if stat is not None],
                 ]
             )
-            self.remains = frozenset()
+            self.unremoved = frozenset()
             return True
         except (ZkError, OSError) as error:
-            self._writer.is_behind = True
-            self.remains = frozenset(names)
+            self._writer.is_stale = True
+            self.unremoved = frozenset(names)
             logger.warning(
                 "Failed to remove %d deleted topics from the metadata store: %s", len(completed), error
             )
             return False
 
-    async def make_room(self, names: Collection[str]) -> ClusterImage:
+    async def release_names(self, names: Collection[str]) -> ClusterImage:
         """Free the names of topics whose deletion is still waiting, and return the new image."""
         image, store = self._writer.image, self._writer.store
         waiting = [each for each in image.deleted.values() if each.name in names and not each.is_replaced]
@@ -156,14 +156,14 @@ class TopicDeletions:
         groups: list[list[Step]] = (
             [] if await store.exists(znodes.DELETED_LOGS) else [[Create(znodes.DELETED_LOGS)]]
         )
-        removals = await image_loading.removals(store, [each.name for each in waiting])
+        removals = await image_loading.removal_steps(store, [each.name for each in waiting])
         paths = [znodes.deleted_logs_path(each.topic_id) for each in waiting]
-        records = await each_of(paths, store.exists)
+        records = await map_concurrently(paths, store.exists)
         for topic, path, record, removal in zip(waiting, paths, records, removals, strict=True):
             record_steps: list[Step] = [] if record else [Create(path, znodes.format_deleted(topic))]
             groups.append([*record_steps, *removal])
         with trio.CancelScope(shield=True):
-            await self._writer.write_or_tell(groups)
+            await self._writer.write_or_reload(groups)
             replaced = {each.topic_id: each._replace(is_replaced=True) for each in waiting}
-            self._writer.hear(image._replace(deleted={**image.deleted, **replaced}))
+            self._writer.publish(image._replace(deleted={**image.deleted, **replaced}))
         return self._writer.image

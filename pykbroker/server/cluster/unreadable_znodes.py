@@ -17,7 +17,7 @@ class UnreadableZnodes:
     def __init__(self) -> None:
         self._logged: dict[str, int] = {}  # the hash of the logged content, by path
 
-    def tell(self, error: MalformedZnode, consequence: str) -> None:
+    def report(self, error: MalformedZnode, consequence: str) -> None:
         """Log the error unless it was logged before. `consequence` says what the broker does and what the operator can
         do.
         """

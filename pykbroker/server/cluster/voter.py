@@ -17,16 +17,16 @@ import trio
 
 from pykbroker.core.cluster import znodes
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.log.znodes_copy import Count
+from pykbroker.log.metadata_copy import ChangeCount
 from pykbroker.machine.files import move_directory
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.broker_stores import (
-    MOST_OPERATIONS,
+    MAX_OPERATIONS,
     check_configured_cluster_id,
     open_database,
-    opening,
+    open_errors,
 )
-from pykbroker.server.cluster.ensemble_store import NOTES, EnsembleStore
+from pykbroker.server.cluster.ensemble_store import COPY_WRITES, EnsembleStore
 from pykbroker.server.cluster.voter_membership import Membership, check_change
 from zk.ensemble.config import EnsembleConfig, ServerAddress, Timeouts
 from zk.ensemble.identity import PeerIdentity
@@ -39,7 +39,7 @@ from zk.ensemble.term import PeerIo
 from zk.errors import CorruptStore, StoreOpenError
 from zk.server import Limits
 from zk.storage import DATA_NAME
-from zk.transport import Polled
+from zk.transport import PolledTransport
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
@@ -100,12 +100,12 @@ class QuorumVoter:
             for server_id, voter in enumerate(plan.voters, 1)
         }
         tick_ms = max(int(plan.settings["zookeeper.session.timeout.ms"]) // TICKS_PER_SESSION, 1)
-        limits = Limits(tick_ms=tick_ms, max_connections_per_ip=0, max_operations=MOST_OPERATIONS)
+        limits = Limits(tick_ms=tick_ms, max_connections_per_ip=0, max_operations=MAX_OPERATIONS)
         self._ensemble = EnsembleConfig(plan.server_id, servers, TIMEOUTS, limits)
 
     def _open_replica(self, directory: str) -> Replica:
         try:
-            with opening(directory):
+            with open_errors(directory):
                 open_own = partial(open_database, directory, self._world, "always")
                 return Replica(self._world.files, open_own, membership=self._membership.encode())
         except StartError as error:
@@ -152,9 +152,9 @@ class QuorumVoter:
             network.close()
         return replica.database.failure
 
-    def _polled(self, poller: Poller, stream: trio.abc.Stream) -> Polled:
+    def _polled(self, poller: Poller, stream: trio.abc.Stream) -> PolledTransport:
         detach = self._network.detach
-        return Polled(
+        return PolledTransport(
             stream.for_poller(detach) if isinstance(stream, PeekedStream) else detach(stream), poller
         )
 
@@ -186,29 +186,35 @@ class VoterStore(EnsembleStore):
         now_ms, peer = await super().now_ms(), self.voter.peer
         return None if peer is not None and peer.is_leader else now_ms
 
-    async def run(self, lost: Callable[[], Awaitable[None]]) -> OSError | None:
+    async def run(self, on_new_session: Callable[[], Awaitable[None]]) -> OSError | None:
         failure = None
 
         async def run_voter() -> None:
             nonlocal failure
-            failure = await self._threads.run_apart(self.voter.run)
+            failure = await self._threads.run_on_separate_loop(self.voter.run)
             nursery.cancel_scope.cancel()
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(run_voter)
-            await super().run(lost)
+            await super().run(on_new_session)
             nursery.cancel_scope.cancel()
         return failure
 
 
-def set_aside_standalone_metadata(files: Files, directory: str, noted: Count, now_ms: int) -> None:
+def set_aside_standalone_metadata(
+    files: Files, directory: str, local_count: ChangeCount, now_ms: int
+) -> None:
     """Rename metadata that this node stopped using when it joined a cluster, so that it cannot win an election.
 
     Args:
         noted: What the log directories have recorded about the metadata that the broker used last.
     """
     data = f"{directory}/{DATA_NAME}"
-    if noted.kind == NOTES and files.exists(data) and not files.exists(f"{data}/{CURRENT_EPOCH_FILE}"):
+    if (
+        local_count.kind == COPY_WRITES
+        and files.exists(data)
+        and not files.exists(f"{data}/{CURRENT_EPOCH_FILE}")
+    ):
         kept = f"{directory}.former-{now_ms}"
         move_directory(files, directory, kept)
         logger.warning(

@@ -19,7 +19,7 @@ logger = get_logger(__name__)
 RETRY_S = 0.5
 
 
-class OneChange:
+class OneShotWatch:
     """A one-shot watch callback that a task can wait for."""
 
     def __init__(self) -> None:
@@ -32,7 +32,7 @@ class OneChange:
         await self._event.wait()
 
 
-async def take_each(
+async def consume_children(
     store: Store, directory: str, handle: Callable[[str, bytes | None], Awaitable[object]]
 ) -> None:
     """Pass the path and data of each child of `directory` to `handle`, and then delete the child. Run until cancelled.
@@ -40,7 +40,7 @@ async def take_each(
     A malformed child is deleted too. After any other failure, the child is retried.
     """
     while True:
-        changed = OneChange()
+        changed = OneShotWatch()
         try:
             for name in (await store.children(directory, changed))[0]:
                 path = f"{directory}/{name}"

@@ -53,7 +53,7 @@ class AbsentBrokers:
     def _await_all(self, until: float) -> None:
         self._awaited, self.until = dict(self._known()), until
 
-    def counted(self, registered: Mapping[int, BrokerImage]) -> dict[int, BrokerImage]:
+    def with_awaited(self, registered: Mapping[int, BrokerImage]) -> dict[int, BrokerImage]:
         """Return the registered brokers plus those that are still in their grace period."""
         if trio.current_time() >= self.until:
             self._awaited.clear()

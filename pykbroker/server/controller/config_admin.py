@@ -20,14 +20,19 @@ from pykbroker.config.broker import BROKER
 from pykbroker.config.setting import HIDDEN
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import DEFAULT_ENTITY, ClusterImage
-from pykbroker.core.controller.config_rules import Alteration, Planned, Resource, plan_alteration
+from pykbroker.core.controller.config_rules import (
+    ConfigAlteration,
+    ConfigResourceType,
+    PlannedConfig,
+    plan_alteration,
+)
 from pykbroker.errors import ApiError, ConfigError
 from pykbroker.machine.clock import Clock
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import image_loading
 from pykbroker.server.cluster.cluster_writer import ClusterWriter
 from pykbroker.server.cluster.notifications import Notifications
-from pykbroker.server.cluster.pipelined import each_of
+from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.cluster.stored_topics import entity_config
 from pykbroker.server.cluster.unreadable_znodes import UnreadableZnodes
 from wire.errors import ErrorCode
@@ -40,7 +45,7 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-WATCHED_ENTITY_TYPES = ("topics", *image_loading.CONFIGURED)
+WATCHED_ENTITY_TYPES = ("topics", *image_loading.CONFIGURED_TYPES)
 
 CheckChange = Callable[["BrokerConfig", "BrokerConfig"], Awaitable[None]]
 
@@ -71,16 +76,16 @@ class ConfigAdmin:
         self._notifications = Notifications(store, znodes.CONFIG_CHANGE_PREFIX, clock)
 
     async def alter(
-        self, alterations: Sequence[Alteration], validate_only: bool = False
+        self, alterations: Sequence[ConfigAlteration], validate_only: bool = False
     ) -> list[ApiError | None]:
         """Apply or only validate the alterations, and return an error or None for each, in order."""
         return [await self._alter(each, validate_only) for each in alterations]
 
-    async def _alter(self, alteration: Alteration, validate_only: bool) -> ApiError | None:
+    async def _alter(self, alteration: ConfigAlteration, validate_only: bool) -> ApiError | None:
         try:
-            async with self._writer.change_for_client(anywhere=True) as image:
+            async with self._writer.change_for_client(any_broker=True) as image:
                 planned = plan_alteration(image, alteration, self._broker_id, self._config())
-                if alteration.kind == Resource.BROKER and self._check_change is not None:
+                if alteration.kind == ConfigResourceType.BROKER and self._check_change is not None:
                     await self._check_change(self._config(), self._resulting_config(planned))
                 if not validate_only:
                     stored, version = await self._read_for_update(image, planned.entity)
@@ -97,7 +102,7 @@ class ConfigAdmin:
             logger.info("Changed the configuration of %s to %s", planned.entity, loggable(planned))
         return None
 
-    def _resulting_config(self, planned: Planned) -> BrokerConfig:
+    def _resulting_config(self, planned: PlannedConfig) -> BrokerConfig:
         """Return the broker configuration that a per-broker or cluster-wide change would result in."""
         if planned.entity == f"brokers/{DEFAULT_ENTITY}":
             return self._config().with_dynamic(default=planned.config)
@@ -109,9 +114,9 @@ class ConfigAdmin:
         `update` maps the stored configuration to the complete new one. An ApiError from it or from the write is passed
         on.
         """
-        async with self._writer.change_for_client(anywhere=True) as image:
+        async with self._writer.change_for_client(any_broker=True) as image:
             stored, version = await self._read_for_update(image, entity)
-            planned = Planned(entity, dict(update(stored)))
+            planned = PlannedConfig(entity, dict(update(stored)))
             if planned.config != stored:
                 await self._write(image, planned, version)
                 logger.info("Changed the configuration of %s to %s", entity, loggable(planned))
@@ -141,11 +146,11 @@ class ConfigAdmin:
         try:
             return await entity_config(self._store, entity)
         except znodes.MalformedZnode as error:
-            self._unreadable.tell(error, "this change overwrites it")
+            self._unreadable.report(error, "this change overwrites it")
             stat = await self._store.exists(znodes.config_path(entity))
             return image.config(entity), None if stat is None else stat.version
 
-    async def _write(self, image: ClusterImage, planned: Planned, version: int | None) -> None:
+    async def _write(self, image: ClusterImage, planned: PlannedConfig, version: int | None) -> None:
         data = znodes.format_config(planned.config)
         path = znodes.config_path(planned.entity)
         steps: list[Step] = []
@@ -156,15 +161,15 @@ class ConfigAdmin:
                 steps.append(Create(parent))
         steps.append(Create(path, data) if version is None else SetData(path, data, version))
         steps.append(self._notifications.create(znodes.format_config_change(planned.entity)))
-        await self._notifications.tidy()
-        await self._writer.commit_settings(steps, image.with_config(planned.entity, planned.config))
+        await self._notifications.purge()
+        await self._writer.commit_config(steps, image.with_config(planned.entity, planned.config))
 
-    async def follow(self) -> None:
+    async def watch_changes(self) -> None:
         """Apply the changes of all brokers until cancelled. This may raise ZkError."""
-        await self._notifications.follow(self._on_notifications)
+        await self._notifications.watch(self._on_notifications)
 
     async def _on_notifications(self, notifications: Sequence[str]) -> None:
-        await self._reload(dict.fromkeys(await each_of(notifications, self._notified_entity)))
+        await self._reload(dict.fromkeys(await map_concurrently(notifications, self._notified_entity)))
 
     async def _notified_entity(self, path: str) -> str | None:
         try:
@@ -172,7 +177,7 @@ class ConfigAdmin:
         except NoNode:  # The notification has expired.
             return None
         except znodes.MalformedZnode as error:
-            self._unreadable.tell(error, "the configuration change that it announces is ignored")
+            self._unreadable.report(error, "the configuration change that it announces is ignored")
             return None
 
     async def _reload(self, entities: Iterable[str | None]) -> None:
@@ -181,28 +186,28 @@ class ConfigAdmin:
         ]
         async with self._writer.hold() as image:
             after = image
-            for entity, config in zip(watched, await each_of(watched, self._read), strict=True):
+            for entity, config in zip(watched, await map_concurrently(watched, self._read), strict=True):
                 if config is not None and config != after.config(entity):
                     after = after.with_config(entity, config)
             if after is not image:
-                self._writer.hear(after)
+                self._writer.publish(after)
 
     async def _read(self, entity: str) -> Mapping[str, str] | None:
         """Return an entity's stored configuration, or None if it cannot be parsed."""
         try:
             return (await entity_config(self._store, entity))[0]
         except znodes.MalformedZnode as error:
-            self._unreadable.tell(error, "the previous configuration stays in effect; set it again")
+            self._unreadable.report(error, "the previous configuration stays in effect; set it again")
             return None
 
 
-def loggable(planned: Planned) -> dict[str, str]:
+def loggable(planned: PlannedConfig) -> dict[str, str]:
     """Return a configuration for logging, with passwords and unknown broker settings hidden."""
     if planned.entity.startswith("users/"):
         return {name: HIDDEN if name.startswith("SCRAM-") else text for name, text in planned.config.items()}
     if not planned.entity.startswith("brokers/"):
         return planned.config
     return {
-        name: BROKER[name].shown(value) if name in BROKER else HIDDEN
+        name: BROKER[name].redact(value) if name in BROKER else HIDDEN
         for name, value in planned.config.items()
     }

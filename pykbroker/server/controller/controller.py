@@ -17,7 +17,7 @@ import trio
 
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage, TopicImage
 from pykbroker.core.controller.assignment import Replicas
-from pykbroker.core.controller.config_rules import unclean_election
+from pykbroker.core.controller.config_rules import allows_unclean_election
 from pykbroker.errors import ApiError
 from pykbroker.machine.clock import Clock
 from pykbroker.partition_ids import TopicPartition
@@ -30,8 +30,8 @@ from pykbroker.server.cluster.registered_brokers import RegisteredBrokers
 from pykbroker.server.cluster.unreadable_znodes import UnreadableZnodes
 from pykbroker.server.controller.absent_brokers import AbsentBrokers
 from pykbroker.server.controller.config_admin import CheckChange, ConfigAdmin
-from pykbroker.server.controller.leaders import Leaders
-from pykbroker.server.controller.topic_admin import LogMaker, TopicAdmin
+from pykbroker.server.controller.partition_state_machine import PartitionStateMachine
+from pykbroker.server.controller.topic_admin import LocalLogs, TopicAdmin
 from pykbroker.server.controller.topic_auto_creation import TopicAutoCreation
 from pykbroker.server.controller.znode_requests import ZnodeRequests
 from wire.errors import ErrorCode
@@ -40,8 +40,8 @@ from zk.store import Store
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
-    from pykbroker.server.controller.majority import Majority
-    from pykbroker.server.controller.order_sender import OrderSender
+    from pykbroker.server.controller.channel_manager import ControllerChannelManager
+    from pykbroker.server.controller.isolation_check import IsolationCheck
     from pykbroker.server.peers.peer import Peer
 
 logger = get_logger(__name__)
@@ -68,18 +68,18 @@ class Controller:
         metadata: MetadataCache,
         clock: Clock,
         config: Callable[[], BrokerConfig],
-        logs: LogMaker,
+        logs: LocalLogs,
         connect: Callable[[BrokerImage], Peer | None] = lambda _: None,
         check_change: CheckChange | None = None,
     ) -> None:
 
         def unclean(topic: TopicImage) -> bool:
-            return unclean_election(config(), topic)
+            return allows_unclean_election(config(), topic)
 
         unreadable = UnreadableZnodes()
         self.absent_brokers = AbsentBrokers(store, lambda: metadata.image.brokers)
         self.registered_brokers = RegisteredBrokers(
-            broker_id, store, clock, unreadable, self.absent_brokers.counted
+            broker_id, store, clock, unreadable, self.absent_brokers.with_awaited
         )
         writer = ClusterWriter(store, metadata, clock, logs, self.registered_brokers, unreadable, connect)
         self._broker_id = broker_id
@@ -95,13 +95,13 @@ class Controller:
         self.topic_auto_creation = TopicAutoCreation(
             self.topics, metadata, clock, config, lambda: self.active, connect
         )
-        self.leaders = Leaders(writer, unclean, clock)
-        self.znode_requests = ZnodeRequests(store, metadata, writer, self.leaders, clock, unreadable)
+        self.state_machine = PartitionStateMachine(writer, unclean, clock)
+        self.znode_requests = ZnodeRequests(store, metadata, writer, self.state_machine, clock, unreadable)
         self._logs = logs
         self._active_epoch = 0  # The last controller epoch in which this broker has become active.
-        self._channels: OrderSender | None = None  # This is None while the broker is alone.
+        self._channels: ControllerChannelManager | None = None  # This is None while the broker is alone.
         self._has_other_brokers = trio.Event()
-        self._isolation_check: Majority | None = None
+        self._isolation_check: IsolationCheck | None = None
         metadata.subscribe(self._image_changed)
         self.configs = ConfigAdmin(broker_id, store, writer, config, unreadable, clock, check_change)
 
@@ -120,7 +120,7 @@ class Controller:
         Raises:
             StartError, ZkError: The broker cannot join the cluster.
         """
-        broker, term = await broker_registration.join(self._store, broker, self._clock.now_ms())
+        broker, term = await broker_registration.register_broker(self._store, broker, self._clock.now_ms())
         leads = term.controller_id == self._broker_id
         image = ClusterImage(cluster_id, term.controller_id, term.epoch)
         self._writer.intact = None if died else self._broker_id
@@ -133,46 +133,50 @@ class Controller:
         if len(new.brokers) > 1:
             self._has_other_brokers.set()
         if self._channels is not None:
-            self._channels.changed(new)
+            self._channels.publish(new)
 
-    async def announce(self) -> None:
+    async def run_channels(self) -> None:
         """Send decisions to the other brokers and handle their notifications. This runs during a controller term."""
         await self._has_other_brokers.wait()
         # These imports would slow down the startup of a single broker.
-        from pykbroker.server.controller.isr_in_znodes import follow_written_isrs
+        from pykbroker.server.controller.channel_manager import ControllerChannelManager
+        from pykbroker.server.controller.direct_isr_updates import handle_isr_notifications
         from pykbroker.server.controller.offline_replicas import OfflineReplicas
-        from pykbroker.server.controller.order_sender import OrderSender
 
         deletions = self._writer.deletions
         offline = OfflineReplicas(
             self._store,
             self._broker_id,
-            self.leaders,
-            self._logs.offline,
-            lambda broker_id: channels.tell_again(broker_id),
+            self.state_machine,
+            self._logs.offline_replicas,
+            lambda broker_id: channels.resend_all(broker_id),
         )
-        channels = OrderSender(self._broker_id, self._connect, deletions.heard, offline.heard)
+        channels = ControllerChannelManager(
+            self._broker_id, self._connect, deletions.on_logs_deleted, offline.report
+        )
         self._channels = channels
-        self._channels.changed(self._metadata.image)
+        self._channels.publish(self._metadata.image)
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(deletions.run)
-                nursery.start_soon(self._writer.look_after_lost_answers)
+                nursery.start_soon(self._writer.reload_after_lost_responses)
                 nursery.start_soon(offline.run)
-                nursery.start_soon(self.leaders.run)
-                nursery.start_soon(follow_written_isrs, self._store, self._writer, self.leaders)
+                nursery.start_soon(self.state_machine.run)
+                nursery.start_soon(handle_isr_notifications, self._store, self._writer, self.state_machine)
                 await channels.run()
         finally:
             self._channels = None
 
-    async def majority_lost(self) -> None:
+    async def wait_until_isolated(self) -> None:
         """Wait until this controller reaches fewer than half of the brokers."""
         await self._has_other_brokers.wait()
         if self._isolation_check is None:
-            from pykbroker.server.controller.majority import Majority
+            from pykbroker.server.controller.isolation_check import IsolationCheck
 
-            self._isolation_check = Majority(self._broker_id, lambda: self._metadata.image, self._connect)
-        await self._isolation_check.lost()
+            self._isolation_check = IsolationCheck(
+                self._broker_id, lambda: self._metadata.image, self._connect
+            )
+        await self._isolation_check.wait_until_isolated()
 
     async def take_over(self, term: ControllerTerm) -> None:
         """Become the active controller after winning the election.
@@ -192,17 +196,17 @@ class Controller:
         return self._writer.epoch_version
 
     async def _activate(self, term: ControllerTerm) -> None:
-        await self.leaders.begin()
+        await self.state_machine.start_term()
         self._active_epoch = term.epoch
 
     async def resign(self, controller_id: int) -> None:
         """Stop acting as the controller, because `controller_id` now holds the role."""
         await self._writer.resign(controller_id)
 
-    async def brokers_are(self, brokers: Mapping[int, BrokerImage]) -> None:
+    async def update_brokers(self, brokers: Mapping[int, BrokerImage]) -> None:
         """Apply a new set of registered brokers. On the controller this elects leaders, and may raise ApiError."""
         if self.active:
-            await self.leaders.brokers_are(brokers)
+            await self.state_machine.update_brokers(brokers)
             return
         async with self._writer.hold() as image:
             if brokers != image.brokers:
@@ -214,18 +218,18 @@ class Controller:
             brokers = await self.registered_brokers.read(known)
             if brokers.keys() <= known.keys():
                 return False
-            await self.brokers_are(brokers)
+            await self.update_brokers(brokers)
         except (ZkError, ApiError):  # The task that watches the brokers reports the error.
             return False
         return True
 
-    async def broker_leaves(self, broker_id: int, broker_epoch: int) -> list[tuple[str, int]]:
+    async def controlled_shutdown(self, broker_id: int, broker_epoch: int) -> list[tuple[str, int]]:
         """Run `PartitionStateMachine.controlled_shutdown`, and wait until the other brokers know the new leaders."""
         registered = self._metadata.image.brokers.get(broker_id)
         if self._channels is not None and registered is not None and broker_epoch >= registered.epoch:
             with trio.move_on_after(PROPAGATION_TIMEOUT_S):
-                await self._channels.stop_following(broker_id)
-        remaining = await self.leaders.broker_leaves(broker_id, broker_epoch)
+                await self._channels.stop_fetching(broker_id)
+        remaining = await self.state_machine.controlled_shutdown(broker_id, broker_epoch)
         await self._wait_propagated()
         return remaining
 
@@ -238,7 +242,7 @@ class Controller:
         """
         image = self._metadata.image
         all_keys = ((name, each.index) for name, topic in image.topics.items() for each in topic.partitions)
-        outcome = await self.leaders.elect(all_keys if keys is None else keys, unclean)
+        outcome = await self.state_machine.elect(all_keys if keys is None else keys, unclean)
         await self._wait_propagated()
         if keys is not None:
             return outcome
@@ -249,17 +253,19 @@ class Controller:
         }
 
     async def reassign(
-        self, targets: Mapping[TopicPartition, Replicas | None], resize: bool = True
+        self, targets: Mapping[TopicPartition, Replicas | None], allow_resize: bool = True
     ) -> dict[TopicPartition, ApiError | None]:
         """Run `PartitionStateMachine.reassign`, and retry rejected assignments if new brokers have registered."""
-        outcome = await self.leaders.reassign(targets, resize)
+        outcome = await self.state_machine.reassign(targets, allow_resize)
         rejected = [
             key
             for key, error in outcome.items()
             if error is not None and error.code is ErrorCode.INVALID_REPLICA_ASSIGNMENT
         ]
         if rejected and await self._discover_new_brokers():
-            outcome |= await self.leaders.reassign({each: targets[each] for each in rejected}, resize)
+            outcome |= await self.state_machine.reassign(
+                {each: targets[each] for each in rejected}, allow_resize
+            )
         await self._wait_propagated()
         return outcome
 
@@ -268,26 +274,28 @@ class Controller:
         seen = ClusterImage()
         while True:
             image = self._metadata.image
-            if self.leaders.to_compare(seen):
+            if self.state_machine.awaiting_comparison(seen):
                 # Only a power cut or a lost disk needs this module.
                 from pykbroker.server.controller.log_comparison import LogComparison
 
                 await LogComparison(
-                    self._broker_id, self._metadata, self.leaders, self._connect, self._logs.log_ends
+                    self._broker_id, self._metadata, self.state_machine, self._connect, self._logs.log_ends
                 ).run()
                 image = self._metadata.image
             seen = image
             while self._metadata.image is image:
                 await self._metadata.wait_change()
 
-    async def keep_balance(self) -> None:
+    async def run_leader_rebalance(self) -> None:
         """Run preferred leader elections periodically (`auto.leader.rebalance.enable`), until cancelled."""
         await trio.sleep(FIRST_REBALANCE_DELAY_S)
         while True:
             config = self._config()
             if config.boolean("auto.leader.rebalance.enable"):
                 try:
-                    await self.leaders.balance(config.integer("leader.imbalance.per.broker.percentage"))
+                    await self.state_machine.rebalance_leaders(
+                        config.integer("leader.imbalance.per.broker.percentage")
+                    )
                 except ApiError as error:
                     logger.warning("Cannot rebalance leaders: %s", error)
             await trio.sleep(config.integer("leader.imbalance.check.interval.seconds"))
@@ -299,4 +307,4 @@ class Controller:
     async def _wait_propagated(self) -> None:
         if self._channels is not None:
             with trio.move_on_after(PROPAGATION_TIMEOUT_S):
-                await self._channels.wait_told(self._metadata.image.brokers)
+                await self._channels.wait_sent(self._metadata.image.brokers)

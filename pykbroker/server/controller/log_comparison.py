@@ -27,18 +27,18 @@ from pykbroker.errors import ApiError
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.metadata_cache import MetadataCache
-from pykbroker.server.controller.leaders import Leaders
-from pykbroker.server.peers.log_requests import UNKNOWN, LogEnd, log_ends
+from pykbroker.server.controller.partition_state_machine import PartitionStateMachine
+from pykbroker.server.peers.log_requests import UNKNOWN_EPOCH, LogEnd, log_ends
 from pykbroker.server.peers.peer import Peer
 
 logger = get_logger(__name__)
 
-LONGEST_WAIT_S, FOR_MORE_S = 30.0, 300.0
+REPLICA_WAIT_S, LONGER_LOG_WAIT_S = 30.0, 300.0
 POLL_INTERVAL_S = 0.5
 REQUEST_TIMEOUT_S = 5.0
 
-NO_LOG_END: LogEnd = (UNKNOWN, 0)
-Ends = Mapping[TopicPartition, LogEnd]
+NO_LOG_END: LogEnd = (UNKNOWN_EPOCH, 0)
+LogEnds = Mapping[TopicPartition, LogEnd]
 
 
 class LogComparison:
@@ -48,9 +48,9 @@ class LogComparison:
         self,
         broker_id: int,
         metadata: MetadataCache,
-        state_machine: Leaders,
+        state_machine: PartitionStateMachine,
         connect: Callable[[BrokerImage], Peer | None],
-        local_ends: Callable[[Iterable[TopicPartition]], Ends],
+        local_ends: Callable[[Iterable[TopicPartition]], LogEnds],
     ) -> None:
         self._broker_id = broker_id
         self._metadata = metadata
@@ -61,23 +61,25 @@ class LogComparison:
     async def run(self) -> None:
         """Compare logs and elect leaders until no partition is waiting."""
         began: dict[TopicPartition, float] = {}
-        best: Ends = {}  # The most complete log end that was ever reported.
-        while waiting := self._state_machine.to_compare():
+        best: LogEnds = {}  # The most complete log end that was ever reported.
+        while waiting := self._state_machine.awaiting_comparison():
             now = trio.current_time()
             self._log_missing_brokers([each for key, each in waiting.items() if key not in began])
             began = {key: began.get(key, now) for key in waiting}
             ends = await self._fetch_log_ends(waiting)
             reported = {key: max(each.get(key, NO_LOG_END) for each in (*ends.values(), {})) for key in began}
             best = {key: max(end, best.get(key, NO_LOG_END)) for key, end in reported.items()}
-            wait_s = {key: FOR_MORE_S if reported[key] < best[key] else LONGEST_WAIT_S for key in began}
+            wait_s = {
+                key: LONGER_LOG_WAIT_S if reported[key] < best[key] else REPLICA_WAIT_S for key in began
+            }
             may_wait = {key for key, since in began.items() if now - since < wait_s[key]}
-            chosen = decided(waiting, ends, may_wait)
+            chosen = choose_leaders(waiting, ends, may_wait)
             if chosen:
                 logger.info(
                     "Compared the logs of %d partitions that have no intact in-sync replica", len(chosen)
                 )
                 try:
-                    await self._state_machine.settle(chosen)
+                    await self._state_machine.elect_compared(chosen)
                 except ApiError as error:
                     logger.warning("Cannot elect leaders after the log comparison; retrying: %s", error)
             await trio.sleep(POLL_INTERVAL_S)
@@ -89,14 +91,14 @@ class LogComparison:
                 "Delaying the leader election of %d partitions for up to %d s (%d s if a longer log was reported): brokers"
                 " %s are down and may have records that the others lost in an unclean shutdown",
                 len(new),
-                LONGEST_WAIT_S,
-                FOR_MORE_S,
+                REPLICA_WAIT_S,
+                LONGER_LOG_WAIT_S,
                 sorted(missing),
             )
 
-    async def _fetch_log_ends(self, waiting: Mapping[TopicPartition, PartitionImage]) -> dict[int, Ends]:
+    async def _fetch_log_ends(self, waiting: Mapping[TopicPartition, PartitionImage]) -> dict[int, LogEnds]:
         """Return the log ends that each registered broker reports."""
-        ends: dict[int, Ends] = {}
+        ends: dict[int, LogEnds] = {}
 
         async def fetch(broker: BrokerImage, keys: list[TopicPartition]) -> None:
             peer = self._connect(broker)
@@ -121,9 +123,9 @@ class LogComparison:
         return ends
 
 
-def decided(
+def choose_leaders(
     waiting: Mapping[TopicPartition, PartitionImage],
-    ends: Mapping[int, Ends],
+    ends: Mapping[int, LogEnds],
     may_wait: Iterable[TopicPartition],
 ) -> dict[TopicPartition, tuple[int, int]]:
     """Return the leader to elect for each partition that can be decided, with the latest leader epoch in its logs.
@@ -134,10 +136,10 @@ def decided(
     for key, partition in waiting.items():
         candidates = partition.replicas
         known = {each: ends[each][key] for each in candidates if key in ends.get(each, ())}
-        last_epoch = max((epoch for epoch, _ in known.values()), default=UNKNOWN)
-        if any(epoch == UNKNOWN and end for epoch, end in known.values()):
+        last_epoch = max((epoch for epoch, _ in known.values()), default=UNKNOWN_EPOCH)
+        if any(epoch == UNKNOWN_EPOCH and end for epoch, end in known.values()):
             candidates = partition.isr  # Without epochs, a long log outside the ISR may be an obsolete one.
-            known = {each: (UNKNOWN, end) for each, (_, end) in known.items() if each in candidates}
+            known = {each: (UNKNOWN_EPOCH, end) for each, (_, end) in known.items() if each in candidates}
         if key in may_wait and len(known) < len(candidates):
             continue
         # A broker that responds but omits this log runs an older version of pykbroker.

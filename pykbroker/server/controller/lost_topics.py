@@ -14,15 +14,15 @@ import trio
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import TopicImage
 from pykbroker.program_log import get_logger
-from pykbroker.server.cluster import restore_progress
+from pykbroker.server.cluster import recovery_progress
 from pykbroker.server.cluster.cluster_writer import ClusterWriter
-from pykbroker.server.cluster.image_loading import children, state_creations
-from pykbroker.server.cluster.pipelined import each_of
+from pykbroker.server.cluster.image_loading import children, state_creation_steps
+from pykbroker.server.cluster.pipelined import map_concurrently
 from zk.operations import Create, Step
 
 logger = get_logger(__name__)
 
-MOMENT_S = 3.0
+RECREATE_DELAY_S = 3.0
 
 
 class LostTopics:
@@ -33,7 +33,7 @@ class LostTopics:
         self._lost: set[str] = set()
         self._has_lost = trio.Event()
 
-    def heard(self, name: str) -> None:
+    def report(self, name: str) -> None:
         """Record that a topic's znode is gone. A properly deleted topic is no longer in the image, and is ignored."""
         if name in self._writer.image.topics:
             self._lost.add(name)
@@ -43,9 +43,9 @@ class LostTopics:
         """Recreate the reported topics until cancelled. This may raise ZkError or ApiError."""
         while True:
             await self._has_lost.wait()
-            await trio.sleep(MOMENT_S)
+            await trio.sleep(RECREATE_DELAY_S)
             async with self._writer.change() as image:
-                progress, _ = await restore_progress.find(self._writer.store)
+                progress, _ = await recovery_progress.read_progress(self._writer.store)
                 if not progress.finders:
                     self._has_lost = trio.Event()
                     # Use the current image, because a topic may have been properly deleted since.
@@ -72,10 +72,12 @@ class LostTopics:
         if not lost:
             return
         await store.ensure_paths([znodes.BROKER_TOPICS])
-        states = await state_creations(
+        states = await state_creation_steps(
             store, {each.name: each.partitions for each in lost}, image.controller_epoch
         )
-        config_stats = await each_of([znodes.topic_config_path(each.name) for each in lost], store.exists)
+        config_stats = await map_concurrently(
+            [znodes.topic_config_path(each.name) for each in lost], store.exists
+        )
         groups: list[list[Step]] = []
         for topic, steps, config_stat in zip(lost, states, config_stats, strict=True):
             path = znodes.topic_path(topic.name)

@@ -18,8 +18,8 @@ from pykbroker.core.cluster import znodes
 from pykbroker.errors import ApiError
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
-from pykbroker.server.cluster.watches import take_each
-from pykbroker.server.controller.leaders import Leaders
+from pykbroker.server.cluster.watches import consume_children
+from pykbroker.server.controller.partition_state_machine import PartitionStateMachine
 from zk.store import Store
 
 logger = get_logger(__name__)
@@ -39,7 +39,7 @@ class OfflineReplicas:
         self,
         store: Store,
         broker_id: int,
-        state_machine: Leaders,
+        state_machine: PartitionStateMachine,
         local_offline: Callable[[], Collection[TopicPartition]],
         resend: Callable[[int], object],
     ) -> None:
@@ -51,7 +51,7 @@ class OfflineReplicas:
         self._offline: dict[int, set[TopicPartition]] = {}  # The reports that are not handled yet, by broker.
         self._has_reports = trio.Event()
 
-    def heard(self, broker_id: int, keys: Collection[TopicPartition]) -> None:
+    def report(self, broker_id: int, keys: Collection[TopicPartition]) -> None:
         """Record that a broker cannot write these partitions."""
         if keys:
             self._offline.setdefault(broker_id, set()).update(keys)
@@ -59,15 +59,17 @@ class OfflineReplicas:
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
-            self.heard(self._broker_id, self._local_offline())
-            nursery.start_soon(take_each, self._store, znodes.LOG_DIR_EVENTS, self._handle_notification)
+            self.report(self._broker_id, self._local_offline())
+            nursery.start_soon(
+                consume_children, self._store, znodes.LOG_DIR_EVENTS, self._handle_notification
+            )
             while True:
                 await self._has_reports.wait()
                 self._has_reports = trio.Event()
                 while self._offline:
                     broker_id, keys = self._offline.popitem()
                     try:
-                        await self._state_machine.replicas_offline(broker_id, keys)
+                        await self._state_machine.remove_offline_replicas(broker_id, keys)
                     except ApiError as error:
                         logger.warning("Cannot remove offline replicas from their ISRs; retrying: %s", error)
                         self._offline.setdefault(broker_id, set()).update(keys)
@@ -76,6 +78,6 @@ class OfflineReplicas:
     async def _handle_notification(self, path: str, data: bytes | None) -> None:
         broker_id = znodes.parse_log_dir_event(path, data)
         if broker_id == self._broker_id:
-            self.heard(broker_id, self._local_offline())
+            self.report(broker_id, self._local_offline())
         else:
             self._resend(broker_id)

@@ -23,10 +23,10 @@ from pykbroker.core.cluster.topics import (
 from pykbroker.core.controller.config_rules import topic_config_check
 from pykbroker.core.controller.topic_creation_rules import (
     MAX_NEW_PARTITIONS_PER_REQUEST,
-    Defaults,
     NewPartitions,
     NewTopic,
-    check_capitals,
+    TopicDefaults,
+    check_case_collision,
     plan_partitions,
     plan_topic,
     too_many_partitions,
@@ -37,7 +37,7 @@ from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import image_loading
 from pykbroker.server.cluster.cluster_writer import ClusterWriter
 from pykbroker.server.cluster.metadata_cache import MetadataCache
-from pykbroker.server.cluster.pipelined import each_of
+from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.cluster.topic_deletion import DeletedLogs
 from wire.errors import ErrorCode
 from zk.operations import Create, SetData, Step
@@ -50,31 +50,31 @@ logger = get_logger(__name__)
 
 # The number of new partitions in one metadata change. Followers revisit all of their partitions after each change, so
 # with small batches their work would grow with the number of existing partitions.
-PARTITIONS_AT_ONCE = 500
+PARTITION_BATCH_SIZE = 500
 # The number of logs to create before yielding to other tasks. They take a few milliseconds.
-LOGS_AT_ONCE = 4
-REFUSED_AT_ONCE = 100
+LOG_BATCH_SIZE = 4
+RESULT_BATCH_SIZE = 100
 Request = TypeVar("Request")
 TopicResults = list[TopicImage | ApiError]
 TOO_FEW_BROKERS_ERRORS = ErrorCode.INVALID_REPLICATION_FACTOR, ErrorCode.INVALID_REPLICA_ASSIGNMENT
 
 
-Charge = Callable[[int], None]
+ChargeQuota = Callable[[int], None]
 """Charges the mutation quota for a number of partitions before they are created or deleted, or raises ApiError."""
 
 
-def unbounded(_count: int) -> None:
+def no_quota(_count: int) -> None:
     """Charge nothing, for callers without a quota."""
 
 
-class LogMaker(DeletedLogs, Protocol):
+class LocalLogs(DeletedLogs, Protocol):
     """The operations on this broker's logs that the controller needs. `ReplicaManager` implements them."""
 
     @property
     def ignore_case(self) -> bool:
         """Whether the file system is case-insensitive, so that `Events` and `events` would share their logs."""
 
-    def making_logs(
+    def creating_logs(
         self, topic: TopicImage, partitions: Iterable[PartitionImage]
     ) -> AbstractContextManager[None]:
         """Create the logs for these partitions or raise KAFKA_STORAGE_ERROR. On exit, only those in the image are kept."""
@@ -82,7 +82,7 @@ class LogMaker(DeletedLogs, Protocol):
     def log_ends(self, keys: Iterable[tuple[str, int]]) -> Mapping[tuple[str, int], tuple[int, int]]:
         """Return the last record's leader epoch and the log end offset of each of these logs that is here."""
 
-    def offline(self) -> Collection[tuple[str, int]]:
+    def offline_replicas(self) -> Collection[tuple[str, int]]:
         """Return the local replicas that have to leave their ISRs because of a disk failure."""
 
 
@@ -102,7 +102,7 @@ class TopicAdmin:
         clock: Clock,
         config: Callable[[], BrokerConfig],
         writer: ClusterWriter,
-        logs: LogMaker,
+        logs: LocalLogs,
         wait_propagated: Callable[[], Awaitable[None]],
         discover_brokers: Callable[[], Awaitable[bool]],
     ) -> None:
@@ -116,7 +116,7 @@ class TopicAdmin:
         self._discover_brokers = discover_brokers
 
     async def create(
-        self, topics: Sequence[NewTopic], validate_only: bool = False, charge: Charge = unbounded
+        self, topics: Sequence[NewTopic], validate_only: bool = False, charge: ChargeQuota = no_quota
     ) -> list[TopicImage | ApiError]:
         """Create or only validate topics, and return the topic or an error for each, in order."""
         return await self._retry_with_new_brokers(
@@ -140,7 +140,7 @@ class TopicAdmin:
         return results
 
     async def _create_in_batches(
-        self, topics: Sequence[NewTopic], validate_only: bool, charge: Charge
+        self, topics: Sequence[NewTopic], validate_only: bool, charge: ChargeQuota
     ) -> list[TopicImage | ApiError]:
         """Create topics on the brokers in the image.
 
@@ -148,25 +148,25 @@ class TopicAdmin:
         run in between.
         """
         config = self._config()
-        defaults = Defaults(
+        defaults = TopicDefaults(
             config.integer("num.partitions"), config.integer("default.replication.factor"), config.behavior
         )
         if len(topics) > MAX_NEW_PARTITIONS_PER_REQUEST or (
-            sum(map(defaults.asked, topics)) > MAX_NEW_PARTITIONS_PER_REQUEST
+            sum(map(defaults.partition_count, topics)) > MAX_NEW_PARTITIONS_PER_REQUEST
         ):
             return [too_many_partitions()] * len(topics)
         results: list[TopicImage | ApiError] = []
         unified: dict[str, str] = {}
-        for batch in portions(topics, defaults.asked, PARTITIONS_AT_ONCE):
+        for batch in topic_batches(topics, defaults.partition_count, PARTITION_BATCH_SIZE):
             results += await self._create_batch(batch, defaults, unified, None if validate_only else charge)
         return results
 
     async def _create_batch(
         self,
         topics: Sequence[NewTopic],
-        defaults: Defaults,
+        defaults: TopicDefaults,
         unified: dict[str, str],
-        charge: Charge | None,
+        charge: ChargeQuota | None,
     ) -> list[TopicImage | ApiError]:
         """Create one batch of topics, or only validate it if `charge` is None.
 
@@ -194,7 +194,7 @@ class TopicAdmin:
         return results
 
     async def _with_logs(
-        self, planned: TopicImage | ApiError, charge: Charge, logs: ExitStack
+        self, planned: TopicImage | ApiError, charge: ChargeQuota, logs: ExitStack
     ) -> TopicImage | ApiError:
         """Charge the quota and create a planned topic's logs. Return the topic or the error."""
         if isinstance(planned, TopicImage):
@@ -209,17 +209,17 @@ class TopicAdmin:
         self, topic: TopicImage, partitions: Sequence[PartitionImage], logs: ExitStack | AsyncExitStack
     ) -> None:
         """Create logs in small batches, because a request may have thousands. This may raise KAFKA_STORAGE_ERROR."""
-        for at in range(0, len(partitions), LOGS_AT_ONCE):
+        for at in range(0, len(partitions), LOG_BATCH_SIZE):
             await trio.lowlevel.checkpoint()
-            logs.enter_context(self._logs.making_logs(topic, partitions[at : at + LOGS_AT_ONCE]))
+            logs.enter_context(self._logs.creating_logs(topic, partitions[at : at + LOG_BATCH_SIZE]))
 
     async def _write_topics(self, image: ClusterImage, planned: Sequence[TopicImage]) -> None:
         if planned:
-            image = await self._writer.deletions.make_room([each.name for each in planned])
+            image = await self._writer.deletions.release_names([each.name for each in planned])
             paths = [znodes.topic_config_path(each.name) for each in planned]
-            left_over = await each_of(paths, self._store.exists)
+            left_over = await map_concurrently(paths, self._store.exists)
             partitions = {each.name: each.partitions for each in planned}
-            states = await image_loading.state_creations(self._store, partitions, image.controller_epoch)
+            states = await image_loading.state_creation_steps(self._store, partitions, image.controller_epoch)
             groups: list[list[Step]] = []
             for topic, path, exists, steps in zip(planned, paths, left_over, states, strict=True):
                 config = znodes.format_config(topic.config)
@@ -231,14 +231,18 @@ class TopicAdmin:
             logger.info("Created topic %s with %d partitions", topic.name, len(topic.partitions))
 
     def _plan_topics(
-        self, image: ClusterImage, topics: Sequence[NewTopic], defaults: Defaults, unified: dict[str, str]
+        self,
+        image: ClusterImage,
+        topics: Sequence[NewTopic],
+        defaults: TopicDefaults,
+        unified: dict[str, str],
     ) -> list[TopicImage | ApiError]:
         check = topic_config_check(self._config())
         results: list[TopicImage | ApiError] = []
         by_lower_case = {name.lower(): name for name in image.topics} if self._logs.ignore_case else None
         for topic in topics:
             try:
-                if topic.name in self._writer.deletions.remains:
+                if topic.name in self._writer.deletions.unremoved:
                     raise ApiError(
                         ErrorCode.KAFKA_STORAGE_ERROR,
                         f"The metadata store cannot remove the earlier topic '{topic.name}' yet. Free space on its disk and"
@@ -254,7 +258,7 @@ class TopicAdmin:
                         f"Topic '{topic.name}' collides with topic '{other}' of the same request.",
                     )
                 if by_lower_case is not None:
-                    check_capitals(by_lower_case, topic.name)
+                    check_case_collision(by_lower_case, topic.name)
                 results.append(planned)
             except ApiError as error:
                 results.append(error)
@@ -264,7 +268,7 @@ class TopicAdmin:
         return int.from_bytes(self._clock.random_bytes(4), "big") % bound
 
     async def create_partitions(
-        self, requests: Sequence[NewPartitions], validate_only: bool = False, charge: Charge = unbounded
+        self, requests: Sequence[NewPartitions], validate_only: bool = False, charge: ChargeQuota = no_quota
     ) -> list[TopicImage | ApiError]:
         """Add partitions to topics, and return the enlarged topic or an error for each, in order."""
         return await self._retry_with_new_brokers(
@@ -272,7 +276,7 @@ class TopicAdmin:
         )
 
     async def _create_partitions(
-        self, requests: Sequence[NewPartitions], validate_only: bool, charge: Charge
+        self, requests: Sequence[NewPartitions], validate_only: bool, charge: ChargeQuota
     ) -> TopicResults:
         results: list[TopicImage | ApiError] = []
         added_by_topic: dict[str, Sequence[PartitionImage]] = {}
@@ -280,7 +284,7 @@ class TopicAdmin:
         try:
             async with self._writer.change_for_client() as image, AsyncExitStack() as logs:
                 for each in requests:
-                    if results and len(results) % REFUSED_AT_ONCE == 0:
+                    if results and len(results) % RESULT_BATCH_SIZE == 0:
                         await trio.lowlevel.checkpoint()
                     try:
                         topic, added = plan_partitions(image, each, budget, self._config().behavior)
@@ -295,7 +299,7 @@ class TopicAdmin:
                     added_by_topic[topic.name] = added
                 if added_by_topic and not validate_only:
                     changed = [each for each in results if isinstance(each, TopicImage)]
-                    states = await image_loading.state_creations(
+                    states = await image_loading.state_creation_steps(
                         self._store, added_by_topic, image.controller_epoch
                     )
                     groups = [
@@ -315,7 +319,7 @@ class TopicAdmin:
         return results
 
     async def delete(
-        self, names: Sequence[str], ids: Mapping[str, bytes] | None = None, charge: Charge = unbounded
+        self, names: Sequence[str], ids: Mapping[str, bytes] | None = None, charge: ChargeQuota = no_quota
     ) -> list[ApiError | None]:
         """Delete topics with their configurations and logs, and return an error or None for each, in order.
 
@@ -328,7 +332,7 @@ class TopicAdmin:
         try:
             async with self._writer.change_for_client() as image:
                 for name in names:
-                    topic_id = id_of(image, name)
+                    topic_id = topic_id_of(image, name)
                     if topic_id is not None and (ids or {}).get(name, topic_id) == topic_id:
                         try:
                             charge(len(image.topics[name].partitions) if name in image.topics else 0)
@@ -336,21 +340,23 @@ class TopicAdmin:
                         except ApiError as error:
                             throttled[name] = error
                 if known:
-                    await self._writer.deletions.begin(sorted(known))
+                    await self._writer.deletions.start(sorted(known))
             await self._wait_propagated()
             if self._writer.image.deleted:  # Usually all brokers have deleted their logs by now.
                 async with self._writer.change_for_client():
-                    await self._writer.deletions.end()
+                    await self._writer.deletions.complete()
         except ApiError as error:
             failure = error
-        deleted = {name for name, topic_id in known.items() if id_of(self._metadata.image, name) != topic_id}
+        deleted = {
+            name for name, topic_id in known.items() if topic_id_of(self._metadata.image, name) != topic_id
+        }
         for name in sorted(deleted):
             logger.info("Deleted topic %s", name)
         results: list[ApiError | None] = []
-        for at in range(0, len(names), REFUSED_AT_ONCE):
+        for at in range(0, len(names), RESULT_BATCH_SIZE):
             if at:
                 await trio.lowlevel.checkpoint()
-            batch = names[at : at + REFUSED_AT_ONCE]
+            batch = names[at : at + RESULT_BATCH_SIZE]
             results += [
                 None if name in deleted else throttled.get(name) or failure or _unknown_topic(name)
                 for name in batch
@@ -358,13 +364,13 @@ class TopicAdmin:
         return results
 
 
-def id_of(image: ClusterImage, name: str) -> bytes | None:
+def topic_id_of(image: ClusterImage, name: str) -> bytes | None:
     """Return a topic's ID, None if the topic does not exist, or empty bytes if its znode cannot be parsed."""
     topic = image.topics.get(name)
     return topic.topic_id if topic is not None else b"" if name in image.unreadable else None
 
 
-def portions(
+def topic_batches(
     topics: Sequence[NewTopic], size: Callable[[NewTopic], int], max_partitions: int
 ) -> Iterator[Sequence[NewTopic]]:
     """Split the topics, in order, into batches of at most `max_partitions`. A larger topic gets a batch of its own."""

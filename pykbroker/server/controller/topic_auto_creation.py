@@ -23,7 +23,7 @@ from pykbroker.core.controller.internal_topics import internal_topic
 from pykbroker.core.controller.topic_creation_rules import NewTopic
 from pykbroker.errors import ApiError
 from pykbroker.machine.clock import Clock
-from pykbroker.program_log import Repetitions, get_logger
+from pykbroker.program_log import RepetitionCounter, get_logger
 from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.controller.topic_admin import TopicAdmin
 from wire.errors import ErrorCode
@@ -41,7 +41,7 @@ INTERNAL_TOPIC_USES = {
 }
 """The feature that needs each internal topic, and the setting that most often prevents its creation."""
 
-LONGEST_WAIT_S = 5.0  # How long to wait for the metadata of a topic that another broker has created.
+METADATA_TIMEOUT_S = 5.0  # How long to wait for the metadata of a topic that another broker has created.
 
 
 class TopicAutoCreation:
@@ -61,7 +61,7 @@ class TopicAutoCreation:
         self._config = config
         self._is_controller = is_controller
         self._connect = connect
-        self._failures = Repetitions(clock.monotonic_ms)
+        self._failures = RepetitionCounter(clock.monotonic_ms)
         self._logged_failures: set[str] = set()  # The internal topics whose failed creation has been logged.
         self._clock = clock
         # By topic ID. It is replaced and never modified, because other threads read it.
@@ -82,7 +82,7 @@ class TopicAutoCreation:
                 errors[name] = ErrorCode.LEADER_NOT_AVAILABLE
             else:
                 topics.append(internal_topic(name, self._config()) or NewTopic(name))
-        results = await self.create_anywhere(topics)
+        results = await self.create_via_controller(topics)
         if self._config().behavior.auto_creation_error:
             self._mark_pending(each for each in results if isinstance(each, TopicImage))
         for topic, result in zip(topics, results, strict=True):
@@ -108,7 +108,7 @@ class TopicAutoCreation:
         until_ms = self._pending_until_ms.get(topic.topic_id)
         return until_ms is not None and self._clock.monotonic_ms() < until_ms
 
-    def tell(self, names: Sequence[str]) -> None:
+    def log_creation_disabled(self, names: Sequence[str]) -> None:
         """Log that a client wants topics that may not be auto-created. Clients may retry without ever reporting it."""
         if self._failures.count((names[0], None)):
             others = f" and {len(names) - 1} others" if len(names) > 1 else ""
@@ -122,7 +122,7 @@ class TopicAutoCreation:
         topic = self._metadata.image.topics.get(name)
         if topic is not None:
             return topic
-        (result,) = await self.create_anywhere([internal_topic(name, self._config()) or NewTopic(name)])
+        (result,) = await self.create_via_controller([internal_topic(name, self._config()) or NewTopic(name)])
         if isinstance(result, ApiError):
             if (
                 name in INTERNAL_TOPIC_USES
@@ -150,7 +150,7 @@ class TopicAutoCreation:
             reason = f"the topic {topic} could not be created: {error.message or error.code.name}"
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, reason) from None
 
-    async def create_anywhere(self, topics: Sequence[NewTopic]) -> list[TopicImage | ApiError]:
+    async def create_via_controller(self, topics: Sequence[NewTopic]) -> list[TopicImage | ApiError]:
         """Have the controller create topics, and return each one as this broker's image then has it, or an error."""
         results: Sequence[TopicImage | ApiError | None]
         if self._is_controller():
@@ -184,7 +184,7 @@ class TopicAutoCreation:
 
     async def _wait_for_topic(self, name: str) -> TopicImage | ApiError:
         """Wait until the topic appears in this broker's image."""
-        with trio.move_on_after(LONGEST_WAIT_S):
+        with trio.move_on_after(METADATA_TIMEOUT_S):
             while True:
                 topic = self._metadata.image.topics.get(name)
                 if topic is not None:

@@ -24,20 +24,20 @@ import trio
 
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import TopicImage
-from pykbroker.core.controller.leader_election import lives_of
-from pykbroker.core.controller.reassignment import is_moving
+from pykbroker.core.controller.leader_election import incarnations_of
+from pykbroker.core.controller.reassignment import is_reassigning
 from pykbroker.errors import ApiError
 from pykbroker.machine.clock import Clock, random_uuid
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import image_loading
 from pykbroker.server.cluster.cluster_writer import ClusterWriter
 from pykbroker.server.cluster.metadata_cache import MetadataCache
-from pykbroker.server.cluster.pipelined import each_of
+from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.cluster.stored_topics import TopicsReader
 from pykbroker.server.cluster.unreadable_znodes import UnreadableZnodes
-from pykbroker.server.cluster.watches import OneChange
-from pykbroker.server.controller.leaders import Leaders
+from pykbroker.server.cluster.watches import OneShotWatch
 from pykbroker.server.controller.lost_topics import LostTopics
+from pykbroker.server.controller.partition_state_machine import PartitionStateMachine
 from zk.data import EventType, WatchEvent
 from zk.errors import NoNode
 from zk.operations import Delete, SetData
@@ -46,7 +46,7 @@ from zk.store import Store
 logger = get_logger(__name__)
 
 TOPIC_PATH_DEPTH = 3  # The number of slashes in /brokers/topics/T.
-PartitionRequests = list[znodes.PartitionOrder]
+PartitionRequests = list[znodes.PartitionEntry]
 
 
 class ZnodeRequests:
@@ -57,7 +57,7 @@ class ZnodeRequests:
         store: Store,
         metadata: MetadataCache,
         writer: ClusterWriter,
-        state_machine: Leaders,
+        state_machine: PartitionStateMachine,
         clock: Clock,
         unreadable: UnreadableZnodes,
     ) -> None:
@@ -68,7 +68,7 @@ class ZnodeRequests:
         self._state_machine = state_machine
         self._clock = clock
         self._lost_topics = LostTopics(writer)
-        self.follows = (
+        self.tasks = (
             self._watch_topics,
             self._lost_topics.run,
             self._watch_deletions,
@@ -89,12 +89,12 @@ class ZnodeRequests:
                 may_have_missed = True
             elif event.type is EventType.NODE_DELETED:
                 if event.path.count("/") == TOPIC_PATH_DEPTH:
-                    self._lost_topics.heard(event.path.rpartition("/")[2])
+                    self._lost_topics.report(event.path.rpartition("/")[2])
                 return
             elif event.path.count("/") != TOPIC_PATH_DEPTH:
                 if not self._is_unknown_state(event.path):
                     return  # The controller writes the partition states itself.
-                self._writer.is_behind = True
+                self._writer.is_stale = True
             else:
                 written.add(event.path.rpartition("/")[2])
             wakeup.set()
@@ -107,12 +107,12 @@ class ZnodeRequests:
                     existing = {*await image_loading.children(self._store, znodes.BROKER_TOPICS)}
                     written |= existing
                     for name in self._metadata.image.topics.keys() - existing:
-                        self._lost_topics.heard(name)
+                        self._lost_topics.report(name)
                 names = sorted(written)
                 written.clear()
                 if await self._changed_topics(names):  # Usually this controller wrote them.
                     await self._load_topics(names)
-                if self._writer.is_behind:
+                if self._writer.is_stale:
                     async with self._writer.change():
                         pass  # Taking the lock reloads the metadata.
                 await wakeup.wait()
@@ -143,7 +143,7 @@ class ZnodeRequests:
                 return False
             return data != znodes.format_topic(known.topic_id, known.partitions)
 
-        results = zip(names, await each_of(names, differs), strict=True)
+        results = zip(names, await map_concurrently(names, differs), strict=True)
         return [name for name, is_different in results if is_different]
 
     async def _load_topics(self, names: Sequence[str]) -> None:
@@ -167,11 +167,11 @@ class ZnodeRequests:
                     )
                 else:
                     topics.append(
-                        await image_loading.complete(stored, loaded, lambda: random_uuid(self._clock))
+                        await image_loading.complete_topic(stored, loaded, lambda: random_uuid(self._clock))
                     )
             after = image.with_topics(topics)._replace(unreadable=frozenset(unreadable))
             await self._writer.commit([await loaded.all_repairs(self._store)], after)
-            await self._state_machine.look_at([each.name for each in topics])
+            await self._state_machine.elect_for_topics([each.name for each in topics])
         for each in topics:
             logger.info(
                 "Loaded topic %s with %d partitions, which another program wrote to ZooKeeper",
@@ -181,7 +181,7 @@ class ZnodeRequests:
 
     async def _watch_deletions(self) -> None:
         while True:
-            changed = OneChange()
+            changed = OneShotWatch()
             names, _ = await self._store.children(znodes.DELETE_TOPICS, changed)
             if names:
                 # Skip the deletions that this controller has already begun.
@@ -198,7 +198,7 @@ class ZnodeRequests:
                             len(image.topics.keys() & {*names}),
                             znodes.DELETE_TOPICS,
                         )
-                        await self._writer.deletions.begin(names, are_marked=True)
+                        await self._writer.deletions.start(names, are_marked=True)
             await changed.wait()
 
     # Elections and reassignments.
@@ -222,30 +222,30 @@ class ZnodeRequests:
 
     def _is_reassigning(self, topic: str, index: int) -> bool:
         partition = self._metadata.image.partition(topic, index)
-        return partition is not None and is_moving(partition)
+        return partition is not None and is_reassigning(partition)
 
     async def _watch_requests(self, path: str, work: Callable[[PartitionRequests], Awaitable[None]]) -> None:
         """Run `work` for each request that appears at `path`, and then delete the znode."""
         while True:
-            changed = OneChange()
+            changed = OneShotWatch()
             if await self._store.exists(path, changed) is None:
                 await changed.wait()
                 continue
             try:
                 data, _ = await self._store.get(path)
-                await work(znodes.parse_partition_orders(path, data))
+                await work(znodes.parse_partition_entries(path, data))
             except znodes.MalformedZnode as error:
                 logger.error("Ignoring a malformed request in ZooKeeper: %s", error)
             except NoNode:
                 continue
-            await self._store.multi([Delete(each) for each in await image_loading.below(self._store, path)])
+            await self._store.multi([Delete(each) for each in await image_loading.subtree(self._store, path)])
 
 
 def _with_added_partitions(
     known: TopicImage, written: znodes.Assignment, loaded: image_loading.LoadedImage
 ) -> TopicImage:
     """Return the topic with the partitions that were added to its znode. Other changes to the znode are ignored."""
-    incarnations = lives_of(loaded.image.brokers)
+    incarnations = incarnations_of(loaded.image.brokers)
     added = [
         znodes.new_partition(index, replicas, incarnations)
         for index, replicas in enumerate(written.replicas)

@@ -16,13 +16,13 @@ import trio
 
 from pykbroker.core.cluster.image import ClusterImage, TopicImage
 from pykbroker.core.cluster.placement import partition_of
-from pykbroker.core.coordinator_machine import AnsweredCommand, Command, ImageChanged, Machine, Record
+from pykbroker.core.coordinator_machine import Command, CommandWithResult, ImageChanged, Record, StateMachine
 from pykbroker.errors import ApiError
-from pykbroker.machine.clock import Clock, ClockJumps
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.clock import Clock, ClockJumpDetector
+from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.program_log import get_logger
-from pykbroker.server.coordinators.pending_answers import Early, Pending, Result
-from pykbroker.server.coordinators.shard import DEFAULTS, Shard, ShardOptions, ShardState
+from pykbroker.server.coordinators.pending_results import PendingLoad, PendingResult, Result
+from pykbroker.server.coordinators.shard import DEFAULT_OPTIONS, Shard, ShardOptions, ShardState
 from wire.errors import ErrorCode
 
 logger = get_logger(__name__)
@@ -31,8 +31,8 @@ if TYPE_CHECKING:
     from pykbroker.server.partitions.partition import Partition
 
 # If failures recur within this window, reloading is delayed, so that a full disk does not cause constant replays.
-FAILS_OFTEN_S = 10.0
-RETRY_S = 1.0
+FAILURE_WINDOW_S = 10.0
+RELOAD_DELAY_S = 1.0
 
 
 class Coordinator(Generic[Command, Record]):
@@ -50,22 +50,22 @@ class Coordinator(Generic[Command, Record]):
     def __init__(
         self,
         topic: str,
-        make_machine: Callable[[Partition], Machine[Command, Record]],
+        make_machine: Callable[[Partition], StateMachine[Command, Record]],
         broker_id: int,
         clock: Clock,
         partition: Callable[[str, int], Partition],
         perform: Callable[[Shard[Command, Record], Any], None] | None = None,
-        options: ShardOptions = DEFAULTS,
+        options: ShardOptions = DEFAULT_OPTIONS,
     ) -> None:
         self.topic = topic
         self._make_machine = make_machine
         self._broker_id = broker_id
         self._clock = clock
-        self._jumps = ClockJumps(clock)
+        self._jumps = ClockJumpDetector(clock)
         self._partition = partition
         self._perform = perform
         self._options = options
-        self.turns = Turns(clock)
+        self.turns = TimeSlice(clock)
         self._nursery: trio.Nursery | None = None
         self._replaying = trio.Lock()
         self._shards: dict[int, Shard[Command, Record]] = {}
@@ -73,7 +73,7 @@ class Coordinator(Generic[Command, Record]):
         self._partition_count = 0  # 0 while the topic does not exist.
         self._known_image: ClusterImage | None = None
         self.failures = 0
-        self._last_failure = -FAILS_OFTEN_S
+        self._last_failure = -FAILURE_WINDOW_S
 
     def start(self, nursery: trio.Nursery) -> None:
         """Set the nursery for the shards' tasks. Call this before the first image."""
@@ -94,14 +94,14 @@ class Coordinator(Generic[Command, Record]):
             changed: Any = ImageChanged(new, deleted)  # Every machine accepts this command.
             for shard in tuple(self._shards.values()):
                 if deleted:  # This may write many tombstones.
-                    shard.tell_later(changed)
+                    shard.enqueue(changed)
                 else:
-                    shard.tell(changed)
+                    shard.send(changed)
 
     def _topic_changed(self, before: TopicImage | None, after: TopicImage | None) -> None:
         if after is None or before is None or before.topic_id != after.topic_id:
             for index in (*self._shards, *self._offline):
-                self.resigned(index)
+                self.on_resignation(index)
             # Like Kafka, keep the first partition count. Another count would move most keys to other partitions.
             self._partition_count = 0 if after is None else len(after.partitions)
         led = {}
@@ -109,11 +109,11 @@ class Coordinator(Generic[Command, Record]):
             if each.leader == self._broker_id:
                 led[each.index] = each.leader_epoch
         for index in [index for index in (*self._shards, *self._offline) if index not in led]:
-            self.resigned(index)
+            self.on_resignation(index)
         for index, epoch in led.items():
-            self.elected(index, epoch)
+            self.on_election(index, epoch)
 
-    def elected(self, index: int, epoch: int) -> None:
+    def on_election(self, index: int, epoch: int) -> None:
         shard = self._shards.get(index)
         if shard is not None:
             if shard.epoch >= epoch:
@@ -121,7 +121,7 @@ class Coordinator(Generic[Command, Record]):
             shard.close()
         self._try_to_open(index, epoch)
 
-    def resigned(self, index: int) -> None:
+    def on_resignation(self, index: int) -> None:
         self._offline.pop(index, None)
         shard = self._shards.pop(index, None)
         if shard is not None:
@@ -160,7 +160,7 @@ class Coordinator(Generic[Command, Record]):
         shard.open(self._replaying, delay_s)
         if self._known_image is not None:
             changed: Any = ImageChanged(self._known_image)  # The next image may not come soon.
-            shard.tell(changed)
+            shard.send(changed)
 
     def _shard_failed(self, index: int, failed: Shard[Command, Record]) -> None:
         if self._shards.get(index) is failed:
@@ -169,7 +169,7 @@ class Coordinator(Generic[Command, Record]):
     def _reopen(self, index: int, epoch: int) -> None:
         self.failures += 1
         now = trio.current_time()
-        delay_s = RETRY_S if now - self._last_failure < FAILS_OFTEN_S else 0.0
+        delay_s = RELOAD_DELAY_S if now - self._last_failure < FAILURE_WINDOW_S else 0.0
         self._last_failure = now
         self._try_to_open(index, epoch, delay_s)
 
@@ -199,7 +199,9 @@ class Coordinator(Generic[Command, Record]):
             raise ApiError(ErrorCode.NOT_COORDINATOR, f"another broker may lead {shard.name} by now")
         return shard
 
-    def post(self, key: str, command: AnsweredCommand[Result]) -> Pending[Result] | Early[Result]:
+    def post(
+        self, key: str, command: CommandWithResult[Result]
+    ) -> PendingResult[Result] | PendingLoad[Result]:
         """Pass a command to the key's shard. The returned result is often complete already.
 
         Raises:
@@ -208,12 +210,12 @@ class Coordinator(Generic[Command, Record]):
         """
         return self.shard_for(key).post(command)
 
-    async def submit(self, key: str, command: AnsweredCommand[Result]) -> Result:
+    async def submit(self, key: str, command: CommandWithResult[Result]) -> Result:
         """Pass a command to the key's shard and wait for its result. The errors are those of `post`."""
         pending = self.post(key, command)
-        return pending.result if pending.is_answered else await pending.wait()
+        return pending.result if pending.is_done else await pending.wait()
 
-    async def submit_to_all(self, command: AnsweredCommand[Result]) -> list[Result]:
+    async def submit_to_all(self, command: CommandWithResult[Result]) -> list[Result]:
         """Pass a command to every local shard, and return the results in partition order.
 
         Raises:
@@ -221,12 +223,12 @@ class Coordinator(Generic[Command, Record]):
         """
         shards = [shard for _, shard in sorted(self._shards.items()) if shard.state is not ShardState.CLOSED]
         pendings = [shard.post(command) for shard in shards]
-        return [pending.result if pending.is_answered else await pending.wait() for pending in pendings]
+        return [pending.result if pending.is_done else await pending.wait() for pending in pendings]
 
-    def postpone(self, seconds: float, matches: Callable[[Any], bool]) -> None:
+    def postpone_timers(self, seconds: float, matches: Callable[[Any], bool]) -> None:
         """Delay the timers whose command matches, so that they do not fire when a test advances the clock."""
         for shard in self._shards.values():
-            shard.postpone(seconds, matches)
+            shard.postpone_timers(seconds, matches)
 
-    def loaded_machines(self) -> list[Machine[Command, Record]]:
+    def loaded_machines(self) -> list[StateMachine[Command, Record]]:
         return [shard.machine for shard in self._shards.values() if shard.state is ShardState.ACTIVE]

@@ -25,13 +25,13 @@ if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.core.groups.commands import GroupCommand
     from pykbroker.core.groups.consumer.commands import MatchTopics
-    from pykbroker.core.groups.decisions import LongDecision
     from pykbroker.core.groups.machine import GroupMachine
+    from pykbroker.core.groups.modern_manager import OffloadedDecision
     from pykbroker.core.groups.records import Record
     from pykbroker.core.groups.share.commands import Effect as ShareEffect
     from pykbroker.server.coordinators.shard import Shard
-    from pykbroker.server.coordinators.share_states import ShareStates
-    from pykbroker.server.coordinators.streams_topics import InternalTopics
+    from pykbroker.server.coordinators.share_states import ShareStatePersister
+    from pykbroker.server.coordinators.streams_topics import InternalTopicCreator
     from pykbroker.server.coordinators.topic_patterns import TopicPatterns
     from pykbroker.server.partitions.partition import Partition
 
@@ -56,7 +56,7 @@ class GroupCoordinator(Base):
         clock: Clock,
         partition: Callable[[str, int], Partition],
         threads: Threads | None = None,
-        share_states: Callable[[], ShareStates] | None = None,
+        share_states: Callable[[], ShareStatePersister] | None = None,
     ) -> None:
         self.rules = rules = GroupRules.resolve(config)
         options = ShardOptions(
@@ -67,16 +67,14 @@ class GroupCoordinator(Base):
         def make_machine(partition: Partition) -> GroupMachine:
             from pykbroker.core.groups.machine import GroupMachine  # Lazy, to keep startup fast.
 
-            return GroupMachine(
-                rules._replace(max_batch_bytes=lambda: partition.settings.largest_batch_bytes)
-            )
+            return GroupMachine(rules._replace(max_batch_bytes=lambda: partition.settings.max_batch_bytes))
 
         super().__init__(
             OFFSETS_TOPIC, make_machine, broker_id, clock, partition, self._perform_effect, options
         )
         self._threads = threads or WorkerThreads()
         self._patterns: TopicPatterns | None = None
-        self._internal_topics: InternalTopics | None = None
+        self._internal_topics: InternalTopicCreator | None = None
         self._share_states = share_states
 
     @property
@@ -93,40 +91,42 @@ class GroupCoordinator(Base):
         return machines
 
     @property
-    def internal_topics(self) -> InternalTopics:
+    def internal_topics(self) -> InternalTopicCreator:
         if self._internal_topics is None:
-            from pykbroker.server.coordinators.streams_topics import InternalTopics
+            from pykbroker.server.coordinators.streams_topics import InternalTopicCreator
 
             assert self._nursery is not None, "start() must be called first"
-            self._internal_topics = InternalTopics(self._nursery, self._clock)
+            self._internal_topics = InternalTopicCreator(self._nursery, self._clock)
         return self._internal_topics
 
-    def _perform_effect(self, shard: GroupShard, effect: MatchTopics | ShareEffect | LongDecision) -> None:
+    def _perform_effect(
+        self, shard: GroupShard, effect: MatchTopics | ShareEffect | OffloadedDecision
+    ) -> None:
         from pykbroker.core.groups.consumer.commands import MatchTopics
-        from pykbroker.core.groups.decisions import LongDecision
+        from pykbroker.core.groups.modern_manager import OffloadedDecision
 
         assert self._nursery is not None
         if isinstance(effect, MatchTopics):
             self._nursery.start_soon(self._match_topics, shard, effect)
-        elif isinstance(effect, LongDecision):
+        elif isinstance(effect, OffloadedDecision):
             self._nursery.start_soon(self._run_offloaded, shard, effect)
         else:
             assert self._share_states is not None
-            from pykbroker.server.coordinators.share_effects import perform
+            from pykbroker.server.coordinators.share_effects import run_share_effect
 
-            self._nursery.start_soon(perform, shard, self._share_states(), effect)
+            self._nursery.start_soon(run_share_effect, shard, self._share_states(), effect)
 
-    async def _run_offloaded(self, shard: GroupShard, decision: LongDecision) -> None:
-        from pykbroker.core.groups.decisions import decide, failed
+    async def _run_offloaded(self, shard: GroupShard, decision: OffloadedDecision) -> None:
+        from pykbroker.core.groups.modern_manager import fail_offloaded, run_offloaded
 
         try:
-            result = await self._threads.run(decide, decision)
+            result = await self._threads.run(run_offloaded, decision)
         except Exception as error:
             logger.error(
                 "Unexpected error while updating group %s", decision.command.group_id, exc_info=error
             )
-            result = failed(decision, ApiError(ErrorCode.UNKNOWN_SERVER_ERROR))
-        shard.tell(result)
+            result = fail_offloaded(decision, ApiError(ErrorCode.UNKNOWN_SERVER_ERROR))
+        shard.send(result)
 
     async def _match_topics(self, shard: GroupShard, effect: MatchTopics) -> None:
         from pykbroker.core.groups.consumer.commands import TopicsMatched
@@ -135,4 +135,4 @@ class GroupCoordinator(Base):
         matches = {
             pattern: await self.patterns.match(pattern, image.topics, can_describe) for pattern in patterns
         }
-        shard.tell(TopicsMatched(group_id, matches, image))
+        shard.send(TopicsMatched(group_id, matches, image))

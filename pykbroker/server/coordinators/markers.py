@@ -26,9 +26,9 @@ from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC
 from pykbroker.core.coordinator_machine import Producer
 from pykbroker.core.groups.commands import EndGroupTransaction
-from pykbroker.core.transactions.fencing import RAISES_EPOCH
+from pykbroker.core.transactions.fencing import EPOCH_BUMP_VERSION
 from pykbroker.errors import ApiError
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
 from pykbroker.server.coordinators.coordinator import Coordinator
@@ -38,15 +38,15 @@ from wire.records.markers import EndMarker
 
 logger = get_logger(__name__)
 
-RETRY_S = 0.02  # It doubles with each retry.
-LONGEST_RETRY_S = 1.0
-AT_ONCE = 50  # A transaction with more partitions is handled by the background task.
-IN_A_ROW = 10  # A yield costs as much as one or two markers.
-LOOKED_AT_IN_A_ROW = 250
-ASKED_AT_ONCE = 2_500
+INITIAL_BACKOFF_S = 0.02  # It doubles with each retry.
+MAX_BACKOFF_S = 1.0
+MAX_INLINE_MARKERS = 50  # A transaction with more partitions is handled by the background task.
+MARKERS_PER_YIELD = 10  # A yield costs as much as one or two markers.
+CHECKS_PER_YIELD = 250
+MAX_PARTITIONS_PER_REQUEST = 2_500
 
 
-class Ending(NamedTuple):
+class TxnMarker(NamedTuple):
     """The marker that ends one producer's transaction in all its partitions."""
 
     producer: Producer
@@ -56,25 +56,25 @@ class Ending(NamedTuple):
     @property
     def raises_epoch(self) -> bool:
         """Whether the marker's producer epoch is higher than that of the records."""
-        return self.transaction_version >= RAISES_EPOCH
+        return self.transaction_version >= EPOCH_BUMP_VERSION
 
 
-Codes = dict[TopicPartition, ErrorCode]
+PartitionErrors = dict[TopicPartition, ErrorCode]
 
 
-class Remote(Protocol):
+class RemoteMarkerWriter(Protocol):
     """Sends WriteTxnMarkers to another broker and returns each partition's error code. May raise ApiError or OSError."""
 
     def __call__(
-        self, broker_id: int, marker: Ending, partitions: Iterable[TopicPartition], /
-    ) -> Awaitable[Codes]: ...
+        self, broker_id: int, marker: TxnMarker, partitions: Iterable[TopicPartition], /
+    ) -> Awaitable[PartitionErrors]: ...
 
 
 def always() -> bool:
     return True
 
 
-class Markers:
+class MarkerWriter:
     """Writes transaction markers to local and remote partitions.
 
     Args:
@@ -89,9 +89,9 @@ class Markers:
         image: Callable[[], ClusterImage],
         partition: Callable[[str, int], Partition],
         groups: Coordinator,  # type: ignore[type-arg]
-        remote: Remote,
+        remote: RemoteMarkerWriter,
         before_marker: Callable[[int], None],
-        turns: Turns,
+        turns: TimeSlice,
     ) -> None:
         self._broker_id = broker_id
         self._image = image
@@ -101,67 +101,69 @@ class Markers:
         self._before_marker = before_marker
         self._turns = turns
 
-    def write_at_once(
-        self, marker: Ending, partitions: Collection[TopicPartition]
+    def write_inline(
+        self, marker: TxnMarker, partitions: Collection[TopicPartition]
     ) -> Collection[TopicPartition]:
         """Write the markers that need no waiting, and return the remaining partitions."""
-        if len(partitions) > AT_ONCE:
+        if len(partitions) > MAX_INLINE_MARKERS:
             return partitions
         self._before_marker(marker.producer.id)
         return [each for each in partitions if not self._try_write_inline(marker, each)]
 
-    def _try_write_inline(self, marker: Ending, partition: TopicPartition) -> bool:
+    def _try_write_inline(self, marker: TxnMarker, partition: TopicPartition) -> bool:
         topic, index = partition
         try:
             local = self._partition(topic, index)
             if local.followers is not None or local.flush_messages:
                 return False
             if topic == OFFSETS_TOPIC:
-                pending = self._groups.shard_at(index).post(end_of_offsets(marker))
-                return pending.is_answered and pending.result is ErrorCode.NONE
+                pending = self._groups.shard_at(index).post(to_group_command(marker))
+                return pending.is_done and pending.result is ErrorCode.NONE
             local.append_marker(marker.end, *marker.producer, marker.raises_epoch)
         except (ApiError, OSError):
             return False
         return True
 
     async def write(
-        self, marker: Ending, partitions: Iterable[TopicPartition], is_current: Callable[[], bool]
+        self, marker: TxnMarker, partitions: Iterable[TopicPartition], is_current: Callable[[], bool]
     ) -> None:
         """Retry until all markers are replicated, or another coordinator is responsible for them."""
-        remaining, backoff_s = partitions, RETRY_S
+        remaining, backoff_s = partitions, INITIAL_BACKOFF_S
         while (remaining := await self._send_to_leaders(marker, remaining, is_current)) and is_current():
             await trio.sleep(backoff_s)
-            backoff_s = min(2 * backoff_s, LONGEST_RETRY_S)
+            backoff_s = min(2 * backoff_s, MAX_BACKOFF_S)
 
     async def _send_to_leaders(
-        self, marker: Ending, partitions: Iterable[TopicPartition], is_current: Callable[[], bool]
+        self, marker: TxnMarker, partitions: Iterable[TopicPartition], is_current: Callable[[], bool]
     ) -> list[TopicPartition]:
         """Send the marker once to each partition's leader, and return the partitions to retry."""
         image = self._image()
         by_leader: dict[int, list[TopicPartition]] = {}
         for number, (topic, index) in enumerate(partitions):
-            if not number % LOOKED_AT_IN_A_ROW:
-                await self._turns.others()
+            if not number % CHECKS_PER_YIELD:
+                await self._turns.yield_if_due()
             state = image.partition(topic, index)
             if state is not None:  # Otherwise the topic was deleted.
                 by_leader.setdefault(state.leader, []).append((topic, index))
         to_retry: list[TopicPartition] = []
 
         async def send(leader: int, batch: list[TopicPartition]) -> None:
-            codes: Codes = {}
+            codes: PartitionErrors = {}
             try:
                 if leader == self._broker_id:
-                    codes = await self.write_here(marker, batch, is_current)
+                    codes = await self.write_local(marker, batch, is_current)
                 elif leader >= 0:
-                    for at in range(0, len(batch), ASKED_AT_ONCE):
+                    for at in range(0, len(batch), MAX_PARTITIONS_PER_REQUEST):
                         if is_current():
-                            codes |= await self._remote(leader, marker, batch[at : at + ASKED_AT_ONCE])
+                            codes |= await self._remote(
+                                leader, marker, batch[at : at + MAX_PARTITIONS_PER_REQUEST]
+                            )
             except (ApiError, OSError) as error:
                 logger.debug("Cannot write transaction markers on broker %d; will retry: %s", leader, error)
             for number, each in enumerate(batch):
-                if not number % LOOKED_AT_IN_A_ROW:
-                    await self._turns.others()
-                if not is_settled(each, codes.get(each), marker):
+                if not number % CHECKS_PER_YIELD:
+                    await self._turns.yield_if_due()
+                if not is_marker_done(each, codes.get(each), marker):
                     to_retry.append(each)
 
         async with trio.open_nursery() as nursery:
@@ -169,51 +171,51 @@ class Markers:
                 nursery.start_soon(send, leader, batch)
         return to_retry
 
-    async def write_here(
+    async def write_local(
         self,
-        marker: Ending,
+        marker: TxnMarker,
         partitions: Iterable[TopicPartition],
         is_current: Callable[[], bool] = always,
-    ) -> Codes:
+    ) -> PartitionErrors:
         """Write the markers to local partitions and wait until they are replicated, as for WriteTxnMarkers.
 
         Stop writing if `is_current` returns False after a pause.
         """
-        codes: Codes = {}
+        codes: PartitionErrors = {}
         waiting: list[tuple[TopicPartition, Callable[[], Awaitable[ErrorCode]]]] = []
         for number, each in enumerate(partitions):
-            if not number % IN_A_ROW:
-                await self._turns.others()
+            if not number % MARKERS_PER_YIELD:
+                await self._turns.yield_if_due()
                 if not is_current():
                     break
                 self._before_marker(marker.producer.id)  # New verifications may have begun during the pause.
             try:
                 waiting.append((each, self._append(marker, each)))
             except (ApiError, OSError) as error:
-                codes[each] = code_of(error)
+                codes[each] = error_code_of(error)
         for number, (each, replicated) in enumerate(waiting):
-            if not number % LOOKED_AT_IN_A_ROW:
-                await self._turns.others()
+            if not number % CHECKS_PER_YIELD:
+                await self._turns.yield_if_due()
             try:
                 codes[each] = await replicated()
             except (ApiError, OSError) as error:
-                codes[each] = code_of(error)
+                codes[each] = error_code_of(error)
         return codes
 
-    def _append(self, marker: Ending, partition: TopicPartition) -> Callable[[], Awaitable[ErrorCode]]:
+    def _append(self, marker: TxnMarker, partition: TopicPartition) -> Callable[[], Awaitable[ErrorCode]]:
         """Append one marker, and return a function that waits for its replication. Both may raise ApiError or OSError."""
         topic, index = partition
         if topic == OFFSETS_TOPIC:
-            pending = self._groups.shard_at(index).post(end_of_offsets(marker))
+            pending = self._groups.shard_at(index).post(to_group_command(marker))
 
             async def wait_for_coordinator() -> ErrorCode:
-                code: ErrorCode = pending.result if pending.is_answered else await pending.wait()
+                code: ErrorCode = pending.result if pending.is_done else await pending.wait()
                 return code
 
             return wait_for_coordinator
         local = self._partition(topic, index)
         end_offset = local.append_marker(marker.end, *marker.producer, marker.raises_epoch)
-        truncations = local.log.cuts
+        truncations = local.log.truncations
 
         async def replicated() -> ErrorCode:
             await local.wait_high_watermark(end_offset, truncations)
@@ -222,17 +224,17 @@ class Markers:
         return replicated
 
 
-def end_of_offsets(marker: Ending) -> EndGroupTransaction:
+def to_group_command(marker: TxnMarker) -> EndGroupTransaction:
     return EndGroupTransaction(
         marker.producer, marker.end.committed, marker.end.coordinator_epoch, marker.raises_epoch
     )
 
 
-def code_of(error: ApiError | OSError) -> ErrorCode:
+def error_code_of(error: ApiError | OSError) -> ErrorCode:
     return error.code if isinstance(error, ApiError) else ErrorCode.KAFKA_STORAGE_ERROR
 
 
-def is_settled(partition: TopicPartition, code: ErrorCode | None, marker: Ending) -> bool:
+def is_marker_done(partition: TopicPartition, code: ErrorCode | None, marker: TxnMarker) -> bool:
     """Return whether the marker needs no retry: it is written, or a later epoch has ended the transaction."""
     if code in (ErrorCode.INVALID_PRODUCER_EPOCH, ErrorCode.TRANSACTION_COORDINATOR_FENCED):
         logger.info(

@@ -16,16 +16,16 @@ import trio
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.transactions.commands import AddPartitions, VerifyPartitions
 from pykbroker.partition_ids import TopicPartition
-from pykbroker.server.coordinators.markers import Codes, Ending
+from pykbroker.server.coordinators.markers import PartitionErrors, TxnMarker
 from pykbroker.server.peers.peer import Peer
 from pykbroker.server.peers.transaction_requests import (
     ADD_PARTITIONS,
     OLD_WRITE_MARKERS,
     WRITE_MARKERS,
-    answers,
-    codes_for,
-    to_add,
-    to_write,
+    add_partitions_results,
+    marker_results,
+    to_add_partitions,
+    to_marker,
 )
 from wire.errors import ErrorCode
 from wire.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
@@ -34,9 +34,9 @@ from wire.messages.write_txn_markers import WriteTxnMarkersRequest
 Request = TypeVar("Request")
 Response = TypeVar("Response")
 
-MOST_AT_ONCE = 1_000
+MAX_BATCH_REQUESTS = 1_000
 # A request with more partitions would take too long to encode, and its response to decode.
-MOST_PARTITIONS = 5_000
+MAX_BATCH_PARTITIONS = 5_000
 
 
 class QueuedRequest(Generic[Request, Response]):
@@ -45,7 +45,7 @@ class QueuedRequest(Generic[Request, Response]):
         self.response: Response | None = None
 
 
-class QuestionBatcher(Generic[Request, Response]):
+class RequestBatcher(Generic[Request, Response]):
     """Combines concurrent requests into batches, with one batch in flight.
 
     Args:
@@ -63,7 +63,7 @@ class QuestionBatcher(Generic[Request, Response]):
         self._lock = trio.Lock()
         self._waiting: list[QueuedRequest[Request, Response]] = []
 
-    async def put(self, request: Request) -> Response:
+    async def submit(self, request: Request) -> Response:
         """Queue a request and return its response.
 
         The caller that holds the lock sends for all that wait. If that fails, only this caller gets the exception, and
@@ -89,11 +89,11 @@ class QuestionBatcher(Generic[Request, Response]):
     def _next_batch(self) -> list[QueuedRequest[Request, Response]]:
         """Return the oldest requests that fit into one batch, and at least one."""
         partitions = 0
-        for number, each in enumerate(self._waiting[:MOST_AT_ONCE]):
+        for number, each in enumerate(self._waiting[:MAX_BATCH_REQUESTS]):
             partitions += self._count(each.request)
-            if number and partitions > MOST_PARTITIONS:
+            if number and partitions > MAX_BATCH_PARTITIONS:
                 return self._waiting[:number]
-        return self._waiting[:MOST_AT_ONCE]
+        return self._waiting[:MAX_BATCH_REQUESTS]
 
 
 class RemoteTransactions:
@@ -103,11 +103,13 @@ class RemoteTransactions:
         self._image = image
         self._peer = peer
         self._add_batchers: dict[
-            int, QuestionBatcher[AddPartitions | VerifyPartitions, ErrorCode | list[ErrorCode]]
+            int, RequestBatcher[AddPartitions | VerifyPartitions, ErrorCode | list[ErrorCode]]
         ] = {}
-        self._marker_batchers: dict[int, QuestionBatcher[tuple[Ending, list[TopicPartition]], Codes]] = {}
+        self._marker_batchers: dict[
+            int, RequestBatcher[tuple[TxnMarker, list[TopicPartition]], PartitionErrors]
+        ] = {}
 
-    async def add(
+    async def add_partitions(
         self, broker_id: int, command: AddPartitions | VerifyPartitions
     ) -> ErrorCode | list[ErrorCode]:
         """Run the command on that broker's transaction coordinator. Raise OSError if it is unreachable."""
@@ -115,26 +117,30 @@ class RemoteTransactions:
         async def send(
             commands: Sequence[AddPartitions | VerifyPartitions],
         ) -> Sequence[ErrorCode | list[ErrorCode]]:
-            request = AddPartitionsToTxnRequest(transactions=list(map(to_add, commands)))
-            response = await self._peer(broker_id, "transactions").ask(ADD_PARTITIONS, request)
-            return answers(commands, response)
+            request = AddPartitionsToTxnRequest(transactions=list(map(to_add_partitions, commands)))
+            response = await self._peer(broker_id, "transactions").request(ADD_PARTITIONS, request)
+            return add_partitions_results(commands, response)
 
         batcher = self._add_batchers.get(broker_id) or self._add_batchers.setdefault(
-            broker_id, QuestionBatcher(send, lambda command: len(command.partitions))
+            broker_id, RequestBatcher(send, lambda command: len(command.partitions))
         )
-        return await batcher.put(command)
+        return await batcher.submit(command)
 
-    async def write(self, broker_id: int, marker: Ending, partitions: Iterable[TopicPartition]) -> Codes:
+    async def write_markers(
+        self, broker_id: int, marker: TxnMarker, partitions: Iterable[TopicPartition]
+    ) -> PartitionErrors:
         """Write markers on that broker. Raise OSError if it is unreachable."""
 
-        async def send(entries: Sequence[tuple[Ending, list[TopicPartition]]]) -> Sequence[Codes]:
-            request = WriteTxnMarkersRequest(markers=[to_write(*each) for each in entries])
+        async def send(
+            entries: Sequence[tuple[TxnMarker, list[TopicPartition]]],
+        ) -> Sequence[PartitionErrors]:
+            request = WriteTxnMarkersRequest(markers=[to_marker(*each) for each in entries])
             broker = self._image().brokers.get(broker_id)
             api = WRITE_MARKERS if broker is not None and broker.transaction_version else OLD_WRITE_MARKERS
-            response = await self._peer(broker_id, "markers").ask(api, request)
-            return codes_for([marker.producer.id for marker, _ in entries], response)
+            response = await self._peer(broker_id, "markers").request(api, request)
+            return marker_results([marker.producer.id for marker, _ in entries], response)
 
         batcher = self._marker_batchers.get(broker_id) or self._marker_batchers.setdefault(
-            broker_id, QuestionBatcher(send, lambda entry: len(entry[1]))
+            broker_id, RequestBatcher(send, lambda entry: len(entry[1]))
         )
-        return await batcher.put((marker, list(partitions)))
+        return await batcher.submit((marker, list(partitions)))

@@ -11,7 +11,7 @@ turns and the timers. It exists only while there is work or a timer, so an unuse
 
 The shard does not block the event loop. The background task applies and writes a large decision in parts, and yields
 between them while requests to this shard queue up. Examples are the offsets of thousands of partitions, or the
-tombstones for a topic that many groups read. Due timers and effects also run a few at a time (machine/turns.py).
+tombstones for a topic that many groups read. Due timers and effects also run a few at a time (machine/time_slice.py).
 
 Failures:
 
@@ -38,23 +38,23 @@ import trio
 
 from pykbroker.core.coordinator_machine import (
     EXPIRE_KEY,
-    AnsweredCommand,
     Command,
+    CommandWithResult,
     Decision,
     Expire,
-    Machine,
     Marker,
     Reply,
+    StateMachine,
     Ticket,
 )
 from pykbroker.core.coordinator_machine import Record as MachineRecord
 from pykbroker.errors import ApiError
 from pykbroker.log.validate import AppendOrigin
-from pykbroker.machine.clock import Clock, ClockJumps
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.clock import Clock, ClockJumpDetector
+from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.program_log import get_logger
-from pykbroker.server.coordinators.pending_answers import Early, Pending, Result
-from pykbroker.server.coordinators.shard_batches import Batches, add, built
+from pykbroker.server.coordinators.pending_results import PendingLoad, PendingResult, Result
+from pykbroker.server.coordinators.shard_batches import Batches, add_records, build_batches
 from pykbroker.server.coordinators.shard_replay import replay
 from pykbroker.server.coordinators.timers import Timers
 from wire.errors import ErrorCode, WireError
@@ -69,16 +69,16 @@ logger = get_logger(__name__)
 MAX_QUEUED_REQUESTS = 10_000
 
 # How much work the shard does before it yields to other tasks.
-MAIL_AT_ONCE = 500
-TIMERS_AT_ONCE = 10
-EFFECTS_AT_ONCE = 2  # One request may need two effects: a producer ID, then markers.
-RECORDS_AT_ONCE = 200  # Records of one decision.
-ANSWERED_AT_ONCE = 50  # Trio runs every woken request before it polls the sockets again.
+COMMANDS_PER_TURN = 500
+TIMERS_PER_TURN = 10
+EFFECTS_PER_TURN = 2  # One request may need two effects: a producer ID, then markers.
+RECORDS_PER_TURN = 200  # Records of one decision.
+REPLIES_PER_TURN = 50  # Trio runs every woken request before it polls the sockets again.
 
-PUT_OFF = "put off"  # The key and command of the timer that retries deferred commands.
-PROBE_S = 10.0  # The delay before writing again to a log whose disk failed.
-PUT_OFF_S = 1.0
-OLD_LATER_S = 60.0  # The delay of `Expire` after the wall clock has jumped forward.
+RETRY_DEFERRED = "put off"  # The key and command of the timer that retries deferred commands.
+DISK_RETRY_S = 10.0  # The delay before writing again to a log whose disk failed.
+DEFERRED_RETRY_S = 1.0
+EXPIRY_DELAY_S = 60.0  # The delay of `Expire` after the wall clock has jumped forward.
 
 
 class ShardState(Enum):
@@ -96,12 +96,12 @@ class ShardOptions(NamedTuple):
         replay_all: Whether loading applies every record, rather than the last one of each key.
     """
 
-    settle_timeout_s: float = 5.0
+    commit_timeout_s: float = 5.0
     codec: Codec = Codec.NONE
-    each_counts: bool = False
+    replay_all: bool = False
 
 
-DEFAULTS = ShardOptions()
+DEFAULT_OPTIONS = ShardOptions()
 
 
 class Shard(Generic[Command, MachineRecord]):
@@ -117,15 +117,15 @@ class Shard(Generic[Command, MachineRecord]):
         self,
         name: str,
         epoch: int,
-        machine: Machine[Command, MachineRecord],
+        machine: StateMachine[Command, MachineRecord],
         partition: Partition,
         clock: Clock,
         nursery: trio.Nursery,
         on_failed: Callable[[Shard[Command, MachineRecord]], None],
         perform: Callable[[Shard[Command, MachineRecord], Any], None] | None = None,
-        options: ShardOptions = DEFAULTS,
-        turns: Turns | None = None,
-        jumps: ClockJumps | None = None,
+        options: ShardOptions = DEFAULT_OPTIONS,
+        turns: TimeSlice | None = None,
+        jumps: ClockJumpDetector | None = None,
     ) -> None:
         self.name = name
         self.epoch = epoch
@@ -134,14 +134,14 @@ class Shard(Generic[Command, MachineRecord]):
         self.loading_ended = trio.Event()  # Also set if loading fails.
         self._partition = partition
         self._clock = clock
-        self._jumps = jumps or ClockJumps(clock)
+        self._jumps = jumps or ClockJumpDetector(clock)
         self._nursery = nursery
         self._on_failed = on_failed
         self._perform = perform
         self._options = options
-        self._turns = turns or Turns(clock)
+        self._turns = turns or TimeSlice(clock)
         self._timers = Timers()
-        self._waiting: dict[Ticket, Pending[Any]] = {}
+        self._waiting: dict[Ticket, PendingResult[Any]] = {}
         self._queue: list[tuple[Command, Ticket | None]] = []
         self._deferred: list[tuple[Command, None]] = []  # Kept until the log accepts appends again.
         # These two are withheld until the high watermark reaches `_applied_end_offset`.
@@ -150,7 +150,7 @@ class Shard(Generic[Command, MachineRecord]):
         self._large_decision: Decision[MachineRecord] | None = None  # Being applied in parts.
         self._applied_end_offset = 0
         # A failed append costs a replay and fails all waiting requests, so do not retry a failed disk at once.
-        self._read_only_until = trio.current_time() + PROBE_S if partition.faults.write_failed else 0.0
+        self._read_only_until = trio.current_time() + DISK_RETRY_S if partition.faults.write_failed else 0.0
         self._last_ticket = 0
         self._is_task_running = False
         self._is_starting_effects = False
@@ -180,7 +180,7 @@ class Shard(Generic[Command, MachineRecord]):
                 if self.state is not ShardState.LOADING:
                     return
                 count, self._applied_end_offset = await replay(
-                    self._partition, self.machine, self._options.each_counts
+                    self._partition, self.machine, self._options.replay_all
                 )
         except (ApiError, OSError, WireError) as error:
             logger.error("Cannot load the coordinator state from %s: %s", self.name, error)
@@ -201,8 +201,8 @@ class Shard(Generic[Command, MachineRecord]):
         self.loading_ended.set()
         try:
             now_ms = self._clock.now_ms()
-            decision = self.machine.loaded(now_ms)
-            if decision.counts_more_than(RECORDS_AT_ONCE):
+            decision = self.machine.on_loaded(now_ms)
+            if decision.is_larger_than(RECORDS_PER_TURN):
                 self._large_decision = decision
             else:
                 batches: Batches = []
@@ -230,7 +230,7 @@ class Shard(Generic[Command, MachineRecord]):
         waiting, self._waiting = self._waiting, {}
         error = ApiError(ErrorCode.NOT_COORDINATOR, "the coordinator moved or restarted; retry the request")
         for pending in waiting.values():
-            pending.settle(None, error)
+            pending.complete(None, error)
         self._wake()
 
     def _fail(self, error: BaseException) -> None:
@@ -259,7 +259,7 @@ class Shard(Generic[Command, MachineRecord]):
 
     # --- requests ----------------------------------------------------------------------------------------------------
 
-    def post(self, command: AnsweredCommand[Result]) -> Pending[Result] | Early[Result]:
+    def post(self, command: CommandWithResult[Result]) -> PendingResult[Result] | PendingLoad[Result]:
         """Pass a request's command to the machine. The returned result is often complete already.
 
         Raises:
@@ -267,11 +267,11 @@ class Shard(Generic[Command, MachineRecord]):
         """
         if self.state is not ShardState.ACTIVE:
             if self.state is ShardState.LOADING:
-                return Early(self, command)
+                return PendingLoad(self, command)
             raise ApiError(ErrorCode.NOT_COORDINATOR, f"this broker is not the coordinator for {self.name}")
         self._last_ticket += 1
         ticket: Any = self._last_ticket
-        pending: Pending[Result] = Pending(self.forget, ticket)
+        pending: PendingResult[Result] = PendingResult(self.abandon, ticket)
         self._waiting[ticket] = pending
         queued: tuple[Any, Ticket] = command, ticket
         if self._replies or self._queue or self._in_flight:
@@ -287,7 +287,7 @@ class Shard(Generic[Command, MachineRecord]):
             self._run_turn_inline([queued])
         return pending
 
-    def tell(self, command: Command) -> None:
+    def send(self, command: Command) -> None:
         """Pass a command without a result to the machine. It is queued while the shard is loading or busy."""
         if self.state is ShardState.CLOSED:
             return
@@ -300,16 +300,16 @@ class Shard(Generic[Command, MachineRecord]):
         except Exception as error:
             logger.error("Unexpected error in the coordinator of %s", self.name, exc_info=error)
 
-    def tell_later(self, command: Command) -> None:
+    def enqueue(self, command: Command) -> None:
         """Queue a command without a result for the background task. Later requests run after it."""
         if self.state is not ShardState.CLOSED:
             self._queue.append((command, None))
             self._wake()
 
-    def postpone(self, seconds: float, matches: Callable[[Any], bool]) -> None:
+    def postpone_timers(self, seconds: float, matches: Callable[[Any], bool]) -> None:
         self._timers.postpone(seconds, matches)
 
-    def forget(self, ticket: Ticket) -> None:
+    def abandon(self, ticket: Ticket) -> None:
         self._waiting.pop(ticket, None)
 
     # --- turns -------------------------------------------------------------------------------------------------------
@@ -331,7 +331,7 @@ class Shard(Generic[Command, MachineRecord]):
         except Exception as error:
             for _, ticket in queued:
                 if ticket is not None:
-                    self.forget(ticket)
+                    self.abandon(ticket)
             self._fail(error)
             raise
 
@@ -341,18 +341,18 @@ class Shard(Generic[Command, MachineRecord]):
         now_ms = self._clock.now_ms()
         machine = self.machine
         for command, ticket in queued:
-            if machine.only_reads(command) or (error := self._write_error()) is None:
+            if machine.is_read_only(command) or (error := self._write_error()) is None:
                 decision = machine.decide(command, now_ms, ticket)
                 if decision.batches and (error := self._fencing_error(decision, batches, now_ms)) is not None:
                     self._fail_request(ticket, error)
-                elif (decision.records or decision.batches) and decision.counts_more_than(RECORDS_AT_ONCE):
+                elif (decision.records or decision.batches) and decision.is_larger_than(RECORDS_PER_TURN):
                     self._large_decision = decision
                     break
                 else:
                     self._apply(decision, batches, now_ms)
             elif ticket is None:
                 self._deferred.append((command, None))
-                self._set_timer(PUT_OFF, PUT_OFF_S, PUT_OFF)
+                self._set_timer(RETRY_DEFERRED, DEFERRED_RETRY_S, RETRY_DEFERRED)
             else:
                 self._fail_request(ticket, error)
         if batches:
@@ -393,7 +393,7 @@ class Shard(Generic[Command, MachineRecord]):
     def _fail_request(self, ticket: Ticket | None, error: ApiError) -> None:
         pending = None if ticket is None else self._waiting.pop(ticket, None)
         if pending is not None:
-            pending.settle(None, error)
+            pending.complete(None, error)
 
     def _apply(self, decision: Decision[MachineRecord], batches: Batches, now_ms: int) -> None:
         """Apply a decision, set its timers, withhold its replies and effects, and add its records to `batches`."""
@@ -401,7 +401,7 @@ class Shard(Generic[Command, MachineRecord]):
         if decision.records:
             for record in decision.records:
                 machine.apply(record)
-            add(batches, map(machine.encode, decision.records), now_ms)
+            add_records(batches, map(machine.encode, decision.records), now_ms)
         for batch in decision.batches:
             if isinstance(batch, Marker):
                 machine.apply_marker(batch.producer, batch.committed)
@@ -409,7 +409,7 @@ class Shard(Generic[Command, MachineRecord]):
             else:
                 for record in batch.records:
                     machine.apply(record, batch.producer)
-                add(batches, map(machine.encode, batch.records), now_ms, batch.producer)
+                add_records(batches, map(machine.encode, batch.records), now_ms, batch.producer)
         for timer in decision.timers:
             if timer.command is None:
                 self._timers.cancel(timer.key)
@@ -417,7 +417,7 @@ class Shard(Generic[Command, MachineRecord]):
                 self._set_timer(timer.key, timer.after_ms / 1000, timer.command)
         self._replies += decision.replies
         self._effects += decision.effects
-        for message in decision.notes:
+        for message in decision.log_messages:
             logger.info("%s", message)
 
     def _set_timer(self, key: Hashable, after_s: float, command: Any) -> None:
@@ -434,8 +434,8 @@ class Shard(Generic[Command, MachineRecord]):
         batches.clear()
 
     def _append_stepwise(self, batches: Batches, now_ms: int) -> Iterator[None]:
-        max_bytes = self._partition.settings.largest_batch_bytes
-        for batch in built(batches, now_ms, max_bytes, self._options.codec):
+        max_bytes = self._partition.settings.max_batch_bytes
+        for batch in build_batches(batches, now_ms, max_bytes, self._options.codec):
             appended = self._partition.append_as_leader(batch, AppendOrigin.COORDINATOR)
             self._applied_end_offset = appended.last_offset + 1
             yield
@@ -444,14 +444,14 @@ class Shard(Generic[Command, MachineRecord]):
         """Release replies and start effects. Everything that was applied must be committed."""
         replies, self._replies = self._replies, []
         # A rebalance completes for all members at once. The background task releases the remaining replies.
-        if len(replies) > ANSWERED_AT_ONCE:
-            self._replies = replies[ANSWERED_AT_ONCE:]
-            del replies[ANSWERED_AT_ONCE:]
+        if len(replies) > REPLIES_PER_TURN:
+            self._replies = replies[REPLIES_PER_TURN:]
+            del replies[REPLIES_PER_TURN:]
             self._wake()
         for ticket, result in replies:
             pending = self._waiting.pop(ticket, None)
             if pending is not None:
-                pending.settle(result)
+                pending.complete(result)
         if self._effects and not self._is_starting_effects:
             self._start_effects()
 
@@ -460,7 +460,7 @@ class Shard(Generic[Command, MachineRecord]):
         assert self._perform is not None, "this coordinator has no effect handler"
         self._is_starting_effects = True
         try:
-            for _ in range(EFFECTS_AT_ONCE):
+            for _ in range(EFFECTS_PER_TURN):
                 if self._effects and not self._in_flight:
                     self._perform(self, self._effects.popleft())
         finally:
@@ -499,7 +499,7 @@ class Shard(Generic[Command, MachineRecord]):
                 elif self._in_flight:
                     await self._wait_for_commit()
                 elif not has_yielded:
-                    await self._turns.others()
+                    await self._turns.yield_if_due()
                 else:
                     has_yielded = False
                     self._release_replies()
@@ -525,8 +525,8 @@ class Shard(Generic[Command, MachineRecord]):
 
         Queued commands go before timers, so that a heartbeat that arrived in time prevents its session timeout.
         """
-        queued = iter(self._queue[:MAIL_AT_ONCE])
-        del self._queue[:MAIL_AT_ONCE]
+        queued = iter(self._queue[:COMMANDS_PER_TURN])
+        del self._queue[:COMMANDS_PER_TURN]
         commands = chain(queued, self._due_commands())
         first = next(commands, None)
         if first is None:
@@ -537,15 +537,15 @@ class Shard(Generic[Command, MachineRecord]):
 
     def _due_commands(self) -> Iterator[tuple[Any, None]]:
         """Yield the commands of due timers lazily, because each command may cancel later timers."""
-        for _ in range(TIMERS_AT_ONCE):
+        for _ in range(TIMERS_PER_TURN):
             command = None if self._queue else self._timers.pop_due(trio.current_time())
             if command is None:
                 return
-            if command is PUT_OFF:
+            if command is RETRY_DEFERRED:
                 self._queue += self._deferred
                 self._deferred.clear()
-            elif command.__class__ is Expire and self._jumps.ahead_ms():
-                self._set_timer(EXPIRE_KEY, OLD_LATER_S, command)
+            elif command.__class__ is Expire and self._jumps.jump_ms():
+                self._set_timer(EXPIRE_KEY, EXPIRY_DELAY_S, command)
             else:
                 yield command, None
 
@@ -553,13 +553,13 @@ class Shard(Generic[Command, MachineRecord]):
         """Apply and append a large decision in parts. Requests queue up until it is done."""
         batches: Batches = []
         now_ms = self._clock.now_ms()
-        for part in decision.portions(RECORDS_AT_ONCE):
+        for part in decision.split(RECORDS_PER_TURN):
             self._apply(part, batches, now_ms)
-            await self._turns.others()
+            await self._turns.yield_if_due()
             if self.state is not ShardState.ACTIVE:
                 return
         for _ in self._append_stepwise(batches, now_ms):
-            await self._turns.others()
+            await self._turns.yield_if_due()
             if self.state is not ShardState.ACTIVE:
                 return
         self._large_decision = None
@@ -570,13 +570,13 @@ class Shard(Generic[Command, MachineRecord]):
         After a timeout, or if the ISR becomes too small, fail the waiting requests. Their records remain in the log.
         """
         pause_s = 0.0
-        with trio.move_on_after(self._options.settle_timeout_s):
+        with trio.move_on_after(self._options.commit_timeout_s):
             try:
                 await self._partition.wait_high_watermark(self._applied_end_offset)
             except ApiError as error:
                 if error.code is not ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND:
                     raise
-                pause_s = PUT_OFF_S
+                pause_s = DEFERRED_RETRY_S
             else:
                 self._is_stalled = False
                 return

@@ -11,18 +11,18 @@ from wire.records.markers import EndMarker, build_marker
 from wire.records.record import Record, build_batch, record_size
 
 
-class Run(NamedTuple):
+class RecordRun(NamedTuple):
     """Consecutive records that can share a batch. `producer` is None unless they are transactional."""
 
     producer: Producer | None
     records: list[Record]
 
 
-Batches = list[Run | Marker]
+Batches = list[RecordRun | Marker]
 """The records of a turn in log order. Each marker has its own batch."""
 
 
-def add(
+def add_records(
     batches: Batches,
     encoded: Iterable[tuple[bytes, bytes | None]],
     now_ms: int,
@@ -30,13 +30,13 @@ def add(
 ) -> None:
     records = [Record(0, now_ms, key, value) for key, value in encoded]
     last = batches[-1] if batches else None
-    if isinstance(last, Run) and last.producer == producer:
+    if isinstance(last, RecordRun) and last.producer == producer:
         last.records.extend(records)
     else:
-        batches.append(Run(producer, records))
+        batches.append(RecordRun(producer, records))
 
 
-def built(batches: Batches, now_ms: int, max_bytes: int, codec: Codec) -> Iterator[bytes]:
+def build_batches(batches: Batches, now_ms: int, max_bytes: int, codec: Codec) -> Iterator[bytes]:
     """Yield the encoded batches. A run above `max_bytes` is split, which happens only with many tombstones."""
     for each in batches:
         if isinstance(each, Marker):
@@ -44,7 +44,7 @@ def built(batches: Batches, now_ms: int, max_bytes: int, codec: Codec) -> Iterat
             yield build_marker(end, *each.producer, now_ms)
             continue
         producer, records = each
-        for chunk in pieces(records, max_bytes):
+        for chunk in split_by_size(records, max_bytes):
             if producer is None:
                 yield build_batch(chunk, codec=codec)
             else:
@@ -57,7 +57,7 @@ def built(batches: Batches, now_ms: int, max_bytes: int, codec: Codec) -> Iterat
                 )
 
 
-def pieces(records: list[Record], max_bytes: int) -> Iterator[list[Record]]:
+def split_by_size(records: list[Record], max_bytes: int) -> Iterator[list[Record]]:
     if len(records) == 1:  # The common case.
         yield records
         return

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 import trio
 
-from pykbroker.core.coordinator_machine import Machine, Producer
+from pykbroker.core.coordinator_machine import Producer, StateMachine
 from pykbroker.program_log import get_logger
 from wire.errors import WireError
 from wire.records.batch import (
@@ -39,14 +39,14 @@ if TYPE_CHECKING:
 logger = get_logger(__name__)
 
 READ_BYTES = 32_768  # About a millisecond of work between two yields.
-AT_ONCE = 200  # Replay yields after this many records, or after READ_BYTES.
+RECORDS_PER_YIELD = 200  # Replay yields after this many records, or after READ_BYTES.
 COMMIT_MARKER = b"\x00\x00\x00\x01"  # The key of a control record: version 0, type 1 (KIP-98).
 # Fields of the batch header: base_offset, batch_length, magic, attributes, last_offset_delta, count.
-FIELDS = struct.Struct(">qi4xb4xhi30xi")
+HEADER_FIELDS = struct.Struct(">qi4xb4xhi30xi")
 
 
 async def replay(
-    partition: Partition, machine: Machine[Any, Any], replay_all: bool = False
+    partition: Partition, machine: StateMachine[Any, Any], replay_all: bool = False
 ) -> tuple[int, int]:
     """Apply the partition's records to the machine, and return the record count and the log end offset.
 
@@ -56,7 +56,7 @@ async def replay(
     log = partition.log
     end = log.log_end_offset
     offset = log.log_start_offset
-    loader = ReplayingAll(machine) if replay_all else Replaying(machine)
+    loader = SequentialLoader(machine) if replay_all else CompactingLoader(machine)
     while offset < end:
         try:
             data = log.read(offset, READ_BYTES, end, True)
@@ -80,10 +80,10 @@ async def replay(
     return loader.count, end
 
 
-Found = tuple[int, Record | bytes]  # An offset with its record, or with an undecoded batch of one record.
+LogEntry = tuple[int, Record | bytes]  # An offset with its record, or with an undecoded batch of one record.
 
 
-class Replaying:
+class CompactingLoader:
     """Collects the last record of each key in `read`, and passes them to the machine in `apply`.
 
     Attributes:
@@ -91,11 +91,11 @@ class Replaying:
         skipped: The number of invalid records and batches.
     """
 
-    def __init__(self, machine: Machine[Any, Any]) -> None:
+    def __init__(self, machine: StateMachine[Any, Any]) -> None:
         self._machine = machine
-        self._last: dict[bytes, Found] = {}  # By key, in the order in which they took effect.
+        self._last: dict[bytes, LogEntry] = {}  # By key, in the order in which they took effect.
         # The records of open transactions, by producer ID and key.
-        self._open_transactions: dict[int, dict[bytes, Found]] = {}
+        self._open_transactions: dict[int, dict[bytes, LogEntry]] = {}
         self.count = 0
         self.skipped = 0
         self.first_skipped = ""
@@ -108,14 +108,14 @@ class Replaying:
         last = self._last
         position, size = 0, len(data)
         while size - position >= HEADER_SIZE:
-            offset, length, magic, attributes, last_delta, count = FIELDS.unpack_from(data, position)
+            offset, length, magic, attributes, last_delta, count = HEADER_FIELDS.unpack_from(data, position)
             stop = position + LOG_OVERHEAD + length
             if (
                 count == 1
                 and magic == MAGIC_V2
                 and not attributes
                 and stop <= size
-                and self._machine.replaces
+                and self._machine.last_record_wins
             ):
                 key = first_key(data, position + HEADER_SIZE, stop)
                 if key is not None:
@@ -145,7 +145,7 @@ class Replaying:
                 self._end_transaction(header.producer_id, records[0].key == COMMIT_MARKER)
             return
         self.count += len(records)
-        if not self._machine.replaces:
+        if not self._machine.last_record_wins:
             for record in records:
                 if record.key is not None:
                     self._apply(record.key, (record.offset, record), None)
@@ -174,11 +174,11 @@ class Replaying:
         for key, entry, producer in self._in_order():
             size += self._apply(key, entry, producer)
             done += 1
-            if done == AT_ONCE or size >= READ_BYTES:
+            if done == RECORDS_PER_YIELD or size >= READ_BYTES:
                 yield
                 done = size = 0
 
-    def _in_order(self) -> Iterator[tuple[bytes, Found, Producer | None]]:
+    def _in_order(self) -> Iterator[tuple[bytes, LogEntry, Producer | None]]:
         """Yield the records to apply: first those of open transactions, each after an older committed one for its key."""
         pending = [
             [(entry, key, producer_id) for key, entry in each.items()]
@@ -191,7 +191,7 @@ class Replaying:
         for key, entry in self._last.items():
             yield key, entry, None
 
-    def _apply(self, key: bytes, entry: Found, producer: Producer | None) -> int:
+    def _apply(self, key: bytes, entry: LogEntry, producer: Producer | None) -> int:
         """Apply one record, and return the size of its value."""
         offset, record = entry
         try:
@@ -211,7 +211,7 @@ class Replaying:
         self.first_skipped = self.first_skipped or f"{what}: {error!r:.200}"
 
 
-class ReplayingAll(Replaying):
+class SequentialLoader(CompactingLoader):
     """Applies every record as it is read, for uncompacted, non-transactional logs whose records build on each other."""
 
     def read(self, data: bytes, next_offset: int) -> int:

@@ -16,9 +16,9 @@ import trio
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.cluster.placement import partition_of
 from pykbroker.core.cluster.topics import SHARE_GROUP_STATE_TOPIC
-from pykbroker.core.coordinator_machine import AnsweredCommand
+from pykbroker.core.coordinator_machine import CommandWithResult
 from pykbroker.core.share_state.commands import DeleteBefore, MeasureLog, SnapshotAll, StateCommand
-from pykbroker.core.share_state.machine import ShareStateMachine, StateRules
+from pykbroker.core.share_state.machine import ShareCoordinatorRules, ShareStateMachine
 from pykbroker.core.share_state.records import Record
 from pykbroker.errors import ApiError
 from pykbroker.machine.clock import Clock
@@ -27,7 +27,12 @@ from pykbroker.server.coordinators.coordinator import Coordinator
 from pykbroker.server.coordinators.shard import Shard, ShardOptions
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.record_deletion import delete_records
-from pykbroker.server.peers.share_state_requests import EXCHANGES, StateRequest, results, to_request
+from pykbroker.server.peers.share_state_requests import (
+    SHARE_STATE_APIS,
+    StateRequest,
+    parse_results,
+    to_request,
+)
 from wire.errors import ErrorCode
 from wire.records.batch import Codec
 
@@ -39,27 +44,27 @@ logger = get_logger(__name__)
 
 Result = TypeVar("Result")
 
-PASSING = (
+RETRIABLE_ERRORS = (
     ErrorCode.NOT_COORDINATOR,
     ErrorCode.COORDINATOR_NOT_AVAILABLE,
     ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
 )
-PAUSES_S = (0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0)
-AT_ONCE = 20  # This many local commands take a few milliseconds.
+BACKOFFS_S = (0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0)
+COMMANDS_PER_YIELD = 20  # This many local commands take a few milliseconds.
 
 
 class ShareStateCoordinator(Coordinator[StateCommand, Record]):
     def __init__(
         self, broker_id: int, config: BrokerConfig, clock: Clock, partition: Callable[[str, int], Partition]
     ) -> None:
-        rules = StateRules(
+        rules = ShareCoordinatorRules(
             config.integer("share.coordinator.snapshot.update.records.per.snapshot"),
             config.integer("share.coordinator.state.topic.prune.interval.ms"),
         )
         options = ShardOptions(
             config.integer("share.coordinator.write.timeout.ms") / 1000,
             Codec(config.integer("share.coordinator.state.topic.compression.codec")),
-            each_counts=True,
+            replay_all=True,
         )
         super().__init__(
             SHARE_GROUP_STATE_TOPIC,
@@ -77,8 +82,8 @@ class ShareStateCoordinator(Coordinator[StateCommand, Record]):
         partition = self._partition(self.topic, index)
         if isinstance(effect, MeasureLog):
             end = partition.log_end_offset
-            if end - partition.log_start_offset > effect.most:
-                shard.tell_later(SnapshotAll(end))
+            if end - partition.log_start_offset > effect.max_records:
+                shard.enqueue(SnapshotAll(end))
             return
         try:
             delete_records(partition, effect.offset)
@@ -86,7 +91,7 @@ class ShareStateCoordinator(Coordinator[StateCommand, Record]):
             logger.warning("Cannot prune obsolete share group state from %s: %s", shard.name, error)
 
 
-class ShareStates:
+class ShareStatePersister:
     """Routes commands to the share coordinator of each share-partition.
 
     Args:
@@ -108,11 +113,11 @@ class ShareStates:
         self._peer = peer
         self._ensure_topic = ensure_topic
 
-    async def ask_one(self, command: AnsweredCommand[Result]) -> Result:
-        (result,) = await self.ask([command])
+    async def submit(self, command: CommandWithResult[Result]) -> Result:
+        (result,) = await self.submit_all([command])
         return result
 
-    async def ask(self, commands: Sequence[AnsweredCommand[Result]]) -> list[Result]:
+    async def submit_all(self, commands: Sequence[CommandWithResult[Result]]) -> list[Result]:
         """Run commands of one type and group, and return their results in order. Retry transient errors for a few
         seconds.
         """
@@ -120,9 +125,9 @@ class ShareStates:
             return []
         outcomes: dict[int, Any] = {}
         remaining: dict[int, Any] = dict(enumerate(commands))
-        for backoff_s in (*PAUSES_S, None):
+        for backoff_s in (*BACKOFFS_S, None):
             outcomes |= await self._send_once(remaining)
-            remaining = {at: remaining[at] for at in remaining if error_of(outcomes[at]) in PASSING}
+            remaining = {at: remaining[at] for at in remaining if error_of(outcomes[at]) in RETRIABLE_ERRORS}
             if not remaining or backoff_s is None:
                 break
             await trio.sleep(backoff_s)
@@ -133,17 +138,17 @@ class ShareStates:
             try:
                 await self._ensure_topic(SHARE_GROUP_STATE_TOPIC)
             except ApiError:
-                return {at: failed(command) for at, command in commands.items()}
+                return {at: error_result(command) for at, command in commands.items()}
         outcomes: dict[int, Any] = {}
         remote: dict[int, dict[int, Any]] = {}
         for at, command in commands.items():
-            leader = self._leader(command.key.text)
+            leader = self._leader(command.key.coordinator_key)
             if leader == self._broker_id:
                 outcomes[at] = await self._send_local(command)
-                if not len(outcomes) % AT_ONCE:
+                if not len(outcomes) % COMMANDS_PER_YIELD:
                     await trio.lowlevel.checkpoint()
             elif leader < 0:
-                outcomes[at] = failed(command)
+                outcomes[at] = error_result(command)
             else:
                 remote.setdefault(leader, {})[at] = command
         for leader, batch in remote.items():
@@ -157,22 +162,22 @@ class ShareStates:
 
     async def _send_local(self, command: Any) -> Any:
         try:
-            return await self._local.submit(command.key.text, command)
+            return await self._local.submit(command.key.coordinator_key, command)
         except ApiError as error:
-            return failed(command, error.code)
+            return error_result(command, error.code)
 
     async def _send_remote(self, leader: int, commands: Sequence[StateRequest]) -> list[Any]:
-        api = EXCHANGES[type(commands[0])].api
+        api = SHARE_STATE_APIS[type(commands[0])].api
         try:
-            response = await self._peer(leader, "share state").ask(api, to_request(commands))
+            response = await self._peer(leader, "share state").request(api, to_request(commands))
         except OSError as error:
             logger.warning("Cannot reach the share coordinator on broker %d: %s", leader, error)
-            return [failed(command) for command in commands]
-        return results(commands, response)
+            return [error_result(command) for command in commands]
+        return parse_results(commands, response)
 
 
-def failed(command: StateRequest, code: ErrorCode = ErrorCode.COORDINATOR_NOT_AVAILABLE) -> Any:
-    return EXCHANGES[type(command)].failed(code)
+def error_result(command: StateRequest, code: ErrorCode = ErrorCode.COORDINATOR_NOT_AVAILABLE) -> Any:
+    return SHARE_STATE_APIS[type(command)].failed(code)
 
 
 def error_of(result: Any) -> ErrorCode:

@@ -14,34 +14,34 @@ import trio
 
 from pykbroker.core.cluster.image import TopicImage
 from pykbroker.core.controller.topic_creation_rules import NewTopic
-from pykbroker.errors import ApiError, shortened
+from pykbroker.errors import ApiError, shorten
 from pykbroker.machine.clock import Clock
 from pykbroker.program_log import get_logger
 from wire.errors import ErrorCode
 
 logger = get_logger(__name__)
 
-MOST_REMEMBERED = 1_000
+MAX_CACHED_ERRORS = 1_000
 
-Create = Callable[[Sequence[NewTopic]], Awaitable[Sequence[TopicImage | ApiError]]]
+CreateTopics = Callable[[Sequence[NewTopic]], Awaitable[Sequence[TopicImage | ApiError]]]
 
 
-class InternalTopics:
+class InternalTopicCreator:
     def __init__(self, nursery: trio.Nursery, clock: Clock) -> None:
         self._nursery = nursery
         self._clock = clock
         self._creating: set[str] = set()
         self._errors: dict[str, tuple[int, str]] = {}  # The expiry time and message, by topic.
 
-    def may_make(self, name: str) -> bool:
+    def can_create(self, name: str) -> bool:
         return name not in self._creating and not self._cached_error(name)
 
-    def begin(self, create: Create, topics: Sequence[NewTopic], error_ttl_ms: int) -> None:
+    def start(self, create: CreateTopics, topics: Sequence[NewTopic], error_ttl_ms: int) -> None:
         if topics:
             self._creating.update(topic.name for topic in topics)
             self._nursery.start_soon(self._create, create, topics, error_ttl_ms)
 
-    async def _create(self, create: Create, topics: Sequence[NewTopic], error_ttl_ms: int) -> None:
+    async def _create(self, create: CreateTopics, topics: Sequence[NewTopic], error_ttl_ms: int) -> None:
         names = [topic.name for topic in topics]
         try:
             results = await create(topics)
@@ -55,11 +55,11 @@ class InternalTopics:
             self._errors.pop(name, None)
             if isinstance(result, ApiError):
                 logger.warning("Cannot create the internal topic %s of a streams group: %s", name, result)
-                self._errors[name] = until_ms, shortened(str(result))
-        while len(self._errors) > MOST_REMEMBERED:
+                self._errors[name] = until_ms, shorten(str(result))
+        while len(self._errors) > MAX_CACHED_ERRORS:
             del self._errors[next(iter(self._errors))]
 
-    def refused(self, names: Iterable[str]) -> list[str]:
+    def recent_errors(self, names: Iterable[str]) -> list[str]:
         """Return "name (reason)" for each of the topics that has a cached error."""
         return [f"{name} ({reason})" for name in names if (reason := self._cached_error(name))]
 

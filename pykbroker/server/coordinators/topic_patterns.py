@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from pykbroker.core.patterns import Pattern
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.program_log import get_logger
 
 logger = get_logger(__name__)
 
-MOST_COMPILED = 50  # Each pattern may cache a few megabytes.
-AT_ONCE = 200  # About 0.3 ms of work.
+MAX_CACHED_PATTERNS = 50  # Each pattern may cache a few megabytes.
+TOPICS_PER_YIELD = 200  # About 0.3 ms of work.
 
 
 class TopicPatterns:
     """A cache of compiled subscription patterns, from heartbeats and from members that were loaded from the log."""
 
-    def __init__(self, turns: Turns) -> None:
+    def __init__(self, turns: TimeSlice) -> None:
         self._turns = turns
         self._compiled: dict[str, Pattern] = {}
 
@@ -27,7 +27,7 @@ class TopicPatterns:
     def compile(self, expression: str) -> Pattern:
         """Return the compiled pattern. Raise ValueError if the expression is invalid or unsupported."""
         pattern = self._compiled.get(expression) or Pattern(expression)
-        if len(self._compiled) >= MOST_COMPILED:
+        if len(self._compiled) >= MAX_CACHED_PATTERNS:
             self._compiled.clear()
         self._compiled[expression] = pattern
         return pattern
@@ -54,7 +54,7 @@ class TopicPatterns:
                     if end.value and (can_describe is None or can_describe(topic)):
                         matched.append(topic)
                     break
-                await self._turns.others()
-            if not count % AT_ONCE:
-                await self._turns.others()
+                await self._turns.yield_if_due()
+            if not count % TOPICS_PER_YIELD:
+                await self._turns.yield_if_due()
         return frozenset(matched)

@@ -1,7 +1,7 @@
 """This broker's transaction coordinator, which runs core/transactions on the partitions of __transaction_state.
 
 transaction_effects.py runs the machines' effects. Partition leaders also call this module to verify that a producer may
-write (transaction_checks.py), even if the coordinator of its transactional ID is another broker.
+write (transaction_verification.py), even if the coordinator of its transactional ID is another broker.
 
 Kafka counterpart: TransactionCoordinator.
 """
@@ -26,16 +26,20 @@ if TYPE_CHECKING:
     from pykbroker.core.transactions.commands import AddPartitions, TransactionCommand, VerifyPartitions
     from pykbroker.core.transactions.machine import TransactionMachine
     from pykbroker.core.transactions.records import Record
-    from pykbroker.server.coordinators.markers import Markers
-    from pykbroker.server.coordinators.pending_answers import Early, Pending
+    from pykbroker.server.coordinators.markers import MarkerWriter
+    from pykbroker.server.coordinators.pending_results import PendingLoad, PendingResult
     from pykbroker.server.coordinators.remote_transactions import RemoteTransactions
-    from pykbroker.server.coordinators.transaction_checks import Awaited, Guard, Guards
     from pykbroker.server.coordinators.transaction_effects import ProducerIds, TransactionEffects
+    from pykbroker.server.coordinators.transaction_verification import (
+        PendingVerification,
+        VerificationGuard,
+        VerificationGuards,
+    )
     from pykbroker.server.partitions.partition import Partition
     from pykbroker.server.peers.peer import Peer
 
     Base = Coordinator[TransactionCommand, Record]
-    PendingErrors = Pending[ErrorCode | list[ErrorCode]] | Early[ErrorCode | list[ErrorCode]]
+    PendingErrors = PendingResult[ErrorCode | list[ErrorCode]] | PendingLoad[ErrorCode | list[ErrorCode]]
 else:
     Base = Coordinator  # Startup does not import the type arguments.
 
@@ -84,7 +88,7 @@ class TransactionCoordinator(Base):
                     config.integer("transactional.id.expiration.ms"),
                     config.integer("transaction.remove.expired.transaction.cleanup.interval.ms"),
                     version,
-                    lambda: partition.settings.largest_batch_bytes,
+                    lambda: partition.settings.max_batch_bytes,
                 )
             )
 
@@ -94,16 +98,16 @@ class TransactionCoordinator(Base):
             broker_id,
             clock,
             partition,
-            lambda shard, effect: self._effects.begin(shard, effect),
+            lambda shard, effect: self._effects.start(shard, effect),
         )
 
-    def finish(self) -> None:
+    def write_completions(self) -> None:
         """Write the deferred completion records at shutdown, so that the next coordinator need not resend markers."""
         if self._shards:
-            from pykbroker.core.transactions.commands import WriteComplete
+            from pykbroker.core.transactions.commands import WriteCompletions
 
             for shard in tuple(self._shards.values()):
-                shard.tell(WriteComplete())
+                shard.send(WriteCompletions())
 
     # These are created with the first state machine.
 
@@ -115,16 +119,16 @@ class TransactionCoordinator(Base):
         return TransactionEffects(self.markers, self._producer_ids, self._nursery)
 
     @cached_property
-    def markers(self) -> Markers:
-        from pykbroker.server.coordinators.markers import Markers
+    def markers(self) -> MarkerWriter:
+        from pykbroker.server.coordinators.markers import MarkerWriter
 
-        return Markers(
+        return MarkerWriter(
             self._broker_id,
             self._image,
             self._partition,
             self._groups,
-            self._remote.write,
-            self._guards.ended,
+            self._remote.write_markers,
+            self._guards.invalidate,
             self.turns,
         )
 
@@ -135,8 +139,8 @@ class TransactionCoordinator(Base):
         return RemoteTransactions(self._image, self._peer)
 
     @cached_property
-    def _guards(self) -> Guards:
-        from pykbroker.server.coordinators.transaction_checks import Guards
+    def _guards(self) -> VerificationGuards:
+        from pykbroker.server.coordinators.transaction_verification import VerificationGuards
 
         def leader_epoch(partition: TopicPartition) -> int:
             try:
@@ -144,9 +148,11 @@ class TransactionCoordinator(Base):
             except ApiError:
                 return NO_EPOCH
 
-        return Guards(leader_epoch)
+        return VerificationGuards(leader_epoch)
 
-    def admit(self, command: AddPartitions | VerifyPartitions) -> ErrorCode | list[ErrorCode] | Awaited:
+    def verify(
+        self, command: AddPartitions | VerifyPartitions
+    ) -> ErrorCode | list[ErrorCode] | PendingVerification:
         """Add or verify partitions that this broker leads, before a transactional append. This never raises.
 
         Return the command's result, an error code such as COORDINATOR_NOT_AVAILABLE, or a `PendingVerification` to
@@ -155,21 +161,23 @@ class TransactionCoordinator(Base):
         pending: PendingErrors | None = None
         try:
             pending = self.post(command.transactional_id, command)
-            if pending.is_answered and (result := pending.result) is not ErrorCode.CONCURRENT_TRANSACTIONS:
+            if pending.is_done and (result := pending.result) is not ErrorCode.CONCURRENT_TRANSACTIONS:
                 return result
         except ApiError as error:
             if error.code is not ErrorCode.NOT_COORDINATOR:
                 return error.code
-        from pykbroker.server.coordinators.transaction_checks import Awaited, Retries
+        from pykbroker.server.coordinators.transaction_verification import PendingVerification, RetryPolicy
 
         async def send() -> ErrorCode | list[ErrorCode]:
             nonlocal pending
             first, pending = pending, None
             return await self._send(command, first)
 
-        return Awaited(command, send, self._guards, Retries(*self._retries))
+        return PendingVerification(command, send, self._guards, RetryPolicy(*self._retries))
 
-    def watch(self, producer_id: int, partitions: Iterable[TopicPartition]) -> AbstractContextManager[Guard]:
+    def watch(
+        self, producer_id: int, partitions: Iterable[TopicPartition]
+    ) -> AbstractContextManager[VerificationGuard]:
         """Guard a result of `verify` while the caller waits before its append."""
         return self._guards.watch(producer_id, partitions)
 
@@ -179,7 +187,7 @@ class TransactionCoordinator(Base):
         """Run the command on the local or remote coordinator. `pending` is its local result, if it was already posted."""
         try:
             pending = pending or self.post(command.transactional_id, command)
-            return pending.result if pending.is_answered else await pending.wait()
+            return pending.result if pending.is_done else await pending.wait()
         except ApiError as error:
             if error.code is not ErrorCode.NOT_COORDINATOR:
                 return error.code
@@ -187,6 +195,6 @@ class TransactionCoordinator(Base):
         if state is None or state.leader in (NO_LEADER, self._broker_id):
             return ErrorCode.NOT_COORDINATOR
         try:
-            return await self._remote.add(state.leader, command)
+            return await self._remote.add_partitions(state.leader, command)
         except OSError:
             return ErrorCode.COORDINATOR_NOT_AVAILABLE

@@ -13,7 +13,7 @@ from zk.errors import NodeExists, NoNode
 from zk.store import Store
 
 
-class StoreOffsets:
+class ZnodeOffsets:
     def __init__(self, store: Store, rules: GroupRules) -> None:
         self._store = store
         self._rules = rules
@@ -22,7 +22,7 @@ class StoreOffsets:
         """Store an offset. Errors of the metadata store propagate."""
         if len(offset.metadata or "") > self._rules.offset_metadata_max_bytes:
             return ErrorCode.OFFSET_METADATA_TOO_LARGE
-        if not is_name(group_id):
+        if not is_valid_znode_name(group_id):
             return ErrorCode.INVALID_GROUP_ID
         parents = ["/consumers", f"/consumers/{group_id}", f"/consumers/{group_id}/offsets"]
         parents.append(f"{parents[-1]}/{offset.topic}")
@@ -39,7 +39,7 @@ class StoreOffsets:
 
     async def fetch(self, group_id: str, topic: str, partition: int) -> int | None:
         """Return the committed offset, or None if there is none or the znode does not hold a number."""
-        if not is_name(group_id):
+        if not is_valid_znode_name(group_id):
             return None
         try:
             data, _ = await self._store.get(f"/consumers/{group_id}/offsets/{topic}/{partition}")
@@ -55,7 +55,7 @@ class StoreOffsets:
         return True
 
 
-def is_name(group_id: str) -> bool:
+def is_valid_znode_name(group_id: str) -> bool:
     """Return whether the group ID is a single path segment, so that it cannot reach other znodes. Kafka 3.9 does not
     check.
     """

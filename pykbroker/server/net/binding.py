@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING
 from pykbroker.config.listeners import ListenerAddress
 from pykbroker.errors import ConfigError, ExitCode, StartError
 from pykbroker.machine.network import ListeningSocket, Network
-from pykbroker.text.addresses import address_of
+from pykbroker.text.addresses import parse_host_port
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
 
-LAST_SYSTEM_PORT = 1023
+MAX_PRIVILEGED_PORT = 1023
 
 
 def bind(network: Network, address: ListenerAddress, config: BrokerConfig) -> ListeningSocket:
@@ -29,35 +29,37 @@ def bind(network: Network, address: ListenerAddress, config: BrokerConfig) -> Li
         )
     except OSError as error:
         raise StartError(
-            f"listeners={address}: {why_not(error, address.port)}", ExitCode.UNAVAILABLE
+            f"listeners={address}: {explain_bind_error(error, address.port)}", ExitCode.UNAVAILABLE
         ) from error
 
 
 def bind_option(network: Network, option: str, text: str) -> ListeningSocket:
     """Listen on the HOST:PORT of a command-line option, or raise StartError."""
     try:
-        host, port = address_of(text)
+        host, port = parse_host_port(text)
     except ValueError as error:
         raise ConfigError(option, text, str(error)) from None
     try:
         return network.listen(host, port, backlog=1024)
     except OSError as error:
-        raise StartError(f"{option} {text}: {why_not(error, port)}", ExitCode.UNAVAILABLE) from error
+        raise StartError(
+            f"{option} {text}: {explain_bind_error(error, port)}", ExitCode.UNAVAILABLE
+        ) from error
 
 
-def why_not(error: OSError, port: int) -> str:
+def explain_bind_error(error: OSError, port: int) -> str:
     """Return the cause of a failed bind and its fix."""
     if error.errno == errno.EADDRINUSE:
         return f"port {port} is in use; stop the other program or give another port (0 picks one)"
     if error.errno == errno.EADDRNOTAVAIL:
         return "this machine has no such address; give one of its own, or 0.0.0.0 for all"
-    if error.errno == errno.EACCES and port > LAST_SYSTEM_PORT:
+    if error.errno == errno.EACCES and port > MAX_PRIVILEGED_PORT:
         return (
             f"port {port} is reserved by the system or by another program (on Windows, see "
             "`netsh interface ipv4 show excludedportrange tcp`); give another port"
         )
     if error.errno == errno.EACCES:
-        return f"no permission for port {port}; give one above {LAST_SYSTEM_PORT}"
+        return f"no permission for port {port}; give one above {MAX_PRIVILEGED_PORT}"
     if isinstance(error, socket.gaierror):
         return "the host name is not known; give an address"
     return f"cannot listen there: {error.strerror or error}"

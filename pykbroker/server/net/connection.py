@@ -17,7 +17,7 @@ without reading can tie up only one read and the responses to it, up to about SE
 An incomplete frame is received directly into its own buffer. That buffer grows with the data that has actually arrived (4
 KiB at first, then four times the received size up to 1 MiB, then twice), so a peer that only declares a length costs almost
 nothing. A request is parsed in the receive buffer, and a `records` field remains a view of that buffer until the log has
-written it. Only then can the buffer be reused for another frame (`Budget.keep`).
+written it. Only then can the buffer be reused for another frame (`MemoryBudget.return_buffer`).
 
 Kafka's counterpart is KafkaChannel. docs/decisions/0005-one-poller.md compares this design with one task per connection.
 """
@@ -31,10 +31,18 @@ from typing import Any, Protocol
 
 from pykbroker.core.security.principals import ANONYMOUS
 from pykbroker.machine.clock import Clock
-from pykbroker.machine.poller import Afterwards
-from pykbroker.machine.transport import BUFFERS, Buffer, Part, Transport, drop, first_bytes, is_disconnect
+from pykbroker.machine.poller import DeferredCall
+from pykbroker.machine.transport import (
+    BUFFERS,
+    Buffer,
+    Part,
+    Transport,
+    first_bytes,
+    is_disconnect,
+    skip_bytes,
+)
 from pykbroker.program_log import get_logger
-from pykbroker.server.net.memory_budget import Budget
+from pykbroker.server.net.memory_budget import MemoryBudget
 from wire.errors import FrameError
 from wire.framing import check_length
 
@@ -143,7 +151,7 @@ class Connection:
         listener: str,
         max_frame_bytes: int,
         clock: Clock,
-        budget: Budget,
+        budget: MemoryBudget,
         limit_name: str = "socket.request.max.bytes",
     ) -> None:
         """
@@ -166,7 +174,7 @@ class Connection:
         self.closed = False
         self.on_close: Callable[[Connection], None] | None = None
         self.on_more: Callable[[Connection], None] | None = None
-        self.after_others: Callable[[Afterwards], bool] = never_defer
+        self.after_others: Callable[[DeferredCall], bool] = never_defer
         self.context: Any = None  # for the service's use
         self.pause: Callable[[Connection], Awaitable[None]] | None = None
         self.principal = ANONYMOUS  # until SASL or a client certificate authenticates the peer
@@ -385,10 +393,10 @@ class Connection:
             if self.waiting:
                 self._waiting_buffer = data
             else:
-                self._budget.keep(data)
+                self._budget.return_buffer(data)
 
     def _begin_frame(self, head: memoryview, size: int) -> None:
-        self._frame = self._budget.take(size) or bytearray(frame_buffer_size(len(head), size))
+        self._frame = self._budget.take_buffer(size) or bytearray(frame_buffer_size(len(head), size))
         with memoryview(self._frame) as view:  # assigning to a bytearray's slice would copy `head` twice
             view[: len(head)] = head
         self._frame_received = len(head)
@@ -405,7 +413,7 @@ class Connection:
             self.close()
             return
         if self._waiting_buffer is not None:
-            self._budget.keep(self._waiting_buffer)
+            self._budget.return_buffer(self._waiting_buffer)
             self._waiting_buffer = None
         if self.pause is not None:
             self._waiting_bytes = 0
@@ -452,7 +460,7 @@ class Connection:
                 return True
             if not sent:
                 return False
-            self._outgoing = drop(self._outgoing, sent)
+            self._outgoing = skip_bytes(self._outgoing, sent)
 
     def _send_piece(self) -> bool:
         first = self._outgoing[0]
@@ -464,15 +472,15 @@ class Connection:
         except OSError as error:
             stored = [part for part in self._outgoing if not isinstance(part, BUFFERS)]
             if stored and not is_disconnect(error):
-                stored[0].tell_failure(error)
+                stored[0].report_failure(error)
             raise
-        self._outgoing = drop(self._outgoing, sent)
+        self._outgoing = skip_bytes(self._outgoing, sent)
         self._outgoing_bytes -= sent
         self._is_streaming = self._outgoing_bytes > 0
         return sent > 0
 
 
-def never_defer(call: Afterwards) -> bool:
+def never_defer(call: DeferredCall) -> bool:
     """The default `after_others`, for a connection without a poller."""
     return False
 

@@ -3,7 +3,7 @@
 Until a client sends its first bytes, it costs only a socket and a table entry. A handshake then needs a task and about
 50 KiB in OpenSSL, so at most MAX_CONCURRENT run at once and the others queue. While there is a queue, a client that
 stalls for longer than GRACE_MS is disconnected; time spent waiting for this broker does not count. The cryptography
-runs in worker threads (machine/together.py), so a burst of handshakes blocks neither the event loop nor disk I/O.
+runs in worker threads (machine/batch_executor.py), so a burst of handshakes blocks neither the event loop nor disk I/O.
 """
 
 from __future__ import annotations
@@ -17,26 +17,26 @@ from typing import Protocol
 import trio
 
 from pykbroker.core.security.principals import Principal
+from pykbroker.machine.batch_executor import BatchExecutor
+from pykbroker.machine.certificate_errors import describe_rejection
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.poller import Poller
-from pykbroker.machine.refused_certificates import refusal
 from pykbroker.machine.threads import Threads
-from pykbroker.machine.tls import HELLO, shake_hands
-from pykbroker.machine.together import Together
+from pykbroker.machine.tls import CLIENT_HELLO_PREFIX, handshake
 from pykbroker.machine.transport import Transport, is_disconnect
-from pykbroker.program_log import Repetitions, get_logger
-from pykbroker.server.net.newcomers import Newcomers
-from wire.framing import foreign_protocol
+from pykbroker.program_log import RepetitionCounter, get_logger
+from pykbroker.server.net.pending_connections import PendingConnections
+from wire.framing import describe_foreign_protocol
 
 logger = get_logger(__name__)
 
-MOST_AT_ONCE = 1024
+MAX_CONCURRENT = 1024
 GRACE_MS = 500  # A client on the other side of the world responds within 300 ms.
 FIRST_BYTES = 2048  # read before a client queues; a ClientHello has a few hundred
 MAX_LINES_PER_HOST = 10
 
 
-class Identification(Protocol):
+class TlsProvider(Protocol):
     """A listener's TLS configuration (tls_settings.py)."""
 
     @property
@@ -57,8 +57,8 @@ class Handshakes:
     def __init__(
         self,
         name: str,
-        identification: Identification,
-        newcomers: Newcomers,
+        tls: TlsProvider,
+        pending: PendingConnections,
         poller: Poller,
         threads: Threads,
         clock: Clock,
@@ -67,11 +67,11 @@ class Handshakes:
     ) -> None:
         self._name = name
         self._advice = f"set security.protocol={protocol} on the client"
-        self._tls = identification
+        self._tls = tls
         self.hosts: dict[int, str] = {}
-        self._pending = newcomers
+        self._pending = pending
         self._poller = poller
-        self._together = Together(threads)
+        self._together = BatchExecutor(threads)
         self._now_ms = clock.monotonic_ms
         self._on_done = on_done
         # The clients that have sent a ClientHello and wait for a free slot.
@@ -79,14 +79,14 @@ class Handshakes:
         self._is_polling = False  # whether `_poll_queue` is running
         self._running: dict[int, trio.CancelScope] = {}
         self._stalled: OrderedDict[int, int] = OrderedDict()  # since when each client has stalled
-        self._faults = Repetitions(clock.monotonic_ms)
-        self._host_faults = Repetitions(clock.monotonic_ms, freely=MAX_LINES_PER_HOST)
+        self._faults = RepetitionCounter(clock.monotonic_ms)
+        self._host_faults = RepetitionCounter(clock.monotonic_ms, always_log=MAX_LINES_PER_HOST)
 
     def expect(self, transport: Transport, spawn: Callable[..., None]) -> None:
         """Wait for a new connection's ClientHello. `spawn` starts a task in the listener's nursery."""
         fd = transport.fileno()
         self.hosts[fd] = transport.peer_host
-        self._pending.enter(fd, partial(self._drop, transport))
+        self._pending.add(fd, partial(self._drop, transport))
         self._poller.add(fd, partial(self._on_first_bytes, transport, spawn))
 
     def _drop(self, transport: Transport) -> bool:
@@ -103,7 +103,7 @@ class Handshakes:
             first = b""
         if first is None:
             return False
-        if first and HELLO.startswith(first[: len(HELLO)]):
+        if first and CLIENT_HELLO_PREFIX.startswith(first[: len(CLIENT_HELLO_PREFIX)]):
             self._poller.remove(transport.fileno())
             self._queued.append((transport, spawn, first))
             self._start_queued()
@@ -112,9 +112,9 @@ class Handshakes:
                 spawn(self._poll_queue)
             return False
         if first:
-            cause = foreign_protocol(first[:4]) or f"the client does not use TLS; {self._advice}"
+            cause = describe_foreign_protocol(first[:4]) or f"the client does not use TLS; {self._advice}"
             self._log_failure(transport.peer_host, cause)
-        self._pending.leave(transport.fileno())
+        self._pending.remove(transport.fileno())
         self._drop(transport)
         return False
 
@@ -129,7 +129,7 @@ class Handshakes:
 
     def _start_queued(self) -> None:
         """Start as many queued handshakes as there are slots for."""
-        while self._queued and (len(self._running) < MOST_AT_ONCE or self._evict_stalled()):
+        while self._queued and (len(self._running) < MAX_CONCURRENT or self._evict_stalled()):
             transport, spawn, first = self._queued.popleft()
             if transport.fileno() in self.hosts:  # It has not been evicted while queued.
                 scope = self._running[transport.fileno()] = trio.CancelScope()
@@ -152,20 +152,20 @@ class Handshakes:
             else:
                 self._stalled.pop(fd, None)
 
-        self._pending.enter(fd, partial(_cancel, scope))
+        self._pending.add(fd, partial(_cancel, scope))
         transport: Transport = raw
         is_done = False
         try:
             with scope:
                 context = self._tls.context
-                transport = secured = await shake_hands(
+                transport = secured = await handshake(
                     raw, context, self._poller, self._together.run, first=first, wait=wait
                 )
                 principal = self._tls.principal_of(secured.tls)
                 is_done = True
         except OSError as error:  # This includes ssl.SSLError.
             if not is_disconnect(error) and not isinstance(error, ssl.SSLZeroReturnError):
-                self._log_failure(raw.peer_host, why(error))
+                self._log_failure(raw.peer_host, explain_handshake_error(error))
         except Exception:
             logger.exception("Unexpected error in the TLS handshake with %s", raw.peer_host)
         finally:
@@ -173,7 +173,7 @@ class Handshakes:
             self._running.pop(fd, None)
             del self.hosts[fd]
             if not is_done:
-                self._pending.leave(fd)
+                self._pending.remove(fd)
                 transport.close()
         self._start_queued()
         if is_done:
@@ -192,13 +192,13 @@ def _cancel(scope: trio.CancelScope) -> bool:
     return True
 
 
-def why(error: OSError) -> str:
+def explain_handshake_error(error: OSError) -> str:
     """Explain why a handshake failed."""
     if isinstance(error, ssl.SSLEOFError):
         return "the client disconnected during the TLS handshake"
     reason = getattr(error, "reason", None)
     if isinstance(error, ssl.SSLCertVerificationError):
-        return refusal(error)
+        return describe_rejection(error)
     if reason in KNOWN_CAUSES:
         return f"TLS handshake failed: {KNOWN_CAUSES[reason]}"
     return f"TLS handshake failed: {reason or error}"

@@ -2,7 +2,7 @@
 
 A connection that exceeds `max.connections` or `max.connections.per.ip` is closed immediately, which is logged at most
 once a second. See also idle_connections.py, server/security/connection_rates.py for connection rate limits, and
-newcomers.py for connections that have not completed TLS or SASL.
+pending_connections.py for connections that have not completed TLS or SASL.
 """
 
 from __future__ import annotations
@@ -23,19 +23,19 @@ from pykbroker.machine.transport import Transport
 from pykbroker.program_log import get_logger
 from pykbroker.server.net.connection import Connection, Service
 from pykbroker.server.net.idle_connections import close_idle
-from pykbroker.server.net.memory_budget import Budget
-from pykbroker.server.net.newcomers import PATIENCE_MS, Newcomers
+from pykbroker.server.net.memory_budget import MemoryBudget
+from pykbroker.server.net.pending_connections import AUTHENTICATION_TIMEOUT_MS, PendingConnections
 
 if TYPE_CHECKING:
     from pykbroker.machine.threads import Threads
-    from pykbroker.server.net.handshakes import Handshakes, Identification
-    from pykbroker.server.security.connection_rates import ConnectionRates
+    from pykbroker.server.net.handshakes import Handshakes, TlsProvider
+    from pykbroker.server.security.connection_rates import ConnectionRateQuotas
 
 logger = get_logger(__name__)
 
-REFUSED_AT_ONCE = 100  # throttled connections that are held open before they are closed
+MAX_THROTTLED_CONNECTIONS = 100  # throttled connections that are held open before they are closed
 ACCEPT_PAUSE_S = 0.1  # after the process has run out of file descriptors
-LOGIN_FRAME_BYTES = 16 * 1024  # the request size limit before SASL authentication
+MAX_SASL_FRAME_BYTES = 16 * 1024  # the request size limit before SASL authentication
 EVICTION_BATCH_SIZE = 64  # pending connections to evict when file descriptors run out
 ADVICE = dict.fromkeys(OUT_OF_DESCRIPTORS, ": raise the limit of file descriptors (ulimit -n)")
 
@@ -68,10 +68,10 @@ class Listener:
         poller: Poller,
         limits: ListenerLimits,
         clock: Clock,
-        budget: Budget,
+        budget: MemoryBudget,
         *,
-        login: Service | None = None,
-        tls: Identification | None = None,
+        sasl: Service | None = None,
+        tls: TlsProvider | None = None,
         threads: Threads | None = None,
         host_name: str | None = None,
     ) -> None:
@@ -85,17 +85,17 @@ class Listener:
         self.limits = limits
         self._clock = clock
         self._budget = budget
-        self._sasl = login
-        self._pending = Newcomers(clock)
+        self._sasl = sasl
+        self._pending = PendingConnections(clock)
         self._handshakes: Handshakes | None = None
         if tls is not None and threads is not None:
             from pykbroker.server.net import handshakes  # Imported late, because only TLS listeners need it.
 
-            protocol = "SSL" if login is None else "SASL_SSL"
+            protocol = "SSL" if sasl is None else "SASL_SSL"
             self._handshakes = handshakes.Handshakes(
                 name, tls, self._pending, poller, threads, clock, self._open, protocol
             )
-        self.rates: ConnectionRates | None = None  # set if there are connection rate limits
+        self.rates: ConnectionRateQuotas | None = None  # set if there are connection rate limits
         self._accepts_at_ms = 0
         self._throttled: set[Transport] = set()  # throttled, and not closed yet
         self._warned_ms = -1_000_000
@@ -116,7 +116,7 @@ class Listener:
             self._sock.close()
             for connection in list(self.connections):
                 connection.close()
-            self._pending.make_room(len(self._pending))
+            self._pending.evict(len(self._pending))
 
     def _accept_all(self, _ended: bool = False) -> bool:
         begin_ms = self._clock.monotonic_ms()
@@ -127,14 +127,14 @@ class Listener:
                 transport = self._sock.accept_nowait()
             except OSError as error:
                 self._warn(f"cannot accept connections: {error.strerror}{ADVICE.get(error.errno or 0, '')}")
-                if error.errno in OUT_OF_DESCRIPTORS and self._pending.make_room(EVICTION_BATCH_SIZE):
+                if error.errno in OUT_OF_DESCRIPTORS and self._pending.evict(EVICTION_BATCH_SIZE):
                     continue
                 self._nursery.start_soon(self._accept_later, ACCEPT_PAUSE_S)
                 return False
             if transport is None:
                 return False
             rates = self.rates
-            if rates is not None and (refusal_ms := rates.refusal_ms(transport.peer_host)):
+            if rates is not None and (refusal_ms := rates.address_throttle_ms(transport.peer_host)):
                 self._throttle(transport, refusal_ms)
                 continue
             if not self._admit(transport.peer_host):
@@ -143,7 +143,7 @@ class Listener:
                 self._handshakes.expect(transport, self._nursery.start_soon)
             else:
                 self._open(transport)
-            if rates is not None and (pause_ms := rates.pause_ms(self.name)):
+            if rates is not None and (pause_ms := rates.accept_throttle_ms(self.name)):
                 self._accepts_at_ms = begin_ms + pause_ms
                 self._nursery.start_soon(self._accept_later, pause_ms / 1000)
                 return False
@@ -151,11 +151,11 @@ class Listener:
 
     async def _accept_later(self, pause_s: float) -> None:
         await trio.sleep(pause_s)
-        self._poller.again(self._sock.fileno())
+        self._poller.reschedule(self._sock.fileno())
 
     def _throttle(self, transport: Transport, pause_ms: int) -> None:
         """Close a throttled connection after a delay, because a client that is closed immediately reconnects immediately."""
-        if len(self._throttled) < REFUSED_AT_ONCE:
+        if len(self._throttled) < MAX_THROTTLED_CONNECTIONS:
             self._throttled.add(transport)
             self._nursery.start_soon(self._close_later, transport, pause_ms / 1000)
         else:
@@ -174,7 +174,7 @@ class Listener:
             self._sasl or self._service,
             self._nursery.start_soon,
             self.name,
-            self.limits.max_frame_bytes if self._sasl is None else LOGIN_FRAME_BYTES,
+            self.limits.max_frame_bytes if self._sasl is None else MAX_SASL_FRAME_BYTES,
             self._clock,
             self._budget,
         )
@@ -183,12 +183,12 @@ class Listener:
             connection.local_host = self._host_name
         connection.on_close = self._on_close
         connection.on_more = self._reschedule
-        connection.after_others = self._poller.after_others
+        connection.after_others = self._poller.defer
         self.connections[connection] = None
         if self._sasl is not None:
-            self._pending.enter(transport.fileno(), partial(self._close_unauthenticated, connection))
+            self._pending.add(transport.fileno(), partial(self._close_unauthenticated, connection))
         elif self._handshakes is not None:
-            self._pending.leave(transport.fileno())
+            self._pending.remove(transport.fileno())
         self._poller.add(transport.fileno(), connection.on_ready)
 
     def _close_unauthenticated(self, connection: Connection) -> bool:
@@ -196,23 +196,24 @@ class Listener:
         if connection.service is not self._sasl:
             return False
         connection.close(
-            f"the client did not authenticate within {PATIENCE_MS // 1000} seconds, or before its slot was needed"
+            f"the client did not authenticate within {AUTHENTICATION_TIMEOUT_MS // 1000} seconds,"
+            " or before its slot was needed"
         )
         return True
 
     def _reschedule(self, connection: Connection) -> None:
-        self._poller.again(connection.transport.fileno())
+        self._poller.reschedule(connection.transport.fileno())
 
     def _on_close(self, connection: Connection) -> None:
         self._poller.remove(connection.transport.fileno())
-        self._pending.leave(connection.transport.fileno())
+        self._pending.remove(connection.transport.fileno())
         self.connections.pop(connection, None)
 
     def _admit(self, host: str) -> bool:
         limits = self.limits
         handshaking = [] if self._handshakes is None else self._handshakes.hosts.values()
         count = len(self.connections) + len(handshaking)
-        if count >= limits.max_connections and not self._pending.make_room(1):
+        if count >= limits.max_connections and not self._pending.evict(1):
             self._warn(f"rejected a connection from {host}: max.connections={limits.max_connections} reached")
             return False
         limit = limits.per_ip_overrides.get(host, limits.max_connections_per_ip)

@@ -14,11 +14,11 @@ from typing import Protocol
 
 from pykbroker.machine.clock import Clock
 
-KEPT_BYTES = 4 * 1024 * 1024  # the total size of the pooled buffers
-WORTH_KEEPING = 64 * 1024  # Smaller buffers are not pooled.
+MAX_POOL_BYTES = 4 * 1024 * 1024  # the total size of the pooled buffers
+MIN_POOLED_BYTES = 64 * 1024  # Smaller buffers are not pooled.
 # A pooled buffer is reused only for a frame of at least this fraction (1/n) of its size.
-MOST_TIMES_LARGER = 4
-FREED = 0.25  # The share of the limit to free at once, so that eviction does not run for every read.
+MAX_OVERSIZE_FACTOR = 4
+EVICTION_SHARE = 0.25  # The share of the limit to free at once, so that eviction does not run for every read.
 
 
 class Holder(Protocol):
@@ -28,7 +28,7 @@ class Holder(Protocol):
         """Close the connection, and call `MemoryBudget.release`."""
 
 
-class Budget:
+class MemoryBudget:
     """The bytes that connections hold (`total`) and their limit. A negative limit means unlimited."""
 
     def __init__(self, limit: int, clock: Clock) -> None:
@@ -53,19 +53,19 @@ class Budget:
         before, _ = self._held.pop(holder, (0, 0))
         self.total -= before
 
-    def take(self, size: int) -> bytearray | None:
+    def take_buffer(self, size: int) -> bytearray | None:
         """Return a pooled buffer for a frame of `size` bytes. Its length and content are arbitrary.
 
         Return None rather than a much larger buffer, because a slow client would hold all of it.
         """
         for index, buffer in enumerate(self._pool):
-            if len(buffer) <= MOST_TIMES_LARGER * size:
+            if len(buffer) <= MAX_OVERSIZE_FACTOR * size:
                 return self._pool.pop(index)
         return None
 
-    def keep(self, buffer: bytearray) -> None:
+    def return_buffer(self, buffer: bytearray) -> None:
         """Return a buffer to the pool, unless a memoryview still refers to it."""
-        if len(buffer) < WORTH_KEEPING or len(buffer) + sum(map(len, self._pool)) > KEPT_BYTES:
+        if len(buffer) < MIN_POOLED_BYTES or len(buffer) + sum(map(len, self._pool)) > MAX_POOL_BYTES:
             return
         try:
             buffer.append(buffer.pop())
@@ -80,7 +80,7 @@ class Budget:
         ]
         costs.sort(key=lambda cost: cost[0], reverse=True)
         for _, holder in costs:
-            if self.total <= self.limit * (1 - FREED):
+            if self.total <= self.limit * (1 - EVICTION_SHARE):
                 return
             count, since_ms = self._held[holder]
             holder.close(

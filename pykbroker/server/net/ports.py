@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING
 
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.listeners import ListenerAddress
-from pykbroker.config.loading import advertised_of, connection_overrides, listeners_of
+from pykbroker.config.loading import advertised_listeners, broker_listeners, connection_overrides
 from pykbroker.core.cluster.image import Endpoint
 from pykbroker.machine.network import ListeningSocket, Network
 from pykbroker.server.net.binding import bind
 from pykbroker.server.net.listener import Listener, ListenerLimits
-from pykbroker.server.net.memory_budget import Budget
+from pykbroker.server.net.memory_budget import MemoryBudget
 
 if TYPE_CHECKING:
     import trio
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from pykbroker.machine.poller import Poller
     from pykbroker.machine.threads import Threads
     from pykbroker.server.net.connection import Service
-    from pykbroker.server.net.handshakes import Identification
+    from pykbroker.server.net.handshakes import TlsProvider
 
 WILDCARDS = ("", "0.0.0.0", "::")
 
@@ -47,12 +47,12 @@ class Ports:
         self.sockets: list[tuple[ListenerAddress, ListeningSocket]] = []
         self.listeners: list[Listener] = []
         try:
-            for address in listeners_of(config):
+            for address in broker_listeners(config):
                 self.sockets.append((address, bind(network, address, config)))
         except BaseException:
             self.close()
             raise
-        advertised = advertised_of(config)
+        advertised = advertised_listeners(config)
         self.are_advertised = advertised is not None
         self.endpoints = endpoints_of(self.sockets, advertised, network.host_name)
 
@@ -64,11 +64,11 @@ class Ports:
         config: BrokerConfig,
         clock: Clock,
         threads: Threads,
-        login: Callable[[str], Service | None],
-        tls: Mapping[str, Identification],
+        sasl: Callable[[str], Service | None],
+        tls: Mapping[str, TlsProvider],
     ) -> None:
         """Accept clients until the nursery is cancelled. `sasl` and `tls` give the `Listener` arguments by listener name."""
-        budget = Budget(memory_limit(config), clock)
+        budget = MemoryBudget(memory_limit(config), clock)
         for address, sock in self.sockets:
             listener = Listener(
                 address.name,
@@ -78,7 +78,7 @@ class Ports:
                 limits_of(config, address.name),
                 clock,
                 budget,
-                login=login(address.name),
+                sasl=sasl(address.name),
                 tls=tls.get(address.name),
                 threads=threads,
                 host_name=address.host if is_host_name(address.host) else None,

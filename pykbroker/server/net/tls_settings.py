@@ -12,15 +12,15 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Protocol
 
-from pykbroker.core.security.certificate_names import Mapping, parse_rules, subject_of
+from pykbroker.core.security.certificate_names import PrincipalMapper, parse_rules, subject_of
 from pykbroker.core.security.principals import ANONYMOUS, Principal
-from pykbroker.errors import ConfigError, shortened
+from pykbroker.errors import ConfigError, shorten
 from pykbroker.machine import keystores
-from pykbroker.machine.cipher_suites import OF_TLS_1_3, use_suites
+from pykbroker.machine.cipher_suites import TLS_1_3_SUITES, set_cipher_suites
 from pykbroker.machine.keystores import Identity, KeystoreError
-from pykbroker.machine.old_certificates import old_traits, take_old_ones
+from pykbroker.machine.weak_certificates import allow_weak_certificates, find_weaknesses
 from pykbroker.program_log import get_logger
-from pykbroker.text.paths import path_of
+from pykbroker.text.paths import parse_path
 
 if TYPE_CHECKING:
     from pykbroker.config.listener_settings import ListenerSettings
@@ -65,25 +65,25 @@ class ListenerTls:
     context: ssl.SSLContext
 
     def __init__(
-        self, settings: ListenerSettings, files: Files, by_login: bool, is_between_brokers: bool = False
+        self, settings: ListenerSettings, files: Files, uses_sasl: bool, is_inter_broker: bool = False
     ) -> None:
-        self._files, self._uses_sasl, self._is_inter_broker = files, by_login, is_between_brokers
+        self._files, self._uses_sasl, self._is_inter_broker = files, uses_sasl, is_inter_broker
         self._file_stamps: dict[str, tuple[int, int]] = {}  # each file's modification time and size
-        self._map_subject: Mapping
+        self._map_subject: PrincipalMapper
         self._client: ssl.SSLContext | None
         self._disabled_suites: frozenset[str]  # disabled TLS 1.3 suites, which OpenSSL may still negotiate
-        self.read(settings)
+        self.reload(settings)
 
-    def read(self, settings: ListenerSettings) -> None:
+    def reload(self, settings: ListenerSettings) -> None:
         """Load the current settings and files, or raise ConfigError and keep the old ones.
 
         Handshakes in progress are not affected. It is safe to call this in a worker thread.
         """
         self._file_stamps = self._stamp_files(settings)
-        map_subject = mapping_of(settings)
+        map_subject = principal_mapper(settings)
         context, client = self.contexts(settings)
         suites = frozenset(settings.listing("ssl.cipher.suites"))
-        self._disabled_suites = frozenset(OF_TLS_1_3) - suites if suites else frozenset()
+        self._disabled_suites = frozenset(TLS_1_3_SUITES) - suites if suites else frozenset()
         self._map_subject, self.context, self._client = map_subject, context, client
 
     def contexts(self, settings: ListenerSettings) -> tuple[ssl.SSLContext, ssl.SSLContext | None]:
@@ -93,7 +93,7 @@ class ListenerTls:
             context.verify_mode = CLIENT_AUTH[settings.text("ssl.client.auth") or "none"]
         return context, client_context(settings, self._files) if self._is_inter_broker else None
 
-    def problem(self, settings: ListenerSettings) -> ConfigError | None:
+    def validate(self, settings: ListenerSettings) -> ConfigError | None:
         """Return the error that the key store, trust store or protocol settings would cause, if any."""
         try:
             self.contexts(settings)
@@ -101,7 +101,7 @@ class ListenerTls:
             return error
         return None
 
-    def of_client(self) -> ssl.SSLContext:
+    def client_context(self) -> ssl.SSLContext:
         """Return the context for connections to other brokers."""
         assert self._client is not None, "this is not the inter-broker listener"
         return self._client
@@ -114,7 +114,7 @@ class ListenerTls:
         found = {}
         for path in filter(None, map(settings.text, FILES)):
             with suppress(OSError, ValueError):  # ValueError means an invalid file name.
-                found[path] = self._files.modified_ms(path_of(path)), self._files.size(path_of(path))
+                found[path] = self._files.modified_ms(parse_path(path)), self._files.size(parse_path(path))
         return found
 
     def check_suite(self, cipher: tuple[str, str, int] | None) -> None:
@@ -141,13 +141,11 @@ class ListenerTls:
         name = self._map_subject(subject)
         if isinstance(name, str):
             return Principal("User", name)
-        reason = (
-            f"no rule in ssl.principal.mapping.rules matches the certificate subject {shortened(subject)}"
-        )
+        reason = f"no rule in ssl.principal.mapping.rules matches the certificate subject {shorten(subject)}"
         raise ssl.SSLError(ssl.SSLErrorNumber.SSL_ERROR_SSL, f"{reason}: {name}" if name else reason)
 
 
-def mapping_of(settings: ListenerSettings) -> Mapping:
+def principal_mapper(settings: ListenerSettings) -> PrincipalMapper:
     name = "ssl.principal.mapping.rules"
     rules = settings.text(name) or "DEFAULT"
     try:
@@ -159,16 +157,16 @@ def mapping_of(settings: ListenerSettings) -> Mapping:
 def server_context(settings: ListenerSettings, files: Files) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_CIPHER_SERVER_PREFERENCE
-    use_versions(context, settings)
-    use_ciphers(context, settings)
-    own_weaknesses = use_identity(context, settings, files)
+    set_versions(context, settings)
+    set_ciphers(context, settings)
+    own_weaknesses = load_key_store(context, settings, files)
     if own_weaknesses is None:
         raise ConfigError(
             settings.name("ssl.keystore.location"),
             "",
             "a TLS listener needs a key and a certificate; `pykbroker tls dev DIR` creates them for development",
         )
-    trusted_weaknesses = use_trusted(context, settings, files)
+    trusted_weaknesses = load_trust_store(context, settings, files)
     if own_weaknesses:
         detail = f"the certificate has {' and '.join(own_weaknesses)}, which Java accepts but other clients may reject"
         logger.warning("%s: %s; %s", settings.name("ssl.keystore.location"), detail, REPLACEMENT_ADVICE)
@@ -185,15 +183,15 @@ def server_context(settings: ListenerSettings, files: Files) -> ssl.SSLContext:
 def client_context(settings: TlsSettings, files: Files) -> ssl.SSLContext:
     """Build the context with which a broker or a command connects to a broker."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    use_versions(context, settings)
-    use_ciphers(context, settings)
-    use_identity(context, settings, files)
-    use_trusted(context, settings, files)
+    set_versions(context, settings)
+    set_ciphers(context, settings)
+    load_key_store(context, settings, files)
+    load_trust_store(context, settings, files)
     context.check_hostname = bool(settings.text("ssl.endpoint.identification.algorithm"))
     return context
 
 
-def use_versions(context: ssl.SSLContext, settings: TlsSettings) -> None:
+def set_versions(context: ssl.SSLContext, settings: TlsSettings) -> None:
     setting = "ssl.enabled.protocols"
     names = settings.listing(setting)
     if not names:
@@ -206,33 +204,35 @@ def use_versions(context: ssl.SSLContext, settings: TlsSettings) -> None:
     context.minimum_version, context.maximum_version = VERSIONS[known[0]], VERSIONS[known[-1]]
 
 
-def use_ciphers(context: ssl.SSLContext, settings: TlsSettings) -> None:
+def set_ciphers(context: ssl.SSLContext, settings: TlsSettings) -> None:
     if suites := settings.listing("ssl.cipher.suites"):
         try:
-            use_suites(context, suites)
+            set_cipher_suites(context, suites)
         except ValueError as error:
             raise ConfigError(settings.name("ssl.cipher.suites"), ",".join(suites), str(error)) from None
 
 
-def use_identity(context: ssl.SSLContext, settings: TlsSettings, files: Files) -> list[str] | None:
+def load_key_store(context: ssl.SSLContext, settings: TlsSettings, files: Files) -> list[str] | None:
     """Load the key store into the context. Return its certificates' weaknesses, or None if there is no key store."""
     with store_errors(settings, "ssl.keystore.key", "ssl.keystore.location"):
-        identity = identity_in(settings, files)
+        identity = read_key_store(settings, files)
         if identity is None:
             return None
-        weaknesses = allow_weaknesses(context, keystores.trusted_of_pem(identity.certificates), is_own=True)
-        keystores.use_identity(context, identity, settings.text("ssl.key.password"))
+        weaknesses = allow_weaknesses(
+            context, keystores.read_pem_certificates(identity.certificates), is_own=True
+        )
+        keystores.load_identity(context, identity, settings.text("ssl.key.password"))
         return weaknesses
 
 
-def identity_in(settings: TlsSettings, files: Files) -> Identity | None:
+def read_key_store(settings: TlsSettings, files: Files) -> Identity | None:
     """Read the configured key and certificate chain. Raise KeystoreError, OSError or ValueError if that fails."""
     if key := settings.text("ssl.keystore.key"):
         chain = settings.text("ssl.keystore.certificate.chain") or ""
-        return keystores.identity_of_pem(f"{key}\n{chain}")
+        return keystores.read_pem_identity(f"{key}\n{chain}")
     if location := settings.text("ssl.keystore.location"):
         passwords = settings.text("ssl.keystore.password"), settings.text("ssl.key.password")
-        return keystores.read_identity(files.read(path_of(location)), *passwords)
+        return keystores.read_identity(files.read(parse_path(location)), *passwords)
     return None
 
 
@@ -263,22 +263,22 @@ def allow_weaknesses(context: ssl.SSLContext, certificates: Iterable[bytes], is_
 
     Raise KeystoreError if one of this broker's own certificates is too weak for any client.
     """
-    found = dict.fromkeys(trait for each in certificates for trait in old_traits(each))
-    refused = next((trait.text for trait in found if not trait.is_taken), None)
+    found = dict.fromkeys(trait for each in certificates for trait in find_weaknesses(each))
+    refused = next((trait.text for trait in found if not trait.is_accepted), None)
     if is_own and refused:
         raise KeystoreError(
             f"a certificate in it has {refused}, which no client accepts any more; {REPLACEMENT_ADVICE}"
         )
-    taken = [trait.text for trait in found if trait.is_taken]
+    taken = [trait.text for trait in found if trait.is_accepted]
     if taken:
-        take_old_ones(context)
+        allow_weak_certificates(context)
     return taken
 
 
-def use_trusted(context: ssl.SSLContext, settings: TlsSettings, files: Files) -> list[str]:
+def load_trust_store(context: ssl.SSLContext, settings: TlsSettings, files: Files) -> list[str]:
     """Load the trust store, or else the system's CAs, into the context. Return the certificates' weaknesses."""
     with store_errors(settings, "ssl.truststore.certificates", "ssl.truststore.location"):
-        trusted = trusted_in(settings, files)
+        trusted = read_trust_store(settings, files)
         if trusted is None:
             context.load_default_certs()
             return []
@@ -292,10 +292,12 @@ def use_trusted(context: ssl.SSLContext, settings: TlsSettings, files: Files) ->
     return weaknesses
 
 
-def trusted_in(settings: TlsSettings, files: Files) -> list[bytes] | None:
+def read_trust_store(settings: TlsSettings, files: Files) -> list[bytes] | None:
     """Read the configured trusted certificates. Raise KeystoreError, OSError or ValueError if that fails."""
     if text := settings.text("ssl.truststore.certificates"):
         return keystores.read_trusted(text.encode(), None)
     if location := settings.text("ssl.truststore.location"):
-        return keystores.read_trusted(files.read(path_of(location)), settings.text("ssl.truststore.password"))
+        return keystores.read_trusted(
+            files.read(parse_path(location)), settings.text("ssl.truststore.password")
+        )
     return None

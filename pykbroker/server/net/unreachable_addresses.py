@@ -17,7 +17,7 @@ from ipaddress import ip_address
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.image_variables import is_a_container
 from pykbroker.config.listeners import ListenerAddress
-from pykbroker.config.loading import advertised_of
+from pykbroker.config.loading import advertised_listeners
 from pykbroker.program_log import get_logger
 
 logger = get_logger(__name__)
@@ -25,16 +25,16 @@ logger = get_logger(__name__)
 CONNECT_TIMEOUT_S = 5.0
 
 
-def look_once(config: BrokerConfig) -> None:
+def check_in_background(config: BrokerConfig) -> None:
     """Check the advertised addresses in a daemon thread, because DNS can take seconds and must not delay shutdown."""
-    advertised = advertised_of(config)
+    advertised = advertised_listeners(config)
     if advertised and not is_a_container(os.environ):
-        threading.Thread(target=tell_unreachable, args=(advertised, logger.warning), daemon=True).start()
+        threading.Thread(target=warn_unreachable, args=(advertised, logger.warning), daemon=True).start()
 
 
-def tell_unreachable(advertised: Iterable[ListenerAddress], warn: Callable[[str], object]) -> None:
+def warn_unreachable(advertised: Iterable[ListenerAddress], warn: Callable[[str], object]) -> None:
     for each in advertised:
-        reason = hindrance(each) if each.host else None
+        reason = unreachable_reason(each) if each.host else None
         if reason is not None:
             warn(
                 f"The advertised address {str(each).partition('://')[2]} is unreachable from this machine: "
@@ -42,7 +42,7 @@ def tell_unreachable(advertised: Iterable[ListenerAddress], warn: Callable[[str]
             )
 
 
-def hindrance(advertised: ListenerAddress) -> str | None:
+def unreachable_reason(advertised: ListenerAddress) -> str | None:
     """Return why local clients cannot reach the address, or None if they can or it cannot be determined."""
     try:
         *_, address = socket.getaddrinfo(advertised.host, advertised.port, type=socket.SOCK_STREAM)[0]

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from pykbroker.core.replication.in_sync_replicas import IsrQuestion
+from pykbroker.core.replication.in_sync_replicas import IsrProposal
 from pykbroker.errors import ApiError
 from pykbroker.log.epochs import NO_EPOCH
 from pykbroker.server.partitions.partition import Partition
@@ -34,25 +34,25 @@ def record_follower_fetch(
         return False
     followers, log_end_offset = partition.followers, partition.log.log_end_offset
     previous_start = -1 if followers is None else followers.log_start_of(broker_id)
-    if followers is None or not followers.fetched(
+    if followers is None or not followers.record_fetch(
         broker_id, offset, log_start_offset, broker_epoch, log_end_offset, partition.clock.monotonic_ms()
     ):
         raise ApiError(
             ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"broker {broker_id} has no replica of {partition}"
         )
     if partition.advance_high_watermark():
-        partition.waiters.wake_committed(partition.rules.reads_nearest)
+        partition.waiters.wake_committed(partition.rules.allows_follower_reads)
     elif log_start_offset > previous_start:
         partition.waiters.unpark()
     return broker_id not in partition.isr and offset >= partition.high_watermark
 
 
-def propose_isr(partition: Partition, live: Iterable[int]) -> IsrQuestion | None:
+def propose_isr(partition: Partition, live: Iterable[int]) -> IsrProposal | None:
     """Return the ISR change to request from the controller, if any. Only `live` brokers may join."""
     if partition.followers is None or not partition.is_leader:
         return None
     log_end = partition.log.log_end_offset
-    return partition.followers.question(
+    return partition.followers.propose_isr(
         partition.high_watermark, log_end, partition.clock.monotonic_ms(), live
     )
 
@@ -60,7 +60,7 @@ def propose_isr(partition: Partition, live: Iterable[int]) -> IsrQuestion | None
 def drop_isr_proposal(partition: Partition) -> None:
     """Drop the pending ISR change, which the controller has definitely rejected."""
     if partition.followers is not None:
-        partition.followers.refused()
+        partition.followers.drop_proposal()
         partition.recheck_high_watermark()
 
 
@@ -68,11 +68,11 @@ def shrink_isr(partition: Partition) -> tuple[int, ...] | None:
     """See `LeaderState.shrink_isr`."""
     if partition.followers is None:
         return None
-    return partition.followers.smaller_isr(partition.log.log_end_offset, partition.clock.monotonic_ms())
+    return partition.followers.shrink_isr(partition.log.log_end_offset, partition.clock.monotonic_ms())
 
 
 def forget_dead_follower(partition: Partition, broker_id: int) -> None:
     """Stop waiting for that broker's replica, unless it is in the ISR."""
     if partition.followers is not None:
-        partition.followers.broker_died(broker_id)
+        partition.followers.forget_dead_follower(broker_id)
         partition.recheck_high_watermark()

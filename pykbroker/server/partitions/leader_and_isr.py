@@ -6,7 +6,7 @@ Kafka counterparts: Partition.makeLeader, Partition.makeFollower.
 from __future__ import annotations
 
 from pykbroker.core.cluster.image import PartitionImage
-from pykbroker.core.replication.in_sync_replicas import Leadership
+from pykbroker.core.replication.in_sync_replicas import LeaderState
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.roles import Role
 
@@ -42,14 +42,14 @@ def apply_metadata(partition: Partition, image: PartitionImage) -> None:
         apply_leader_and_isr(partition, image)
         partition.in_doubt = in_doubt
     elif image.leader_epoch > partition.leader_epoch and partition.in_doubt:
-        partition.give_up_leading(Role.DEPOSED)
+        partition.resign(Role.DEPOSED)
 
 
 def _update_followers(partition: Partition, image: PartitionImage, is_new_epoch: bool) -> None:
     if not partition.is_leader or image.replicas == (partition.broker_id,):
         partition.followers = None
     elif partition.followers is None or is_new_epoch:
-        partition.followers = Leadership(
+        partition.followers = LeaderState(
             partition.broker_id,
             image.replicas,
             image.isr,
@@ -60,4 +60,4 @@ def _update_followers(partition: Partition, image: PartitionImage, is_new_epoch:
             partition.rules.lag_ms,
         )
     else:
-        partition.followers.change(image.replicas, image.isr, image.partition_epoch)
+        partition.followers.update(image.replicas, image.isr, image.partition_epoch)

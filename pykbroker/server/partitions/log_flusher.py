@@ -15,7 +15,7 @@ from pykbroker.log.log import Log
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.threads import Threads
 from pykbroker.server.partitions.disk_faults import DiskFaults
-from pykbroker.server.partitions.fetch_waiters import PartitionWaiters
+from pykbroker.server.partitions.waiters import PartitionWaiters
 
 
 class LogFlusher:
@@ -68,7 +68,7 @@ class LogFlusher:
                         await self._threads.run(job.run)
                 finally:
                     log.end_flush(job)
-                flushed = job.upto
+                flushed = job.end_offset
         except OSError as error:
             self._faults.record_write_failure(error)
             raise

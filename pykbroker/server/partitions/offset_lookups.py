@@ -10,7 +10,7 @@ import errno
 import trio
 
 from pykbroker.log.epochs import NO_EPOCH
-from pykbroker.log.timestamp_search import Search, TimestampOffset
+from pykbroker.log.timestamp_search import TimestampOffset, TimestampSearch
 from pykbroker.machine.threads import Threads
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import NO_OFFSET
@@ -27,7 +27,7 @@ EARLIEST_PENDING_UPLOAD = -6
 def special_offset(partition: Partition, timestamp: int, isolation: int) -> TimestampOffset | None:
     """Return the offset for a special timestamp, or None if it takes a search: for MAX_TIMESTAMP and for a real time."""
     if timestamp == LATEST:
-        return TimestampOffset(NO_TIMESTAMP, partition.readable_upto(isolation), partition.leader_epoch)
+        return TimestampOffset(NO_TIMESTAMP, partition.readable_end_offset(isolation), partition.leader_epoch)
     if timestamp in (EARLIEST, EARLIEST_LOCAL):
         return partition.log.earliest()
     if timestamp in (LATEST_TIERED, EARLIEST_PENDING_UPLOAD):  # There is no tiered storage.
@@ -58,7 +58,7 @@ def segment_offsets(partition: Partition, timestamp: int, max_count: int, now_ms
     return readable if len(readable) == len(newest_first) else [partition.high_watermark, *readable]
 
 
-class Searches:
+class TimestampSearcher:
     """Searches logs by timestamp without blocking the event loop.
 
     A search runs in steps of about a millisecond (log/timestamp_search.py). Decompressing a batch can take longer, so it
@@ -87,7 +87,7 @@ class Searches:
             # Retention or compaction has removed a segment during the search, so start again.
             await trio.lowlevel.checkpoint()
 
-    async def _finish(self, search: Search) -> TimestampOffset | None:
+    async def _finish(self, search: TimestampSearch) -> TimestampOffset | None:
         while not search.is_done:
             lookup = search.step()
             if lookup is None:

@@ -28,20 +28,19 @@ from functools import partial
 from pykbroker.config.topic_settings import NEVER, TopicSettings
 from pykbroker.core.cluster.image import NO_LEADER
 from pykbroker.core.cluster.topics import is_internal
-from pykbroker.core.replication.in_sync_replicas import Leadership
-from pykbroker.core.replication.refused_batches import is_idempotent
-from pykbroker.core.replication.throttle import lists
+from pykbroker.core.replication.in_sync_replicas import LeaderState
+from pykbroker.core.replication.rejected_batches import is_idempotent
+from pykbroker.core.replication.throttle import is_throttled_replica
 from pykbroker.errors import ApiError
 from pykbroker.log.batch_file import BatchFile
 from pykbroker.log.epochs import NO_EPOCH, EpochEnd
 from pykbroker.log.file_slice import FileSlice
-from pykbroker.log.log import Appended, Log
-from pykbroker.log.validate import AppendOrigin, Checked, header_of
+from pykbroker.log.log import Log, LogAppendInfo
+from pykbroker.log.validate import AppendOrigin, ValidatedBatch, header_of
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.disk_faults import DiskFaults
-from pykbroker.server.partitions.fetch_waiters import PartitionWaiters
 from pykbroker.server.partitions.log_flusher import LogFlusher
 from pykbroker.server.partitions.partition_reads import (
     READ_ALL,
@@ -52,8 +51,9 @@ from pykbroker.server.partitions.partition_reads import (
     diverging_epoch,
     skip_empty_batches,
 )
-from pykbroker.server.partitions.replica_rules import ReplicaRules
+from pykbroker.server.partitions.replica_options import ReplicaOptions
 from pykbroker.server.partitions.roles import Role
+from pykbroker.server.partitions.waiters import PartitionWaiters
 from wire.errors import ErrorCode
 from wire.records.batch import HEADER_SIZE, BatchHeader
 from wire.records.markers import EndMarker, build_marker
@@ -67,8 +67,8 @@ class Partition:
     __slots__ = (  # noqa: RUF023 - in the order of the constructor
         "topic", "topic_id", "index", "is_internal", "log", "closed", "is_offline",
         "role", "is_leader", "in_doubt", "leader", "leader_epoch", "replicas", "isr", "followers", "high_watermark",
-        "settings", "flush_messages", "sends_throttled", "fetches_throttled",
-        "min_isr", "has_few", "_logged_isr",
+        "settings", "flush_messages", "is_leader_throttled", "is_follower_throttled",
+        "min_isr", "is_under_min_isr", "_logged_isr",
         "waiters", "faults", "flusher", "broker_id", "clock", "_threads", "rules", "_rejected_batches",
     )  # fmt: skip
 
@@ -82,7 +82,7 @@ class Partition:
         broker_id: int,
         clock: Clock,
         threads: Threads,
-        rules: ReplicaRules,
+        rules: ReplicaOptions,
     ) -> None:
         self.topic, self.topic_id, self.index = topic, topic_id, index
         self.is_internal = is_internal(topic)
@@ -96,23 +96,23 @@ class Partition:
         self.leader, self.leader_epoch = NO_LEADER, NO_EPOCH
         self.replicas: tuple[int, ...] = ()
         self.isr: tuple[int, ...] = ()
-        self.followers: Leadership | None = None  # Set for a LEADER or SUSPENDED replica that has followers.
+        self.followers: LeaderState | None = None  # Set for a LEADER or SUSPENDED replica that has followers.
         self.high_watermark = log.log_start_offset
 
         # `update_settings` derives these from the topic's settings.
         self.settings = settings
         self.flush_messages = 0  # 0 means that no number of records forces a flush.
-        self.sends_throttled = self.fetches_throttled = False
+        self.is_leader_throttled = self.is_follower_throttled = False
         self.min_isr = 1
-        self.has_few = False  # The ISR is smaller than min.insync.replicas.
+        self.is_under_min_isr = False  # The ISR is smaller than min.insync.replicas.
         self._logged_isr: tuple[int, ...] | None = None  # The last ISR that was logged as too small.
 
         self.waiters = PartitionWaiters()
         self.faults = DiskFaults(topic, index)
-        self.flusher = LogFlusher(self.waiters, self.faults, clock, threads, rules.flushes)
+        self.flusher = LogFlusher(self.waiters, self.faults, clock, threads, rules.flush_permits)
         self.broker_id, self.clock, self._threads = broker_id, clock, threads
-        self.rules, self._rejected_batches = rules, rules.pipelines
-        self.take_settings(settings)
+        self.rules, self._rejected_batches = rules, rules.rejected_batches
+        self.update_settings(settings)
 
     def __str__(self) -> str:
         return f"{self.topic}-{self.index}"
@@ -120,17 +120,21 @@ class Partition:
     def __repr__(self) -> str:
         return f"<Partition {self} epoch {self.leader_epoch} high watermark {self.high_watermark}>"
 
-    def take_settings(self, settings: TopicSettings) -> None:
+    def update_settings(self, settings: TopicSettings) -> None:
         self.settings = settings
         self.flush_messages = 0 if settings.flush_messages == NEVER else settings.flush_messages
         self.update_min_isr()
         replica = self.index, self.broker_id
-        self.sends_throttled = lists(settings.leader_replication_throttled_replicas, *replica)
-        self.fetches_throttled = lists(settings.follower_replication_throttled_replicas, *replica)
+        self.is_leader_throttled = is_throttled_replica(
+            settings.leader_replication_throttled_replicas, *replica
+        )
+        self.is_follower_throttled = is_throttled_replica(
+            settings.follower_replication_throttled_replicas, *replica
+        )
         if settings is not self.log.settings:
             self.log.update_settings(settings)
 
-    def take_log(self, log: Log) -> None:
+    def replace_log(self, log: Log) -> None:
         """Switch to an identical log in another log directory."""
         self.log = log
         if self.is_leader:
@@ -144,30 +148,30 @@ class Partition:
 
     # Role changes. roles.py defines the roles and lists the transitions.
 
-    def give_up_leading(self, role: Role = Role.RESIGNED) -> None:
+    def resign(self, role: Role = Role.RESIGNED) -> None:
         """Stop leading and forget the followers until the controller names the leader again."""
         self.set_role(role)
         self.leader, self.followers, self.in_doubt = NO_LEADER, None, True
         self.waiters.wake_all()
 
-    def stand_down(self) -> None:
+    def suspend(self) -> None:
         """Reject clients so that they look for another leader, but keep serving followers."""
         self.set_role(Role.SUSPENDED)
         self.leader = NO_LEADER
         self.waiters.wake_all()
 
-    def lead_on(self) -> None:
+    def resume(self) -> None:
         """Serve clients again, in the same leader epoch."""
         self.set_role(Role.LEADER)
         self.leader = self.broker_id
         self.advance_high_watermark()
         self.waiters.wake_all()
 
-    def trust(self) -> None:
+    def confirm_leadership(self) -> None:
         """End the doubt: the ZooKeeper session has survived, so no other leader was elected."""
         self.in_doubt = False
         if self.role is Role.SUSPENDED:
-            self.lead_on()
+            self.resume()
         self.waiters.wake_all()
 
     def set_role(self, role: Role) -> None:
@@ -180,7 +184,7 @@ class Partition:
         except OSError as error:
             self.faults.record_write_failure(error)
 
-    def check_leader(self, current_leader_epoch: int = NO_EPOCH, followers_too: bool = False) -> None:
+    def check_leader(self, current_leader_epoch: int = NO_EPOCH, allow_follower: bool = False) -> None:
         """Raise FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH or NOT_LEADER_OR_FOLLOWER if a request cannot be served here.
 
         Args:
@@ -190,7 +194,7 @@ class Partition:
         if current_leader_epoch != NO_EPOCH and current_leader_epoch != self.leader_epoch:
             older = current_leader_epoch < self.leader_epoch
             raise ApiError(ErrorCode.FENCED_LEADER_EPOCH if older else ErrorCode.UNKNOWN_LEADER_EPOCH)
-        if not self.is_leader and (self.closed or not followers_too):
+        if not self.is_leader and (self.closed or not allow_follower):
             raise self._not_leader_error()
 
     def _not_leader_error(self) -> ApiError:
@@ -201,31 +205,31 @@ class Partition:
             else f"the leader of {self} is broker {self.leader}",
         )
 
-    def has_doubt(self) -> bool:
+    def is_leadership_in_doubt(self) -> bool:
         """Return whether this leader is in doubt, or would be if its process had not just been paused."""
-        return self.followers is not None and (self.in_doubt or self.rules.others_may_lead())
+        return self.followers is not None and (self.in_doubt or self.rules.session_may_have_expired())
 
     def may_be_deposed(self) -> bool:
         """Return whether this leader is in doubt and an electable follower has stopped fetching.
 
         Another broker may then have newer records, so no response may rely on this log alone.
         """
-        if self.followers is None or not self.has_doubt():
+        if self.followers is None or not self.is_leadership_in_doubt():
             return False
-        return self.followers.is_left(self.clock.monotonic_ms() - self.rules.silence_ms)
+        return self.followers.has_silent_follower(self.clock.monotonic_ms() - self.rules.follower_timeout_ms)
 
     # The size of the ISR.
 
     def update_min_isr(self) -> None:
         """Cap `min.insync.replicas` at the number of replicas, and compare the ISR with it."""
         self.min_isr = min(self.settings.min_insync_replicas, max(1, len(self.replicas)))
-        self.has_few = len(self.isr) < self.min_isr
+        self.is_under_min_isr = len(self.isr) < self.min_isr
         if self.followers is not None:
             self.followers.min_isr = self.min_isr
 
     def check_min_insync_replicas(self) -> None:
         """Raise NOT_ENOUGH_REPLICAS if the ISR is smaller than `min.insync.replicas`."""
-        if not self.has_few:
+        if not self.is_under_min_isr:
             return
         if self._logged_isr != self.isr:  # Producers may retry without ever reporting the error.
             self._logged_isr = self.isr
@@ -239,10 +243,10 @@ class Partition:
             f"{self} has {len(self.isr)} in-sync replicas, min.insync.replicas={self.min_isr}",
         )
 
-    def is_cut_off(self) -> bool:
+    def is_isolated(self) -> bool:
         """See `LeaderState.is_isolated`."""
         now_ms = self.clock.monotonic_ms()
-        return self.followers is not None and self.followers.is_cut_off(self.log.log_end_offset, now_ms)
+        return self.followers is not None and self.followers.is_isolated(self.log.log_end_offset, now_ms)
 
     # The high watermark.
 
@@ -257,7 +261,7 @@ class Partition:
         if not self.is_leader:
             return False
         before = self.high_watermark
-        limit = self.log.recovery_point if self.awaits_flush else self.log.log_end_offset
+        limit = self.log.recovery_point if self.needs_flush else self.log.log_end_offset
         if self.followers is not None:
             limit = self.followers.high_watermark(before, limit, self.clock.monotonic_ms())
         self.set_high_watermark(max(before, limit))
@@ -265,9 +269,9 @@ class Partition:
 
     def recheck_high_watermark(self) -> None:
         if self.advance_high_watermark():
-            self.waiters.wake_committed(self.rules.reads_nearest)
+            self.waiters.wake_committed(self.rules.allows_follower_reads)
 
-    def was_committed(self, high_watermark: int) -> bool:
+    def covers_epoch_start(self, high_watermark: int) -> bool:
         """Return whether `high_watermark` covers all records that this leader had at the start of its epoch."""
         return self.followers is None or self.followers.epoch_start <= high_watermark
 
@@ -277,12 +281,12 @@ class Partition:
 
         Until then its high watermark may be lower than an offset that a consumer has already read (KIP-207).
         """
-        return self.was_committed(self.high_watermark)
+        return self.covers_epoch_start(self.high_watermark)
 
     # Waiting until records may be acknowledged. The caller sets the deadline. Each wait raises NOT_LEADER_OR_FOLLOWER if
     # the leadership or the log is lost, and OSError if its flush fails.
 
-    async def wait_high_watermark(self, offset: int, cuts: int | None = None) -> None:
+    async def wait_high_watermark(self, offset: int, truncations: int | None = None) -> None:
         """Wait until all records before `offset` are committed.
 
         The wait survives a new leader epoch of this broker, unless the log was truncated. A caller that has yielded since
@@ -291,30 +295,30 @@ class Partition:
         Raises:
             ApiError: NOT_ENOUGH_REPLICAS_AFTER_APPEND if the ISR has shrunk below `min.insync.replicas`.
         """
-        if cuts is None:
-            cuts = self.log.cuts
+        if truncations is None:
+            truncations = self.log.truncations
         while True:
-            if not self.is_leader or self.log.cuts != cuts:
+            if not self.is_leader or self.log.truncations != truncations:
                 raise self._not_leader_error()
-            if self.has_few:  # The high watermark cannot advance until more replicas are in sync.
+            if self.is_under_min_isr:  # The high watermark cannot advance until more replicas are in sync.
                 raise ApiError(ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND)
             if self.high_watermark >= offset:
                 return
-            if self.awaits_flush and not self.flusher.is_flushing:
+            if self.needs_flush and not self.flusher.is_flushing:
                 await self.flush()
             else:
                 await self.waiters.park()
 
     def delays_acks(self) -> bool:
         """Return whether `acks=1` has to wait for more than the append."""
-        if self.followers is not None and self.rules.others_may_lead():
+        if self.followers is not None and self.rules.session_may_have_expired():
             self.in_doubt = True  # After a pause of the whole process, no task has noticed the expiry yet.
-        return self.in_doubt or (self.flush_messages > 0 and self.awaits_flush)
+        return self.in_doubt or (self.flush_messages > 0 and self.needs_flush)
 
-    async def wait_certain(self, offset: int, cuts: int) -> None:
+    async def wait_leadership_confirmed(self, offset: int, truncations: int) -> None:
         """Wait until the doubt has ended or all records before `offset` are committed."""
         while self.high_watermark < offset:
-            if not self.is_leader or self.log.cuts != cuts:
+            if not self.is_leader or self.log.truncations != truncations:
                 raise self._not_leader_error()
             if not self.in_doubt:
                 return
@@ -322,7 +326,7 @@ class Partition:
 
     async def wait_flushed(self, offset: int) -> None:
         """Wait until `flush.messages` requires no further flush of the records before `offset`."""
-        while self.awaits_flush and self.log.recovery_point < offset:
+        while self.needs_flush and self.log.recovery_point < offset:
             if self.closed:
                 raise self._not_leader_error()
             if self.flusher.is_flushing:
@@ -331,7 +335,7 @@ class Partition:
                 await self.flush()
 
     @property
-    def awaits_flush(self) -> bool:
+    def needs_flush(self) -> bool:
         """Whether `flush.messages` requires a flush before the log's tail counts."""
         log = self.log
         return bool(self.flush_messages) and log.log_end_offset - log.recovery_point >= self.flush_messages
@@ -347,9 +351,9 @@ class Partition:
         records: bytes | memoryview,
         origin: AppendOrigin,
         required_acks: int = -1,
-        checked: Checked | None = None,
+        checked: ValidatedBatch | None = None,
         header: BatchHeader | None = None,
-    ) -> Appended:
+    ) -> LogAppendInfo:
         """Append one batch. See `Log.append` for `checked` and `header`.
 
         Raises:
@@ -358,11 +362,11 @@ class Partition:
         """
         if not self.is_leader:
             raise self._not_leader_error()
-        if self.has_few and required_acks == -1:
+        if self.is_under_min_isr and required_acks == -1:
             self.check_min_insync_replicas()
         if header is None:
             header = header_of(records)
-        if self._rejected_batches.open:
+        if self._rejected_batches.entries:
             self._check_rejected_batches(header, only_unknown=True)
         try:
             appended = self.log.append(
@@ -390,7 +394,7 @@ class Partition:
             for waiter in tuple(read_all):
                 waiter.appended(byte_count)
             if self.advance_high_watermark():
-                waiters.wake_committed(self.rules.reads_nearest)
+                waiters.wake_committed(self.rules.allows_follower_reads)
             return
         if self.flush_messages and log_end_offset - self.log.recovery_point >= self.flush_messages:
             return  # The task that waits for the records flushes them.
@@ -404,16 +408,16 @@ class Partition:
             producers = self.log.producers
             for waiter in tuple(read_committed):
                 # A waiter's read clears `ended`, so a transaction has just ended. More than its marker is readable.
-                if producers.ended:
+                if producers.unreplicated:
                     waiter.wake()
-                elif not producers.open:
+                elif not producers.ongoing:
                     waiter.appended(byte_count)
 
-    def note_refusal(self, header: BatchHeader | None, error: ApiError | OSError) -> None:
+    def record_rejection(self, header: BatchHeader | None, error: ApiError | OSError) -> None:
         """Record that a client's batch was rejected, so that the producer's later in-flight batches get the same error."""
         code = error.code if isinstance(error, ApiError) else ErrorCode.KAFKA_STORAGE_ERROR
         if code.retriable and header is not None:
-            self._rejected_batches.refuse(
+            self._rejected_batches.record(
                 (self.topic_id, self.index), header, code, self.clock.monotonic_ms()
             )
 
@@ -431,25 +435,25 @@ class Partition:
         if producer is not None and producer.epoch == batch.producer_epoch and producer.batches:
             last_sequence = producer.batches[-1].last_sequence
         key, now_ms = (self.topic_id, self.index), self.clock.monotonic_ms()
-        code = self._rejected_batches.refused(key, batch, last_sequence, now_ms)
+        code = self._rejected_batches.error_for(key, batch, last_sequence, now_ms)
         if code is not None:
             raise ApiError(code, "an earlier batch of this producer was rejected and must be retried first")
 
-    def append_marker(self, end: EndMarker, producer_id: int, producer_epoch: int, raises_epoch: bool) -> int:
+    def append_marker(self, end: EndMarker, producer_id: int, producer_epoch: int, bumps_epoch: bool) -> int:
         """Append a transaction marker, even if no transaction is open, and return the offset after it.
 
         See `append_as_leader` and `ProducerState.check_marker` for the errors.
         """
         if not self.is_leader:
             raise self._not_leader_error()
-        self.log.producers.note_committed(self.high_watermark)
-        self.log.producers.check_marker(producer_id, producer_epoch, end.coordinator_epoch, raises_epoch)
+        self.log.producers.on_high_watermark(self.high_watermark)
+        self.log.producers.check_marker(producer_id, producer_epoch, end.coordinator_epoch, bumps_epoch)
         batch = build_marker(end, producer_id, producer_epoch, self.clock.now_ms())
         return self.append_as_leader(batch, AppendOrigin.COORDINATOR).last_offset + 1
 
-    async def write_run(self, records: bytes | memoryview) -> BatchFile | None:
+    async def write_large_batches(self, records: bytes | memoryview) -> BatchFile | None:
         """Write large fetched records to a file of their own in a worker thread, for `append_as_follower`."""
-        return await self._threads.run(self.log.write_run, records, self.log.log_end_offset)
+        return await self._threads.run(self.log.write_large_batches, records, self.log.log_end_offset)
 
     def append_as_follower(
         self,
@@ -477,12 +481,12 @@ class Partition:
         committed = min(high_watermark, log.log_end_offset)
         if committed > self.high_watermark:
             self.set_high_watermark(committed)
-            log.producers.note_committed(committed)
-            self.waiters.wake_committed(self.rules.reads_nearest)
+            log.producers.on_high_watermark(committed)
+            self.waiters.wake_committed(self.rules.allows_follower_reads)
         if (
             leader_start > log.log_start_offset
         ):  # This comes last, because it can fail halfway on a full disk.
-            log.advance_start(min(leader_start, log.log_end_offset))
+            log.increment_log_start_offset(min(leader_start, log.log_end_offset))
 
     # Reading.
 
@@ -500,7 +504,7 @@ class Partition:
         return max(log.log_start_offset, log.producers.last_stable_offset(self.high_watermark))
 
     @property
-    def last_record(self) -> tuple[int, int]:
+    def last_epoch_and_offset(self) -> tuple[int, int]:
         """The leader epoch of the last record, and the log end offset. Of two replicas, the greater one is more complete."""
         end = self.log.log_end_offset
         return self.log.epochs.epoch_of(end - 1), end
@@ -509,7 +513,7 @@ class Partition:
         """Return the greatest epoch up to `leader_epoch` and its end offset, or (-1, -1) if the log has none."""
         return self.log.epochs.end_offset(leader_epoch, self.log.log_end_offset)
 
-    def readable_upto(self, isolation: int) -> int:
+    def readable_end_offset(self, isolation: int) -> int:
         """Return the first offset that a reader with this isolation level may not read."""
         if isolation == READ_UNCOMMITTED:
             return self.high_watermark
@@ -522,7 +526,7 @@ class Partition:
         isolation: int = READ_UNCOMMITTED,
         min_one: bool = True,
         last_fetched_epoch: int = NO_EPOCH,
-        at_once: int | None = None,
+        max_in_memory: int | None = None,
     ) -> PartitionRead:
         """Read complete batches from `offset`, as far as the isolation level allows. The caller checks the leadership.
 
@@ -544,9 +548,9 @@ class Partition:
         if max_bytes <= 0 and not min_one:
             upto = offset  # Only check that the offset is in range.
         try:
-            records = log.read_or_point(offset, max_bytes, upto, min_one, at_once)
+            records = log.read_or_slice(offset, max_bytes, upto, min_one, max_in_memory)
             if records and not len(records) % HEADER_SIZE and isolation != READ_ALL:
-                records = skip_empty_batches(log, records, max_bytes, upto, min_one, at_once)
+                records = skip_empty_batches(log, records, max_bytes, upto, min_one, max_in_memory)
             aborted = (
                 aborted_in(log, offset, upto, records) if isolation == READ_COMMITTED and records else ()
             )
@@ -554,5 +558,5 @@ class Partition:
             self.faults.record_read_failure(error, offset)
             raise
         if isinstance(records, FileSlice):
-            records.tell_failure = partial(self.faults.record_read_failure, offset=offset)
+            records.report_failure = partial(self.faults.record_read_failure, offset=offset)
         return PartitionRead(records, high_watermark, stable, log.log_start_offset, None, aborted)

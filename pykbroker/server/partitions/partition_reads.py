@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from pykbroker.errors import ApiError
-from pykbroker.log.epochs import NO_EPOCH, EpochEnd, parts
+from pykbroker.log.epochs import NO_EPOCH, EpochEnd, diverges
 from pykbroker.log.file_slice import FileSlice
 from pykbroker.log.log import Log
 from wire.errors import ErrorCode
@@ -57,7 +57,7 @@ def diverging_epoch(log: Log, offset: int, last_fetched_epoch: int) -> EpochEnd 
         )
     if offset < log.log_start_offset:
         raise ApiError(ErrorCode.OFFSET_OUT_OF_RANGE)
-    return epoch_end if parts(epoch_end, last_fetched_epoch, offset) else None
+    return epoch_end if diverges(epoch_end, last_fetched_epoch, offset) else None
 
 
 def aborted_in(log: Log, offset: int, upto: int, records: bytes | FileSlice) -> Sequence[tuple[int, int]]:
@@ -85,7 +85,7 @@ def skip_empty_batches(
         next_offset = _offset_after_empty_batches(records)
         if next_offset is None or next_offset >= upto:
             break
-        more = log.read_or_point(next_offset, max_bytes, upto, min_one, max_in_memory)
+        more = log.read_or_slice(next_offset, max_bytes, upto, min_one, max_in_memory)
         if not more:
             break
         records = more

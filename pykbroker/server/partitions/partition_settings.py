@@ -19,8 +19,8 @@ from pykbroker.config.topic import resolve
 from pykbroker.config.topic_settings import NEVER, TopicSettings
 from pykbroker.server.partitions.partition import Partition
 
-RENEWED_AT_ONCE = 200  # A batch of partitions takes a few milliseconds.
-MOST_RESOLVED = 1_000  # The number of distinct sets of overrides to cache.
+UPDATE_BATCH_SIZE = 200  # A batch of partitions takes a few milliseconds.
+MAX_CACHED_SETTINGS = 1_000  # The number of distinct sets of overrides to cache.
 
 
 class PartitionSettings:
@@ -43,10 +43,10 @@ class PartitionSettings:
         self.flush_times_changed = trio.Event()
         self.has_outdated = trio.Event()
 
-    def knows(self, topic: str) -> bool:
+    def has_topic(self, topic: str) -> bool:
         return topic in self._settings
 
-    def of(self, topic: str) -> TopicSettings:
+    def for_topic(self, topic: str) -> TopicSettings:
         """Return a topic's settings, or the broker's defaults for an unknown topic."""
         if topic not in self._settings:
             self.configure(topic, {})
@@ -57,7 +57,7 @@ class PartitionSettings:
         key = frozenset(overrides.items())
         settings = self._resolved.get(key)
         if settings is None:
-            if len(self._resolved) >= MOST_RESOLVED:
+            if len(self._resolved) >= MAX_CACHED_SETTINGS:
                 self._resolved.clear()
             settings = self._resolved[key] = resolve(self._config, overrides)
         return settings
@@ -66,7 +66,7 @@ class PartitionSettings:
         """Set a topic's overrides."""
         if self._overrides.get(topic) != overrides:  # A new controller sends all configurations again.
             self._set_overrides(topic, overrides)
-            self.renew()
+            self.update_outdated()
 
     def reconfigure(self, config: BrokerConfig) -> None:
         """Apply a change of the broker's configuration."""
@@ -74,7 +74,7 @@ class PartitionSettings:
         self._resolved.clear()
         for topic, overrides in self._overrides.items():
             self._set_overrides(topic, overrides)
-        self.renew()
+        self.update_outdated()
 
     def forget(self, topic: str) -> None:
         """Forget a topic that has no replica on this broker any more."""
@@ -90,15 +90,15 @@ class PartitionSettings:
         if settings.flush_ms != (NEVER if before is None else before.flush_ms):
             self.flush_times_changed.set()
 
-    def renew(self) -> bool:
+    def update_outdated(self) -> bool:
         """Update one batch of outdated partitions, and return whether more remain."""
-        for partition in list(islice(self._outdated, RENEWED_AT_ONCE)):
+        for partition in list(islice(self._outdated, UPDATE_BATCH_SIZE)):
             del self._outdated[partition]
             settings = self._settings.get(partition.topic)
             if settings is not None and not partition.closed:
                 if settings.flush_ms != partition.settings.flush_ms:
                     self.flush_times_changed.set()
-                partition.take_settings(settings)
+                partition.update_settings(settings)
         if self._outdated:
             self.has_outdated.set()
         return bool(self._outdated)

@@ -39,7 +39,7 @@ def delete_records(partition: Partition, before_offset: int) -> int:
             ErrorCode.OFFSET_OUT_OF_RANGE, f"{offset} is not between 0 and the high watermark {end}"
         )
     if offset > partition.log_start_offset:
-        partition.log.advance_start(offset)
+        partition.log.increment_log_start_offset(offset)
         partition.waiters.wake_fetches()
     return partition.log_start_offset
 

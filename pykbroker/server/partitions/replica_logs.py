@@ -17,13 +17,13 @@ import trio
 
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.core.cluster.image import ClusterImage
-from pykbroker.core.replication.replica_orders import HoldReplica
+from pykbroker.core.replication.replica_commands import HostReplica
 from pykbroker.errors import ApiError
 from pykbroker.log import move_switch
-from pykbroker.log.checkpoints import is_topic
+from pykbroker.log.checkpoints import matches_topic_id
 from pykbroker.log.log import Log
-from pykbroker.log.log_dir_owner import LogDir
-from pykbroker.log.log_dirs import LogDirs
+from pykbroker.log.log_dir import LogDir
+from pykbroker.log.log_manager import LogManager
 from pykbroker.machine.clock import Clock
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
@@ -40,7 +40,7 @@ class ReplicaLogs:
         has_deleted: Set when there are files to remove. Upkeep waits for this event and then replaces it.
     """
 
-    def __init__(self, log_dirs: LogDirs, broker_id: int, clock: Clock) -> None:
+    def __init__(self, log_dirs: LogManager, broker_id: int, clock: Clock) -> None:
         self._log_dirs = log_dirs
         self._broker_id = broker_id
         self._clock = clock
@@ -52,14 +52,14 @@ class ReplicaLogs:
         dirs = self._log_dirs
         dirs.load()
         self.unfinished_moves = move_switch.resume(dirs, image.topic_names.get)
-        for name, index in list(dirs.resting):
+        for name, index in list(dirs.deferred):
             partition = image.partition(name, index)
             if self._remove_if_topic_deleted(image, name, index):
                 continue
             if name in image.unreadable or (partition is not None and self._broker_id in partition.replicas):
                 continue
             # Otherwise it may be another cluster's log.
-            if dirs.is_unused((name, index)) and not dirs.has_new:
+            if dirs.is_unused((name, index)) and not dirs.has_new_directory:
                 self.delete(name, index)  # It is left over from an interrupted creation.
             else:
                 self._mark_stray(
@@ -83,22 +83,22 @@ class ReplicaLogs:
                 if stored_id is None and topic.is_replaced and not self._log_dirs.is_unused((name, index)):
                     self._mark_stray(name, index, "it may belong to an earlier topic of that name")
                     return True
-                if is_topic(stored_id, topic.topic_id):
+                if matches_topic_id(stored_id, topic.topic_id):
                     self.delete(name, index)
                     return True
         return False
 
-    def open(self, command: HoldReplica, settings: TopicSettings) -> Log:
+    def open(self, command: HostReplica, settings: TopicSettings) -> Log:
         """Return the replica's log, creating it if necessary, or raise OSError."""
         dirs, key, now_ms = self._log_dirs, (command.topic, command.partition.index), self._clock.now_ms()
         log = dirs.get(*key)
-        if key in dirs.resting:
-            log = dirs.wake(key, settings, now_ms)
+        if key in dirs.deferred:
+            log = dirs.open_deferred(key, settings, now_ms)
         elif log is None:
             log = dirs.create(*key, command.topic_id, settings, now_ms)
         if not log.belongs_to(command.topic_id):
             # Another controller has created the topic again in the meantime.
-            if dirs.holds_nothing(log.path):
+            if dirs.is_empty_log(log.path):
                 self.delete(*key)
             else:
                 self._mark_stray(*key, "it belongs to an earlier topic of that name")
@@ -107,7 +107,7 @@ class ReplicaLogs:
             log.set_topic_id(command.topic_id)
         return log
 
-    def make(self, topic: str, topic_id: bytes, indexes: Iterable[int], settings: TopicSettings) -> None:
+    def create(self, topic: str, topic_id: bytes, indexes: Iterable[int], settings: TopicSettings) -> None:
         """Create the logs for partitions that are about to be created, or raise KAFKA_STORAGE_ERROR."""
         for index in indexes:
             try:

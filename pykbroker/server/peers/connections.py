@@ -10,18 +10,18 @@ import trio
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage
 
 if TYPE_CHECKING:
-    from pykbroker.config.between_brokers import BetweenBrokers
+    from pykbroker.config.inter_broker import InterBrokerListener
     from pykbroker.machine.transport import Transport
     from pykbroker.server.peers.peer import Connect, Peer
 
 
-class Ways(Protocol):
-    """The network between brokers: a plain `Network`, or one with TLS and SASL (secured.py)."""
+class PeerNetwork(Protocol):
+    """The network between brokers: a plain `Network`, or one with TLS and SASL (secure_network.py)."""
 
     async def connect(self, host: str, port: int) -> trio.abc.Stream:
         """Connect and return a stream, or raise OSError."""
 
-    async def reach(self, host: str, port: int) -> Transport:
+    async def connect_transport(self, host: str, port: int) -> Transport:
         """Connect and return a transport for a poller, or raise OSError."""
 
 
@@ -38,13 +38,17 @@ class Peers:
     """The source of connections to other brokers. `network` must use the security protocol of `inter_broker`."""
 
     def __init__(
-        self, broker_id: int, ways: Ways, image: Callable[[], ClusterImage], between: BetweenBrokers
+        self,
+        broker_id: int,
+        network: PeerNetwork,
+        image: Callable[[], ClusterImage],
+        inter_broker: InterBrokerListener,
     ) -> None:
         self._broker_id = broker_id
-        self._connect = ways.connect
-        self.reach = ways.reach
+        self._connect = network.connect
+        self.connect_transport = network.connect_transport
         self._image = image
-        self._inter_broker = between
+        self._inter_broker = inter_broker
         self._shared: dict[tuple[str, int, str], Peer] = {}  # by host, port and purpose
 
     def shared(self, broker_id: int, purpose: str) -> Peer:
@@ -52,10 +56,10 @@ class Peers:
         broker = self._image().brokers.get(broker_id)
         if broker is None:
             raise OSError(f"broker {broker_id} is not registered")
-        peer = self.to(broker, purpose)
+        peer = self.new_peer(broker, purpose)
         return self._shared.setdefault((peer.host, peer.port, purpose), peer)
 
-    def to(self, broker: BrokerImage, purpose: str = "controller") -> Peer:
+    def new_peer(self, broker: BrokerImage, purpose: str = "controller") -> Peer:
         """Return a new connection, which the caller must close."""
         # Imported late, because a standalone broker never needs it.
         from pykbroker.server.peers.peer import Peer

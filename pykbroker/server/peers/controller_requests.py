@@ -42,7 +42,7 @@ async def create_topics(controller: Peer, topics: Sequence[NewTopic]) -> list[Ap
     """Create the topics, close the connection, and return an error or None for each topic."""
     request = CreateTopicsRequest(topics=[_topic(each) for each in topics], timeout_ms=TIMEOUT_MS)
     try:
-        response = await controller.ask(CREATE_TOPICS, request)
+        response = await controller.request(CREATE_TOPICS, request)
     finally:
         await controller.aclose()
     results = {row.name: row for row in response.topics}
@@ -86,7 +86,7 @@ async def alter_isr(
         for (topic_id, index), change in changes.items()
     ]
     request = AlterPartitionRequest(broker_id=broker_id, broker_epoch=broker_epoch, topics=topics)
-    response = await controller.ask(ALTER_PARTITION, request, timeout_s)
+    response = await controller.request(ALTER_PARTITION, request, timeout_s)
     if response.error_code:
         return {}
     return {
@@ -116,10 +116,10 @@ def _isr_result(row: ResponsePartitionData) -> PartitionImage | ErrorCode:
     )
 
 
-async def leave(controller: Peer, broker_id: int, broker_epoch: int) -> None:
+async def controlled_shutdown(controller: Peer, broker_id: int, broker_epoch: int) -> None:
     """Ask the controller to move this broker's leaderships before it shuts down. Raise ApiError if it refuses."""
     request = ControlledShutdownRequest(broker_id=broker_id, broker_epoch=broker_epoch)
-    response = await controller.ask(CONTROLLED_SHUTDOWN, request)
+    response = await controller.request(CONTROLLED_SHUTDOWN, request)
     if response.error_code:
         raise ApiError(
             ErrorCode(response.error_code), "the controller rejected the ControlledShutdown request"

@@ -24,8 +24,8 @@ FETCH = PeerRequest(FetchRequest, FetchResponse, 17)
 LIST_OFFSETS = PeerRequest(ListOffsetsRequest, ListOffsetsResponse, 8)
 CONSUMER_REPLICA_ID = -1  # the replica ID that gets the high watermark
 DEBUGGING_REPLICA_ID = -2  # the replica ID that followers respond to as well
-LATEST = -1  # the timestamp that requests the end of the log
-UNKNOWN = -1  # leader epoch
+LATEST_TIMESTAMP = -1  # the timestamp that requests the end of the log
+UNKNOWN_EPOCH = -1  # leader epoch
 
 LogEnd = tuple[int, int]  # (leader epoch of the last record, log end offset)
 
@@ -39,7 +39,7 @@ async def log_ends(
         knows_epochs: The peer reports the epoch of the last record. Apache Kafka reports the partition's current epoch.
     """
     return {
-        partition: (row.leader_epoch if knows_epochs else UNKNOWN, row.offset)
+        partition: (row.leader_epoch if knows_epochs else UNKNOWN_EPOCH, row.offset)
         for partition, row in (
             await list_latest_offsets(peer, DEBUGGING_REPLICA_ID, partitions, timeout_s)
         ).items()
@@ -60,12 +60,14 @@ async def list_latest_offsets(
     """Request the latest offsets as `replica_id`, and return the results that have no error."""
     topics: dict[str, list[ListOffsetsPartition]] = {}
     for topic, index in partitions:
-        topics.setdefault(topic, []).append(ListOffsetsPartition(partition_index=index, timestamp=LATEST))
+        topics.setdefault(topic, []).append(
+            ListOffsetsPartition(partition_index=index, timestamp=LATEST_TIMESTAMP)
+        )
     request = ListOffsetsRequest(
         replica_id=replica_id,
         topics=[ListOffsetsTopic(name=name, partitions=rows) for name, rows in topics.items()],
     )
-    response = await peer.ask(LIST_OFFSETS, request, timeout_s)
+    response = await peer.request(LIST_OFFSETS, request, timeout_s)
     return {
         (topic.name, row.partition_index): row
         for topic in response.topics
@@ -84,7 +86,7 @@ async def offset_at_leader(
     request = ListOffsetsRequest(
         replica_id=follower_id, topics=[ListOffsetsTopic(name=topic, partitions=[query])]
     )
-    response = await peer.ask(LIST_OFFSETS, request)
+    response = await peer.request(LIST_OFFSETS, request)
     row = next((row for each in response.topics for row in each.partitions), None)
     if row is None:  # Something else may be listening at that address now.
         raise OSError(f"the ListOffsets response omits {topic}-{index}")

@@ -11,10 +11,10 @@ from typing import Generic, NamedTuple, Protocol
 
 import trio
 
-from wire.client_side import ClientSide, Request, Response
+from wire.client_protocol import ClientProtocol, Request, Response
 from wire.errors import WireError
 
-LARGEST_ANSWER = 128 * 1024 * 1024  # A Fetch response has up to 10 MiB plus one batch.
+MAX_RESPONSE_BYTES = 128 * 1024 * 1024  # A Fetch response has up to 10 MiB plus one batch.
 RECEIVE_BYTES = 256 * 1024  # per read; smaller and larger sizes measured slower for fetches
 
 
@@ -44,10 +44,10 @@ class Peer(trio.abc.AsyncResource):
         self._connect = connect
         self.client_id = client_id
         self._stream: trio.abc.Stream | None = None
-        self._protocol: ClientSide  # the state of the current connection
+        self._protocol: ClientProtocol  # the state of the current connection
         self._lock = trio.Lock()
 
-    async def ask(
+    async def request(
         self, api: PeerRequest[Request, Response], request: Request, timeout_s: float = 30.0
     ) -> Response:
         """Send a request and return the response, or raise Unreachable."""
@@ -56,7 +56,7 @@ class Peer(trio.abc.AsyncResource):
                 with trio.fail_after(timeout_s):
                     if self._stream is None:
                         self._stream = await self._connect(self.host, self.port)
-                        self._protocol = ClientSide(self.client_id, LARGEST_ANSWER)
+                        self._protocol = ClientProtocol(self.client_id, MAX_RESPONSE_BYTES)
                     return await self._exchange(self._stream, api, request)
             except trio.TooSlowError as error:
                 await self.aclose()
@@ -78,9 +78,9 @@ class Peer(trio.abc.AsyncResource):
     async def _exchange(
         self, stream: trio.abc.Stream, api: PeerRequest[Request, Response], request: Request
     ) -> Response:
-        await stream.send_all(self._protocol.ask(api.request, api.version, request))
+        await stream.send_all(self._protocol.encode_request(api.request, api.version, request))
         while data := await stream.receive_some(RECEIVE_BYTES):
-            if (response := self._protocol.hear(data, api.response, api.version)) is not None:
+            if (response := self._protocol.receive_response(data, api.response, api.version)) is not None:
                 return response
         raise Unreachable("the connection was closed")
 

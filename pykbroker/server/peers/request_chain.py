@@ -17,15 +17,15 @@ from pykbroker.machine.clock import Clock
 from pykbroker.machine.poller import Poller
 from pykbroker.machine.transport import Buffer, Transport
 from pykbroker.server.net.connection import Answer, Connection, ProtocolError
-from pykbroker.server.net.memory_budget import Budget
-from pykbroker.server.peers.peer import LARGEST_ANSWER, PeerRequest, Unreachable
-from wire.client_side import ClientSide, Request, Response
+from pykbroker.server.net.memory_budget import MemoryBudget
+from pykbroker.server.peers.peer import MAX_RESPONSE_BYTES, PeerRequest, Unreachable
+from wire.client_protocol import ClientProtocol, Request, Response
 from wire.errors import WireError
 
-LONGEST_SILENCE_S = 30.0
+REQUEST_TIMEOUT_S = 30.0
 UNBOUNDED = -1
 
-Reach = Callable[[str, int], Awaitable[Transport]]
+ConnectTransport = Callable[[str, int], Awaitable[Transport]]
 """The signature of `Network.connect_transport`."""
 
 NextRequest = Callable[[Response], Request | None]
@@ -40,7 +40,7 @@ class RequestChain(Generic[Request, Response]):
 
     def __init__(
         self,
-        reach: Reach,
+        connect_transport: ConnectTransport,
         poller: Poller,
         clock: Clock,
         host: str,
@@ -48,19 +48,19 @@ class RequestChain(Generic[Request, Response]):
         client_id: str,
         api: PeerRequest[Request, Response],
     ) -> None:
-        self._connect_transport = reach
+        self._connect_transport = connect_transport
         self._poller = poller
         self._clock = clock
         self._host, self._port = host, port
         self._client_id = client_id
         self._api = api
         self._connection: Connection | None = None
-        self._protocol: ClientSide  # the state of the current connection
+        self._protocol: ClientProtocol  # the state of the current connection
         self._next_request: NextRequest[Response, Request] = lambda response: None
         self._finished = trio.Event()
         self._failure: str | None = None
 
-    async def hold(self, request: Request, next_request: NextRequest[Response, Request]) -> None:
+    async def run(self, request: Request, next_request: NextRequest[Response, Request]) -> None:
         """Send `request`, and pass every response to `next_request` until that returns None.
 
         Raise Unreachable if the connection fails. Cancellation closes the connection.
@@ -80,33 +80,33 @@ class RequestChain(Generic[Request, Response]):
     async def _wait_finished(self) -> None:
         """Wait until the loop ends. Raise Unreachable if it fails, or makes no progress for a whole timeout."""
         last_sent = -1
-        while last_sent != self._protocol.asked:
-            last_sent = self._protocol.asked
-            with trio.move_on_after(LONGEST_SILENCE_S):
+        while last_sent != self._protocol.last_correlation_id:
+            last_sent = self._protocol.last_correlation_id
+            with trio.move_on_after(REQUEST_TIMEOUT_S):
                 await self._finished.wait()
                 if self._failure is not None:
                     raise Unreachable(self._failure)
                 return
-        raise Unreachable(f"no response within {LONGEST_SILENCE_S:g} s")
+        raise Unreachable(f"no response within {REQUEST_TIMEOUT_S:g} s")
 
     async def _connect(self) -> Connection:
-        with trio.move_on_after(LONGEST_SILENCE_S) as scope:
+        with trio.move_on_after(REQUEST_TIMEOUT_S) as scope:
             transport = await self._connect_transport(self._host, self._port)
         if scope.cancelled_caught:
-            raise Unreachable(f"could not connect within {LONGEST_SILENCE_S:g} s")
-        self._protocol = ClientSide(self._client_id, LARGEST_ANSWER)
+            raise Unreachable(f"could not connect within {REQUEST_TIMEOUT_S:g} s")
+        self._protocol = ClientProtocol(self._client_id, MAX_RESPONSE_BYTES)
         connection = self._connection = Connection(
             transport,
             self,
             no_tasks,
             "",
-            LARGEST_ANSWER,
+            MAX_RESPONSE_BYTES,
             self._clock,
-            Budget(UNBOUNDED, self._clock),
+            MemoryBudget(UNBOUNDED, self._clock),
             "the limit",
         )
         connection.on_close = self._on_close
-        connection.on_more = lambda connection: self._poller.again(connection.transport.fileno())
+        connection.on_more = lambda connection: self._poller.reschedule(connection.transport.fileno())
         self._poller.add(transport.fileno(), connection.on_ready)
         return connection
 
@@ -119,14 +119,16 @@ class RequestChain(Generic[Request, Response]):
             self._connection.close()
 
     def _encode(self, request: Request) -> Answer:
-        return [self._protocol.ask(self._api.request, self._api.version, request)]
+        return [self._protocol.encode_request(self._api.request, self._api.version, request)]
 
     # The `Service` interface, which the connection calls.
 
     def serve(self, connection: Connection, buffer: Buffer, start: int, end: int) -> Answer | None:
         """Process a response, and return the next request. Raise ProtocolError if the response is invalid."""
         try:
-            response = self._protocol.read(buffer, start, end, self._api.response, self._api.version)
+            response = self._protocol.decode_response(
+                buffer, start, end, self._api.response, self._api.version
+            )
         except (WireError, UnicodeDecodeError, IndexError) as error:
             raise ProtocolError(f"invalid Kafka response: {error}") from None
         request = self._next_request(response)

@@ -6,12 +6,12 @@ from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
 from pykbroker.core.share_state.commands import (
-    DropState,
-    MakeState,
+    DeleteState,
+    InitializeState,
     ReadResult,
     ReadState,
-    Summarize,
-    Summary,
+    ReadSummary,
+    StateSummary,
     WriteState,
 )
 from pykbroker.core.share_state.records import StateBatch
@@ -25,7 +25,7 @@ from wire.messages import (
     write_share_group_state,
 )
 
-StateRequest = MakeState | ReadState | WriteState | DropState | Summarize
+StateRequest = InitializeState | ReadState | WriteState | DeleteState | ReadSummary
 
 
 def code_of(row: Any) -> ErrorCode:
@@ -63,8 +63,8 @@ def read_result(row: read_share_group_state.PartitionResult) -> ReadResult:
     return ReadResult(code_of(row), row.state_epoch, row.start_offset, batches)
 
 
-def summary(row: read_share_group_state_summary.PartitionResult) -> Summary:
-    return Summary(
+def summary(row: read_share_group_state_summary.PartitionResult) -> StateSummary:
+    return StateSummary(
         code_of(row), row.state_epoch, row.leader_epoch, row.start_offset, row.delivery_complete_count
     )
 
@@ -74,7 +74,7 @@ def write_fields(command: WriteState) -> dict[str, Any]:
         "state_epoch": command.epoch,
         "leader_epoch": command.leader_epoch,
         "start_offset": command.start_offset,
-        "delivery_complete_count": command.done,
+        "delivery_complete_count": command.complete_count,
         "state_batches": [
             write_share_group_state.StateBatch(
                 first_offset=first, last_offset=last, delivery_state=state, delivery_count=count
@@ -84,8 +84,8 @@ def write_fields(command: WriteState) -> dict[str, Any]:
     }
 
 
-EXCHANGES: dict[type, ShareStateApi] = {
-    MakeState: ShareStateApi(
+SHARE_STATE_APIS: dict[type, ShareStateApi] = {
+    InitializeState: ShareStateApi(
         initialize_share_group_state.InitializeShareGroupStateRequest,
         0,
         initialize_share_group_state.InitializeStateData,
@@ -108,28 +108,28 @@ EXCHANGES: dict[type, ShareStateApi] = {
         write_share_group_state.PartitionData,
         write_fields,
     ),
-    DropState: ShareStateApi(
+    DeleteState: ShareStateApi(
         delete_share_group_state.DeleteShareGroupStateRequest,
         0,
         delete_share_group_state.DeleteStateData,
         delete_share_group_state.PartitionData,
         lambda _: {},
     ),
-    Summarize: ShareStateApi(
+    ReadSummary: ShareStateApi(
         read_share_group_state_summary.ReadShareGroupStateSummaryRequest,
         1,
         read_share_group_state_summary.ReadStateSummaryData,
         read_share_group_state_summary.PartitionData,
         lambda _: {"leader_epoch": -1},
         summary,
-        Summary,
+        StateSummary,
     ),
 }
 
 
 def to_request(commands: Sequence[StateRequest]) -> Any:
     """Build one request from commands of the same kind and group."""
-    api = EXCHANGES[type(commands[0])]
+    api = SHARE_STATE_APIS[type(commands[0])]
     topics: dict[bytes, list[Any]] = {}
     for command in commands:
         row = api.partition(partition=command.key.partition, **api.fields(command))
@@ -140,9 +140,9 @@ def to_request(commands: Sequence[StateRequest]) -> Any:
     )
 
 
-def results(commands: Sequence[StateRequest], response: Any) -> list[Any]:
+def parse_results(commands: Sequence[StateRequest], response: Any) -> list[Any]:
     """Return the result of each command, in the form that a local coordinator returns."""
-    api = EXCHANGES[type(commands[0])]
+    api = SHARE_STATE_APIS[type(commands[0])]
     by_partition = {
         (bytes(topic.topic_id), row.partition): api.result(row)
         for topic in response.results

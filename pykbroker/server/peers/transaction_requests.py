@@ -28,14 +28,14 @@ from wire.messages.write_txn_markers import (
 )
 
 if TYPE_CHECKING:
-    from pykbroker.server.coordinators.markers import Codes, Ending
+    from pykbroker.server.coordinators.markers import PartitionErrors, TxnMarker
 
 ADD_PARTITIONS = PeerRequest(AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, 5)
 WRITE_MARKERS = PeerRequest(WriteTxnMarkersRequest, WriteTxnMarkersResponse, 2)
 OLD_WRITE_MARKERS = WRITE_MARKERS._replace(version=1)  # for Kafka 3.9
 
 
-def to_add(command: AddPartitions | VerifyPartitions) -> AddPartitionsToTxnTransaction:
+def to_add_partitions(command: AddPartitions | VerifyPartitions) -> AddPartitionsToTxnTransaction:
     return AddPartitionsToTxnTransaction(
         transactional_id=command.transactional_id,
         producer_id=command.producer.id,
@@ -48,7 +48,7 @@ def to_add(command: AddPartitions | VerifyPartitions) -> AddPartitionsToTxnTrans
     )
 
 
-def answers(
+def add_partitions_results(
     commands: Sequence[AddPartitions | VerifyPartitions], response: AddPartitionsToTxnResponse
 ) -> list[ErrorCode | list[ErrorCode]]:
     """Return the result of each command. A transactional ID can occur twice, and Apache Kafka may reorder the results."""
@@ -79,7 +79,7 @@ def codes_of(
     return next((each for each in found if each is not ErrorCode.NONE), ErrorCode.NONE)
 
 
-def to_write(ending: Ending, partitions: list[TopicPartition]) -> WritableTxnMarker:
+def to_marker(ending: TxnMarker, partitions: list[TopicPartition]) -> WritableTxnMarker:
     return WritableTxnMarker(
         producer_id=ending.producer.id,
         producer_epoch=ending.producer.epoch,
@@ -93,9 +93,9 @@ def to_write(ending: Ending, partitions: list[TopicPartition]) -> WritableTxnMar
     )
 
 
-def codes_for(producer_ids: Iterable[int], response: WriteTxnMarkersResponse) -> list[Codes]:
+def marker_results(producer_ids: Iterable[int], response: WriteTxnMarkersResponse) -> list[PartitionErrors]:
     """Return the error codes for each marker. Apache Kafka may reorder the results, and merges those of one producer."""
-    found: dict[int, Codes] = {}
+    found: dict[int, PartitionErrors] = {}
     for marker in response.markers:
         codes = found.setdefault(marker.producer_id, {})
         for topic in marker.topics:

@@ -38,7 +38,7 @@ from zk.store import Store
 logger = get_logger(__name__)
 
 DISK_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT, errno.EROFS)
-PROBE = "pykbroker.probe"
+PROBE_FILE = "pykbroker.probe"
 PROBE_BYTES = 4 * 1024 * 1024
 PROBE_READ_BYTES = 1024 * 1024
 MIN_PROBE_INTERVAL_S, MAX_PROBE_INTERVAL_S = 5.0, 300.0
@@ -83,7 +83,7 @@ class FailedLogDirs:
         self._probe_interval_s = MIN_PROBE_INTERVAL_S
         self._recovered_at = -MAX_PROBE_INTERVAL_S
 
-    def failed(self, partition: Partition, error: OSError) -> None:
+    def on_failure(self, partition: Partition, error: OSError) -> None:
         """Handle a failed write or read of a partition's log."""
         if partition.is_offline and self._must_leave_isr(partition):
             self._changed.set()  # Other replicas have joined the ISR since the last notification.
@@ -109,11 +109,11 @@ class FailedLogDirs:
                 self._set_offline(each, True)
         self._changed.set()
 
-    def look_again(self) -> None:
+    def request_notification(self) -> None:
         """Notify the controller that a log has become unusable or usable. Its LeaderAndIsr request finds out which."""
         self._changed.set()
 
-    def added(self, partition: Partition) -> None:
+    def on_partition_opened(self, partition: Partition) -> None:
         """Take a newly opened partition offline if its directory is full."""
         if directory_of(partition) in self._full_dirs and partition.replicas != (self._broker_id,):
             self._set_offline(partition, True)
@@ -133,7 +133,7 @@ class FailedLogDirs:
         """
         return partition.is_offline and partition.isr != (self._broker_id,)
 
-    def answer(self, key: tuple[str, int], partition: Partition | None) -> ErrorCode | None:
+    def leader_and_isr_error(self, key: tuple[str, int], partition: Partition | None) -> ErrorCode | None:
         """Return the error code for a replica in a LeaderAndIsr response, or None to leave it unchanged.
 
         `partition` is None if the log cannot be opened.
@@ -170,7 +170,7 @@ class FailedLogDirs:
         return [
             each
             for each in offline
-            if each.log.failure is None or (each.log.is_half_cut and not each.is_leader)
+            if each.log.failure is None or (each.log.truncation_failed and not each.is_leader)
         ]
 
     async def _notify_controller(self) -> None:
@@ -216,8 +216,8 @@ class FailedLogDirs:
         offset = partition.faults.unreadable_from
         if offset is not None:
             try:
-                records = partition.log.read_or_point(
-                    offset, PROBE_READ_BYTES, partition.log_end_offset, at_once=0
+                records = partition.log.read_or_slice(
+                    offset, PROBE_READ_BYTES, partition.log_end_offset, max_in_memory=0
                 )
                 await self._threads.run(bytes, records)
             except OSError:
@@ -237,7 +237,7 @@ def is_writable(files: Files, directory: str) -> bool:
     """Write, flush and delete a probe file, and return whether that succeeded. This blocks, so it runs in a worker
     thread.
     """
-    path = f"{directory}/{PROBE}"
+    path = f"{directory}/{PROBE_FILE}"
     try:
         try:
             file = files.open(path, create=True)

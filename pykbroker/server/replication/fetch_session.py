@@ -21,7 +21,7 @@ FetchPosition = tuple[int, int, int, int]
 NEVER_FETCHED: FetchPosition = (-1, -1, -1, -1)
 
 
-class FetchRules(NamedTuple):
+class FetcherOptions(NamedTuple):
     """The `replica.fetch.*` settings.
 
     Attributes:
@@ -39,21 +39,21 @@ class FetchRules(NamedTuple):
     idle_wait_ms: int = 5_000
 
 
-class FetchedSession:
+class FetchSessionHandler:
     """Remembers the fetch positions that the leader knows, so that a request carries only the changes."""
 
     def __init__(self) -> None:
         self.id, self.epoch = NO_SESSION, 0
         self._sent: dict[TopicIdPartition, FetchPosition] = {}
 
-    def begin_anew(self) -> None:
+    def restart(self) -> None:
         """Make the next request replace the session, because the leader may or may not have processed the last one."""
         self.epoch = 0
 
-    def request(
+    def build_request(
         self,
         positions: dict[TopicIdPartition, FetchPosition],
-        rules: FetchRules,
+        rules: FetcherOptions,
         wait_ms: int,
         replica: ReplicaState,
     ) -> FetchRequest:
@@ -91,7 +91,7 @@ class FetchedSession:
             ],
         )
 
-    def answered(self, response: FetchResponse) -> bool:
+    def handle_response(self, response: FetchResponse) -> bool:
         """Advance the session. Return False if the response only reports that the session has ended."""
         if response.error_code:
             self.__init__()  # type: ignore[misc]

@@ -29,9 +29,9 @@ from typing import NamedTuple, Protocol
 
 import trio
 
-from pykbroker.core.replication.throttle import Pace
+from pykbroker.core.replication.throttle import ReplicationThrottle
 from pykbroker.errors import ApiError
-from pykbroker.log.batch_file import LARGE, BatchFile
+from pykbroker.log.batch_file import LARGE_BATCH_BYTES, BatchFile
 from pykbroker.log.epochs import EpochEnd
 from pykbroker.log.log import Log
 from pykbroker.machine.clock import Clock
@@ -40,9 +40,9 @@ from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.replication.fetch_session import (
     NEVER_FETCHED,
-    FetchedSession,
+    FetcherOptions,
     FetchPosition,
-    FetchRules,
+    FetchSessionHandler,
 )
 from pykbroker.server.replication.truncation import (
     rewind_to_batch_start,
@@ -68,7 +68,7 @@ FOREVER = float("inf")
 STALL_LOG_DELAY_MS, STALL_LOG_INTERVAL_MS = 10_000, 600_000  # When to log that a partition makes no progress.
 
 
-class Leader(Protocol):
+class LeaderEndpoint(Protocol):
     """The broker that a fetcher replicates from. Kafka counterpart: LeaderEndPoint."""
 
     async def fetch(
@@ -79,7 +79,7 @@ class Leader(Protocol):
         This raises OSError if the connection fails.
         """
 
-    async def bounds(self, partition: Partition, /) -> tuple[int, int]:
+    async def fetch_offset_range(self, partition: Partition, /) -> tuple[int, int]:
         """Return the leader's log start and end offsets, or raise ApiError or OSError."""
 
     async def aclose(self) -> None: ...
@@ -103,7 +103,7 @@ class DelayedPartition(NamedTuple):
     log_at_ms: int
 
 
-class Fetcher:
+class ReplicaFetcher:
     """Replicates the partitions that one broker leads.
 
     Args:
@@ -115,12 +115,12 @@ class Fetcher:
     def __init__(
         self,
         leader_id: int,
-        leader: Leader,
+        leader: LeaderEndpoint,
         replica: Callable[[], ReplicaState],
-        rules: FetchRules,
+        rules: FetcherOptions,
         clock: Clock,
         on_truncated: Callable[[Log], object],
-        throttle: Pace,
+        throttle: ReplicationThrottle,
     ) -> None:
         self.leader_id = leader_id
         self._leader = leader
@@ -138,11 +138,11 @@ class Fetcher:
         # The work to do before the next request, each item with the leader epoch for which it is valid.
         self._deferred: list[tuple[TopicIdPartition, int, DeferredWork]] = []
         self._partition_added = trio.Event()
-        self._session = FetchedSession()
+        self._session = FetchSessionHandler()
         self._is_idle = False  # The last response was empty.
         self.is_reachable = True
 
-    def follow(self, partition: Partition) -> None:
+    def add_partition(self, partition: Partition) -> None:
         key = partition.topic_id, partition.index
         self.partitions[key] = partition
         self._delayed.pop(key, None)
@@ -153,7 +153,7 @@ class Fetcher:
         self._caught_up.discard(key)
         self._partition_added.set()
 
-    def leave(self, partition: Partition) -> None:
+    def remove_partition(self, partition: Partition) -> None:
         key = partition.topic_id, partition.index
         if self.partitions.get(key) is partition:
             del self.partitions[key]
@@ -195,7 +195,7 @@ class Fetcher:
             if delayed is not None and delayed.until_ms > now_ms:
                 continue
             if (
-                partition.fetches_throttled
+                partition.is_follower_throttled
                 and key not in self._caught_up
                 and self._throttle.wait_ms(now_ms) > 0
             ):
@@ -219,7 +219,7 @@ class Fetcher:
             wait_ms = self._max_wait_ms()
         else:
             wait_ms = self._rules.idle_wait_ms if self._is_idle else self._rules.wait_ms
-        return self._session.request(positions, self._rules, wait_ms, self._replica())
+        return self._session.build_request(positions, self._rules, wait_ms, self._replica())
 
     async def _fetch(self, request: FetchRequest) -> None:
         """Send this request and the following ones, until the task has other work to do."""
@@ -227,9 +227,9 @@ class Fetcher:
             with trio.CancelScope() as self._fetch_scope:
                 await self._leader.fetch(request, self._on_response)
             if self._fetch_scope.cancelled_caught:
-                self._session.begin_anew()
+                self._session.restart()
         except OSError as error:
-            self._session = FetchedSession()
+            self._session = FetchSessionHandler()
             if self.is_reachable:
                 self.is_reachable = False
                 logger.warning("Cannot fetch from leader %d; retrying: %s", self.leader_id, error)
@@ -244,7 +244,7 @@ class Fetcher:
             self.is_reachable = True
             logger.info("Fetching from leader %d again", self.leader_id)
         self._is_idle = not response.responses
-        if self._session.answered(response):
+        if self._session.handle_response(response):
             self._process_response(response, positions)
         if self._deferred:
             return None
@@ -266,12 +266,12 @@ class Fetcher:
                     continue
                 if data.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
                     self._deferred.append((key, epoch, self._handle_out_of_range))
-                elif byte_count > MAX_INLINE_BYTES or len(data.records or b"") >= LARGE:
+                elif byte_count > MAX_INLINE_BYTES or len(data.records or b"") >= LARGE_BATCH_BYTES:
                     self._deferred.append((key, epoch, partial(self._process_deferred, data)))
                 else:
                     self._process_partition(key, partition, data)
                     byte_count += len(data.records or b"")
-                    if partition.awaits_flush:
+                    if partition.needs_flush:
                         self._deferred.append((key, epoch, self._flush))
 
     def _followed(self, key: TopicIdPartition, epoch: int) -> Partition | None:
@@ -283,12 +283,12 @@ class Fetcher:
         self, data: PartitionData, key: TopicIdPartition, partition: Partition
     ) -> None:
         file, epoch = None, partition.leader_epoch
-        if data.records is not None and len(data.records) >= LARGE:
-            file = await partition.write_run(data.records)
+        if data.records is not None and len(data.records) >= LARGE_BATCH_BYTES:
+            file = await partition.write_large_batches(data.records)
             if self._followed(key, epoch) is not partition:
                 return
         self._process_partition(key, partition, data, file)
-        if partition.awaits_flush:
+        if partition.needs_flush:
             await self._flush(key, partition)
         await trio.lowlevel.checkpoint()
 
@@ -302,7 +302,7 @@ class Fetcher:
     async def _handle_out_of_range(self, key: TopicIdPartition, partition: Partition) -> None:
         epoch = partition.leader_epoch
         try:
-            start, end = await self._leader.bounds(partition)
+            start, end = await self._leader.fetch_offset_range(partition)
             if self.partitions.get(key) is partition and partition.leader_epoch == epoch:
                 if not truncate_to_range(partition, start, end):
                     raise ApiError(
@@ -359,8 +359,8 @@ class Fetcher:
                 )
                 if self._delayed:
                     self._clear_delay(key, partition)
-                if partition.fetches_throttled:
-                    self._throttle.copied(len(records), self._clock.monotonic_ms())
+                if partition.is_follower_throttled:
+                    self._throttle.record(len(records), self._clock.monotonic_ms())
                     is_caught_up = data.high_watermark <= partition.log_end_offset
                     (self._caught_up.add if is_caught_up else self._caught_up.discard)(key)
         except (ApiError, OSError) as error:

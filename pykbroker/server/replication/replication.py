@@ -12,10 +12,14 @@ from typing import TYPE_CHECKING, Protocol
 import trio
 
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage, PartitionImage
-from pykbroker.core.controller.broker_changes import with_states
 from pykbroker.core.controller.isr_changes import IsrChange
+from pykbroker.core.controller.partition_changes import with_newer_states
 from pykbroker.program_log import get_logger
-from pykbroker.server.controller.isr_in_znodes import LedPartition, ask_for_others, write_smaller
+from pykbroker.server.controller.direct_isr_updates import (
+    IsrShrink,
+    request_other_leaders,
+    shrink_isrs_directly,
+)
 from pykbroker.server.partitions.follower_tracking import forget_dead_follower, shrink_isr
 from pykbroker.server.partitions.leader_and_isr import apply_metadata
 from pykbroker.server.partitions.offset_lookups import EARLIEST_LOCAL, LATEST
@@ -23,23 +27,23 @@ from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.peers import controller_requests
 from pykbroker.server.peers.log_requests import FETCH, offset_at_leader
 from pykbroker.server.peers.request_chain import RequestChain
-from pykbroker.server.replication.deposed_leader import DeposedLeader
 from pykbroker.server.replication.failed_log_dirs import FailedLogDirs
-from pykbroker.server.replication.fetch_session import FetchRules
-from pykbroker.server.replication.fetcher import Fetcher
-from pykbroker.server.replication.fetchers import Fetchers
-from pykbroker.server.replication.isr_keeper import Answer, IsrKeeper, Question
+from pykbroker.server.replication.fetch_session import FetcherOptions
+from pykbroker.server.replication.fetcher import ReplicaFetcher
+from pykbroker.server.replication.fetcher_manager import FetcherManager
+from pykbroker.server.replication.isr_manager import IsrChangeResult, IsrManager, PendingIsrChange
+from pykbroker.server.replication.leadership_monitor import LeadershipMonitor
 from wire.messages.fetch import FetchRequest, FetchResponse, ReplicaState
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
-    from pykbroker.log.log_dirs import LogDirs
+    from pykbroker.log.log_manager import LogManager
     from pykbroker.machine.poller import Poller
     from pykbroker.machine.world import World
     from pykbroker.registration import Registration
     from pykbroker.server.cluster.metadata_cache import MetadataCache
     from pykbroker.server.controller.controller import Controller
-    from pykbroker.server.partitions.replicas import Replicas
+    from pykbroker.server.partitions.replica_manager import ReplicaManager
     from pykbroker.server.peers.connections import Peers
     from pykbroker.server.peers.peer import Peer
     from zk.store import Store
@@ -71,12 +75,12 @@ class ReplicatingBroker(Protocol):
     @property
     def peers(self) -> Peers: ...
     @property
-    def replicas(self) -> Replicas: ...
+    def replicas(self) -> ReplicaManager: ...
     @property
-    def log_dirs(self) -> LogDirs: ...
+    def log_dirs(self) -> LogManager: ...
 
 
-class FetchedLeader:
+class RemoteLeaderEndpoint:
     """A `LeaderEndpoint` with its own connections. `broker_id` is the follower. Kafka counterpart: RemoteLeaderEndPoint."""
 
     def __init__(
@@ -84,10 +88,10 @@ class FetchedLeader:
     ) -> None:
         self._broker_id = broker_id
         self._peer = peer
-        self.fetch = fetches.hold
+        self.fetch = fetches.run
         self._fetches = fetches
 
-    async def bounds(self, partition: Partition, /) -> tuple[int, int]:
+    async def fetch_offset_range(self, partition: Partition, /) -> tuple[int, int]:
         arguments = (self._peer, self._broker_id, partition.topic, partition.index, partition.leader_epoch)
         return await offset_at_leader(*arguments, EARLIEST_LOCAL), await offset_at_leader(*arguments, LATEST)
 
@@ -106,7 +110,7 @@ class Replication:
             config.integer("replica.fetch.wait.max.ms"),
             config.integer("replica.lag.time.max.ms"),
         )
-        self._fetcher_options = FetchRules(
+        self._fetcher_options = FetcherOptions(
             wait_ms,
             config.integer("replica.fetch.min.bytes"),
             config.integer("replica.fetch.response.max.bytes"),
@@ -114,7 +118,7 @@ class Replication:
             config.integer("replica.fetch.backoff.ms"),
             max(wait_ms, min(10 * wait_ms, lag_ms // 4)),
         )
-        self.fetchers = Fetchers(self._create_fetcher)
+        self.fetchers = FetcherManager(self._create_fetcher)
         self._failed_log_dirs = FailedLogDirs(
             broker.store,
             broker.id,
@@ -122,9 +126,9 @@ class Replication:
             self.fetchers.update,
             broker.world.files,
             broker.world.threads,
-            replicas.open_anew,
+            replicas.reopen,
         )
-        self._isr_manager = IsrKeeper(
+        self._isr_manager = IsrManager(
             lambda: list(replicas),
             lambda: broker.metadata.image.brokers,
             self._send_isr_changes,
@@ -133,11 +137,11 @@ class Replication:
         )
         self.caught_up = self._isr_manager.caught_up
         self._handover_znode: str | None = None  # The znode of the last request for other leaders.
-        self._leadership_monitor = DeposedLeader(
+        self._leadership_monitor = LeadershipMonitor(
             broker.store,
             lambda: list(replicas),
             broker.world.clock,
-            replicas.rules.silence_ms,
+            replicas.rules.follower_timeout_ms,
         )
 
     async def run(self) -> None:
@@ -156,28 +160,34 @@ class Replication:
         """Reconnect to the brokers that have restarted, and stop waiting for those that have died."""
         for broker_id in new.brokers.keys() | old.brokers.keys():
             if _connection_key(old.brokers.get(broker_id)) != _connection_key(new.brokers.get(broker_id)):
-                self.fetchers.moved(broker_id)
+                self.fetchers.reconnect(broker_id)
         for dead in old.brokers.keys() - new.brokers.keys():
             for partition in self._broker.replicas:
                 forget_dead_follower(partition, dead)
 
-    def _create_fetcher(self, leader_id: int) -> Fetcher | None:
+    def _create_fetcher(self, leader_id: int) -> ReplicaFetcher | None:
         broker = self._broker
         leader = broker.metadata.image.brokers.get(leader_id)
         if leader is None:
             return None
-        peer = broker.peers.to(leader, "fetcher-0")
+        peer = broker.peers.new_peer(leader, "fetcher-0")
         world = broker.world
         fetches = RequestChain(
-            broker.peers.reach, broker.poller, world.clock, peer.host, peer.port, peer.client_id, FETCH
+            broker.peers.connect_transport,
+            broker.poller,
+            world.clock,
+            peer.host,
+            peer.port,
+            peer.client_id,
+            FETCH,
         )
-        return Fetcher(
+        return ReplicaFetcher(
             leader_id,
-            FetchedLeader(broker.id, peer, fetches),
+            RemoteLeaderEndpoint(broker.id, peer, fetches),
             lambda: ReplicaState(replica_id=broker.id, replica_epoch=broker.registration.last_epoch),
             self._fetcher_options,
             world.clock,
-            broker.log_dirs.note_cut,
+            broker.log_dirs.checkpoint_truncation,
             broker.replicas.throttles.fetching,
         )
 
@@ -187,23 +197,32 @@ class Replication:
 
     # ISR changes.
 
-    async def _send_isr_changes(self, proposals: list[Question]) -> Mapping[Partition, Answer]:
+    async def _send_isr_changes(
+        self, proposals: list[PendingIsrChange]
+    ) -> Mapping[Partition, IsrChangeResult]:
         broker, registered = self._broker, self._broker.registration.current
         if registered is None:
             return {}
         changes = {
             (each.partition.topic_id, each.partition.index): IsrChange(
-                each.leader_epoch, each.asked.partition_epoch, each.asked.isr, each.asked.broker_epochs
+                each.leader_epoch,
+                each.proposal.partition_epoch,
+                each.proposal.isr,
+                each.proposal.broker_epochs,
             )
             for each in proposals
         }
         if broker.controller.active:
-            results = await broker.controller.leaders.alter_isr(broker.id, registered.epoch, changes)
+            results = await broker.controller.state_machine.alter_isr(broker.id, registered.epoch, changes)
         else:
             results = await controller_requests.alter_isr(
-                self._controller(), broker.id, registered.epoch, changes, self._isr_manager.patience_s
+                self._controller(),
+                broker.id,
+                registered.epoch,
+                changes,
+                self._isr_manager.controller_timeout_s,
             )
-        by_partition: dict[Partition, Answer] = {}
+        by_partition: dict[Partition, IsrChangeResult] = {}
         for partition in (each.partition for each in proposals):
             result = results.get((partition.topic_id, partition.index))
             if isinstance(result, PartitionImage) and not result.replicas:
@@ -219,35 +238,35 @@ class Replication:
             return
         led = {(each.topic, each.index): each for each in partitions if each.is_leader}
         changes = [
-            LedPartition(
+            IsrShrink(
                 *key, each.topic_id, each.leader_epoch, each.followers.partition_epoch, shrink_isr(each)
             )
             for key, each in led.items()
             if each.followers is not None
         ]
-        states = await write_smaller(broker.store, broker.id, broker.metadata.image, changes)
+        states = await shrink_isrs_directly(broker.store, broker.id, broker.metadata.image, changes)
         for key, state in states.items():
             partition = led[key]
             partition.in_doubt |= state.leader_epoch > partition.leader_epoch  # Another broker leads.
             apply_metadata(partition, state)
         async with broker.controller.hold() as image:  # Clients may ask this broker who leads.
-            after = with_states(image, states)
+            after = with_newer_states(image, states)
             if after is not image:
                 broker.metadata.swap(after)
         # Once records are stuck in one isolated partition, give up all of them, so that clients need not find out one by
         # one.
         uncommitted = (each for each in partitions if each.high_watermark < each.log_end_offset)
-        if any(each.is_leader and each.is_cut_off() for each in uncommitted):
+        if any(each.is_leader and each.is_isolated() for each in uncommitted):
             isolated = [
-                (each.topic, each.index) for each in broker.replicas if each.is_leader and each.is_cut_off()
+                (each.topic, each.index) for each in broker.replicas if each.is_leader and each.is_isolated()
             ]
-            self._handover_znode = await ask_for_others(
+            self._handover_znode = await request_other_leaders(
                 broker.store, broker.id, isolated, self._handover_znode
             )
 
     # Shutdown.
 
-    async def leave(self) -> None:
+    async def controlled_shutdown(self) -> None:
         """Ask the controller to move this broker's leaderships away (`controlled.shutdown.enable`).
 
         The fetchers stop first, because a leader waits for every follower that keeps up, even outside the ISR. One more
@@ -265,11 +284,11 @@ class Replication:
             return
         with trio.move_on_after(CONTROLLED_SHUTDOWN_TIMEOUT_S):
             if broker.controller.active:
-                await broker.controller.broker_leaves(broker.id, registered.epoch)
+                await broker.controller.controlled_shutdown(broker.id, registered.epoch)
             else:
-                await controller_requests.leave(self._controller(), broker.id, registered.epoch)
+                await controller_requests.controlled_shutdown(self._controller(), broker.id, registered.epoch)
 
 
 def _connection_key(broker: BrokerImage | None) -> object:
     """Return what a connection to a broker depends on. It stays the same if the same process registers again."""
-    return broker and (broker.since, broker.endpoints)
+    return broker and (broker.running_since, broker.endpoints)

@@ -57,7 +57,7 @@ def truncate_to_range(partition: Partition, leader_start: int, leader_end: int) 
             end,
             leader_start,
         )
-        log.restart_at(leader_start)
+        log.truncate_fully_and_start_at(leader_start)
     else:
         return False
     partition.set_high_watermark(partition.high_watermark)
@@ -76,5 +76,5 @@ def rewind_to_batch_start(log: Log, records: bytes | memoryview) -> bool:
     header = read_header(records)
     if not header.base_offset < log.log_end_offset <= header.last_offset:
         return False
-    log.restart_at(header.base_offset)
+    log.truncate_fully_and_start_at(header.base_offset)
     return True

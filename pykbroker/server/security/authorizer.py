@@ -19,33 +19,33 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import trio
 
-from pykbroker.core.cluster.image import NOTHING
-from pykbroker.core.cluster.stored_json import LONG, MalformedZnode
+from pykbroker.core.cluster.image import EMPTY_MAP
+from pykbroker.core.cluster.stored_json import LARGE_DATA_BYTES, MalformedZnode
 from pykbroker.core.security import acl_znodes
 from pykbroker.core.security.acls import (
     LITERAL,
     MATCH,
     PREFIXED,
-    Acls,
-    Decisions,
-    Entry,
-    Filter,
-    Pattern,
-    Rules,
+    AclCache,
+    AclEntry,
+    AclEvaluator,
+    AclFilter,
+    AclRules,
+    ResourcePattern,
     with_entries,
     without_entries,
 )
-from pykbroker.core.security.operations import Kind
+from pykbroker.core.security.operations import ResourceType
 from pykbroker.errors import ApiError
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.notifications import Notifications
-from pykbroker.server.cluster.pipelined import each_of
+from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.cluster.stored_acls import patterns_with_acls
 from pykbroker.server.cluster.unreadable_znodes import UnreadableZnodes
 from wire.errors import ErrorCode
 from zk.data import check_path
 from zk.errors import BadArguments, BadVersion, MultiError, NodeExists, NoNode, ZkError
-from zk.operations import MAX_MULTI_BYTES, Create, Delete, SetData, Step, bytes_of
+from zk.operations import MAX_MULTI_BYTES, Create, Delete, SetData, Step, max_size
 
 if TYPE_CHECKING:
     from pykbroker.config.authorizer import AuthorizerSettings
@@ -55,23 +55,23 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-PATTERNS_AT_ONCE = 100
+PATTERNS_PER_TRANSACTION = 100
 RETRY_S = 0.5
-MOMENT_S = 0.01
-TOO_MANY = (
+SESSION_WAIT_S = 0.01
+TOO_MANY_ACLS_MESSAGE = (
     "The ACLs of one resource pattern must fit into a 1 MB znode, which holds about 10,000. Use fewer principals,"
     " User:* or a shared principal, or split the resources over several patterns."
 )
-CHANGED_MEANWHILE = (BadVersion, NodeExists, NoNode)
+CONFLICT_ERRORS = (BadVersion, NodeExists, NoNode)
 
-Change = Callable[[Rules], Rules]
-Deleted = list[list[tuple[Pattern, Entry, ApiError | None]]]
+RulesUpdate = Callable[[AclRules], AclRules]
+DeleteResults = list[list[tuple[ResourcePattern, AclEntry, ApiError | None]]]
 
 
 class StoredAcls(NamedTuple):
     """The ACLs of one pattern, with the data and version of their znode. `version` is None if it does not exist."""
 
-    rules: Rules = NOTHING
+    rules: AclRules = EMPTY_MAP
     data: bytes | None = None
     version: int | None = None
 
@@ -92,8 +92,8 @@ class Authorizer:
         world: World,
         on_change: Callable[[], None] = lambda: None,
     ) -> None:
-        self.acls = Acls()
-        self._evaluator = Decisions(self.acls, settings.super_users, settings.is_open)
+        self.acls = AclCache()
+        self._evaluator = AclEvaluator(self.acls, settings.super_users, settings.is_open)
         self._store = store
         self._registered = registered
         self._threads = world.threads
@@ -106,7 +106,9 @@ class Authorizer:
         }
         self._lock = trio.Lock()  # Serializes loads and writes, so that older ACLs never replace newer ones.
         self._session: int | None = None  # The store session in which all ACLs were loaded.
-        self._large_znodes: dict[Pattern, bytes] = {}  # The data of large znodes, to avoid parsing it again.
+        self._large_znodes: dict[
+            ResourcePattern, bytes
+        ] = {}  # The data of large znodes, to avoid parsing it again.
 
     @property
     def is_loaded(self) -> bool:
@@ -115,11 +117,13 @@ class Authorizer:
     # Authorizing.
 
     def allows(self, principal: Principal, host: str, operation: int, resource_type: int, name: str) -> bool:
-        return bool(self._evaluator.rights(str(principal), host, resource_type, name) >> operation & 1)
+        return bool(
+            self._evaluator.allowed_operations(str(principal), host, resource_type, name) >> operation & 1
+        )
 
-    def rights(self, principal: Principal, host: str, resource_type: int, name: str) -> int:
+    def allowed_operations(self, principal: Principal, host: str, resource_type: int, name: str) -> int:
         """Return the bit field of operations that the principal may perform on the resource."""
-        return self._evaluator.rights(str(principal), host, resource_type, name)
+        return self._evaluator.allowed_operations(str(principal), host, resource_type, name)
 
     def allows_on_any(self, principal: Principal, host: str, operation: int, resource_type: int) -> bool:
         """Return whether the operation is allowed on at least one resource of this type, whether or not it exists."""
@@ -150,46 +154,50 @@ class Authorizer:
             await self._registered()
             try:
                 await self.load()
-                await self._notifications[pattern_type].follow(self._on_notifications)
+                await self._notifications[pattern_type].watch(self._on_notifications)
             except ZkError as error:
                 if not self._store.closed:
                     logger.warning("Cannot watch for ACL changes; will retry: %s", error)
                     await trio.sleep(RETRY_S)
                 # The broker may be stopping, in which case no new session follows.
-                await trio.sleep(MOMENT_S)
+                await trio.sleep(SESSION_WAIT_S)
 
     async def _on_notifications(self, notifications: Sequence[str]) -> None:
-        changed = [each for each in await each_of(notifications, self._changed_pattern) if each is not None]
+        changed = [
+            each for each in await map_concurrently(notifications, self._changed_pattern) if each is not None
+        ]
         async with self._lock:
             await self._reload(dict.fromkeys(changed))
 
-    async def _changed_pattern(self, notification: str) -> Pattern | None:
+    async def _changed_pattern(self, notification: str) -> ResourcePattern | None:
         try:
             return acl_znodes.parse_change(notification, (await self._store.get(notification))[0])
         except NoNode:  # The notification has expired.
             return None
         except MalformedZnode as error:
-            self._unreadable.tell(error, "the ACLs that it refers to are not reloaded until the next restart")
+            self._unreadable.report(
+                error, "the ACLs that it refers to are not reloaded until the next restart"
+            )
             return None
 
-    async def _reload(self, patterns: Iterable[Pattern]) -> None:
+    async def _reload(self, patterns: Iterable[ResourcePattern]) -> None:
         """Reload these patterns from the store. The caller must hold the lock."""
         pending = list(patterns)
-        for start in range(0, len(pending), PATTERNS_AT_ONCE):
-            chunk = pending[start : start + PATTERNS_AT_ONCE]
-            for pattern, stored in zip(chunk, await each_of(chunk, self._read), strict=True):
+        for start in range(0, len(pending), PATTERNS_PER_TRANSACTION):
+            chunk = pending[start : start + PATTERNS_PER_TRANSACTION]
+            for pattern, stored in zip(chunk, await map_concurrently(chunk, self._read), strict=True):
                 await self._update_cache(pattern, stored)
         self._on_change()
 
-    async def _update_cache(self, pattern: Pattern, stored: StoredAcls) -> None:
-        if stored.data is None or len(stored.data) <= LONG:
+    async def _update_cache(self, pattern: ResourcePattern, stored: StoredAcls) -> None:
+        if stored.data is None or len(stored.data) <= LARGE_DATA_BYTES:
             self._large_znodes.pop(pattern, None)
             self.acls.put(pattern, stored.rules)
         elif stored.data != self._large_znodes.get(pattern):
             await self._threads.run(self.acls.put, pattern, stored.rules)
             self._large_znodes[pattern] = stored.data
 
-    async def _read(self, pattern: Pattern) -> StoredAcls:
+    async def _read(self, pattern: ResourcePattern) -> StoredAcls:
         """Read a pattern's ACLs from the store, substituting safe ones if they cannot be parsed."""
         path = acl_znodes.path_of(pattern)
         try:
@@ -197,7 +205,7 @@ class Authorizer:
         except (NoNode, BadArguments):
             return StoredAcls()
         try:
-            if data is None or len(data) <= LONG:
+            if data is None or len(data) <= LARGE_DATA_BYTES:
                 rules = acl_znodes.parse_acls(path, data)
             elif data == self._large_znodes.get(pattern):
                 rules = self.acls.rules(pattern)
@@ -209,19 +217,19 @@ class Authorizer:
             consequence = (
                 "the cached ACLs remain in force" if known else "only super users can access its resources"
             )
-            self._unreadable.tell(error, f"{consequence}; delete these ACLs and create them again")
-            return StoredAcls(known or acl_znodes.NOBODY, None, stat.version)
+            self._unreadable.report(error, f"{consequence}; delete these ACLs and create them again")
+            return StoredAcls(known or acl_znodes.DENY_ALL, None, stat.version)
 
     # Creating and deleting.
 
-    def find(self, acl_filter: Filter) -> list[tuple[Pattern, list[Entry]]]:
+    def find(self, acl_filter: AclFilter) -> list[tuple[ResourcePattern, list[AclEntry]]]:
         """Return the cached ACLs that match. This is slow with many ACLs, and may run in a worker thread."""
         return self.acls.find(acl_filter)
 
-    async def create(self, bindings: Sequence[tuple[Pattern, Entry]]) -> list[ApiError | None]:
+    async def create(self, bindings: Sequence[tuple[ResourcePattern, AclEntry]]) -> list[ApiError | None]:
         """Create ACLs, and return None or an error for each, in order."""
-        invalid = {pattern: unstorable(pattern) for pattern, _ in bindings}
-        added: dict[Pattern, list[Entry]] = {}
+        invalid = {pattern: validate_pattern(pattern) for pattern, _ in bindings}
+        added: dict[ResourcePattern, list[AclEntry]] = {}
         for pattern, entry in bindings:
             if invalid[pattern] is None:
                 added.setdefault(pattern, []).append(entry)
@@ -230,40 +238,49 @@ class Authorizer:
         )
         return [invalid[pattern] or failed.get(pattern) for pattern, _ in bindings]
 
-    def concerned(self, filters: Sequence[Filter]) -> dict[Pattern, list[int]]:
+    def deletion_candidates(self, filters: Sequence[AclFilter]) -> dict[ResourcePattern, list[int]]:
         """Map each pattern that may have ACLs to delete to the indexes of its filters. Like `find`, this can be slow."""
-        found: dict[Pattern, list[int]] = {}
+        found: dict[ResourcePattern, list[int]] = {}
         for number, acl_filter in enumerate(filters):
-            for pattern in {*named(acl_filter), *(pattern for pattern, _ in self.acls.find(acl_filter))}:
+            for pattern in {
+                *explicit_patterns(acl_filter),
+                *(pattern for pattern, _ in self.acls.find(acl_filter)),
+            }:
                 found.setdefault(pattern, []).append(number)
         return found
 
-    async def delete(self, filters: Sequence[Filter], candidates: Mapping[Pattern, Sequence[int]]) -> Deleted:
+    async def delete(
+        self, filters: Sequence[AclFilter], candidates: Mapping[ResourcePattern, Sequence[int]]
+    ) -> DeleteResults:
         """Delete the matching ACLs, and return those of each filter, each with None or an error.
 
         `candidates` is the result of `deletion_candidates`.
         """
-        found: dict[Pattern, dict[int, list[Entry]]] = {}
+        found: dict[ResourcePattern, dict[int, list[AclEntry]]] = {}
 
-        def without(pattern: Pattern, rules: Rules) -> Rules:
+        def without(pattern: ResourcePattern, rules: AclRules) -> AclRules:
             """Remove the matching entries. This runs again after a concurrent change."""
-            found[pattern] = {number: filters[number].chosen(rules) for number in candidates[pattern]}
+            found[pattern] = {
+                number: filters[number].matching_entries(rules) for number in candidates[pattern]
+            }
             return without_entries(rules, chain.from_iterable(found[pattern].values()))
 
         failed = await self._update({pattern: partial(without, pattern) for pattern in sorted(candidates)})
-        deleted: Deleted = [[] for _ in filters]
+        deleted: DeleteResults = [[] for _ in filters]
         for pattern, chosen in found.items():
             for number, entries in chosen.items():
                 deleted[number] += [(pattern, entry, failed.get(pattern)) for entry in entries]
         return deleted
 
-    async def _update(self, changes: Mapping[Pattern, Change]) -> dict[Pattern, ApiError]:
+    async def _update(
+        self, changes: Mapping[ResourcePattern, RulesUpdate]
+    ) -> dict[ResourcePattern, ApiError]:
         """Apply the changes to the stored ACLs and notify all brokers. Return the errors by pattern."""
-        failed: dict[Pattern, ApiError] = {}
+        failed: dict[ResourcePattern, ApiError] = {}
         patterns = list(changes)
         async with self._lock:
-            for start in range(0, len(patterns), PATTERNS_AT_ONCE):
-                chunk = patterns[start : start + PATTERNS_AT_ONCE]
+            for start in range(0, len(patterns), PATTERNS_PER_TRANSACTION):
+                chunk = patterns[start : start + PATTERNS_PER_TRANSACTION]
                 try:
                     with trio.CancelScope(shield=True):  # Whatever is written must also reach the cache.
                         failed |= await self._write({pattern: changes[pattern] for pattern in chunk})
@@ -276,40 +293,42 @@ class Authorizer:
                     failed |= dict.fromkeys(chunk, api_error)
         return failed
 
-    async def _write(self, changes: Mapping[Pattern, Change]) -> dict[Pattern, ApiError]:
+    async def _write(self, changes: Mapping[ResourcePattern, RulesUpdate]) -> dict[ResourcePattern, ApiError]:
         """Write the changes in as few transactions as possible. A pattern whose ACLs exceed one znode gets an error."""
         while True:
-            before = await each_of(list(changes), self._read)
-            after = await self._threads.run(changed, [*changes.values()], before)
+            before = await map_concurrently(list(changes), self._read)
+            after = await self._threads.run(apply_updates, [*changes.values()], before)
             steps: list[Step] = []
             for pattern, old, new in zip(changes, before, after, strict=True):
                 if new is not old:
                     steps.append(write_step(acl_znodes.path_of(pattern), new.data, new.version))
-                    steps.append(self._notifications[pattern.form].create(acl_znodes.format_change(pattern)))
-            if sum(map(bytes_of, steps)) > MAX_MULTI_BYTES:
+                    steps.append(
+                        self._notifications[pattern.pattern_type].create(acl_znodes.format_change(pattern))
+                    )
+            if sum(map(max_size, steps)) > MAX_MULTI_BYTES:
                 if len(changes) == 1:
-                    return dict.fromkeys(changes, ApiError(ErrorCode.INVALID_REQUEST, TOO_MANY))
+                    return dict.fromkeys(changes, ApiError(ErrorCode.INVALID_REQUEST, TOO_MANY_ACLS_MESSAGE))
                 chunk = list(changes.items())
                 middle = len(chunk) // 2
                 return await self._write(dict(chunk[:middle])) | await self._write(dict(chunk[middle:]))
             if steps:
                 for notifications in self._notifications.values():
-                    await notifications.tidy()
+                    await notifications.purge()
                 try:
                     await self._store.multi(steps)
                 except MultiError as error:
-                    if not isinstance(error.error, CHANGED_MEANWHILE):
+                    if not isinstance(error.error, CONFLICT_ERRORS):
                         raise
                     await self._store.ensure_paths(acl_znodes.PATHS)
                     continue
-                logger.info("Changed the ACLs of %s", described(changes))
+                logger.info("Changed the ACLs of %s", format_patterns(changes))
             for pattern, new in zip(changes, after, strict=True):
                 await self._update_cache(pattern, new)
             self._on_change()
             return {}
 
 
-def changed(changes: Iterable[Change], stored: Iterable[StoredAcls]) -> list[StoredAcls]:
+def apply_updates(changes: Iterable[RulesUpdate], stored: Iterable[StoredAcls]) -> list[StoredAcls]:
     """Return the new ACLs of each pattern. An unchanged pattern keeps the identical object."""
     found = []
     for change, before in zip(changes, stored, strict=True):
@@ -326,7 +345,7 @@ def write_step(path: str, data: bytes | None, version: int | None) -> Step:
     return Delete(path, version) if data is None else SetData(path, data, version)
 
 
-def unstorable(pattern: Pattern) -> ApiError | None:
+def validate_pattern(pattern: ResourcePattern) -> ApiError | None:
     """Return an error if the resource name cannot be used as a znode name."""
     try:
         if "/" in pattern.name:
@@ -339,20 +358,29 @@ def unstorable(pattern: Pattern) -> ApiError | None:
     return None
 
 
-def named(acl_filter: Filter) -> list[Pattern]:
+def explicit_patterns(acl_filter: AclFilter) -> list[ResourcePattern]:
     """Return the patterns that a filter names explicitly. Their ACLs may exist before this broker is notified."""
-    if acl_filter.name is None or acl_filter.form == MATCH or acl_filter.kind not in {*Kind}:
+    if (
+        acl_filter.name is None
+        or acl_filter.pattern_type == MATCH
+        or acl_filter.resource_type not in {*ResourceType}
+    ):
         return []
-    found = [Pattern(acl_filter.kind, acl_filter.name, pattern_type) for pattern_type in (LITERAL, PREFIXED)]
-    return [each for each in found if acl_filter.fits(each) and unstorable(each) is None]
+    found = [
+        ResourcePattern(acl_filter.resource_type, acl_filter.name, pattern_type)
+        for pattern_type in (LITERAL, PREFIXED)
+    ]
+    return [each for each in found if acl_filter.matches_pattern(each) and validate_pattern(each) is None]
 
 
-SHOWN = 10
+MAX_LOGGED_PATTERNS = 10
 
 
-def described(patterns: Iterable[Pattern]) -> str:
+def format_patterns(patterns: Iterable[ResourcePattern]) -> str:
     listed = [
-        f"{Kind(each.kind).name.lower()} {each.name}{'*' if each.form == PREFIXED else ''}"
+        f"{ResourceType(each.resource_type).name.lower()} {each.name}{'*' if each.pattern_type == PREFIXED else ''}"
         for each in patterns
     ]
-    return ", ".join(listed[:SHOWN]) + (f" and {len(listed) - SHOWN} others" if len(listed) > SHOWN else "")
+    return ", ".join(listed[:MAX_LOGGED_PATTERNS]) + (
+        f" and {len(listed) - MAX_LOGGED_PATTERNS} others" if len(listed) > MAX_LOGGED_PATTERNS else ""
+    )

@@ -9,14 +9,21 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
-from pykbroker.config.authorizer import authorizer_of
+from pykbroker.config.authorizer import authorizer_settings
 from pykbroker.core.cluster import znodes
 from pykbroker.core.security import acl_znodes
-from pykbroker.core.security.acls import EVERYTHING, LITERAL, PREFIXED, Acls, Decisions, Pattern
-from pykbroker.core.security.operations import AclOperation, Kind
-from pykbroker.core.security.scram import HASHES, salt_of, stored_credential
-from pykbroker.server.security.first_users import SALT_BYTES, SETTING, wanted_users
-from pykbroker.server.security.offered_mechanisms import Accounts
+from pykbroker.core.security.acls import (
+    LITERAL,
+    PREFIXED,
+    WILDCARD_RESOURCE,
+    AclCache,
+    AclEvaluator,
+    ResourcePattern,
+)
+from pykbroker.core.security.operations import AclOperation, ResourceType
+from pykbroker.core.security.scram import HASHES, make_salt, stored_credential
+from pykbroker.server.security.enabled_mechanisms import CredentialSources
+from pykbroker.server.security.initial_users import SALT_BYTES, SETTING, parse_users
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
@@ -26,9 +33,12 @@ if TYPE_CHECKING:
 
 CLUSTER_NAME = "kafka-cluster"
 CLUSTER_PATTERNS = (
-    Pattern(Kind.CLUSTER, CLUSTER_NAME, LITERAL),
-    Pattern(Kind.CLUSTER, EVERYTHING, LITERAL),
-    *(Pattern(Kind.CLUSTER, CLUSTER_NAME[:length], PREFIXED) for length in range(1, len(CLUSTER_NAME) + 1)),
+    ResourcePattern(ResourceType.CLUSTER, CLUSTER_NAME, LITERAL),
+    ResourcePattern(ResourceType.CLUSTER, WILDCARD_RESOURCE, LITERAL),
+    *(
+        ResourcePattern(ResourceType.CLUSTER, CLUSTER_NAME[:length], PREFIXED)
+        for length in range(1, len(CLUSTER_NAME) + 1)
+    ),
 )
 """Every pattern that can match the cluster resource."""
 
@@ -44,18 +54,18 @@ class ControllerAccess:
 
     def __init__(self, config: BrokerConfig, world: World) -> None:
         self._world = world
-        self._authorizer = authorizer_of(config)
-        self._initial_passwords = wanted_users(config.text(SETTING) or "")
+        self._authorizer = authorizer_settings(config)
+        self._initial_passwords = parse_users(config.text(SETTING) or "")
         self._initial_credentials: dict[str, dict[str, str]] = {}
-        self._acls = Acls()
-        self._parsed: dict[Pattern, bytes | None] = {}  # The znode data from which `_acls` was built.
+        self._acls = AclCache()
+        self._parsed: dict[ResourcePattern, bytes | None] = {}  # The znode data from which `_acls` was built.
         secret = world.clock.random_bytes(32)
-        self.accounts = Accounts(self._scram_credentials, lambda: secret, lambda token_id: None)
+        self.accounts = CredentialSources(self._scram_credentials, lambda: secret, lambda token_id: None)
 
     def derive_initial_credentials(self) -> None:
         """Derive the SCRAM credentials of pykbroker.create.users. This takes milliseconds per user."""
         for name, password in self._initial_passwords.items():
-            salt = salt_of(self._world.clock.random_bytes(SALT_BYTES))
+            salt = make_salt(self._world.clock.random_bytes(SALT_BYTES))
             self._initial_credentials[name] = {
                 each: stored_credential(password, each, salt) for each in HASHES
             }
@@ -79,8 +89,8 @@ class ControllerAccess:
         if settings is None:
             return True
         self._refresh_acls()
-        decisions = Decisions(self._acls, settings.super_users, settings.is_open)
-        operations = decisions.rights(str(principal), host, Kind.CLUSTER, CLUSTER_NAME)
+        decisions = AclEvaluator(self._acls, settings.super_users, settings.is_open)
+        operations = decisions.allowed_operations(str(principal), host, ResourceType.CLUSTER, CLUSTER_NAME)
         return bool(operations >> AclOperation.CLUSTER_ACTION & 1)
 
     def _refresh_acls(self) -> None:
@@ -93,4 +103,4 @@ class ControllerAccess:
                 try:
                     self._acls.put(pattern, acl_znodes.parse_acls(path, data))
                 except znodes.MalformedZnode:  # The unreadable ACLs may include a denial.
-                    self._acls.put(pattern, acl_znodes.NOBODY)
+                    self._acls.put(pattern, acl_znodes.DENY_ALL)

@@ -17,20 +17,20 @@ import trio
 
 from pykbroker.core.security.principals import ANONYMOUS, Principal
 from pykbroker.machine.transport_stream import TransportStream
-from pykbroker.program_log import Repetitions, get_logger
+from pykbroker.program_log import RepetitionCounter, get_logger
 from pykbroker.server.net.handshakes import Handshakes
-from pykbroker.server.net.newcomers import Newcomers
+from pykbroker.server.net.pending_connections import PendingConnections
 from pykbroker.server.security.controller_sasl import AccessDenied, authenticate
 
 if TYPE_CHECKING:
     from pykbroker.config.listeners import ListenerAddress
     from pykbroker.machine.network import ListeningSocket
     from pykbroker.machine.poller import Poller
-    from pykbroker.machine.transport import Buffer, Stored, Transport
+    from pykbroker.machine.transport import Buffer, FileRegion, Transport
     from pykbroker.machine.world import World
     from pykbroker.server.net.tls_settings import ListenerTls
     from pykbroker.server.security.controller_access import ControllerAccess
-    from pykbroker.server.security.offered_mechanisms import OfferedMechanisms
+    from pykbroker.server.security.enabled_mechanisms import EnabledMechanisms
 
 logger = get_logger(__name__)
 
@@ -55,15 +55,15 @@ class SecureControllerListener(trio.abc.Listener[trio.abc.Stream]):
         world: World,
         access: ControllerAccess,
         tls: ListenerTls | None,
-        sasl: OfferedMechanisms | None,
+        sasl: EnabledMechanisms | None,
         own_principal: Callable[[], Principal | None],
     ) -> None:
         self._address, self._socket, self._world = address, socket, world
         self._access, self._tls, self._sasl, self._own_principal = access, tls, sasl, own_principal
         self._sender, self._receiver = trio.open_memory_channel[trio.abc.Stream](0)
-        self._unauthenticated = Newcomers(world.clock)
-        self._rejections = Repetitions(world.clock.monotonic_ms)
-        self._lines = Repetitions(world.clock.monotonic_ms, freely=LINES_PER_HOST)
+        self._unauthenticated = PendingConnections(world.clock)
+        self._rejections = RepetitionCounter(world.clock.monotonic_ms)
+        self._lines = RepetitionCounter(world.clock.monotonic_ms, always_log=LINES_PER_HOST)
 
     async def accept(self) -> trio.abc.Stream:
         return await self._receiver.receive()
@@ -102,18 +102,18 @@ class SecureControllerListener(trio.abc.Listener[trio.abc.Stream]):
                 pass
             finally:
                 nursery.cancel_scope.cancel()
-                self._unauthenticated.make_room(len(self._unauthenticated))
+                self._unauthenticated.evict(len(self._unauthenticated))
 
     async def _accept_transport(self) -> Transport:
         while True:
             try:
-                transport = self._world.network.for_poller(await self._socket.accept())
+                transport = self._world.network.to_transport(await self._socket.accept())
             except OSError:  # The process is out of file descriptors, or the client has already disconnected.
-                self._unauthenticated.make_room(1)
+                self._unauthenticated.evict(1)
                 await trio.sleep(ACCEPT_RETRY_S)
                 continue
             if len(self._unauthenticated) >= MAX_UNAUTHENTICATED:
-                self._unauthenticated.make_room(1)
+                self._unauthenticated.evict(1)
             return transport
 
     async def _admit(self, poller: Poller, transport: Transport, principal: Principal) -> None:
@@ -124,7 +124,7 @@ class SecureControllerListener(trio.abc.Listener[trio.abc.Stream]):
         assert stream is not None
         try:
             with trio.CancelScope() as scope:
-                self._unauthenticated.enter(number, partial(_cancel, scope))
+                self._unauthenticated.add(number, partial(_cancel, scope))
                 expires_at = math.inf
                 if self._sasl is None:
                     self._authorize(host, principal)
@@ -145,7 +145,7 @@ class SecureControllerListener(trio.abc.Listener[trio.abc.Stream]):
                 "Closing a connection from %s to the controller listener after an internal error", host
             )
         finally:
-            self._unauthenticated.leave(number)
+            self._unauthenticated.remove(number)
             if stream is not None:
                 stream.close()
 
@@ -157,7 +157,7 @@ class SecureControllerListener(trio.abc.Listener[trio.abc.Stream]):
                 fix = f"set listener.name.{self._address.name.lower()}.ssl.client.auth=required to identify nodes"
             raise AccessDenied(f"{principal} lacks CLUSTER_ACTION (CLUSTER_AUTHORIZATION_FAILED); {fix}")
 
-    def _session_deadline(self, sasl: OfferedMechanisms, mechanism: str, expires_ms: int | None) -> float:
+    def _session_deadline(self, sasl: EnabledMechanisms, mechanism: str, expires_ms: int | None) -> float:
         """Return when a SASL session ends. It ends up to a fifth early, so that the voters do not all reconnect at once."""
         clock = self._world.clock
         lifetime_ms = sasl.settings(mechanism).integer("connections.max.reauth.ms") or math.inf
@@ -215,7 +215,7 @@ class GuardedTransport:
     def send(self, buffers: Sequence[Buffer], size: int) -> int:
         return self._transport.send(buffers, size)
 
-    def send_stored(self, stored: Stored, count: int) -> int:
+    def send_stored(self, stored: FileRegion, count: int) -> int:
         return self._transport.send_stored(stored, count)
 
     def fileno(self) -> int:

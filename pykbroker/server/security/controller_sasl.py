@@ -1,6 +1,6 @@
 """The server side of SASL on a controller listener: Kafka's SaslHandshake and SaslAuthenticate requests over a stream.
 
-The connection speaks ZooKeeper's protocol afterwards. server/peers/login.py is the client side.
+The connection speaks ZooKeeper's protocol afterwards. server/peers/sasl_authentication.py is the client side.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 import trio
 
-from pykbroker.errors import shortened
-from pykbroker.server.security.mechanisms import LoginRefused, Success, run_step
+from pykbroker.errors import shorten
+from pykbroker.server.security.mechanisms import SaslAuthenticationError, SaslSuccess, run_step
 from wire.errors import ErrorCode, FrameError, WireError
 from wire.framing import LENGTH_BYTES, check_length, frame
 from wire.headers import RequestHeader, build_response_header, parse_request_header
@@ -21,7 +21,7 @@ from wire.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResp
 if TYPE_CHECKING:
     from pykbroker.core.security.principals import Principal
     from pykbroker.machine.threads import Threads
-    from pykbroker.server.security.offered_mechanisms import OfferedMechanisms
+    from pykbroker.server.security.enabled_mechanisms import EnabledMechanisms
 
 VERSION = 1  # of both requests
 MAX_REQUEST_BYTES = 64 * 1024
@@ -34,10 +34,10 @@ class AccessDenied(Exception):
 
 async def authenticate(
     stream: trio.abc.Stream,
-    offered: OfferedMechanisms,
+    offered: EnabledMechanisms,
     threads: Threads,
     authorize: Callable[[Principal], None],
-) -> tuple[str, Success]:
+) -> tuple[str, SaslSuccess]:
     """Run one SASL exchange, and return its mechanism and result.
 
     Args:
@@ -54,24 +54,24 @@ async def authenticate(
         raise AccessDenied(
             f"it uses the SASL mechanism {mechanism[:40]!r}, but only {', '.join(enabled)} is enabled"
         )
-    exchange = offered.begin(mechanism)
+    exchange = offered.create_server(mechanism)
     while True:
         header, request = await _receive(stream, SaslAuthenticateRequest)
         try:
             outcome = await run_step(exchange, bytes(request.auth_bytes), threads)
-            if isinstance(outcome, Success):
+            if isinstance(outcome, SaslSuccess):
                 authorize(outcome.principal)
-        except LoginRefused as error:
+        except SaslAuthenticationError as error:
             await trio.sleep(offered.settings().integer("connection.failed.authentication.delay.ms") / 1000)
             await _send_error(stream, header, ErrorCode.SASL_AUTHENTICATION_FAILED, error)
-            user = f" as {shortened(error.user, MAX_LOGGED_NAME)!r}" if error.user else ""
+            user = f" as {shorten(error.user, MAX_LOGGED_NAME)!r}" if error.user else ""
             raise AccessDenied(f"{mechanism} authentication{user} failed: {error}") from None
         except AccessDenied as error:
             await _send_error(stream, header, ErrorCode.CLUSTER_AUTHORIZATION_FAILED, error)
             raise
-        message = outcome.answer if isinstance(outcome, Success) else outcome
+        message = outcome.response if isinstance(outcome, SaslSuccess) else outcome
         await _send(stream, header, SaslAuthenticateResponse(auth_bytes=message))
-        if isinstance(outcome, Success):
+        if isinstance(outcome, SaslSuccess):
             return mechanism, outcome
 
 

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import trio
 
-from pykbroker.machine.documents import Place, Trust, read_document
+from pykbroker.machine.url_fetch import DocumentUrl, TrustFactory, fetch_document
 from pykbroker.program_log import get_logger
 
 if TYPE_CHECKING:
@@ -35,14 +35,14 @@ CURVES = {
     "Ed448": frozenset({"EdDSA"}),
 }
 ALGORITHMS = RSA.union(*CURVES.values())
-LEAST_RSA_BITS = 2048
-MOST_KEYS = 200
-LEAST_BETWEEN_S = 10.0  # For refreshes that a token triggers.
-LONGEST_WAIT_S = 5.0  # How long an authentication waits for a refresh.
-LEAST_PAUSE_S = 0.1
+MIN_RSA_BITS = 2048
+MAX_KEYS = 200
+MIN_REFRESH_INTERVAL_S = 10.0  # For refreshes that a token triggers.
+REFRESH_TIMEOUT_S = 5.0  # How long an authentication waits for a refresh.
+MIN_DELAY_S = 0.1
 
 
-class Key(NamedTuple):
+class VerificationKey(NamedTuple):
     """A public key from the `cryptography` package, with the algorithms that it may verify. `id` is its optional `kid`."""
 
     id: str | None
@@ -50,7 +50,7 @@ class Key(NamedTuple):
     public: Any
 
 
-def parse_keys(document: bytes) -> tuple[Key, ...]:
+def parse_keys(document: bytes) -> tuple[VerificationKey, ...]:
     """Return the keys of a JWKS that can verify signatures. Raise ValueError if there are none."""
     import json
 
@@ -59,7 +59,7 @@ def parse_keys(document: bytes) -> tuple[Key, ...]:
     except (ValueError, KeyError, TypeError, RecursionError):
         raise ValueError('not a JSON Web Key Set; expected JSON of the form {"keys": [...]}') from None
     keys = []
-    for row in rows[:MOST_KEYS] if isinstance(rows, list) else ():
+    for row in rows[:MAX_KEYS] if isinstance(rows, list) else ():
         try:
             key = _parse_key(row)
         except Exception as error:  # The libraries raise many types of exception for a malformed key.
@@ -72,7 +72,7 @@ def parse_keys(document: bytes) -> tuple[Key, ...]:
     return tuple(keys)
 
 
-def _parse_key(row: Mapping[str, Any]) -> Key | None:
+def _parse_key(row: Mapping[str, Any]) -> VerificationKey | None:
     """Parse one JWK, or return None if it is not meant for verifying signatures."""
     from jwt import PyJWK
 
@@ -84,41 +84,43 @@ def _parse_key(row: Mapping[str, Any]) -> Key | None:
     public = PyJWK(dict(row), min(algorithms)).key
     if hasattr(public, "public_key"):  # The provider published its private key.
         public = public.public_key()
-    if row["kty"] == "RSA" and public.key_size < LEAST_RSA_BITS:
-        raise ValueError(f"the RSA key has fewer than {LEAST_RSA_BITS} bits")
+    if row["kty"] == "RSA" and public.key_size < MIN_RSA_BITS:
+        raise ValueError(f"the RSA key has fewer than {MIN_RSA_BITS} bits")
     key_id = row.get("kid")
-    return Key(key_id if isinstance(key_id, str) else None, algorithms, public)
+    return VerificationKey(key_id if isinstance(key_id, str) else None, algorithms, public)
 
 
-class Refreshing(NamedTuple):
-    every_ms: int
+class RefreshPolicy(NamedTuple):
+    interval_ms: int
     backoff_ms: int
-    most_backoff_ms: int
+    max_backoff_ms: int
 
 
-class ProvidersKeys:
+class JwksCache:
     """The current keys of one identity provider. There are none until `run` has loaded them."""
 
-    def __init__(self, location: Place, world: World, policy: Refreshing, trust: Trust | None = None) -> None:
+    def __init__(
+        self, location: DocumentUrl, world: World, policy: RefreshPolicy, trust: TrustFactory | None = None
+    ) -> None:
         self._location = location
         self._world = world
         self._policy = policy
         self._trust = trust
-        self._keys: Sequence[Key] = ()
+        self._keys: Sequence[VerificationKey] = ()
         self._refresh_requested = trio.Event()
         self._loaded = trio.Event()  # Set when the next load has finished.
-        self._last_load_s = -LEAST_BETWEEN_S
+        self._last_load_s = -MIN_REFRESH_INTERVAL_S
 
-    def fitting(self, key_id: str | None, algorithm: str) -> list[Key]:
+    def matching_keys(self, key_id: str | None, algorithm: str) -> list[VerificationKey]:
         """Return the keys that may have signed a token with this header. `key_id` is None if it has no `kid`."""
         return [each for each in self._keys if algorithm in each.algorithms and key_id in (None, each.id)]
 
     async def refresh(self) -> None:
         """Trigger a refresh unless one was recent, and wait a limited time for it. Without any keys, always wait."""
-        is_due = trio.current_time() >= self._last_load_s + LEAST_BETWEEN_S
+        is_due = trio.current_time() >= self._last_load_s + MIN_REFRESH_INTERVAL_S
         if self._keys and not is_due:
             return
-        with trio.move_on_after(LONGEST_WAIT_S):
+        with trio.move_on_after(REFRESH_TIMEOUT_S):
             if is_due:
                 self._refresh_requested.set()
             await self._loaded.wait()
@@ -129,10 +131,10 @@ class ProvidersKeys:
         while True:
             self._last_load_s = trio.current_time()
             try:
-                document = await read_document(self._world, self._location, trust=self._trust)
+                document = await fetch_document(self._world, self._location, trust=self._trust)
                 self._keys = await self._world.threads.run(parse_keys, document)
             except (OSError, ValueError) as error:
-                delay_ms = min(self._policy.backoff_ms << min(failures, 30), self._policy.most_backoff_ms)
+                delay_ms = min(self._policy.backoff_ms << min(failures, 30), self._policy.max_backoff_ms)
                 if not failures:
                     logger.error(
                         "Cannot load the identity provider's keys from %s; will retry: %s",
@@ -147,9 +149,9 @@ class ProvidersKeys:
                         self._location,
                         failures,
                     )
-                failures, delay_ms = 0, self._policy.every_ms
+                failures, delay_ms = 0, self._policy.interval_ms
             self._refresh_requested = trio.Event()
             loaded, self._loaded = self._loaded, trio.Event()
             loaded.set()
-            with trio.move_on_after(max(delay_ms / 1000, LEAST_PAUSE_S)):
+            with trio.move_on_after(max(delay_ms / 1000, MIN_DELAY_S)):
                 await self._refresh_requested.wait()

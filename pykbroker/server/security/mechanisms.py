@@ -5,8 +5,8 @@
 3. `SaslServer.step` handles each client message, until it returns `SaslSuccess` or raises `SaslAuthenticationError`.
 
 A `SaslServer` does no I/O and never blocks: it leaves work of more than a millisecond to a worker thread.
-`pykbroker.api.login` transports the messages, enforces their limits and sets the connection's principal. Each mechanism
-has its own module, which is imported only if a listener enables it.
+`pykbroker.api.authentication` transports the messages, enforces their limits and sets the connection's principal. Each
+mechanism has its own module, which is imported only if a listener enables it.
 """
 
 from __future__ import annotations
@@ -15,20 +15,20 @@ from collections.abc import Awaitable, Callable, Mapping
 from importlib import import_module
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from pykbroker.config.kafkas_classes import PASSWORD_CHECKS
+from pykbroker.config.builtin_classes import PASSWORD_HANDLERS
 from pykbroker.core.security.principals import Principal
 from pykbroker.errors import ConfigError
 
 if TYPE_CHECKING:
     from pykbroker.config.listener_settings import ListenerSettings
-    from pykbroker.core.security.tokens import TokenLogin
+    from pykbroker.core.security.tokens import TokenCredential
     from pykbroker.machine.threads import Threads
     from pykbroker.machine.world import World
 
 MAX_INLINE_BYTES = 8 * 1024  # A longer message is processed in a worker thread.
 
 
-class LoginRefused(Exception):
+class SaslAuthenticationError(Exception):
     """Authentication failed. The client gets the message, so it must reveal neither a secret nor whether the user
     exists.
 
@@ -41,7 +41,7 @@ class LoginRefused(Exception):
         self.user = user
 
 
-class Success(NamedTuple):
+class SaslSuccess(NamedTuple):
     """The authenticated principal and the mechanism's final message.
 
     Attributes:
@@ -49,28 +49,28 @@ class Success(NamedTuple):
     """
 
     principal: Principal
-    answer: bytes = b""
+    response: bytes = b""
     expires_ms: int | None = None
 
 
-class LoginExchange(Protocol):
+class SaslServer(Protocol):
     """The server side of one SASL authentication."""
 
-    def step(self, data: bytes) -> bytes | Success | Slow | Late:
+    def step(self, data: bytes) -> bytes | SaslSuccess | BlockingStep | AsyncStep:
         """Handle the client's next message. Raise `SaslAuthenticationError` if authentication fails.
 
         It may be called in a worker thread, but never concurrently.
         """
 
 
-Slow = Callable[[], bytes | Success]
+BlockingStep = Callable[[], bytes | SaslSuccess]
 """The rest of a step, which must be called in a worker thread."""
 
-Late = Awaitable[bytes | Success]
+AsyncStep = Awaitable[bytes | SaslSuccess]
 """The rest of a step that waits for an event, such as a key refresh."""
 
 
-class LoginSurroundings(NamedTuple):
+class MechanismContext(NamedTuple):
     """What a mechanism needs from the broker and its listener.
 
     Attributes:
@@ -87,11 +87,11 @@ class LoginSurroundings(NamedTuple):
     world: World
     user: Callable[[str], Mapping[str, str]]
     secret: Callable[[], bytes]
-    token: Callable[[str], TokenLogin | None]
+    token: Callable[[str], TokenCredential | None]
     start: Callable[[Callable[[], Awaitable[None]]], None]
 
 
-Begin = Callable[[], LoginExchange]
+SaslServerFactory = Callable[[], SaslServer]
 """Creates the server for one authentication."""
 
 MECHANISMS = {
@@ -103,13 +103,13 @@ MECHANISMS = {
 """The module of each mechanism. Each module has a function like `prepare`."""
 
 
-def prepare(context: LoginSurroundings) -> Begin:
+def prepare(context: MechanismContext) -> SaslServerFactory:
     """Import and configure a mechanism. Raise ConfigError if its settings are invalid."""
-    factory: Begin = import_module(MECHANISMS[context.mechanism]).prepare(context)
+    factory: SaslServerFactory = import_module(MECHANISMS[context.mechanism]).prepare(context)
     return factory
 
 
-async def run_step(exchange: LoginExchange, data: bytes, threads: Threads) -> bytes | Success:
+async def run_step(exchange: SaslServer, data: bytes, threads: Threads) -> bytes | SaslSuccess:
     """Process the client's next message without blocking the event loop. Raise LoginRefused if authentication fails."""
     outcome = await threads.run(exchange.step, data) if len(data) > MAX_INLINE_BYTES else exchange.step(data)
     if callable(outcome):
@@ -117,10 +117,10 @@ async def run_step(exchange: LoginExchange, data: bytes, threads: Threads) -> by
     return await outcome if isinstance(outcome, Awaitable) else outcome
 
 
-def refuse_java_class(settings: ListenerSettings) -> None:
+def reject_custom_handler(settings: ListenerSettings) -> None:
     """Raise ConfigError if the listener names a callback handler class other than Kafka's built-in ones."""
     name = "sasl.server.callback.handler.class"
     handler_class = settings.text(name)
-    if handler_class and handler_class not in PASSWORD_CHECKS:
+    if handler_class and handler_class not in PASSWORD_HANDLERS:
         fix = "this broker cannot load a Java class that authenticates users; remove it, and use JAAS or SCRAM users"
         raise ConfigError(settings.name(name), handler_class, fix)

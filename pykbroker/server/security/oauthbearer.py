@@ -21,25 +21,31 @@ import re
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, NamedTuple
 
+from pykbroker.config.builtin_classes import JWT_VALIDATOR_HANDLERS, UNSECURED_VALIDATOR_HANDLER
 from pykbroker.config.jaas import OAUTH_MODULE, login_options
-from pykbroker.config.kafkas_classes import TOKEN_CHECKS, UNSECURED_TOKEN_CHECK
 from pykbroker.core.security import unsecured_tokens
-from pykbroker.core.security.jwts import InvalidToken, Jwt, Rules, admitted, parse_jwt
+from pykbroker.core.security.jwts import ClaimRules, InvalidToken, Jwt, parse_jwt, validate_claims
 from pykbroker.core.security.principals import Principal
 from pykbroker.errors import ConfigError
-from pykbroker.machine.documents import place_of, trust_of
+from pykbroker.machine.url_fetch import parse_url, trust_from_jaas
 from pykbroker.program_log import get_logger
-from pykbroker.server.security.jwks import ALGORITHMS, ProvidersKeys, Refreshing
-from pykbroker.server.security.mechanisms import Begin, Late, LoginRefused, LoginSurroundings, Success
+from pykbroker.server.security.jwks import ALGORITHMS, JwksCache, RefreshPolicy
+from pykbroker.server.security.mechanisms import (
+    AsyncStep,
+    MechanismContext,
+    SaslAuthenticationError,
+    SaslServerFactory,
+    SaslSuccess,
+)
 
 if TYPE_CHECKING:
     from pykbroker.config.listener_settings import ListenerSettings
 
 logger = get_logger(__name__)
 
-CHECKED_BY = "sasl.server.callback.handler.class"
+CALLBACK_HANDLER = "sasl.server.callback.handler.class"
 JAAS = "sasl.jaas.config"
-KEYS_AT = "sasl.oauthbearer.jwks.endpoint.url"
+JWKS_URL = "sasl.oauthbearer.jwks.endpoint.url"
 ISSUER = "sasl.oauthbearer.expected.issuer"
 AUDIENCE = "sasl.oauthbearer.expected.audience"
 
@@ -47,8 +53,8 @@ SEPARATOR = "\x01"
 HEADER = re.compile(r"n,(?:a=((?:[^=,\x00\x80-\U0010ffff]|=2C|=3D)+))?,")
 EXTENSION = re.compile(r"([A-Za-z]+)=([\x20-\x7e\t\r\n]+)")
 BEARER = re.compile(r"[Bb][Ee][Aa][Rr][Ee][Rr] +([-_.A-Za-z0-9]+)")
-INVALID = b'{"status":"invalid_token"}'
-MOST_KEYS_TRIED = 10
+INVALID_TOKEN_RESPONSE = b'{"status":"invalid_token"}'
+MAX_KEYS_TRIED = 10
 
 
 class ClientMessage(NamedTuple):
@@ -58,7 +64,7 @@ class ClientMessage(NamedTuple):
     token: str
 
 
-Check = Callable[[Jwt], None]
+VerifySignature = Callable[[Jwt], None]
 """Verifies a signature. It raises InvalidToken if that is wrong, and UnknownKey if no key matches."""
 
 
@@ -73,30 +79,30 @@ def parse_message(data: bytes) -> ClientMessage:
     try:
         head, separator, rest = data.decode("ascii").partition(SEPARATOR)
     except UnicodeDecodeError:
-        raise LoginRefused("invalid OAUTHBEARER message") from None
+        raise SaslAuthenticationError("invalid OAUTHBEARER message") from None
     header = HEADER.fullmatch(head)
     if header is None or not separator or not rest.endswith(SEPARATOR):
-        raise LoginRefused("invalid OAUTHBEARER message")
+        raise SaslAuthenticationError("invalid OAUTHBEARER message")
     pairs = rest[:-1]
     if pairs and not pairs.endswith(SEPARATOR):
-        raise LoginRefused("an OAUTHBEARER extension is not terminated")
+        raise SaslAuthenticationError("an OAUTHBEARER extension is not terminated")
     extensions: dict[str, str] = {}
     for pair in pairs[:-1].split(SEPARATOR) if pairs else ():
         extension = EXTENSION.fullmatch(pair)
         if extension is None or extension[1] in extensions:
-            raise LoginRefused("an OAUTHBEARER extension is malformed or duplicated")
+            raise SaslAuthenticationError("an OAUTHBEARER extension is malformed or duplicated")
         extensions[extension[1]] = extension[2]
     bearer = BEARER.fullmatch(extensions.get("auth", ""))
     if bearer is None:
-        raise LoginRefused("the OAUTHBEARER message has no bearer token")
+        raise SaslAuthenticationError("the OAUTHBEARER message has no bearer token")
     return ClientMessage((header[1] or "").replace("=2C", ",").replace("=3D", "="), bearer[1])
 
 
 # -- the signature ----------------------------------------------------------------------------------------------------
 
 
-class SignatureCheck:
-    def __init__(self, keys: ProvidersKeys) -> None:
+class JwksVerifier:
+    def __init__(self, keys: JwksCache) -> None:
         from jwt.algorithms import get_default_algorithms
 
         self._keys = keys
@@ -112,11 +118,11 @@ class SignatureCheck:
             raise InvalidToken("the token is not signed with a supported public-key algorithm")
         if "crit" in token.header or not isinstance(key_id, str | None):
             raise InvalidToken("the token's header has a crit parameter or an invalid key ID")
-        keys = self._keys.fitting(key_id, algorithm)
+        keys = self._keys.matching_keys(key_id, algorithm)
         if not keys:
             raise UnknownKey("no key of the identity provider matches the token")
         verify = self._verify[algorithm]
-        if not any(verify(token.signed, key.public, token.signature) for key in keys[:MOST_KEYS_TRIED]):
+        if not any(verify(token.signed, key.public, token.signature) for key in keys[:MAX_KEYS_TRIED]):
             raise InvalidToken("the token's signature is invalid")
 
 
@@ -128,13 +134,13 @@ def check_unsecured(token: Jwt) -> None:
 # -- authentication ---------------------------------------------------------------------------------------------------
 
 
-class TokenExchange:
+class OAuthBearerSaslServer:
     """One OAUTHBEARER authentication. `refresh` reloads the provider's keys."""
 
     def __init__(
         self,
-        check: Check,
-        rules: Rules,
+        check: VerifySignature,
+        rules: ClaimRules,
         now_ms: Callable[[], int],
         refresh: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
@@ -142,9 +148,9 @@ class TokenExchange:
         self._rules = rules
         self._now_ms = now_ms
         self._refresh = refresh
-        self._error: LoginRefused | None = None
+        self._error: SaslAuthenticationError | None = None
 
-    def step(self, data: bytes) -> bytes | Success | Late:
+    def step(self, data: bytes) -> bytes | SaslSuccess | AsyncStep:
         if self._error is not None:
             raise self._error  # Whatever the client replied to the error status.
         message = parse_message(data)
@@ -162,7 +168,7 @@ class TokenExchange:
         except InvalidToken as error:
             return self._reject(error, token)
 
-    async def _validate_after_refresh(self, message: ClientMessage, token: Jwt) -> bytes | Success:
+    async def _validate_after_refresh(self, message: ClientMessage, token: Jwt) -> bytes | SaslSuccess:
         """Refresh the keys, which the provider may have rotated, and validate the token again."""
         assert self._refresh is not None
         await self._refresh()
@@ -171,75 +177,78 @@ class TokenExchange:
         except InvalidToken as error:
             return self._reject(error, token)
 
-    def _validate(self, message: ClientMessage, token: Jwt) -> Success:
+    def _validate(self, message: ClientMessage, token: Jwt) -> SaslSuccess:
         """Verify the signature and then the claims. Raise InvalidToken if either is invalid."""
         self._check(token)
-        user, expires_ms = admitted(token.claims, self._rules, self._now_ms())
+        user, expires_ms = validate_claims(token.claims, self._rules, self._now_ms())
         if message.authzid not in ("", user):
             raise InvalidToken("the authorization ID differs from the token's user")
-        return Success(Principal("User", user), b"", expires_ms)
+        return SaslSuccess(Principal("User", user), b"", expires_ms)
 
     def _reject(self, error: InvalidToken, token: Jwt | None) -> bytes:
         user = None if token is None else token.claims.get(self._rules.user_claim)
-        self._error = LoginRefused(str(error), user if isinstance(user, str) else "")
-        return INVALID
+        self._error = SaslAuthenticationError(str(error), user if isinstance(user, str) else "")
+        return INVALID_TOKEN_RESPONSE
 
 
 # -- the settings -----------------------------------------------------------------------------------------------------
 
 
-def prepare(context: LoginSurroundings) -> Begin:
+def prepare(context: MechanismContext) -> SaslServerFactory:
     """Read the listener's OAUTHBEARER settings. Raise ConfigError if they are invalid."""
     settings, clock = context.settings, context.world.clock
-    handler_class, url = settings.text(CHECKED_BY), settings.text(KEYS_AT)
+    handler_class, url = settings.text(CALLBACK_HANDLER), settings.text(JWKS_URL)
     options = login_options(settings, OAUTH_MODULE)
-    if handler_class == UNSECURED_TOKEN_CHECK or (
-        not (handler_class or url) and unsecured_tokens.asks_for_them(options)
+    if handler_class == UNSECURED_VALIDATOR_HANDLER or (
+        not (handler_class or url) and unsecured_tokens.has_unsecured_options(options)
     ):
-        setting = settings.name(CHECKED_BY if handler_class else JAAS)
+        setting = settings.name(CALLBACK_HANDLER if handler_class else JAAS)
         logger.warning(
             "%s enables unsigned OAUTHBEARER tokens: any client that reaches this listener can authenticate as any user",
             setting,
         )
-        rules = Rules(None, None, skew_of(settings), *claims_of(settings))
+        rules = ClaimRules(None, None, clock_skew_s(settings), *claim_names(settings))
         try:
-            rules = unsecured_tokens.rules_of(options, rules)
+            rules = unsecured_tokens.claim_rules(options, rules)
         except ValueError as error:
             raise ConfigError(settings.name(JAAS), "[hidden]", str(error)) from None
-        return lambda: TokenExchange(check_unsecured, rules, clock.now_ms)
-    if handler_class and handler_class not in TOKEN_CHECKS:
-        fix = f"this broker cannot load a Java class that validates tokens; set {TOKEN_CHECKS[0]}, or remove the setting"
-        raise ConfigError(settings.name(CHECKED_BY), handler_class, fix)
+        return lambda: OAuthBearerSaslServer(check_unsecured, rules, clock.now_ms)
+    if handler_class and handler_class not in JWT_VALIDATOR_HANDLERS:
+        fix = (
+            "this broker cannot load a Java class that validates tokens;"
+            f" set {JWT_VALIDATOR_HANDLERS[0]}, or remove the setting"
+        )
+        raise ConfigError(settings.name(CALLBACK_HANDLER), handler_class, fix)
     if not url:
         fix = (
             "OAUTHBEARER needs the public keys of the identity provider: set their URL, or a file as file:///PATH."
-            f" For development, accept unsigned tokens with {CHECKED_BY}={UNSECURED_TOKEN_CHECK}, or with"
+            f" For development, accept unsigned tokens with {CALLBACK_HANDLER}={UNSECURED_VALIDATOR_HANDLER}, or with"
             f' {OAUTH_MODULE} required unsecuredLoginStringClaim_sub="NAME"; in {JAAS}'
         )
-        raise ConfigError(settings.name(KEYS_AT), "", fix)
-    location = place_of(settings.name(KEYS_AT), url)
+        raise ConfigError(settings.name(JWKS_URL), "", fix)
+    location = parse_url(settings.name(JWKS_URL), url)
     if location.scheme == "file" and not os.path.isfile(location.target):
-        raise ConfigError(settings.name(KEYS_AT), url, "there is no such file")
-    policy = Refreshing(
+        raise ConfigError(settings.name(JWKS_URL), url, "there is no such file")
+    policy = RefreshPolicy(
         settings.integer("sasl.oauthbearer.jwks.endpoint.refresh.ms"),
         settings.integer("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms"),
         settings.integer("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms"),
     )
-    trust = trust_of(options)
-    keys = ProvidersKeys(location, context.world, policy, trust)
+    trust = trust_from_jaas(options)
+    keys = JwksCache(location, context.world, policy, trust)
     try:
-        check = SignatureCheck(keys)
+        check = JwksVerifier(keys)
     except ImportError:
-        from pykbroker.machine.installing import to_add_extra
+        from pykbroker.machine.install_commands import extra_install_command
 
-        fix = f"OAUTHBEARER needs PyJWT and cryptography: {to_add_extra('auth')}"
+        fix = f"OAUTHBEARER needs PyJWT and cryptography: {extra_install_command('auth')}"
         raise ConfigError("sasl.enabled.mechanisms", "OAUTHBEARER", fix) from None
-    rules = rules_of(settings)
+    rules = claim_rules(settings)
     context.start(keys.run)
-    return lambda: TokenExchange(check, rules, clock.now_ms, keys.refresh)
+    return lambda: OAuthBearerSaslServer(check, rules, clock.now_ms, keys.refresh)
 
 
-def rules_of(settings: ListenerSettings) -> Rules:
+def claim_rules(settings: ListenerSettings) -> ClaimRules:
     """Return the claim rules for signed tokens. Raise ConfigError if the issuer or audience is missing without an
     opt-out.
     """
@@ -256,14 +265,16 @@ def rules_of(settings: ListenerSettings) -> Rules:
         logger.warning(
             "Accepting tokens that were issued for other services, because %s=true", settings.name(opt_out)
         )
-    return Rules(issuer or None, frozenset(audiences) or None, skew_of(settings), *claims_of(settings))
+    return ClaimRules(
+        issuer or None, frozenset(audiences) or None, clock_skew_s(settings), *claim_names(settings)
+    )
 
 
-def skew_of(settings: ListenerSettings) -> float:
+def clock_skew_s(settings: ListenerSettings) -> float:
     return max(0, settings.integer("sasl.oauthbearer.clock.skew.seconds"))
 
 
-def claims_of(settings: ListenerSettings) -> tuple[str, str]:
+def claim_names(settings: ListenerSettings) -> tuple[str, str]:
     """Return the names of the user claim and the scope claim. Raise ConfigError if one is blank."""
     names = "sasl.oauthbearer.sub.claim.name", "sasl.oauthbearer.scope.claim.name"
     user, scope = (settings.text(name) or "" for name in names)

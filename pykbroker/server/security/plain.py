@@ -13,19 +13,19 @@ from pykbroker.config.jaas import PLAIN_MODULE, login_options
 from pykbroker.core.security.principals import Principal
 from pykbroker.errors import ConfigError
 from pykbroker.server.security.mechanisms import (
-    Begin,
-    LoginRefused,
-    LoginSurroundings,
-    Success,
-    refuse_java_class,
+    MechanismContext,
+    SaslAuthenticationError,
+    SaslServerFactory,
+    SaslSuccess,
+    reject_custom_handler,
 )
 
 USER_PREFIX = "user_"
 
 
-def prepare(context: LoginSurroundings) -> Begin:
+def prepare(context: MechanismContext) -> SaslServerFactory:
     settings = context.settings
-    refuse_java_class(settings)
+    reject_custom_handler(settings)
     options = login_options(settings, PLAIN_MODULE)
     key = context.world.clock.random_bytes(32)
     users = {
@@ -36,11 +36,11 @@ def prepare(context: LoginSurroundings) -> Begin:
     if not users:
         fix = f'PLAIN has no users; set {PLAIN_MODULE} required user_NAME="PASSWORD";'
         raise ConfigError(settings.name("sasl.jaas.config"), "[hidden]", fix)
-    exchange = PlainExchange(key, users)
+    exchange = PlainSaslServer(key, users)
     return lambda: exchange
 
 
-class PlainExchange:
+class PlainSaslServer:
     """A stateless server, so one instance handles all authentications.
 
     `users` maps each name to the HMAC of its password under the random `key`. This makes comparisons take constant
@@ -51,18 +51,18 @@ class PlainExchange:
         self._key = key
         self._users = users
 
-    def step(self, data: bytes) -> bytes | Success:
+    def step(self, data: bytes) -> bytes | SaslSuccess:
         try:
             authzid, name, password = data.decode().split("\0")
         except ValueError:
-            raise LoginRefused("invalid PLAIN message") from None
+            raise SaslAuthenticationError("invalid PLAIN message") from None
         if not name or not password:
-            raise LoginRefused("the user name or the password is empty")
+            raise SaslAuthenticationError("the user name or the password is empty")
         digest = hmac.digest(self._key, password.encode(), "sha256")
         is_valid = hmac.compare_digest(digest, self._users.get(name, self._key))
         if not is_valid:
-            raise LoginRefused("the user or the password is wrong", name)
+            raise SaslAuthenticationError("the user or the password is wrong", name)
         if authzid not in ("", name):
             text = "the authorization ID differs from the user name"
-            raise LoginRefused(text, name)
-        return Success(Principal("User", name))
+            raise SaslAuthenticationError(text, name)
+        return SaslSuccess(Principal("User", name))

@@ -29,36 +29,36 @@ from pykbroker.core.security.principals import Principal
 from pykbroker.core.security.scram import (
     HASHES,
     ScramCredential,
-    credential_of_password,
+    credential_from_password,
+    make_salt,
     parse_credential,
-    salt_of,
 )
-from pykbroker.core.security.scram_limits import LEAST_ITERATIONS
+from pykbroker.core.security.scram_limits import MIN_ITERATIONS
 from pykbroker.server.security.mechanisms import (
-    Begin,
-    LoginRefused,
-    LoginSurroundings,
-    Slow,
-    Success,
-    refuse_java_class,
+    BlockingStep,
+    MechanismContext,
+    SaslAuthenticationError,
+    SaslServerFactory,
+    SaslSuccess,
+    reject_custom_handler,
 )
 
-RANDOM_BYTES = 17
-TOKENS_KNOWN = 1000
-WRONG = "the user or the password is wrong"
+NONCE_BYTES = 17
+MAX_CACHED_TOKENS = 1000
+INVALID_CREDENTIALS_MESSAGE = "the user or the password is wrong"
 
 
-def prepare(context: LoginSurroundings) -> Begin:
-    refuse_java_class(context.settings)
-    derive = lru_cache(TOKENS_KNOWN)(partial(credential_of_password, context.mechanism))
-    return lambda: ScramExchange(context, derive)
+def prepare(context: MechanismContext) -> SaslServerFactory:
+    reject_custom_handler(context.settings)
+    derive = lru_cache(MAX_CACHED_TOKENS)(partial(credential_from_password, context.mechanism))
+    return lambda: ScramSaslServer(context, derive)
 
 
-Derive = Callable[[str, bytes], ScramCredential]
+DeriveCredential = Callable[[str, bytes], ScramCredential]
 """Derives a credential from a password and a salt, which takes a few milliseconds."""
 
 
-class ScramExchange:
+class ScramSaslServer:
     __slots__ = (
         "_binding",
         "_context",
@@ -71,16 +71,16 @@ class ScramExchange:
         "_user",
     )
 
-    def __init__(self, context: LoginSurroundings, derive: Derive) -> None:
+    def __init__(self, context: MechanismContext, derive: DeriveCredential) -> None:
         self._context = context
         self._derive = derive
         self._hash = HASHES[context.mechanism]
         self._credential: ScramCredential | None = None
-        self._success: Success | None = None  # The result if the proof is valid.
+        self._success: SaslSuccess | None = None  # The result if the proof is valid.
         self._first = self._nonce = self._binding = b""
         self._user = ""
 
-    def step(self, data: bytes) -> bytes | Success | Slow:
+    def step(self, data: bytes) -> bytes | SaslSuccess | BlockingStep:
         try:
             return (
                 self._handle_client_first(data)
@@ -88,44 +88,46 @@ class ScramExchange:
                 else self._handle_client_final(self._credential, data)
             )
         except (UnicodeDecodeError, Base64Error, ValueError):
-            raise LoginRefused(f"invalid {self._context.mechanism} message") from None
+            raise SaslAuthenticationError(f"invalid {self._context.mechanism} message") from None
 
-    def _handle_client_first(self, data: bytes) -> bytes | Slow:
+    def _handle_client_first(self, data: bytes) -> bytes | BlockingStep:
         """Handle the client-first message. Raise ValueError if it is malformed."""
         flag, authzid, first = data.split(b",", 2)
         if flag.startswith(b"p="):
-            raise LoginRefused("channel binding is not supported; use the mechanism without it")
+            raise SaslAuthenticationError("channel binding is not supported; use the mechanism without it")
         if flag not in (b"n", b"y"):
             raise ValueError
         name, nonce, *extensions = (part.partition("=")[::2] for part in first.decode().split(","))
         if name[0] != "n" or nonce[0] != "r" or not name[1] or not is_printable(nonce[1]):
             raise ValueError
-        user = self._user = decoded_name(name[1])
-        if authzid and (not authzid.startswith(b"a=") or decoded_name(authzid[2:].decode()) != user):
+        user = self._user = decode_name(name[1])
+        if authzid and (not authzid.startswith(b"a=") or decode_name(authzid[2:].decode()) != user):
             text = "the authorization ID differs from the user name"
-            raise LoginRefused(text, user)
+            raise SaslAuthenticationError(text, user)
         self._binding = b2a_base64(flag + b"," + authzid + b",", newline=False)
-        self._nonce = nonce[1].encode() + salt_of(self._context.world.clock.random_bytes(RANDOM_BYTES))
+        self._nonce = nonce[1].encode() + make_salt(self._context.world.clock.random_bytes(NONCE_BYTES))
         if ("tokenauth", "true") in extensions:
             return self._challenge_token(user, first)
         stored = self._context.user(user).get(self._context.mechanism)
         if stored is None:
             return self._challenge(first, self._fake_credential(user))
-        self._success = Success(Principal("User", user))
+        self._success = SaslSuccess(Principal("User", user))
         return self._challenge(first, parse_credential(stored))
 
-    def _challenge_token(self, token_id: str, first: bytes) -> bytes | Slow:
+    def _challenge_token(self, token_id: str, first: bytes) -> bytes | BlockingStep:
         fake = self._fake_credential(token_id)
         token = self._context.token(token_id)
         if token is None:
             return self._challenge(first, fake)
-        self._success = Success(token.owner._replace(by_token=True), expires_ms=token.expires_ms)
+        self._success = SaslSuccess(
+            token.owner._replace(token_authenticated=True), expires_ms=token.expires_ms
+        )
         return lambda: self._challenge(first, self._derive(token.password, fake.salt))
 
     def _fake_credential(self, user: str) -> ScramCredential:
         """Return a fake credential for an unknown user, which no proof matches."""
         seed = hmac.digest(self._context.secret(), f"{self._context.mechanism} {user}".encode(), self._hash)
-        return ScramCredential(salt_of(seed), bytes(len(seed)), seed, LEAST_ITERATIONS)
+        return ScramCredential(make_salt(seed), bytes(len(seed)), seed, MIN_ITERATIONS)
 
     def _challenge(self, first: bytes, credential: ScramCredential) -> bytes:
         salt = b2a_base64(credential.salt, newline=False)
@@ -134,7 +136,7 @@ class ScramExchange:
         self._credential = credential
         return challenge
 
-    def _handle_client_final(self, credential: ScramCredential, data: bytes) -> Success:
+    def _handle_client_final(self, credential: ScramCredential, data: bytes) -> SaslSuccess:
         """Verify the client-final message. Raise ValueError if it is malformed."""
         bare, mark, proof = data.rpartition(b",p=")
         binding, nonce, *_ = bare.split(b",")
@@ -151,12 +153,12 @@ class ScramExchange:
         )
         is_nonce_valid = hmac.compare_digest(nonce, b"r=" + self._nonce)
         if self._success is None or not is_proof_valid or not is_nonce_valid:
-            raise LoginRefused(WRONG, self._user)
+            raise SaslAuthenticationError(INVALID_CREDENTIALS_MESSAGE, self._user)
         server_signature = b2a_base64(hmac.digest(credential.server_key, signed, self._hash), newline=False)
-        return self._success._replace(answer=b"v=" + server_signature)
+        return self._success._replace(response=b"v=" + server_signature)
 
 
-def decoded_name(text: str) -> str:
+def decode_name(text: str) -> str:
     """Decode =2C and =3D in a SCRAM user name. Raise ValueError for any other "="."""
     if "=" in text.replace("=2C", "").replace("=3D", ""):
         raise ValueError

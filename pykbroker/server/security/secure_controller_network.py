@@ -20,14 +20,14 @@ from pykbroker.machine import keystores
 from pykbroker.machine.files import DiskFiles
 from pykbroker.machine.transport_stream import TransportStream
 from pykbroker.server.cluster.controller_network import ControllerNetwork
-from pykbroker.server.net.new_certificates import NewCertificates
-from pykbroker.server.net.tls_settings import ListenerTls, client_context, identity_in, mapping_of
-from pykbroker.server.peers.login import brokers_login, log_in
-from pykbroker.server.peers.secured import LogIn, Secured, no_poller
+from pykbroker.server.net.certificate_reloader import CertificateReloader
+from pykbroker.server.net.tls_settings import ListenerTls, client_context, principal_mapper, read_key_store
+from pykbroker.server.peers.sasl_authentication import authenticate, inter_broker_credentials
+from pykbroker.server.peers.secure_network import Authenticate, SecureNetwork, no_poller
 from pykbroker.server.security.controller_access import ControllerAccess
 from pykbroker.server.security.controller_listener import SecureControllerListener
+from pykbroker.server.security.enabled_mechanisms import EnabledMechanisms
 from pykbroker.server.security.mechanisms import MECHANISMS
-from pykbroker.server.security.offered_mechanisms import OfferedMechanisms
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
@@ -47,11 +47,13 @@ class ControllerTls(ListenerTls):
 
     own_principal: Principal | None = None
 
-    def read(self, settings: ListenerSettings) -> None:
-        super().read(settings)
-        identity = identity_in(settings, self._files)
+    def reload(self, settings: ListenerSettings) -> None:
+        super().reload(settings)
+        identity = read_key_store(settings, self._files)
         assert identity is not None, "a listener with TLS has a key"
-        name = mapping_of(settings)(subject_of(keystores.trusted_of_pem(identity.certificates)[0]))
+        name = principal_mapper(settings)(
+            subject_of(keystores.read_pem_certificates(identity.certificates)[0])
+        )
         self.own_principal = Principal("User", name) if isinstance(name, str) else None
 
 
@@ -70,7 +72,7 @@ class SecureControllerNetwork(ControllerNetwork):
         super().__init__(config, plan, world)
         self._access = ControllerAccess(config, world)
         self._tls: dict[str, ListenerTls] = {}
-        self._sasl: dict[str, OfferedMechanisms] = {}
+        self._sasl: dict[str, EnabledMechanisms] = {}
         outgoing, protocol = plan.outgoing
         connects = "zookeeper.connect" in plan.settings
         for each in plan.listeners:
@@ -80,20 +82,20 @@ class SecureControllerNetwork(ControllerNetwork):
                 is_outgoing = connects and each.name == outgoing
                 self._tls[each.name] = ControllerTls(settings, DiskFiles(), uses_sasl, is_outgoing)
             if uses_sasl:
-                self._sasl[each.name] = OfferedMechanisms(
+                self._sasl[each.name] = EnabledMechanisms(
                     each.name, lambda: config, self._access.accounts, world
                 )
         self._client_tls: Callable[[], ssl.SSLContext] | None = None
         if connects and protocol.endswith("SSL"):
             if outgoing not in self._tls:
                 self._tls[outgoing] = ClientOnlyTls(ListenerSettings(config, outgoing), DiskFiles(), False)
-            self._client_tls = self._tls[outgoing].of_client
+            self._client_tls = self._tls[outgoing].client_context
         # The broker and the voter run on different loops, so they cannot share the state of an OAuth login.
         uses_sasl = connects and protocol.startswith("SASL_")
         self._broker_login = self._new_login() if uses_sasl else None
         self._voter_login = self._new_login() if uses_sasl else None
 
-    def _new_login(self) -> LogIn:
+    def _new_login(self) -> Authenticate:
         config, listener, world = self._config, self.plan.outgoing[0], self._world
         enabled = ListenerSettings(config, listener).listing("sasl.enabled.mechanisms")
         mechanism = (config.text(MECHANISM) or "") if config.is_set(MECHANISM) or not enabled else enabled[0]
@@ -104,9 +106,9 @@ class SecureControllerNetwork(ControllerNetwork):
             raise ConfigError(
                 MECHANISM, mechanism, f"listener {listener} enables only {', '.join(enabled)}; {fix}"
             )
-        own = brokers_login(ListenerSettings(config, listener, mechanism), mechanism, world)
+        own = inter_broker_credentials(ListenerSettings(config, listener, mechanism), mechanism, world)
         client_id = f"node-{config.integer('broker.id')}"
-        return lambda stream, host, port: log_in(stream, own, world.threads, host, port, client_id)
+        return lambda stream, host, port: authenticate(stream, own, world.threads, host, port, client_id)
 
     def _listener_on(
         self, address: ListenerAddress, socket: ListeningSocket
@@ -136,14 +138,16 @@ class SecureControllerNetwork(ControllerNetwork):
 
     async def renew_certificates(self) -> None:
         if self._tls:
-            await NewCertificates(self._tls, lambda: self._config, self._world.threads).run()
+            await CertificateReloader(self._tls, lambda: self._config, self._world.threads).run()
 
     async def connect(self, host: str, port: int) -> trio.abc.Stream:
-        return await Secured(self._world, self._client_tls, self._broker_login, no_poller).connect(host, port)
+        return await SecureNetwork(self._world, self._client_tls, self._broker_login, no_poller).connect(
+            host, port
+        )
 
     async def connect_peer(self, poller: Poller, host: str, port: int) -> trio.abc.Stream:
-        secured = Secured(self._world, self._client_tls, self._voter_login, lambda: poller)
-        return TransportStream(await secured.reach(host, port), poller)
+        secured = SecureNetwork(self._world, self._client_tls, self._voter_login, lambda: poller)
+        return TransportStream(await secured.connect_transport(host, port), poller)
 
     def detach(self, stream: trio.abc.Stream) -> Transport:
         return stream.detach() if isinstance(stream, TransportStream) else super().detach(stream)

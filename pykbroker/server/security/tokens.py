@@ -19,13 +19,13 @@ import trio
 from pykbroker.core.cluster.stored_json import MalformedZnode
 from pykbroker.core.security import tokens
 from pykbroker.core.security.principals import Principal
-from pykbroker.core.security.tokens import Lifetimes, Token, TokenLogin
+from pykbroker.core.security.tokens import DelegationToken, TokenCredential, TokenLifetimes
 from pykbroker.errors import ApiError
 from pykbroker.machine.clock import Clock, random_uuid
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.image_loading import children
 from pykbroker.server.cluster.notifications import Notifications
-from pykbroker.server.cluster.pipelined import each_of
+from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.cluster.unreadable_znodes import UnreadableZnodes
 from pykbroker.uuids import format_uuid
 from wire.errors import ErrorCode
@@ -40,19 +40,23 @@ logger = get_logger(__name__)
 
 MAX_TOKENS_PER_REQUESTER = 10_000
 """The limit exists because every broker keeps all tokens in memory."""
-MOST_RENEWERS = 1_000
+MAX_RENEWERS = 1_000
 RETRY_S = 0.5
-MOMENT_S = 0.01
+SESSION_WAIT_S = 0.01
 
 
-def tokens_with(key: str, config: BrokerConfig, store: Store, clock: Clock) -> DelegationTokens:
+def create_token_manager(
+    key: str, config: BrokerConfig, store: Store, clock: Clock
+) -> DelegationTokenManager:
     max_lifetime_ms = config.integer("delegation.token.max.lifetime.ms")
     period_ms = config.integer("delegation.token.expiry.time.ms")
     interval_ms = config.integer("delegation.token.expiry.check.interval.ms")
-    return DelegationTokens(store, clock, key.encode(), Lifetimes(max_lifetime_ms, period_ms), interval_ms)
+    return DelegationTokenManager(
+        store, clock, key.encode(), TokenLifetimes(max_lifetime_ms, period_ms), interval_ms
+    )
 
 
-class DelegationTokens:
+class DelegationTokenManager:
     """The token cache and operations of one broker.
 
     Args:
@@ -61,7 +65,7 @@ class DelegationTokens:
     """
 
     def __init__(
-        self, store: Store, clock: Clock, key: bytes, lifetimes: Lifetimes, interval_ms: int
+        self, store: Store, clock: Clock, key: bytes, lifetimes: TokenLifetimes, interval_ms: int
     ) -> None:
         self._store = store
         self._clock = clock
@@ -70,33 +74,33 @@ class DelegationTokens:
         self._interval_ms = interval_ms
         self._unreadable = UnreadableZnodes()
         self._notifications = Notifications(store, tokens.CHANGE_PREFIX, clock)
-        self._tokens: dict[str, Token] = {}
+        self._tokens: dict[str, DelegationToken] = {}
         self._ids: dict[bytes, str] = {}  # By the hash of the secret.
         self._count_by_requester: Counter[Principal] = Counter()
 
     # -- lookups
 
-    def __iter__(self) -> Iterator[Token]:
+    def __iter__(self) -> Iterator[DelegationToken]:
         return iter(self._tokens.values())
 
-    def secret(self, token: Token) -> bytes:
+    def secret(self, token: DelegationToken) -> bytes:
         return tokens.secret_of(token.id, self._key)
 
-    def login(self, token_id: str) -> TokenLogin | None:
+    def credential(self, token_id: str) -> TokenCredential | None:
         """Return the credential for authenticating with a token, or None if it is unknown or has expired."""
         token = self._tokens.get(token_id)
-        if token is None or not token.holds(self._clock.now_ms()):
+        if token is None or not token.is_valid(self._clock.now_ms()):
             return None
-        owner = token.owner._replace(by_token=True)
-        return TokenLogin(owner, tokens.password_of(self.secret(token)), token.expires_ms)
+        owner = token.owner._replace(token_authenticated=True)
+        return TokenCredential(owner, tokens.password_of(self.secret(token)), token.expires_ms)
 
     # -- client requests
 
     async def create(
         self, owner: Principal, requester: Principal, renewers: Sequence[Principal], lifetime_ms: int
-    ) -> Token:
-        if len(renewers) > MOST_RENEWERS:
-            raise ApiError(ErrorCode.INVALID_REQUEST, f"A token may have at most {MOST_RENEWERS} renewers.")
+    ) -> DelegationToken:
+        if len(renewers) > MAX_RENEWERS:
+            raise ApiError(ErrorCode.INVALID_REQUEST, f"A token may have at most {MAX_RENEWERS} renewers.")
         if self._count_by_requester[requester] >= MAX_TOKENS_PER_REQUESTER:
             raise ApiError(
                 ErrorCode.POLICY_VIOLATION,
@@ -110,7 +114,7 @@ class DelegationTokens:
                 await self._write(token_id, Create(tokens.token_path(token_id), tokens.format_token(token)))
                 self._update_cache(token_id, token)
         except ZkError as error:
-            raise told(error) from error
+            raise to_api_error(error) from error
         logger.info("Created delegation token %s for %s at the request of %s", token_id, owner, requester)
         return token
 
@@ -118,7 +122,7 @@ class DelegationTokens:
         """Renew a token (see `renew_token`) and return its new expiry time. Raise ApiError on failure."""
         now_ms = self._clock.now_ms()
         after = await self._update(
-            secret, lambda token: tokens.renewed(token, caller, now_ms, period_ms, self._lifetimes)
+            secret, lambda token: tokens.renew_token(token, caller, now_ms, period_ms, self._lifetimes)
         )
         assert after is not None
         return after.expires_ms
@@ -126,12 +130,16 @@ class DelegationTokens:
     async def expire(self, caller: Principal, secret: bytes, period_ms: int) -> int:
         """Expire a token (see `expire_token`) and return its new expiry time. Raise ApiError on failure."""
         now_ms = self._clock.now_ms()
-        after = await self._update(secret, lambda token: tokens.shortened(token, caller, now_ms, period_ms))
+        after = await self._update(
+            secret, lambda token: tokens.expire_token(token, caller, now_ms, period_ms)
+        )
         return now_ms if after is None else after.expires_ms
 
-    async def _update(self, secret: bytes, update: Callable[[Token], Token | None]) -> Token | None:
+    async def _update(
+        self, secret: bytes, update: Callable[[DelegationToken], DelegationToken | None]
+    ) -> DelegationToken | None:
         """Apply `update` to the stored token with this secret, and return the result. None deletes the token."""
-        token_id = self._ids.get(hash_of(secret)) or await self._look_up(secret)
+        token_id = self._ids.get(hash_secret(secret)) or await self._look_up(secret)
         while True:
             try:
                 token, version = await self._read(token_id)
@@ -150,7 +158,7 @@ class DelegationTokens:
             except (BadVersion, NoNode):
                 continue  # Another broker changed it concurrently.
             except ZkError as error:
-                raise told(error) from error
+                raise to_api_error(error) from error
             logger.info(
                 "Delegation token %s of %s %s",
                 token_id,
@@ -162,18 +170,18 @@ class DelegationTokens:
     async def _look_up(self, secret: bytes) -> str:
         """Search the store for a token that is not cached yet, and return its ID. Raise ApiError if there is none."""
         try:
-            await self._store.sync(tokens.TOKENS)
-            await self._reload(set(await children(self._store, tokens.TOKENS)) - self._tokens.keys())
+            await self._store.sync(tokens.TOKENS_PATH)
+            await self._reload(set(await children(self._store, tokens.TOKENS_PATH)) - self._tokens.keys())
         except ZkError as error:
-            raise told(error) from error
-        token_id = self._ids.get(hash_of(secret))
+            raise to_api_error(error) from error
+        token_id = self._ids.get(hash_secret(secret))
         if token_id is None:
             raise ApiError(ErrorCode.DELEGATION_TOKEN_NOT_FOUND)
         return token_id
 
     async def _write(self, token_id: str, step: Step) -> None:
         """Write the step together with its change notification. Raise the ZkError of the step that fails."""
-        await self._notifications.tidy()
+        await self._notifications.purge()
         try:
             await self._store.multi([step, self._notifications.create(token_id.encode())])
         except MultiError as error:
@@ -192,8 +200,8 @@ class DelegationTokens:
 
     async def load(self) -> None:
         """Load all tokens. Raise ZkError if the store fails."""
-        await self._store.ensure_paths((tokens.TOKENS, tokens.CHANGES))
-        await self._reload({*await children(self._store, tokens.TOKENS), *self._tokens})
+        await self._store.ensure_paths((tokens.TOKENS_PATH, tokens.CHANGES_PATH))
+        await self._reload({*await children(self._store, tokens.TOKENS_PATH), *self._tokens})
 
     async def _watch_changes(self, registered: Callable[[], Awaitable[None]]) -> None:
         """Apply the changes of all brokers, reloading all tokens in each new store session."""
@@ -201,16 +209,18 @@ class DelegationTokens:
             await registered()
             try:
                 await self.load()
-                await self._notifications.follow(self._on_notifications)
+                await self._notifications.watch(self._on_notifications)
             except ZkError as error:
                 if not self._store.closed:
                     logger.warning("Cannot watch for delegation token changes; will retry: %s", error)
                     await trio.sleep(RETRY_S)
                 # The broker may be stopping, in which case no new session follows.
-                await trio.sleep(MOMENT_S)
+                await trio.sleep(SESSION_WAIT_S)
 
     async def _on_notifications(self, notifications: Sequence[str]) -> None:
-        await self._reload({each for each in await each_of(notifications, self._changed_token_id) if each})
+        await self._reload(
+            {each for each in await map_concurrently(notifications, self._changed_token_id) if each}
+        )
 
     async def _changed_token_id(self, notification: str) -> str:
         try:
@@ -218,14 +228,14 @@ class DelegationTokens:
         except NoNode:
             return ""
         text = (data or b"").decode(errors="replace")
-        return text if tokens.is_id(text) else ""
+        return text if tokens.is_token_id(text) else ""
 
     async def _reload(self, ids: Iterable[str]) -> None:
         names = list(ids)
-        for token_id, (token, _) in zip(names, await each_of(names, self._read), strict=True):
+        for token_id, (token, _) in zip(names, await map_concurrently(names, self._read), strict=True):
             self._update_cache(token_id, token)
 
-    async def _read(self, token_id: str) -> tuple[Token | None, int]:
+    async def _read(self, token_id: str) -> tuple[DelegationToken | None, int]:
         """Read a token and its znode version. The token is None if it is missing or malformed."""
         try:
             data, stat = await self._store.get(tokens.token_path(token_id))
@@ -234,16 +244,16 @@ class DelegationTokens:
         try:
             return tokens.parse_token(token_id, data), stat.version
         except MalformedZnode as error:
-            self._unreadable.tell(error, "the token cannot be used to authenticate; delete the znode")
+            self._unreadable.report(error, "the token cannot be used to authenticate; delete the znode")
             return None, stat.version
 
-    def _update_cache(self, token_id: str, token: Token | None) -> None:
+    def _update_cache(self, token_id: str, token: DelegationToken | None) -> None:
         previous = self._tokens.pop(token_id, None)
         if previous is not None:
             self._count_by_requester[previous.requester] -= 1
             if not self._count_by_requester[previous.requester]:
                 del self._count_by_requester[previous.requester]
-        secret = hash_of(tokens.secret_of(token_id, self._key))
+        secret = hash_secret(tokens.secret_of(token_id, self._key))
         if token is None:
             self._ids.pop(secret, None)
             return
@@ -257,7 +267,7 @@ class DelegationTokens:
         while True:
             await trio.sleep(self._interval_ms / 1000)
             now_ms = self._clock.now_ms()
-            expired = [each.id for each in self._tokens.values() if not each.holds(now_ms)]
+            expired = [each.id for each in self._tokens.values() if not each.is_valid(now_ms)]
             if not expired or not is_controller():
                 continue
             try:
@@ -270,7 +280,7 @@ class DelegationTokens:
         """Delete a token if its znode confirms that it has expired."""
         token, version = await self._read(token_id)
         if token is not None:
-            if token.holds(self._clock.now_ms()):
+            if token.is_valid(self._clock.now_ms()):
                 self._update_cache(token_id, token)
                 return
             try:
@@ -281,11 +291,11 @@ class DelegationTokens:
         self._update_cache(token_id, None)
 
 
-def hash_of(secret: bytes) -> bytes:
+def hash_secret(secret: bytes) -> bytes:
     """Return the lookup key for a secret. Hashing keeps the lookup time from revealing anything about secrets."""
     return sha256(secret).digest()
 
 
-def told(error: ZkError) -> ApiError:
+def to_api_error(error: ZkError) -> ApiError:
     """Convert a failure of the metadata store to a retriable error for the client."""
     return ApiError(ErrorCode.KAFKA_STORAGE_ERROR, f"Cannot access the metadata store: {error}. Try again.")

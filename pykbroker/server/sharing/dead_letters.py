@@ -20,46 +20,50 @@ from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import ClusterImage, TopicImage
 from pykbroker.core.controller.topic_creation_rules import NewTopic
 from pykbroker.core.groups.share.rules import ShareSettings
-from pykbroker.core.sharing.partition import GivenUp
+from pykbroker.core.sharing.partition import DeadLetterBatch
 from pykbroker.errors import ApiError
 from pykbroker.log.validate import AppendOrigin
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.threads import Threads
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import READ_UNCOMMITTED
-from pykbroker.server.partitions.replicas import Replicas
+from pykbroker.server.partitions.replica_manager import ReplicaManager
 from pykbroker.server.peers.peer import Peer, PeerRequest
 from wire.errors import ErrorCode, WireError
 from wire.messages.produce import PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData
 from wire.records.batch import iterate_batches
 from wire.records.parsing import decode_records
-from wire.records.record import Record, build_batch, unpack_records
+from wire.records.record import Record, build_batch, decompress_records
 
-ENABLED = "errors.deadletterqueue.group.enable"
+ENABLE_SETTING = "errors.deadletterqueue.group.enable"
 PRODUCE = PeerRequest(ProduceRequest, ProduceResponse, 9)
-PAUSES_S = (1, 2, 4, 8)
-LONGEST_S = 30.0  # For each attempt.
-AT_ONCE = 500
-MOST_BYTES = 512 * 1024  # A single record may exceed it.
-OVERHEAD = 250  # Bytes of a record and its batch, apart from the key, value and header values.
-REJECTED = b"Offset rejected by client."
-TOO_OFTEN = b"Offset delivery count exceeded the threshold."
+BACKOFFS_S = (1, 2, 4, 8)
+WRITE_TIMEOUT_S = 30.0  # For each attempt.
+MAX_BATCH_RECORDS = 500
+MAX_BATCH_BYTES = 512 * 1024  # A single record may exceed it.
+RECORD_OVERHEAD_BYTES = 250  # Bytes of a record and its batch, apart from the key, value and header values.
+REJECTED_MESSAGE = b"Offset rejected by client."
+DELIVERY_LIMIT_MESSAGE = b"Offset delivery count exceeded the threshold."
 
 Content = tuple[bytes | None, bytes | None]  # The key and value.
 
 
-class DeadLetters(NamedTuple):
+class DeadLetterWriter(NamedTuple):
     broker_id: int
     config: Callable[[], BrokerConfig]
     clock: Clock
     threads: Threads
-    replicas: Replicas
+    replicas: ReplicaManager
     image: Callable[[], ClusterImage]
     peer: Callable[[int, str], Peer]
     create_topics: Callable[[Sequence[NewTopic]], Awaitable[Sequence[TopicImage | ApiError]]]
 
     async def write(
-        self, group_id: str, settings: ShareSettings, source: Partition, dead_letters: Sequence[GivenUp]
+        self,
+        group_id: str,
+        settings: ShareSettings,
+        source: Partition,
+        dead_letters: Sequence[DeadLetterBatch],
     ) -> None:
         """Write a dead letter for each record. Raise ApiError or OSError on failure.
 
@@ -69,7 +73,7 @@ class DeadLetters(NamedTuple):
         async with aclosing(self._batches(group_id, settings, source, dead_letters)) as batches:
             async for batch in batches:
                 try:
-                    await self._append_with_retries(settings.dead_letters, source.index, batch)
+                    await self._append_with_retries(settings.dead_letter_topic, source.index, batch)
                 except ApiError as error:
                     if error.code is not ErrorCode.MESSAGE_TOO_LARGE:
                         raise
@@ -78,7 +82,7 @@ class DeadLetters(NamedTuple):
             raise too_large
 
     async def _append_with_retries(self, name: str, source_index: int, batch: bytes) -> None:
-        for backoff_s in (*PAUSES_S, None):
+        for backoff_s in (*BACKOFFS_S, None):
             try:
                 await self._append(name, source_index, batch)
                 return
@@ -94,8 +98,8 @@ class DeadLetters(NamedTuple):
         problem = None
         if name.startswith("__") or not name.startswith(name_prefix):
             problem = f"the name of a dead-letter topic must start with {name_prefix!r}, and not with '__'"
-        elif topic is not None and topic.config.get(ENABLED, "false").lower() != "true":
-            problem = f"the topic does not have {ENABLED}=true"
+        elif topic is not None and topic.config.get(ENABLE_SETTING, "false").lower() != "true":
+            problem = f"the topic does not have {ENABLE_SETTING}=true"
         elif topic is None and not config.boolean("errors.deadletterqueue.auto.create.topics.enable"):
             problem = (
                 "the topic does not exist, and errors.deadletterqueue.auto.create.topics.enable is false"
@@ -103,7 +107,9 @@ class DeadLetters(NamedTuple):
         if problem is not None:
             raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, problem)
         if topic is None:
-            new_topic = NewTopic(name, config={ENABLED: "true", "message.timestamp.type": "CreateTime"})
+            new_topic = NewTopic(
+                name, config={ENABLE_SETTING: "true", "message.timestamp.type": "CreateTime"}
+            )
             (created,) = await self.create_topics([new_topic])
             if isinstance(created, ApiError):
                 raise created
@@ -120,33 +126,41 @@ class DeadLetters(NamedTuple):
         if leader == self.broker_id:
             partition = self.replicas.partition(name, index)
             appended = partition.append_as_leader(batch, AppendOrigin.CLIENT)
-            with trio.move_on_after(LONGEST_S) as waiting:
+            with trio.move_on_after(WRITE_TIMEOUT_S) as waiting:
                 await partition.wait_high_watermark(appended.last_offset + 1)
             if waiting.cancelled_caught:
                 raise ApiError(ErrorCode.REQUEST_TIMED_OUT)
             return
         row = TopicProduceData(name=name, partition_data=[PartitionProduceData(index=index, records=batch)])
-        request = ProduceRequest(acks=-1, timeout_ms=int(LONGEST_S * 1000), topic_data=[row])
-        response = await self.peer(leader, "share state").ask(PRODUCE, request, LONGEST_S)
+        request = ProduceRequest(acks=-1, timeout_ms=int(WRITE_TIMEOUT_S * 1000), topic_data=[row])
+        response = await self.peer(leader, "share state").request(PRODUCE, request, WRITE_TIMEOUT_S)
         code = response.responses[0].partition_responses[0].error_code
         if code:
             raise ApiError(ErrorCode(code))
 
     async def _batches(
-        self, group_id: str, settings: ShareSettings, source: Partition, dead_letters: Sequence[GivenUp]
+        self,
+        group_id: str,
+        settings: ShareSettings,
+        source: Partition,
+        dead_letters: Sequence[DeadLetterBatch],
     ) -> AsyncGenerator[bytes, None]:
         """Yield the dead letters in batches that fit the topic's size limit."""
         now_ms, size = self.clock.now_ms(), 0
-        topic = self.image().topics.get(settings.dead_letters)
+        topic = self.image().topics.get(settings.dead_letter_topic)
         topic_limit = None if topic is None else topic.config.get("max.message.bytes")
-        max_bytes = min(MOST_BYTES, int(topic_limit or self.config().integer("message.max.bytes")))
+        max_bytes = min(MAX_BATCH_BYTES, int(topic_limit or self.config().integer("message.max.bytes")))
         records: list[Record] = []
         contents: Mapping[int, Content] = {}
         read_end_offset = 0
         for first, last, deliveries, is_rejected in dead_letters:
-            reason = REJECTED if is_rejected or deliveries < settings.most_deliveries else TOO_OFTEN
+            reason = (
+                REJECTED_MESSAGE
+                if is_rejected or deliveries < settings.delivery_count_limit
+                else DELIVERY_LIMIT_MESSAGE
+            )
             for offset in range(first, last + 1):
-                if settings.copies and offset >= read_end_offset:
+                if settings.copies_dead_letters and offset >= read_end_offset:
                     contents, read_end_offset = await self._read_contents(source, offset, last)
                 key, value = contents.get(offset, (None, None))
                 headers = (
@@ -158,9 +172,12 @@ class DeadLetters(NamedTuple):
                     ("__dlq.errors.message", reason),
                 )
                 record_bytes = (
-                    OVERHEAD + len(key or b"") + len(value or b"") + sum(len(text) for _, text in headers)
+                    RECORD_OVERHEAD_BYTES
+                    + len(key or b"")
+                    + len(value or b"")
+                    + sum(len(text) for _, text in headers)
                 )
-                if records and (size + record_bytes > max_bytes or len(records) >= AT_ONCE):
+                if records and (size + record_bytes > max_bytes or len(records) >= MAX_BATCH_RECORDS):
                     yield build_batch(records)
                     records, size = [], 0
                 records.append(Record(0, now_ms, key, value, headers))
@@ -179,12 +196,12 @@ class DeadLetters(NamedTuple):
         first = max(first, source.log_start_offset)
         if first > last or first >= source.high_watermark:
             return {}, last + 1
-        data = bytes(source.read(first, MOST_BYTES, READ_UNCOMMITTED).records or b"")
+        data = bytes(source.read(first, MAX_BATCH_BYTES, READ_UNCOMMITTED).records or b"")
         end = max((header.last_offset + 1 for _, header in iterate_batches(data)), default=last + 1)
-        return await self.threads.run(unpacked, data, first, last), min(end, last + 1)
+        return await self.threads.run(decode_contents, data, first, last), min(end, last + 1)
 
 
-class Contents(dict[int, Content]):
+class ContentsByOffset(dict[int, Content]):
     def __init__(self, first: int, last: int) -> None:
         super().__init__()
         self._offsets = range(first, last + 1)
@@ -194,11 +211,11 @@ class Contents(dict[int, Content]):
             self[record.offset] = record.key, record.value
 
 
-def unpacked(data: bytes, first: int, last: int) -> Contents:
+def decode_contents(data: bytes, first: int, last: int) -> ContentsByOffset:
     """Decode the keys and values in an offset range, skipping corrupt records."""
-    contents = Contents(first, last)
+    contents = ContentsByOffset(first, last)
     for position, header in iterate_batches(data):
         if header.base_offset <= last:
             with suppress(WireError):
-                decode_records(unpack_records(data, header, position), header, contents.append)
+                decode_records(decompress_records(data, header, position), header, contents.append)
     return contents

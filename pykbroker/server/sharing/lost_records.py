@@ -12,50 +12,50 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from pykbroker.core.share_state.commands import (
-    MakeState,
+    InitializeState,
     ReadResult,
     ReadState,
-    Summarize,
-    Summary,
+    ReadSummary,
+    StateSummary,
     WriteState,
 )
 from pykbroker.core.share_state.records import AVAILABLE, UNKNOWN, ShareKey, StateBatch
-from pykbroker.core.sharing.runs import DONE
+from pykbroker.core.sharing.in_flight import TERMINAL_STATES
 from pykbroker.log.epochs import UNDEFINED
 from pykbroker.program_log import get_logger
-from pykbroker.server.coordinators.share_states import ShareStates
+from pykbroker.server.coordinators.share_states import ShareStatePersister
 from pykbroker.server.partitions.partition import Partition
 from wire.errors import ErrorCode
 
 logger = get_logger(__name__)
 
 
-Unwritten = tuple[StateBatch, ...]
+UnwrittenBatches = tuple[StateBatch, ...]
 """State changes that the coordinator has not stored yet. They must accompany the next write."""
 
 
 async def read_state(
-    states: ShareStates, key: ShareKey, partition: Partition, leader_epoch: int
-) -> tuple[ReadResult, Unwritten]:
+    states: ShareStatePersister, key: ShareKey, partition: Partition, leader_epoch: int
+) -> tuple[ReadResult, UnwrittenBatches]:
     """Read a group's state for a partition that this broker leads, without the state of lost records.
 
     The coordinator learns the new leader epoch only once it has dropped that state. So if this leader crashes earlier,
     the next one still finds the old epoch to compare with.
     """
     if leader_epoch > 0:  # Epoch 0 has no earlier leader.
-        summary = await states.ask_one(Summarize(key))
+        summary = await states.submit(ReadSummary(key))
         if summary.error is not ErrorCode.NONE:
             return ReadResult(summary.error), ()
         if summary.start_offset != UNKNOWN and 0 <= summary.leader_epoch < leader_epoch:
             state, unwritten = await _truncate_state(states, key, partition, leader_epoch, summary)
             if unwritten or state.error is not ErrorCode.NONE:
                 return state, unwritten
-    return await states.ask_one(ReadState(key, leader_epoch)), ()
+    return await states.submit(ReadState(key, leader_epoch)), ()
 
 
 async def _truncate_state(
-    states: ShareStates, key: ShareKey, partition: Partition, leader_epoch: int, summary: Summary
-) -> tuple[ReadResult, Unwritten]:
+    states: ShareStatePersister, key: ShareKey, partition: Partition, leader_epoch: int, summary: StateSummary
+) -> tuple[ReadResult, UnwrittenBatches]:
     """Make the coordinator drop the state of records that the log has lost since the summary's leader epoch."""
     end = partition.log_end_offset
     epoch_end = partition.log.epochs.end_offset(summary.leader_epoch, end)
@@ -63,19 +63,21 @@ async def _truncate_state(
     common_end = end if epoch_end == UNDEFINED else epoch_end.end_offset
     if summary.start_offset > common_end:
         _log_loss(key, partition, common_end, summary.start_offset)
-        return ReadResult(await states.ask_one(MakeState(key, summary.epoch, common_end))), ()
-    state = await states.ask_one(ReadState(key, summary.leader_epoch))
+        return ReadResult(await states.submit(InitializeState(key, summary.epoch, common_end))), ()
+    state = await states.submit(ReadState(key, summary.leader_epoch))
     if not state.batches or state.batches[-1].last < common_end:
         return state, ()
     lost = StateBatch(common_end, state.batches[-1].last, AVAILABLE, 0)
     _log_loss(key, partition, common_end, lost.last + 1)
-    state = state._replace(batches=tuple(ending_at(state.batches, common_end)))
-    complete_count = sum(each.last - each.first + 1 for each in state.batches if each.state in DONE)
-    code = await states.ask_one(WriteState(key, state.epoch, leader_epoch, UNKNOWN, complete_count, (lost,)))
+    state = state._replace(batches=tuple(truncate_batches(state.batches, common_end)))
+    complete_count = sum(
+        each.last - each.first + 1 for each in state.batches if each.state in TERMINAL_STATES
+    )
+    code = await states.submit(WriteState(key, state.epoch, leader_epoch, UNKNOWN, complete_count, (lost,)))
     return state, () if code is ErrorCode.NONE else (lost,)
 
 
-def ending_at(batches: Iterable[StateBatch], offset: int) -> Iterable[StateBatch]:
+def truncate_batches(batches: Iterable[StateBatch], offset: int) -> Iterable[StateBatch]:
     for each in batches:
         if each.first < offset:
             yield each._replace(last=min(each.last, offset - 1))

@@ -17,18 +17,18 @@ from pykbroker.errors import ApiError
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.threads import Threads
 from pykbroker.partition_ids import TopicPartition
-from pykbroker.server.coordinators.share_states import ShareStateCoordinator, ShareStates
-from pykbroker.server.partitions.replicas import Replicas
+from pykbroker.server.coordinators.share_states import ShareStateCoordinator, ShareStatePersister
+from pykbroker.server.partitions.replica_manager import ReplicaManager
 from pykbroker.server.peers.log_requests import high_watermarks
-from pykbroker.server.sharing.dead_letters import DeadLetters
-from pykbroker.server.sharing.leader import SharingLeader
+from pykbroker.server.sharing.dead_letters import DeadLetterWriter
+from pykbroker.server.sharing.share_partition_manager import SharePartitionManager
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.server.peers.peer import Peer
 
 
-LONGEST_S = 5.0  # For a ListOffsets request to another leader.
+REQUEST_TIMEOUT_S = 5.0  # For a ListOffsets request to another leader.
 
 
 class ShareServices:
@@ -48,7 +48,7 @@ class ShareServices:
         current: Callable[[], BrokerConfig],
         clock: Clock,
         threads: Threads,
-        replicas: Replicas,
+        replicas: ReplicaManager,
         image: Callable[[], ClusterImage],
         peer: Callable[[int, str], Peer],
         ensure_topic: Callable[[str], Awaitable[Any]],
@@ -63,11 +63,17 @@ class ShareServices:
         self._replicas = replicas
         self._image = image
         self._peer = peer
-        self.states = ShareStates(broker_id, self.coordinator, image, peer, ensure_topic)
-        dead_letters = DeadLetters(broker_id, current, clock, threads, replicas, image, peer, create_topics)
-        self.leader = SharingLeader(config, clock, replicas, image, self.states, dead_letters, level, nursery)
+        self.persister = ShareStatePersister(broker_id, self.coordinator, image, peer, ensure_topic)
+        dead_letters = DeadLetterWriter(
+            broker_id, current, clock, threads, replicas, image, peer, create_topics
+        )
+        self.manager = SharePartitionManager(
+            config, clock, replicas, image, self.persister, dead_letters, level, nursery
+        )
 
-    async def readable_ends(self, partitions: Iterable[TopicPartition]) -> Mapping[TopicPartition, int]:
+    async def fetch_high_watermarks(
+        self, partitions: Iterable[TopicPartition]
+    ) -> Mapping[TopicPartition, int]:
         """Return the partitions' high watermarks, omitting those whose leader is unavailable."""
         image = self._image()
         offsets: dict[TopicPartition, int] = {}
@@ -81,11 +87,11 @@ class ShareServices:
                 remote.setdefault(partition.leader, []).append(topic_partition)
         for leader, led in remote.items():
             with suppress(OSError):
-                offsets |= await high_watermarks(self._peer(leader, "share state"), led, LONGEST_S)
+                offsets |= await high_watermarks(self._peer(leader, "share state"), led, REQUEST_TIMEOUT_S)
         return offsets
 
     def image_changed(self, old: ClusterImage, new: ClusterImage) -> None:
         """Apply a new metadata image. Call this after the replicas have applied it."""
         self.coordinator.image_changed(old, new)
         if old.topics is not new.topics:
-            self.leader.image_changed()
+            self.manager.image_changed()

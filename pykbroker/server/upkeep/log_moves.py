@@ -13,28 +13,28 @@ import trio
 from pykbroker.errors import ApiError
 from pykbroker.log import move_switch
 from pykbroker.log.log import Log
-from pykbroker.log.log_dir_owner import LogDir
-from pykbroker.log.log_dirs import LogDirs
-from pykbroker.log.move_copy import Move
+from pykbroker.log.log_dir import LogDir
+from pykbroker.log.log_manager import LogManager
+from pykbroker.log.move_copy import LogMove
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.threads import Threads
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
-from pykbroker.server.partitions.replicas import Replicas
+from pykbroker.server.partitions.replica_manager import ReplicaManager
 from wire.errors import ErrorCode
 
 logger = get_logger(__name__)
 
-FLUSHED_EACH = 64 * 1024 * 1024  # keeps the last flush before the switch short
-LONGEST_PAUSE_S = 1.0
+FLUSH_INTERVAL_BYTES = 64 * 1024 * 1024  # keeps the last flush before the switch short
+MAX_SLEEP_S = 1.0
 
 
 class LogMoves:
     def __init__(
         self,
-        replicas: Replicas,
-        log_dirs: LogDirs,
+        replicas: ReplicaManager,
+        log_dirs: LogManager,
         clock: Clock,
         threads: Threads,
     ) -> None:
@@ -45,7 +45,7 @@ class LogMoves:
         self._requested: dict[TopicPartition, LogDir] = {}  # includes the move in progress
         self._has_request = trio.Event()
 
-    def order(self, topic: str, index: int, path: str) -> None:
+    def request_move(self, topic: str, index: int, path: str) -> None:
         """Schedule the move of a partition's log to `path`, or its creation there if it does not exist yet.
 
         Raises:
@@ -63,7 +63,7 @@ class LogMoves:
             self._replicas.partition(topic, index)
         except ApiError as error:
             if error.code in (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION):
-                self._log_dirs.prefer(key, to)
+                self._log_dirs.set_preferred_dir(key, to)
             if error.code != ErrorCode.NOT_LEADER_OR_FOLLOWER:
                 raise
             raise ApiError(ErrorCode.REPLICA_NOT_AVAILABLE) from None
@@ -93,22 +93,22 @@ class LogMoves:
         dirs, clock = self._log_dirs, self._clock
         move = move_switch.begin(dirs, partition.log, to, clock.random_bytes(16), clock.now_ms())
         try:
-            await self._threads.run(move.make_known)
+            await self._threads.run(move.sync_topic_id)
             await self._copy(move)
             while self._is_still_requested(partition, move):
                 # If there is nothing left to copy or flush, neither call yields, so no append can precede the switch.
                 if await self._step(move) == 0 and not await self._flush_if_required(partition, move):
                     log = move_switch.replace(dirs, move, clock.random_bytes(16), clock.now_ms())
-                    partition.take_log(log)
+                    partition.replace_log(log)
                     await self._threads.run(dirs.sync_names)  # before the old log is removed
                     logger.info("Moved %s to log directory %s", partition, to.path)
                     return
                 await trio.lowlevel.checkpoint()
         except OSError:
-            while move.log_is_at is not None and not partition.closed:
-                await trio.sleep(LONGEST_PAUSE_S)
+            while move.renamed_path is not None and not partition.closed:
+                await trio.sleep(MAX_SLEEP_S)
                 if not partition.closed:  # otherwise another topic's log may have that name
-                    move_switch.take_back(dirs, move)
+                    move_switch.roll_back(dirs, move)
             raise
         except trio.Cancelled:
             if move in dirs.moves.values():
@@ -116,36 +116,40 @@ class LogMoves:
             raise
         finally:
             if move in dirs.moves.values():
-                move_switch.give_up(dirs, move)
+                move_switch.cancel(dirs, move)
 
-    async def _flush_if_required(self, partition: Partition, move: Move) -> bool:
+    async def _flush_if_required(self, partition: Partition, move: LogMove) -> bool:
         """Flush the future log if flush.messages promises durability for its records. Return whether a flush was needed."""
-        if not partition.flush_messages or move.copy.recovery_point >= move.copy.log_end_offset:
+        if not partition.flush_messages or move.future_log.recovery_point >= move.future_log.log_end_offset:
             return False
-        await self._flush(move.copy)
+        await self._flush(move.future_log)
         return True
 
-    def _is_still_requested(self, partition: Partition, move: Move) -> bool:
+    def _is_still_requested(self, partition: Partition, move: LogMove) -> bool:
         key = partition.topic, partition.index
-        return self._requested.get(key) is move.to and partition.log is move.log and not partition.closed
+        return (
+            self._requested.get(key) is move.destination
+            and partition.log is move.log
+            and not partition.closed
+        )
 
-    async def _step(self, move: Move) -> int:
+    async def _step(self, move: LogMove) -> int:
         """Copy the next chunk and return its size. This yields only for a large batch."""
         count = move.step(self._clock.now_ms())
-        if move.large is not None:
-            await self._threads.run(move.write)
-            move.take_in(self._clock.now_ms())
+        if move.large_batch is not None:
+            await self._threads.run(move.write_large_batch)
+            move.append_large_batch(self._clock.now_ms())
         return count
 
-    async def _copy(self, move: Move) -> None:
+    async def _copy(self, move: LogMove) -> None:
         """Copy and flush the log until the future log has nearly caught up."""
         key = move.log.topic, move.log.partition
         unflushed = 0
-        while self._requested.get(key) is move.to:
+        while self._requested.get(key) is move.destination:
             count = await self._step(move)
             unflushed += count
-            if unflushed >= FLUSHED_EACH or not count:
-                await self._flush(move.copy)
+            if unflushed >= FLUSH_INTERVAL_BYTES or not count:
+                await self._flush(move.future_log)
                 unflushed = 0
             if not count:
                 return
@@ -154,10 +158,10 @@ class LogMoves:
     async def _throttle(self, count: int) -> None:
         """Enforce replica.alter.log.dirs.io.max.bytes.per.second, which may change during the wait."""
         throttle = self._replicas.throttles.moving
-        throttle.copied(count, self._clock.monotonic_ms())
+        throttle.record(count, self._clock.monotonic_ms())
         await trio.lowlevel.checkpoint()
         while (wait_ms := throttle.wait_ms(self._clock.monotonic_ms())) > 0:  # noqa: ASYNC110 - waits for time, not an event
-            await trio.sleep(min(wait_ms / 1000, LONGEST_PAUSE_S))
+            await trio.sleep(min(wait_ms / 1000, MAX_SLEEP_S))
 
     async def _flush(self, log: Log) -> None:
         while (job := log.begin_flush()) is not None:

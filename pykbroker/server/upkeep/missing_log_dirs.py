@@ -13,8 +13,8 @@ import errno
 from collections.abc import Callable
 from contextlib import suppress
 
-from pykbroker.log.log_dir_owner import LOCK, LogDir
-from pykbroker.log.log_dirs import LogDirs
+from pykbroker.log.log_dir import LOCK, LogDir
+from pykbroker.log.log_manager import LogManager
 from pykbroker.machine.files import Files
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger
@@ -22,13 +22,13 @@ from pykbroker.server.upkeep.pauses import pause
 
 logger = get_logger(__name__)
 
-EACH_MS = 5_000
+CHECK_INTERVAL_MS = 5_000
 
 
 class MissingLogDirs:
     """Watches the log directories. `on_restored` is called when a missing one has returned."""
 
-    def __init__(self, log_dirs: LogDirs, threads: Threads, on_restored: Callable[[], object]) -> None:
+    def __init__(self, log_dirs: LogManager, threads: Threads, on_restored: Callable[[], object]) -> None:
         self._log_dirs = log_dirs
         self._threads = threads
         self._on_restored = on_restored
@@ -38,7 +38,7 @@ class MissingLogDirs:
         self._identities: dict[str, set[str]] = {}
         for each in log_dirs.dirs:
             with suppress(OSError):
-                self._identities[each.path] = found_at(log_dirs.files, each.path)
+                self._identities[each.path] = identities_at(log_dirs.files, each.path)
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -47,14 +47,14 @@ class MissingLogDirs:
             for directory in self._log_dirs.dirs:
                 path = directory.path
                 try:
-                    current = await self._threads.run(found_at, files, path)
+                    current = await self._threads.run(identities_at, files, path)
                 except OSError:  # a write will detect a failing disk
                     continue
                 if not current or self._identities.setdefault(path, current).isdisjoint(current):
                     self._take_offline(directory)
                 elif path in self._missing:
                     self._restore(directory)
-            await pause(EACH_MS)
+            await pause(CHECK_INTERVAL_MS)
 
     def _take_offline(self, directory: LogDir) -> None:
         """Make the directory's logs reject appends, including any that were opened since the last check."""
@@ -82,7 +82,7 @@ class MissingLogDirs:
         self._on_restored()
 
 
-def found_at(files: Files, path: str) -> set[str]:
+def identities_at(files: Files, path: str) -> set[str]:
     """Return the identities of the directory and its lock file, if they exist. This may run in a worker thread.
 
     Either one is enough for a match, because some file systems renumber files, and an operator may remove the lock

@@ -2,14 +2,14 @@
 
 import trio
 
-SHORTEST_PAUSE_MS = 100
+MIN_INTERVAL_MS = 100
 """The interval that applies if a setting asks for less, such as 0."""
 
 
-def at_least_shortest(setting_ms: float) -> float:
+def interval_seconds(setting_ms: float) -> float:
     """Convert an interval setting to seconds, and apply the minimum."""
-    return max(SHORTEST_PAUSE_MS, setting_ms) / 1000
+    return max(MIN_INTERVAL_MS, setting_ms) / 1000
 
 
 async def pause(setting_ms: float) -> None:
-    await trio.sleep(at_least_shortest(setting_ms))
+    await trio.sleep(interval_seconds(setting_ms))

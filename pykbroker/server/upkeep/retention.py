@@ -13,13 +13,18 @@ from typing import NamedTuple
 import trio
 
 from pykbroker.config.broker import BrokerConfig
-from pykbroker.log.retention import Breach, all_stays, delete_old_segments, in_doubt
-from pykbroker.log.segment_ages import Dating
-from pykbroker.log.segmented_log import REMOVED_AT_ONCE
+from pykbroker.log.retention import (
+    RetentionBreach,
+    delete_old_segments,
+    has_nothing_to_delete,
+    needs_timestamp_check,
+)
+from pykbroker.log.segmented_log import DELETE_BATCH_SIZE
+from pykbroker.log.timestamp_check import TimestampCheck
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.files import Files
 from pykbroker.machine.threads import Threads
-from pykbroker.machine.turns import Turns
+from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.upkeep.pauses import pause
@@ -45,10 +50,10 @@ class Retention(NamedTuple):
             await self.time.compare()
             is_compared = True
             while True:
-                turns = Turns(self.clock)
+                turns = TimeSlice(self.clock)
                 for partition in self.partitions():
-                    await turns.others()
-                    if all_stays(partition.log, self.clock.now_ms()):
+                    await turns.yield_if_due()
+                    if has_nothing_to_delete(partition.log, self.clock.now_ms()):
                         continue
                     if partition.is_leader and not is_compared:
                         is_compared = True
@@ -63,7 +68,7 @@ class Retention(NamedTuple):
         log = partition.log
         if partition.closed or log.failure is not None:
             return False
-        deleted: Sequence[Breach] = ()
+        deleted: Sequence[RetentionBreach] = ()
         try:
             deleted = delete_old_segments(
                 log, partition.high_watermark, self.time.now_ms(), partition.is_leader
@@ -80,11 +85,11 @@ class Retention(NamedTuple):
                 )
         except OSError as error:
             logger.error("Failed to delete expired segments of %s: %s", partition, error)
-        if log.aside:
-            paths, log.aside = log.aside, []
+        if log.files_to_delete:
+            paths, log.files_to_delete = log.files_to_delete, []
             delay_ms = partition.settings.file_delete_delay_ms
-            nursery.start_soon(remove_later, self.files, self.threads, paths, delay_ms)
-        return sum(len(breach.bases) for breach in deleted) >= REMOVED_AT_ONCE
+            nursery.start_soon(delete_files_later, self.files, self.threads, paths, delay_ms)
+        return sum(len(breach.bases) for breach in deleted) >= DELETE_BATCH_SIZE
 
     async def _check_timestamps(self, partition: Partition) -> bool:
         """Scan the oldest segment if that is needed to know its age, and return whether it was scanned."""
@@ -93,9 +98,9 @@ class Retention(NamedTuple):
             return False
         oldest = log.segments[0]
         try:
-            if not in_doubt(log, self.time.now_ms()):
+            if not needs_timestamp_check(log, self.time.now_ms()):
                 return False
-            check = Dating(self.files, oldest, self.threads.pause)
+            check = TimestampCheck(self.files, oldest, self.threads.pause)
             await self.threads.run(check.run)
         except OSError as error:
             if log.segments[0] is oldest:
@@ -107,7 +112,7 @@ class Retention(NamedTuple):
         return True
 
 
-async def remove_later(files: Files, threads: Threads, paths: Sequence[str], delay_ms: int) -> None:
+async def delete_files_later(files: Files, threads: Threads, paths: Sequence[str], delay_ms: int) -> None:
     """Delete the files at `paths` after `delay_ms` (file.delete.delay.ms)."""
 
     def remove() -> None:

@@ -11,13 +11,13 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
-from pykbroker.machine.clock import FAR_MS, Clock, ClockJumps
+from pykbroker.machine.clock import MIN_JUMP_MS, Clock, ClockJumpDetector
 from pykbroker.program_log import get_logger
 from zk.errors import ZkError
 
 logger = get_logger(__name__)
 
-PATIENCE_S = 10.0
+COMPARE_TIMEOUT_S = 10.0
 RETRY_S = 0.5
 
 ServerTime = Callable[[], Awaitable[int | None]]
@@ -27,9 +27,11 @@ ServerTime = Callable[[], Awaitable[int | None]]
 class RetentionClock:
     """The broker's clock minus `ahead_ms`, which is 0 unless the clock is far ahead."""
 
-    def __init__(self, clock: Clock, server_time: ServerTime | None, jumps: ClockJumps | None = None) -> None:
+    def __init__(
+        self, clock: Clock, server_time: ServerTime | None, jumps: ClockJumpDetector | None = None
+    ) -> None:
         self._clock = clock
-        self._jumps = jumps or ClockJumps(clock)
+        self._jumps = jumps or ClockJumpDetector(clock)
         self._server_time = server_time
         self.ahead_ms = 0
 
@@ -40,7 +42,7 @@ class RetentionClock:
         """Update `ahead_ms` before a deletion. After a timeout the last value stays, because the disk must not fill up."""
         if self._server_time is None:
             return self._check_for_jump()
-        with trio.move_on_after(PATIENCE_S):
+        with trio.move_on_after(COMPARE_TIMEOUT_S):
             while True:
                 try:
                     server_ms = await self._server_time()
@@ -50,14 +52,14 @@ class RetentionClock:
             if server_ms is None:
                 return self._check_for_jump()
             ahead_ms = self._clock.now_ms() - server_ms
-            self.ahead_ms = ahead_ms if ahead_ms >= FAR_MS else 0
+            self.ahead_ms = ahead_ms if ahead_ms >= MIN_JUMP_MS else 0
             if self.ahead_ms:
                 logger.warning(
                     "This broker's clock is %d minutes ahead of ZooKeeper's, so time-based retention uses ZooKeeper's clock."
                     " Correct the clock that is wrong",
                     self.ahead_ms // 60_000,
                 )
-            elif ahead_ms <= -FAR_MS:
+            elif ahead_ms <= -MIN_JUMP_MS:
                 logger.warning(
                     "This broker's clock is %d minutes behind ZooKeeper's. Correct the clock that is wrong: records more"
                     " than log.message.timestamp.after.max.ms ahead of this broker's are rejected (INVALID_TIMESTAMP)",
@@ -65,7 +67,7 @@ class RetentionClock:
                 )
 
     def _check_for_jump(self) -> None:
-        before_ms, self.ahead_ms = self.ahead_ms, self._jumps.ahead_ms()
+        before_ms, self.ahead_ms = self.ahead_ms, self._jumps.jump_ms()
         if self.ahead_ms and not before_ms:
             logger.warning(
                 "This machine's clock was set forward by %d minutes. Records that expire because of this will be deleted"

@@ -13,7 +13,7 @@ import trio
 
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.errors import StartError
-from pykbroker.log.log_dirs import LogDirs
+from pykbroker.log.log_manager import LogManager
 from pykbroker.log.recovery_job import RecoveryJob
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.threads import Threads
@@ -22,7 +22,7 @@ from pykbroker.program_log import get_logger
 
 logger = get_logger(__name__)
 
-PROGRESS_S = 3.0
+PROGRESS_INTERVAL_S = 3.0
 MB = 1_000_000
 
 
@@ -31,7 +31,7 @@ class StartupRecovery:
 
     def __init__(
         self,
-        log_dirs: LogDirs,
+        log_dirs: LogManager,
         settings_of: Callable[[str], TopicSettings],
         clock: Clock,
         threads: Threads,
@@ -57,7 +57,7 @@ class StartupRecovery:
                     workers.start_soon(self._recover, job)
             nursery.cancel_scope.cancel()
         took_s = (self._clock.monotonic_ms() - started_ms) / 1000
-        if took_s >= PROGRESS_S:
+        if took_s >= PROGRESS_INTERVAL_S:
             logger.info("Recovered %d logs in %.0f s", len(jobs), took_s)
 
     async def _recover(self, job: RecoveryJob) -> None:
@@ -69,13 +69,13 @@ class StartupRecovery:
         except (OSError, StartError) as error:
             logger.error("Failed to recover the log of %s-%d: %s", *job.key, error)
         else:
-            self._log_dirs.note_recovered(job.key, end_offset)
+            self._log_dirs.mark_recovered(job.key, end_offset)
         self._done += 1
 
     async def _report_progress(self, jobs: Sequence[RecoveryJob]) -> None:
         size = sum(job.size for job in jobs)
         while True:
-            await trio.sleep(PROGRESS_S)
+            await trio.sleep(PROGRESS_INTERVAL_S)
             logger.info(
                 "Recovering logs after an unclean shutdown: %d of %d logs, %.1f of %.1f MB",
                 self._done,
@@ -87,7 +87,7 @@ class StartupRecovery:
 
 
 async def write_checkpoints(
-    log_dirs: LogDirs, threads: Threads, high_watermarks: dict[TopicPartition, int] | None = None
+    log_dirs: LogManager, threads: Threads, high_watermarks: dict[TopicPartition, int] | None = None
 ) -> None:
     """Write the checkpoints in a worker thread. An error is only logged, because the next attempt may succeed."""
     if job := log_dirs.begin_checkpoint(high_watermarks):

@@ -2,7 +2,7 @@
 
 There is one task each for time-based flushes, checkpoints, producer expiration, the removal of deleted logs, config
 updates, log directory moves, offline logs, missing log directories, retention (retention.py) and compaction
-(compactor.py). Slow work runs in worker threads.
+(log_cleaner.py). Slow work runs in worker threads.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ import trio
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.topic_settings import NEVER
 from pykbroker.core.cluster.image import ClusterImage
-from pykbroker.log.log_dirs import LogDirs
-from pykbroker.machine.clock import Clock, ClockJumps
+from pykbroker.log.log_manager import LogManager
+from pykbroker.machine.clock import Clock, ClockJumpDetector
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
-from pykbroker.server.partitions.replicas import Replicas
+from pykbroker.server.partitions.replica_manager import ReplicaManager
 from pykbroker.server.upkeep.log_moves import LogMoves
 from pykbroker.server.upkeep.missing_log_dirs import MissingLogDirs
-from pykbroker.server.upkeep.pauses import SHORTEST_PAUSE_MS, at_least_shortest, pause
+from pykbroker.server.upkeep.pauses import MIN_INTERVAL_MS, interval_seconds, pause
 from pykbroker.server.upkeep.startup_recovery import write_checkpoints
 
 if TYPE_CHECKING:
@@ -32,10 +32,10 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-NAMED_AFTER_S = 5.0  # from the creation of a log to the checkpoint that lists it
-PURGE_AGAIN_S = 60.0  # after deleted logs could not be removed
-FLUSH_AGAIN_MS = 1_000  # after a failed flush that consumers are waiting for
-FIRST_RETRY_MS, LAST_RETRY_MS = 5_000, 300_000  # the backoff for reopening offline logs
+NEW_LOG_CHECKPOINT_DELAY_S = 5.0  # from the creation of a log to the checkpoint that lists it
+PURGE_RETRY_S = 60.0  # after deleted logs could not be removed
+FLUSH_RETRY_MS = 1_000  # after a failed flush that consumers are waiting for
+MIN_REOPEN_BACKOFF_MS, MAX_REOPEN_BACKOFF_MS = 5_000, 300_000  # the backoff for reopening offline logs
 
 
 class Upkeep:
@@ -43,8 +43,8 @@ class Upkeep:
 
     def __init__(
         self,
-        replicas: Replicas,
-        log_dirs: LogDirs,
+        replicas: ReplicaManager,
+        log_dirs: LogManager,
         config: Callable[[], BrokerConfig],
         clock: Clock,
         threads: Threads,
@@ -57,10 +57,10 @@ class Upkeep:
         self._log_dirs = log_dirs
         self._config = config
         self._clock = clock
-        self._jumps = ClockJumps(clock)
+        self._jumps = ClockJumpDetector(clock)
         self._threads = threads
         self.moves = LogMoves(replicas, log_dirs, clock, threads)
-        self._missing = MissingLogDirs(log_dirs, threads, replicas.disk_is_back)
+        self._missing = MissingLogDirs(log_dirs, threads, replicas.on_disk_recovered)
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -80,9 +80,9 @@ class Upkeep:
         """Checkpoint periodically, and soon after a log is created, because only a checkpoint reveals its loss."""
         while True:
             interval_ms = self._config().integer("log.flush.offset.checkpoint.interval.ms")
-            with trio.move_on_after(at_least_shortest(interval_ms)):
+            with trio.move_on_after(interval_seconds(interval_ms)):
                 await self._replicas.has_new_log.wait()
-                await trio.sleep(NAMED_AFTER_S)
+                await trio.sleep(NEW_LOG_CHECKPOINT_DELAY_S)
             self._replicas.has_new_log = trio.Event()
             await self.checkpoint()
 
@@ -111,24 +111,24 @@ class Upkeep:
             next_ms = float("inf")
             for partition in list(replicas):
                 flush_ms = partition.settings.flush_ms
-                if partition.awaits_flush and partition.log.failure is None:
+                if partition.needs_flush and partition.log.failure is None:
                     await self._flush(partition)
-                    if partition.awaits_flush:
-                        next_ms = min(next_ms, now_ms + FLUSH_AGAIN_MS)
+                    if partition.needs_flush:
+                        next_ms = min(next_ms, now_ms + FLUSH_RETRY_MS)
                 if flush_ms == NEVER or partition.log.failure is not None:
                     continue
-                due_ms = partition.flusher.last_flush_ms + max(flush_ms, SHORTEST_PAUSE_MS)
+                due_ms = partition.flusher.last_flush_ms + max(flush_ms, MIN_INTERVAL_MS)
                 if due_ms <= now_ms:
                     await self._flush(partition)
-                    due_ms = now_ms + max(flush_ms, SHORTEST_PAUSE_MS)
+                    due_ms = now_ms + max(flush_ms, MIN_INTERVAL_MS)
                 next_ms = min(next_ms, due_ms)
-            with trio.move_on_after(at_least_shortest(next_ms - now_ms)):
+            with trio.move_on_after(interval_seconds(next_ms - now_ms)):
                 await replicas.settings.flush_times_changed.wait()
 
     async def _expire_producers(self) -> None:
         while True:
             await pause(self._config().integer("producer.id.expiration.check.interval.ms"))
-            now_ms = self._clock.now_ms() - self._jumps.ahead_ms()
+            now_ms = self._clock.now_ms() - self._jumps.jump_ms()
             expiration_ms = self._config().integer("producer.id.expiration.ms")
             for partition in list(self._replicas):
                 if partition.log.producers.remove_expired(now_ms, expiration_ms):
@@ -143,9 +143,9 @@ class Upkeep:
                 await self._threads.run(self._log_dirs.purge, lambda: self._threads.pause(0))
             except OSError as error:
                 logger.error(
-                    "Failed to remove deleted logs from disk, retrying in %.0f s: %s", PURGE_AGAIN_S, error
+                    "Failed to remove deleted logs from disk, retrying in %.0f s: %s", PURGE_RETRY_S, error
                 )
-                with trio.move_on_after(PURGE_AGAIN_S):
+                with trio.move_on_after(PURGE_RETRY_S):
                     await self._replicas.logs.has_deleted.wait()
                 self._replicas.logs.has_deleted.set()
 
@@ -153,18 +153,22 @@ class Upkeep:
         while True:
             await self._replicas.settings.has_outdated.wait()
             self._replicas.settings.has_outdated = trio.Event()
-            while self._replicas.settings.renew():
+            while self._replicas.settings.update_outdated():
                 await trio.lowlevel.checkpoint()
 
     async def _retry_failed(self) -> None:
         """Try to reopen offline logs, with exponential backoff because an attempt can be slow."""
-        pause_ms = FIRST_RETRY_MS
+        pause_ms = MIN_REOPEN_BACKOFF_MS
         while True:
             await pause(pause_ms)
-            pause_ms = FIRST_RETRY_MS if self._replicas.retry_failed() else min(2 * pause_ms, LAST_RETRY_MS)
+            pause_ms = (
+                MIN_REOPEN_BACKOFF_MS
+                if self._replicas.retry_failed()
+                else min(2 * pause_ms, MAX_REOPEN_BACKOFF_MS)
+            )
 
     async def _run_retention(self) -> None:
-        if self._log_dirs.awaits_recovery:
+        if self._log_dirs.needs_recovery:
             await (
                 self._open_all_deferred()
             )  # otherwise unused logs would prevent the next shutdown from being clean
@@ -183,16 +187,16 @@ class Upkeep:
         ).run()
 
     async def _open_all_deferred(self) -> None:
-        while self._replicas.wake_next():
+        while self._replicas.open_next_deferred():
             await trio.lowlevel.checkpoint()
 
     async def _run_cleaner(self) -> None:
         if not self._config().boolean("log.cleaner.enable"):
             return
         await pause(self._config().integer("log.cleaner.backoff.ms"))
-        from pykbroker.server.upkeep.compactor import Compactor  # imported late to keep startup fast
+        from pykbroker.server.upkeep.log_cleaner import LogCleaner  # imported late to keep startup fast
 
-        await Compactor(
+        await LogCleaner(
             self._log_dirs,
             lambda: list(self._replicas),
             self._config,

@@ -1,6 +1,6 @@
 """Before it registers, a broker that has lost logs removes itself from their ISRs.
 
-It cannot do so later, because any controller may elect a registered broker. log/replaced_disks.py detects which logs
+It cannot do so later, because any controller may elect a registered broker. log/log_incarnation.py detects which logs
 are missing, and core/controller/partitions_without_logs.py decides the new states. If nothing is lost, this costs a
 startup one write to the store and one to each log directory. After an unclean shutdown it also reads each topic's
 znode.
@@ -14,25 +14,25 @@ from typing import NamedTuple
 
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import BrokerImage, PartitionImage
-from pykbroker.core.controller.leader_election import lives_of
+from pykbroker.core.controller.leader_election import incarnations_of
 from pykbroker.core.controller.partitions_without_logs import (
-    was_led,
-    with_former_log,
-    without_life,
+    has_had_leader,
+    with_recovered_log,
+    without_incarnation,
     without_log,
 )
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.log import replaced_disks
-from pykbroker.log.log_dir_owner import FailedLogDir, start_errors
-from pykbroker.log.log_dirs import LogDirs
-from pykbroker.log.replaced_disks import LastRun, RunComparison
+from pykbroker.log import log_incarnation
+from pykbroker.log.log_dir import FailedLogDir, start_errors
+from pykbroker.log.log_incarnation import LastRun, RunComparison
+from pykbroker.log.log_manager import LogManager
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
-from pykbroker.server.cluster.broker_registration import registered_already
-from pykbroker.server.cluster.cluster_writer import transactions
+from pykbroker.server.cluster.broker_registration import already_registered
+from pykbroker.server.cluster.cluster_writer import pack_transactions
 from pykbroker.server.cluster.image_loading import children, state_write, stored_partitions
-from pykbroker.server.cluster.pipelined import each_of
-from pykbroker.text.words import first_of
+from pykbroker.server.cluster.pipelined import map_concurrently
+from pykbroker.text.words import join_first
 from zk.errors import BadVersion, ConnectionLoss, MultiError, NodeExists, NoNode
 from zk.operations import Step
 from zk.store import Store
@@ -46,16 +46,21 @@ ReadBrokers = Callable[[], Awaitable[Mapping[int, BrokerImage]]]
 """Reads the registered brokers."""
 
 
-class Begun(NamedTuple):
+class NewRun(NamedTuple):
     """A run of the broker. If it could not be recorded in the log directories, `number` is None and `incarnation` is 0."""
 
     number: LastRun | None
-    life: int = 0
+    incarnation: int = 0
 
 
 async def begin_run(
-    store: Store, broker_id: int, log_dirs: LogDirs, is_shared: bool, died: bool, registered: ReadBrokers
-) -> Begun:
+    store: Store,
+    broker_id: int,
+    log_dirs: LogManager,
+    is_shared: bool,
+    unclean_shutdown: bool,
+    registered: ReadBrokers,
+) -> NewRun:
     """Leave the ISRs of lost logs, and start a new run. Call this before registering, and `record_run` afterwards.
 
     Args:
@@ -66,29 +71,31 @@ async def begin_run(
     """
     stat = await store.exists(znodes.broker_path(broker_id))
     if stat is not None and stat.ephemeral_owner not in (0, store.session_id):
-        raise registered_already(broker_id)  # The logs that this process lacks say nothing about the other's.
+        raise already_registered(broker_id)  # The logs that this process lacks say nothing about the other's.
     if is_shared:
         last = await last_run(store, broker_id)
     else:
-        last = LastRun(directories=replaced_disks.noted_directories(log_dirs.files, log_dirs.dirs))
+        last = LastRun(directories=log_incarnation.read_directory_count(log_dirs.files, log_dirs.dirs))
     files, dirs = log_dirs.files, log_dirs.dirs
     with start_errors(dirs[0].path):
-        lives_on = replaced_disks.live_on(files, dirs, died)
-        found = replaced_disks.look(files, dirs, last, died and lives_on and is_shared)
+        lives_on = log_incarnation.incarnation_continues(files, dirs, unclean_shutdown)
+        found = log_incarnation.compare_with_last_run(
+            files, dirs, last, unclean_shutdown and lives_on and is_shared
+        )
     if found is not None:
-        await Leaving(store, broker_id, last.run, found, registered, log_dirs.failed).run()
+        await LostLogHandler(store, broker_id, last.run, found, registered, log_dirs.failed).run()
     if not is_shared:
-        return Begun(None)
+        return NewRun(None)
     return next_run(log_dirs, last, lives_on)
 
 
-def next_run(log_dirs: LogDirs, last: LastRun, lives_on: bool) -> Begun:
+def next_run(log_dirs: LogManager, last: LastRun, keeps_incarnation: bool) -> NewRun:
     """Record a new run in the log directories. `record_run` must follow."""
     try:
-        return Begun(*replaced_disks.begin_run(log_dirs.files, log_dirs.dirs, last, lives_on))
+        return NewRun(*log_incarnation.begin_run(log_dirs.files, log_dirs.dirs, last, keeps_incarnation))
     except OSError as error:  # On a full disk, this run keeps the last run's number.
         logger.warning("Failed to record the run number in the log directories: %s", error)
-        return Begun(None)
+        return NewRun(None)
 
 
 async def last_run(store: Store, broker_id: int) -> LastRun:
@@ -102,14 +109,14 @@ async def last_run(store: Store, broker_id: int) -> LastRun:
         return LastRun()
 
 
-async def note_run(store: Store, broker_id: int, begun: Begun) -> None:
+async def record_run(store: Store, broker_id: int, new_run: NewRun) -> None:
     """Record the run in the store as the broker's latest.
 
     This must follow the registration. If that is rejected, the broker ID belongs to another process with its own logs.
     """
-    if begun.number is None:
+    if new_run.number is None:
         return
-    path, data = znodes.run_path(broker_id), znodes.format_run(*begun.number)
+    path, data = znodes.run_path(broker_id), znodes.format_run(*new_run.number)
     while True:
         with suppress(ConnectionLoss, NodeExists):  # Read it again.
             if await store.exists(path):
@@ -120,7 +127,7 @@ async def note_run(store: Store, broker_id: int, begun: Begun) -> None:
             return
 
 
-class Leaving:
+class LostLogHandler:
     """Updates the states of the partitions whose logs this broker has lost.
 
     Args:
@@ -173,27 +180,29 @@ class Leaving:
                 [state_write(topic, each, epoch)] for each in await self._changed_states(topic, live)
             )
 
-        await each_of(names, plan_topic, MAX_CONCURRENT_TOPICS)
+        await map_concurrently(names, plan_topic, MAX_CONCURRENT_TOPICS)
         if self._failed and self._emptied:
             raise StartError(
                 f"{self._failed[0]}. It has the only replicas of {len(self._emptied)} partitions"
                 f" ({format_partitions(self._emptied)}); to give them up, remove that directory from log.dirs",
                 ExitCode.NOPERM,
             )
-        for steps in transactions(groups):
+        for steps in pack_transactions(groups):
             await self._store.multi(steps)
 
     async def _changed_states(self, topic: str, live: Mapping[int, BrokerImage]) -> list[PartitionImage]:
         """Return the topic's partition states that must change."""
 
         def is_missing(partition: PartitionImage) -> bool:
-            return self._broker_id in partition.replicas and (topic, partition.index) not in self._found.whole
+            return (
+                self._broker_id in partition.replicas and (topic, partition.index) not in self._found.intact
+            )
 
         stored = [
             each
             for each in await stored_partitions(self._store, topic, is_missing, live)
             # During metadata recovery, this broker reports a missing log in the recovery itself.
-            if each.isr or each.heard is None
+            if each.isr or each.reported_ends is None
         ]
         decided = [(old, self._state_without_log(topic, old, live)) for old in stored]
         return [new for old, new in decided if new is not old]
@@ -203,17 +212,17 @@ class Leaving:
     ) -> PartitionImage:
         key = topic, partition.index
         if self._found.missing is not None and key not in self._found.missing:
-            return without_life(partition, self._broker_id)
-        older = self._found.older.get(key)
+            return without_incarnation(partition, self._broker_id)
+        older = self._found.outdated.get(key)
         if older is not None:
-            found = with_former_log(partition, self._broker_id, older)
+            found = with_recovered_log(partition, self._broker_id, older)
             if found is not partition:
                 logger.info("The log of %s-%d, which was the last in-sync replica, is available again", *key)
                 return found
-        new = without_log(partition, self._broker_id, self._last_run, lives_of(live))
+        new = without_log(partition, self._broker_id, self._last_run, incarnations_of(live))
         if partition.isr == (self._broker_id,) and not new.isr:
             self._leaderless.add(key)
-        elif was_led(new) and new.lost.keys() | {self._broker_id} >= set(new.replicas):
+        elif has_had_leader(new) and new.lost.keys() | {self._broker_id} >= set(new.replicas):
             self._emptied.add(key)
         elif new is not partition:
             self._left.add(key)
@@ -246,4 +255,4 @@ class Leaving:
 
 def format_partitions(partitions: Collection[TopicPartition]) -> str:
     """Return the first few partition names, for a log message."""
-    return first_of([f"{topic}-{index}" for topic, index in sorted(partitions)])
+    return join_first([f"{topic}-{index}" for topic, index in sorted(partitions)])

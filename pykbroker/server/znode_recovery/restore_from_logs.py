@@ -4,10 +4,10 @@ The metadata can be lost, or restored from a backup, while the logs survive. The
 they take precedence. Before it registers, each broker *reports* its logs to the store:
 
 - Topics, partitions and replicas that the store lacks are recreated, with the configs of the broker's local copy
-  (restored_topics.py, log/znodes_copy.py).
+  (restored_topics.py, log/metadata_copy.py).
 - Leaders and ISRs are decided again from the reports of all replicas (core/controller/restored_partitions.py).
 
-A broker reports if one of these holds (outdated_znodes.py):
+A broker reports if one of these holds (loss_detection.py):
 
 1. Its logs belong to a cluster, but the store has no cluster ID. The metadata is lost.
 2. The store's change count is lower than the local copy's. The metadata is outdated.
@@ -15,7 +15,7 @@ A broker reports if one of these holds (outdated_znodes.py):
    was killed while reporting.
 
 The first broker to detect the loss creates /brokers/witnesses. Metadata that was written after that transaction is
-trusted, and older metadata is not (server/cluster/restore_progress.py).
+trusted, and older metadata is not (server/cluster/recovery_progress.py).
 
 If other brokers are already registered, a report ends by deleting /controller, so that a new controller reloads all
 partition states. Kafka administrators force a reload in the same way. When nothing is lost, the checks cost a startup
@@ -34,28 +34,28 @@ import trio
 from pykbroker.core.cluster import znodes
 from pykbroker.core.controller.restored_partitions import EPOCHS_SKIPPED
 from pykbroker.partition_ids import TopicPartition
-from pykbroker.server.cluster import restore_progress
+from pykbroker.server.cluster import recovery_progress
 from pykbroker.server.cluster.image_loading import children
-from pykbroker.server.cluster.pipelined import each_of
-from pykbroker.server.cluster.restore_progress import RestoreProgress
-from pykbroker.server.cluster.watches import OneChange
+from pykbroker.server.cluster.pipelined import map_concurrently
+from pykbroker.server.cluster.recovery_progress import RecoveryProgress
+from pykbroker.server.cluster.watches import OneShotWatch
 from pykbroker.server.znode_recovery import restored_acls
-from pykbroker.server.znode_recovery.restored_topics import Loss, Outcome, RestoredTopics
+from pykbroker.server.znode_recovery.restored_topics import RecoveryContext, TopicOutcome, TopicRecovery
 from zk.errors import BadVersion, ConnectionLoss, MultiError, NodeExists, NoNode
 from zk.store import Store
 
 if TYPE_CHECKING:
-    from pykbroker.log.found_logs import FoundLog, FoundLogs
-    from pykbroker.log.znodes_copy import ZnodesCopy
+    from pykbroker.log.log_discovery import FoundLog, FoundLogs
+    from pykbroker.log.metadata_copy import MetadataCopy
 
-TOPICS_AT_ONCE = 100
-
-
-EndsOf = Callable[[int, Iterable[TopicPartition]], Awaitable[Mapping[TopicPartition, int] | None]]
-"""Returns a registered broker's log end offsets (unheard_logs.py)."""
+MAX_CONCURRENT_TOPICS = 100
 
 
-class LogWitness(NamedTuple):
+FetchLogEnds = Callable[[int, Iterable[TopicPartition]], Awaitable[Mapping[TopicPartition, int] | None]]
+"""Returns a registered broker's log end offsets (remote_log_ends.py)."""
+
+
+class LogReporter(NamedTuple):
     """Reports one broker's logs to the metadata store.
 
     Attributes:
@@ -71,14 +71,14 @@ class LogWitness(NamedTuple):
     store: Store
     broker_id: int
     found: FoundLogs
-    copy: ZnodesCopy
+    copy: MetadataCopy
     compacted: Collection[str]
     is_alone: bool
-    take_home: Callable[[Iterable[FoundLog]], None] = lambda _: None
-    ends_of: EndsOf | None = None
-    life: int = 0
+    move_into_place: Callable[[Iterable[FoundLog]], None] = lambda _: None
+    fetch_log_ends: FetchLogEnds | None = None
+    incarnation: int = 0
 
-    async def speak(self, detected_locally: bool, stale_session_s: float = 0) -> list[Outcome]:
+    async def report(self, detected_locally: bool, stale_session_s: float = 0) -> list[TopicOutcome]:
         """Report the logs, and return the outcome for each topic. Call this after `prepare_cluster`.
 
         Args:
@@ -88,10 +88,10 @@ class LogWitness(NamedTuple):
         start_zxid, reported = await self._join_recovery(detected_locally)
         live = await self._live_brokers(start_zxid, stale_session_s)
         unaware_log_ends: dict[int, Mapping[TopicPartition, int]] = {}
-        if start_zxid and self.ends_of is not None:
+        if start_zxid and self.fetch_log_ends is not None:
             partitions = [(topic, index) for (topic, _), logs in self.found.items() for index in logs]
             for each in live - reported:
-                ends = await self.ends_of(each, partitions)
+                ends = await self.fetch_log_ends(each, partitions)
                 if ends is None:
                     live -= {each}
                 else:
@@ -101,10 +101,12 @@ class LogWitness(NamedTuple):
             await self._restore_configs(detected_locally)
             await restored_acls.restore(self.store, self.copy.znodes, start_zxid, detected_locally)
         marked = frozenset(await children(self.store, znodes.DELETE_TOPICS))
-        context = Loss(start_zxid, detected_locally, live, unaware_log_ends, controller_epoch, marked)
-        topics = RestoredTopics(self, context)
+        context = RecoveryContext(
+            start_zxid, detected_locally, live, unaware_log_ends, controller_epoch, marked
+        )
+        topics = TopicRecovery(self, context)
         names = {*await children(self.store, znodes.BROKER_TOPICS), *(name for name, _ in self.found)}
-        found = await each_of(sorted(names), topics.hear, TOPICS_AT_ONCE)
+        found = await map_concurrently(sorted(names), topics.report, MAX_CONCURRENT_TOPICS)
         outcomes = sorted(chain.from_iterable(found), key=lambda each: each.topic)
         if start_zxid:
             await self._mark_reported()
@@ -112,7 +114,7 @@ class LogWitness(NamedTuple):
                 await self._replace_controller()
             if not self.is_alone:
                 processed = names - topics.missing  # Other brokers may have logs of the missing topics.
-                outcomes = await self._report_late_topics(outcomes, context, processed, topics.brought_back)
+                outcomes = await self._report_late_topics(outcomes, context, processed, topics.recreated)
         return outcomes
 
     async def _join_recovery(self, detected_locally: bool) -> tuple[int, frozenset[int]]:
@@ -121,7 +123,7 @@ class LogWitness(NamedTuple):
         """
         while True:
             with suppress(ConnectionLoss, MultiError, NoNode, BadVersion):  # Read it again.
-                progress, stat = await restore_progress.find(self.store)
+                progress, stat = await recovery_progress.read_progress(self.store)
                 has_reported = self.broker_id in progress.brokers or (
                     # During a recovery, a broker writes its local copy only after it has reported. So this one has, and
                     # the store is a backup from the middle of that recovery.
@@ -131,26 +133,26 @@ class LogWitness(NamedTuple):
                     if not detected_locally:
                         return 0, frozenset()
                     await self.store.multi(
-                        restore_progress.beginning(stat, RestoreProgress(losses=progress.losses + 1))
+                        recovery_progress.start_steps(stat, RecoveryProgress(losses=progress.losses + 1))
                     )
                     continue
                 losses = max(progress.losses, self.copy.count.losses + 1)
                 finders = progress.finders | ({self.broker_id} if detected_locally else frozenset())
                 updated = progress._replace(finders=finders, losses=losses)
                 if updated != progress:
-                    await self.store.set(restore_progress.WITNESSES, updated.format(), stat.version)
+                    await self.store.set(recovery_progress.PROGRESS_PATH, updated.format(), stat.version)
                 return stat.czxid, progress.brokers
 
     async def _mark_reported(self) -> None:
         while True:
             with suppress(ConnectionLoss, BadVersion):  # Another broker has finished concurrently.
-                progress, stat = await restore_progress.find(self.store)
+                progress, stat = await recovery_progress.read_progress(self.store)
                 if stat is not None:
                     this_broker = {self.broker_id}
-                    reported = RestoreProgress(
+                    reported = RecoveryProgress(
                         progress.brokers | this_broker, progress.finders - this_broker, progress.losses
                     )
-                    await self.store.set(restore_progress.WITNESSES, reported.format(), stat.version)
+                    await self.store.set(recovery_progress.PROGRESS_PATH, reported.format(), stat.version)
                 return
 
     async def _replace_controller(self) -> None:
@@ -169,7 +171,7 @@ class LogWitness(NamedTuple):
     async def _wait_until_replaced(self, path: str, start_zxid: int) -> None:
         """Wait until the znode is gone, or was created after the recovery started."""
         while True:
-            gone = OneChange()
+            gone = OneShotWatch()
             stat = await self.store.exists(path, gone)
             if stat is None or stat.czxid > start_zxid:
                 return
@@ -203,11 +205,11 @@ class LogWitness(NamedTuple):
 
     async def _report_late_topics(
         self,
-        outcomes: list[Outcome],
-        context: Loss,
+        outcomes: list[TopicOutcome],
+        context: RecoveryContext,
         processed: Collection[str],
         brought_back: Collection[str],
-    ) -> list[Outcome]:
+    ) -> list[TopicOutcome]:
         """Resolve the races with brokers that report concurrently.
 
         A topic that another broker recreated after this one listed the topics waits for this broker's report. Likewise,
@@ -215,7 +217,7 @@ class LogWitness(NamedTuple):
         the topic, or it would have recreated it. So every broker checks again after marking itself as finished, and of
         any two, the later one sees the other's topics.
         """
-        progress, _ = await restore_progress.find(self.store)
+        progress, _ = await recovery_progress.read_progress(self.store)
         late = {*await children(self.store, znodes.BROKER_TOPICS)}.difference(processed)
         late |= {
             each.topic
@@ -226,9 +228,11 @@ class LogWitness(NamedTuple):
             return outcomes
         updated = context._replace(live=context.live | progress.brokers)  # They will not report again.
         # The logs are already in place.
-        topics = RestoredTopics(self._replace(take_home=lambda _: None), updated)
-        found = chain.from_iterable(await each_of(sorted(late), topics.hear, TOPICS_AT_ONCE))
-        waits_for = {each.topic: each.waits_for for each in found if not each.has_other}
+        topics = TopicRecovery(self._replace(move_into_place=lambda _: None), updated)
+        found = chain.from_iterable(
+            await map_concurrently(sorted(late), topics.report, MAX_CONCURRENT_TOPICS)
+        )
+        waits_for = {each.topic: each.waits_for for each in found if not each.is_name_taken}
         if await children(self.store, znodes.BROKER_IDS):
             await self._replace_controller()
         return [each._replace(waits_for=waits_for.get(each.topic, each.waits_for)) for each in outcomes]

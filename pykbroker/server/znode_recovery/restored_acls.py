@@ -14,24 +14,24 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from pykbroker.core.security import acl_znodes
-from pykbroker.core.security.acls import LITERAL, Pattern, Rules
-from pykbroker.server.cluster.pipelined import each_of
+from pykbroker.core.security.acls import LITERAL, AclRules, ResourcePattern
+from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.cluster.stored_acls import patterns_with_acls
 from zk.errors import MultiError, NoNode
 from zk.operations import Create, Delete, SetData, Step
 from zk.store import Store
 
-KNOWN = acl_znodes.ROOTS[LITERAL]
+ACL_ROOT = acl_znodes.ROOTS[LITERAL]
 
 
-def noted(acls: Iterable[tuple[Pattern, Rules]]) -> dict[str, bytes]:
+def acl_entries(acls: Iterable[tuple[ResourcePattern, AclRules]]) -> dict[str, bytes]:
     """Return the entries of the local copy for these ACLs."""
     by_path = {acl_znodes.path_of(pattern): acl_znodes.format_acls(rules) for pattern, rules in acls}
-    return {KNOWN: b"", **by_path}
+    return {ACL_ROOT: b"", **by_path}
 
 
-def are_of_acls(path: str) -> bool:
-    return path == KNOWN or acl_znodes.pattern_of(path) is not None
+def is_acl_path(path: str) -> bool:
+    return path == ACL_ROOT or acl_znodes.pattern_of(path) is not None
 
 
 async def restore(store: Store, copy: Mapping[str, bytes], start_zxid: int, detected_locally: bool) -> None:
@@ -41,14 +41,14 @@ async def restore(store: Store, copy: Mapping[str, bytes], start_zxid: int, dete
         start_zxid: The transaction that started the recovery.
         detected_locally: This broker has detected the loss itself.
     """
-    if KNOWN not in copy:
+    if ACL_ROOT not in copy:
         return
     await store.ensure_paths(acl_znodes.PATHS)
     patterns = {pattern for path in copy if (pattern := acl_znodes.pattern_of(path)) is not None}
     if detected_locally:
         patterns |= await patterns_with_acls(store)
 
-    async def restore_pattern(pattern: Pattern) -> None:
+    async def restore_pattern(pattern: ResourcePattern) -> None:
         path = acl_znodes.path_of(pattern)
         while True:
             stat = await store.exists(path)
@@ -65,7 +65,9 @@ async def restore(store: Store, copy: Mapping[str, bytes], start_zxid: int, dete
             else:
                 step = SetData(path, data, stat.version)
             notification = Create(
-                acl_znodes.CHANGE_PREFIXES[pattern.form], acl_znodes.format_change(pattern), sequential=True
+                acl_znodes.CHANGE_PREFIXES[pattern.pattern_type],
+                acl_znodes.format_change(pattern),
+                sequential=True,
             )
             try:
                 await store.multi([step, notification])
@@ -73,4 +75,4 @@ async def restore(store: Store, copy: Mapping[str, bytes], start_zxid: int, dete
             except (MultiError, NoNode):  # Another client has changed it concurrently.
                 continue
 
-    await each_of(sorted(patterns), restore_pattern)
+    await map_concurrently(sorted(patterns), restore_pattern)

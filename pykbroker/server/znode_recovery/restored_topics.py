@@ -18,22 +18,22 @@ from pykbroker.core.cluster.image import NO_LEADER, PartitionImage
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC
 from pykbroker.core.controller.restored_partitions import (
     NO_LOG,
-    Heard,
-    LogTestimony,
-    falls_short,
-    heard,
-    unheard,
+    ReplicaLogReport,
+    ReportedLogEnds,
+    apply_report,
+    awaiting_reports,
+    shows_longer_log,
 )
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
-from pykbroker.server.cluster.cluster_writer import transactions
-from pykbroker.server.cluster.image_loading import removals
+from pykbroker.server.cluster.cluster_writer import pack_transactions
+from pykbroker.server.cluster.image_loading import removal_steps
 from zk.errors import BadVersion, ConnectionLoss, MultiError, NodeExists, NoNode
 from zk.operations import Create, SetData, Step
 
 if TYPE_CHECKING:
-    from pykbroker.log.found_logs import FoundLog
-    from pykbroker.server.znode_recovery.restore_from_logs import LogWitness
+    from pykbroker.log.log_discovery import FoundLog
+    from pykbroker.server.znode_recovery.restore_from_logs import LogReporter
 
 logger = get_logger(__name__)
 
@@ -45,7 +45,7 @@ GUESSED_CONFIGS = (RETAIN_ALL, COMPACTED)
 """The configs that a broker writes if its local copy lacks the topic. Another broker's copy may replace them."""
 
 
-class Outcome(NamedTuple):
+class TopicOutcome(NamedTuple):
     """The result of recovery for a topic of which this broker has logs, or should have.
 
     Attributes:
@@ -60,13 +60,13 @@ class Outcome(NamedTuple):
     topic: str
     logs: int
     partitions: int = 0
-    is_back: bool = False
-    settings: bool | None = None
+    is_recovered: bool = False
+    has_config: bool | None = None
     waits_for: frozenset[int] = frozenset()
-    has_other: bool = False
+    is_name_taken: bool = False
 
 
-class Loss(NamedTuple):
+class RecoveryContext(NamedTuple):
     """What a broker knows about the recovery when it reports its topics.
 
     Attributes:
@@ -76,15 +76,15 @@ class Loss(NamedTuple):
         unaware_log_ends: The log end offsets of the registered brokers that are unaware of the loss.
     """
 
-    began: int
-    is_sure: bool
+    start_zxid: int
+    detected_locally: bool
     live: frozenset[int]
-    silent: Mapping[int, Mapping[TopicPartition, int]]
+    unaware_log_ends: Mapping[int, Mapping[TopicPartition, int]]
     controller_epoch: int
-    doomed: frozenset[str]
+    marked_for_deletion: frozenset[str]
 
 
-def brokers_min_isr(copied: Mapping[str, bytes]) -> int:
+def default_min_isr(copied: Mapping[str, bytes]) -> int:
     """Return the lowest default `min.insync.replicas` that any leader may have used, according to the local copy.
 
     Static configs of other brokers are unknown, so the result is 1 unless a cluster-wide dynamic setting overrides
@@ -108,7 +108,7 @@ def _config(path: str, data: bytes | None) -> Mapping[str, str]:
     return {}
 
 
-class RestoredTopics:
+class TopicRecovery:
     """Recovers topics from one broker's logs.
 
     Attributes:
@@ -116,16 +116,16 @@ class RestoredTopics:
         missing: The topics that are neither in the store nor in this broker's logs.
     """
 
-    def __init__(self, reporter: LogWitness, context: Loss) -> None:
+    def __init__(self, reporter: LogReporter, context: RecoveryContext) -> None:
         self._reporter, self._store = reporter, reporter.store
         self._copied = reporter.copy.znodes
         self._context = context
-        self._min_isr = brokers_min_isr(self._copied)
+        self._min_isr = default_min_isr(self._copied)
         self._known_brokers: set[int] | None = None  # the brokers in the local copy's assignments
-        self.brought_back: set[str] = set()
+        self.recreated: set[str] = set()
         self.missing: set[str] = set()
 
-    async def hear(self, name: str) -> list[Outcome]:
+    async def report(self, name: str) -> list[TopicOutcome]:
         """Report this broker's logs of the topic with this name, or that it has none. Retry after conflicts."""
         while True:
             try:
@@ -138,7 +138,7 @@ class RestoredTopics:
                 logger.error("Skipping a topic during metadata recovery: %s", error)
                 return []
 
-    async def _try_topic(self, name: str) -> list[Outcome]:
+    async def _try_topic(self, name: str) -> list[TopicOutcome]:
         local_logs = {
             topic_id: logs for (topic, topic_id), logs in self._reporter.found.items() if topic == name
         }
@@ -150,10 +150,10 @@ class RestoredTopics:
             stored, version = znodes.parse_topic(name, data), stat.version
         if (
             stored is not None
-            and stat.mzxid < self._context.began
+            and stat.mzxid < self._context.start_zxid
             and self._was_deleted(name, stored, local_logs)
         ):
-            await self._write(await removals(self._store, [name]))
+            await self._write(await removal_steps(self._store, [name]))
             stored, version = None, None
             if not local_logs:
                 logger.info("Deleting topic %s again: it was deleted after the metadata backup", name)
@@ -162,7 +162,7 @@ class RestoredTopics:
         elif stored is None and not local_logs:  # Another broker has removed it since it was listed.
             self.missing.add(name)
             return []
-        elif name in self._context.doomed:
+        elif name in self._context.marked_for_deletion:
             return []
         if stored is None:
             topic_id = self._choose_topic_id(name, local_logs)
@@ -171,11 +171,13 @@ class RestoredTopics:
         else:
             topic_id = stored.topic_id
         outcomes = [
-            Outcome(name, len(logs), has_other=True) for each, logs in local_logs.items() if each != topic_id
+            TopicOutcome(name, len(logs), is_name_taken=True)
+            for each, logs in local_logs.items()
+            if each != topic_id
         ]
         logs = local_logs.get(topic_id, {})
-        if stored is None or self._context.began:
-            self._reporter.take_home(logs.values())
+        if stored is None or self._context.start_zxid:
+            self._reporter.move_into_place(logs.values())
         return [*outcomes, await self._report_topic(name, topic_id, stored, version, logs)]
 
     def _was_deleted(self, name: str, stored: znodes.Assignment, local_logs: Collection[bytes]) -> bool:
@@ -187,7 +189,9 @@ class RestoredTopics:
         if stored.topic_id is None or stored.topic_id in local_logs:
             return False
         return bool(local_logs) or (
-            self._context.is_sure and bool(self._copied) and znodes.topic_path(name) not in self._copied
+            self._context.detected_locally
+            and bool(self._copied)
+            and znodes.topic_path(name) not in self._copied
         )
 
     def _choose_topic_id(self, name: str, local_logs: Mapping[bytes, Mapping[int, FoundLog]]) -> bytes:
@@ -202,7 +206,9 @@ class RestoredTopics:
 
         def rank(topic_id: bytes) -> tuple[bool, int]:
             logs = local_logs[topic_id].values()
-            return any(each.path == each.home for each in logs), max(each.reach.latest_epoch for each in logs)
+            return any(each.path == each.home for each in logs), max(
+                each.extent.latest_epoch for each in logs
+            )
 
         return max(local_logs, key=rank)
 
@@ -219,7 +225,7 @@ class RestoredTopics:
         stored: znodes.Assignment | None,
         version: int | None,
         logs: Mapping[int, FoundLog],
-    ) -> Outcome:
+    ) -> TopicOutcome:
         """Write a topic's assignment, config and partition states. `version` is that of its znode, if it exists."""
         copied = self._copy_of(name)
         if copied is not None and copied.topic_id != topic_id:
@@ -231,7 +237,7 @@ class RestoredTopics:
         rows = () if stored is None else stored.replicas
         copied_replicas: tuple[tuple[int, ...], ...] = ()
         # Without a recovery in progress, no other broker will report.
-        if copied is not None and self._context.began:
+        if copied is not None and self._context.start_zxid:
             copied_replicas = copied.replicas
         count = max([len(rows), len(copied_replicas), *(index + 1 for index in logs)])
         partitions: list[PartitionImage] = []
@@ -249,16 +255,16 @@ class RestoredTopics:
             groups.append(written)
             waits_for |= missing
         if not any(groups) and tuple(each.replicas for each in partitions) == rows:
-            return Outcome(name, len(logs), count)
+            return TopicOutcome(name, len(logs), count)
         data = znodes.format_topic(topic_id, partitions)
         path = znodes.topic_path(name)
         if version is None:
-            self.brought_back.add(name)
+            self.recreated.add(name)
             steps[:0] = [Create(path, data), Create(znodes.partitions_path(name))]
         else:
             steps[:0] = [SetData(path, data, version)]
         await self._write(groups)
-        return Outcome(
+        return TopicOutcome(
             name,
             len(logs),
             count,
@@ -282,10 +288,12 @@ class RestoredTopics:
             data, stat = None, None
         was_guessed = (
             stat is not None
-            and stat.mzxid > self._context.began > 0
+            and stat.mzxid > self._context.start_zxid > 0
             and znodes.parse_config(path, data) in GUESSED_CONFIGS
         )
-        if copied is not None and (self._context.is_sure or (stored is None and stat is None) or was_guessed):
+        if copied is not None and (
+            self._context.detected_locally or (stored is None and stat is None) or was_guessed
+        ):
             copied_data = self._copied.get(path, b"")
             settings = znodes.parse_config(path, copied_data)
         elif stored is not None or stat is not None:
@@ -316,10 +324,10 @@ class RestoredTopics:
         """
         topic, index = topic_partition
         path = znodes.state_path(topic, index)
-        log_epoch = -1 if found is None else found.reach.latest_epoch
+        log_epoch = -1 if found is None else found.extent.latest_epoch
         report = self._log_report(found)
         leader_end: int | None = None
-        earlier_reports: Heard | None = {}
+        earlier_reports: ReportedLogEnds | None = {}
         steps: list[Step] = []
         stat = None if stored is None else await self._store.exists(path)
         if stat is None:
@@ -333,18 +341,18 @@ class RestoredTopics:
             assert stored is not None
             data, stat = await self._store.get(path)
             partition = znodes.parse_state(topic, index, data, stat.version, stored)
-            earlier_reports = partition.heard
-            if found is not None and partition.leader in self._context.silent:
-                leader_end = self._context.silent[partition.leader].get(topic_partition, 0)
+            earlier_reports = partition.reported_ends
+            if found is not None and partition.leader in self._context.unaware_log_ends:
+                leader_end = self._context.unaware_log_ends[partition.leader].get(topic_partition, 0)
             if (
                 earlier_reports is None
-                and stat.mzxid > self._context.began
+                and stat.mzxid > self._context.start_zxid
                 and log_epoch <= partition.leader_epoch
-                and not falls_short(partition, report, leader_end)
+                and not shows_longer_log(partition, report, leader_end)
             ):
                 # The state was decided after the loss and stands. But its author may not have known of this replica.
                 if (
-                    self._context.began
+                    self._context.start_zxid
                     and found is not None
                     and self._reporter.broker_id not in partition.replicas
                 ):
@@ -353,26 +361,26 @@ class RestoredTopics:
             if replicas is not None:
                 # The first copy to be reported is newer than the store, but no copy is certain to be the latest. So later
                 # reports only add replicas.
-                if earlier_reports is not None or not self._context.is_sure:
+                if earlier_reports is not None or not self._context.detected_locally:
                     replicas = tuple(dict.fromkeys((*partition.replicas, *replicas)))
                 partition = partition._replace(replicas=replicas, adding=(), removing=())
         if found is not None or self._reporter.broker_id in partition.replicas:
-            updated, reports = heard(
+            updated, reports = apply_report(
                 partition, earlier_reports or {}, report, self._context.live, min_isr, leader_end
             )
         elif (stat is not None and earlier_reports is not None) or partition.leader in self._context.live:
             return partition, [], set()
         else:
-            updated, reports = unheard(partition), {}
+            updated, reports = awaiting_reports(partition), {}
         waits_for = set() if reports is None else {*updated.replicas} - reports.keys()
-        state = znodes.format_state(updated._replace(heard=reports), self._context.controller_epoch)
+        state = znodes.format_state(updated._replace(reported_ends=reports), self._context.controller_epoch)
         if stat is None:
             return updated, [*steps, Create(path, state)], waits_for
         return updated, [SetData(path, state, partition.partition_epoch)], waits_for
 
     def _candidate_replicas(self) -> tuple[int, ...]:
         """Return the possible replicas of a partition that is newer than the local copy: every broker in the copy."""
-        if not self._context.began or self._reporter.is_alone:
+        if not self._context.start_zxid or self._reporter.is_alone:
             return (self._reporter.broker_id,)
         if self._known_brokers is None:
             parent = f"{znodes.BROKER_TOPICS}/"
@@ -382,14 +390,19 @@ class RestoredTopics:
             self._known_brokers = {self._reporter.broker_id, *chain.from_iterable(rows)}
         return tuple(sorted(self._known_brokers))
 
-    def _log_report(self, found: FoundLog | None) -> LogTestimony:
+    def _log_report(self, found: FoundLog | None) -> ReplicaLogReport:
         reporter, context = self._reporter, self._context
         if found is not None:
-            log, latest_epoch = (found.reach.written_epoch, found.reach.end_offset), found.reach.latest_epoch
+            log, latest_epoch = (
+                (found.extent.written_epoch, found.extent.end_offset),
+                found.extent.latest_epoch,
+            )
         else:
-            log, latest_epoch = NO_LOG if context.began and not reporter.is_alone else (-1, 0), -1
-        return LogTestimony(reporter.broker_id, log, latest_epoch, context.is_sure, reporter.life)
+            log, latest_epoch = NO_LOG if context.start_zxid and not reporter.is_alone else (-1, 0), -1
+        return ReplicaLogReport(
+            reporter.broker_id, log, latest_epoch, context.detected_locally, reporter.incarnation
+        )
 
     async def _write(self, groups: Iterable[Iterable[Step]]) -> None:
-        for steps in transactions([list(each) for each in groups]):
+        for steps in pack_transactions([list(each) for each in groups]):
             await self._store.multi(steps)

@@ -11,15 +11,15 @@ from typing import NamedTuple
 from pykbroker.config.broker import BrokerConfig, base_setting
 from pykbroker.config.environ import setting_name
 from pykbroker.config.image_variables import LOOPBACK
-from pykbroker.config.loading import MOUNTED_FILES, LoadedSettings, listeners_of, load
-from pykbroker.config.start_notes import Notes
+from pykbroker.config.loading import MOUNTED_FILES, LoadedSettings, broker_listeners, load
+from pykbroker.config.startup_notes import StartupNotes
 from pykbroker.errors import ConfigError
 from pykbroker.testing.compose.container_files import ContainerFiles
 from pykbroker.testing.compose.images import ALL_IN_ONE, is_well_known, split_image
 from pykbroker.testing.compose.service import Service
 from pykbroker.testing.compose.start_command import StartCommand
 from pykbroker.testing.stack.spec import ScramCredential
-from pykbroker.text.words import list_of
+from pykbroker.text.words import parse_list
 
 PROPERTIES_FILES = (
     *MOUNTED_FILES,
@@ -74,7 +74,7 @@ class BrokerService:
 
     service: Service
     settings: dict[str, str]
-    notes: Notes
+    notes: StartupNotes
     scram: Sequence[ScramCredential] = ()
     peers: list[NodeAddress] = field(default_factory=list)
     peers_key: str = ""
@@ -100,12 +100,12 @@ def read_kafka(service: Service, command: StartCommand, sets: Sequence[str]) -> 
     sets_acls = "true" in [environ.pop(name).lower() for name in [*environ] if setting_name(name) == SET_ACL]
     loaded = load(None if file in MOUNTED_FILES else file, environ, [*command.overrides, *sets], files=files)
     settings = _with_host_paths(loaded, files)
-    given_dirs = list_of(loaded.config.raw("log.dirs") or loaded.config.raw("log.dir") or "")
+    given_dirs = parse_list(loaded.config.raw("log.dirs") or loaded.config.raw("log.dir") or "")
     log_dirs = given_dirs or [LOG_DIRS.get(split_image(service.image)[0], "/tmp/kafka-logs")]
     settings["log.dirs"] = ",".join(map(files.real_path, log_dirs))
     reject_remote_urls(settings)
     if command.topics:
-        topics = [*list_of(settings.get("pykbroker.create.topics", "")), *command.topics]
+        topics = [*parse_list(settings.get("pykbroker.create.topics", "")), *command.topics]
         settings["pykbroker.create.topics"] = ",".join(topics)
     broker = BrokerService(service, settings, loaded.notes, command.scram, sets_zookeeper_acls=sets_acls)
     if split_image(service.image)[1] == ALL_IN_ONE and service.host_ports(REGISTRY_PORT):
@@ -128,7 +128,7 @@ def _reject_unknown_security_variables(service: Service) -> None:
 def node_addresses(text: str, default_port: int) -> list[NodeAddress]:
     """Parse a list of [ID@]HOST[:PORT]."""
     found = []
-    for entry in list_of(text):
+    for entry in parse_list(text):
         node_id, _, address = entry.rpartition("@")
         host, _, port = address.rpartition("://")[2].partition(":")
         found.append(
@@ -148,7 +148,7 @@ def reject_remote_urls(settings: Mapping[str, str]) -> None:
 
 def _with_host_paths(loaded: LoadedSettings, files: ContainerFiles) -> dict[str, str]:
     """Return the known settings, with each container path replaced by the mounted file. Raises: StartError."""
-    uses_tls = any(each.protocol.endswith("SSL") for each in listeners_of(loaded.config))
+    uses_tls = any(each.protocol.endswith("SSL") for each in broker_listeners(loaded.config))
     settings = {}
     for name, value in loaded.config.given.items():
         origin = loaded.origins.get(name, name)

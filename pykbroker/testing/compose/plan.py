@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from itertools import count
 
-from pykbroker.config.between_brokers import between_brokers
 from pykbroker.config.emulation import SETTING as EMULATE
 from pykbroker.config.image_variables import LOOPBACK
+from pykbroker.config.inter_broker import inter_broker_listener
 from pykbroker.config.listeners import ListenerAddress
-from pykbroker.config.loading import advertised_of, is_a_controller_alone, listeners_of
-from pykbroker.config.start_notes import Notes
+from pykbroker.config.loading import advertised_listeners, broker_listeners, is_controller_only
+from pykbroker.config.startup_notes import StartupNotes
 from pykbroker.errors import ConfigError, ExitCode, StartError
 from pykbroker.program_log import get_logger
 from pykbroker.testing.broker import HOST
@@ -202,7 +202,7 @@ class Plan:
         return self._host_port(node.service, ZOOKEEPER_PORT) if ZOOKEEPER_PORT in node.service.ports else None
 
     def _add_cluster(self, cluster: ServiceCluster, store: StoreSpec | None) -> ClusterSpec:
-        nodes = [node for node in cluster.nodes if not is_a_controller_alone(node.config)]
+        nodes = [node for node in cluster.nodes if not is_controller_only(node.config)]
         embedded = {
             node.service.name: [port]
             for node in nodes
@@ -245,9 +245,9 @@ class Plan:
             raise ConfigError(
                 "zookeeper.ssl.client.enable", "true", "TLS to ZooKeeper is not supported with --compose"
             )
-        advertised = {each.name: each for each in advertised_of(config) or ()}
-        listeners = listeners_of(config)
-        inter_broker = between_brokers(config).listener
+        advertised = {each.name: each for each in advertised_listeners(config) or ()}
+        listeners = broker_listeners(config)
+        inter_broker = inter_broker_listener(config).listener
         ranked: list[tuple[tuple[bool, ...], ListenerAddress]] = []
         hosts = {}
         for listener in listeners:
@@ -311,7 +311,7 @@ class Plan:
         return listener.port
 
 
-def _log_notes(service: str, notes: Notes) -> None:
+def _log_notes(service: str, notes: StartupNotes) -> None:
     for warning in notes.warnings:
         logger.warning("%s: %s", service, warning)
     for line in filter(None, (*notes.lines, notes.summary)):

@@ -17,7 +17,7 @@ from pykbroker.testing.compose.service import Service
 from pykbroker.testing.compose.start_command import StartCommand, option_values
 from pykbroker.testing.compose.yaml_tree import parse_yaml
 from pykbroker.testing.stack.spec import ScramCredential
-from pykbroker.text.words import list_of
+from pykbroker.text.words import parse_list
 
 NODE_FILE, BOOTSTRAP_FILE = "/etc/redpanda/redpanda.yaml", "/etc/redpanda/.bootstrap.yaml"
 KAFKA_PORT, RPC_PORT = 9092, 33145
@@ -129,7 +129,7 @@ def _listeners(
     """Return listeners in the form of redpanda.yaml. The flag, `[NAME://]HOST:PORT[|METHOD],...`, overrides the file."""
     in_file = [each | {"name": (each.get("name") or "PLAINTEXT").upper()} for each in as_list(configured)]
     found = []
-    for entry in list_of(",".join(option_values(words, flag))):
+    for entry in parse_list(",".join(option_values(words, flag))):
         entry, _, method = entry.partition("|")
         name, _, address = entry.rpartition("://")
         host, _, port = (

@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 
 from pykbroker.config.listeners import PROTOCOLS
-from pykbroker.config.loading import listeners_of
+from pykbroker.config.loading import broker_listeners
 from pykbroker.errors import ConfigError
 from pykbroker.registry.settings import CommandLine, RegistrySettings, read_settings
 from pykbroker.testing.compose.clusters import ZOOKEEPER_PORT, Groups, ServiceCluster, find_service
@@ -47,7 +47,7 @@ def read_registry(service: Service, command: StartCommand) -> RegistrySettings:
 
 def builtin_registry(node: BrokerService, port: int) -> RegistrySpec:
     """Describe the schema registry that is part of a broker's image. Raises: StartError."""
-    listeners = listeners_of(node.config)
+    listeners = broker_listeners(node.config)
     store = {}
     if node.scram and node.scram[0].user == INTERNAL_USER:  # Redpanda with SASL
         listener = next(each for each in listeners if each.protocol != "PLAINTEXT")
@@ -79,7 +79,7 @@ def find_cluster(
     for cluster in clusters:
         for node in cluster.nodes:
             if node.service in found or (cluster.ensemble and groups.root(cluster.ensemble) in ensembles):
-                listeners = [each for each in listeners_of(node.config) if each.protocol == protocol]
+                listeners = [each for each in broker_listeners(node.config) if each.protocol == protocol]
                 if listeners:
                     return cluster, min(listeners, key=lambda each: each.port not in ports).name
     key = next(

@@ -15,7 +15,7 @@ from pykbroker.testing.compose.container_files import ContainerFiles
 from pykbroker.testing.compose.dockerfile import read_dockerfile
 from pykbroker.testing.compose.document import PROBLEMS, UNSET, Project, Tree, as_list, checking_syntax
 from pykbroker.testing.compose.variables import read_env_file
-from pykbroker.text.addresses import HIGHEST_PORT
+from pykbroker.text.addresses import MAX_PORT
 
 PORT_RANGE = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?", re.ASCII)
 
@@ -164,6 +164,6 @@ def port_mappings(entry: str | Tree) -> list[tuple[int, int]]:
 
 def _port_range(text: str) -> list[int]:
     found = PORT_RANGE.fullmatch(text.strip())
-    if found is None or not int(found[1]) <= int(found[2] or found[1]) <= HIGHEST_PORT:
+    if found is None or not int(found[1]) <= int(found[2] or found[1]) <= MAX_PORT:
         raise ValueError(f"{text!r} is not a port or a range of ports")
     return list(range(int(found[1]), int(found[2] or found[1]) + 1))

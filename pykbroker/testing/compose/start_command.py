@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
 
-from pykbroker.errors import ExitCode, StartError, shortened
+from pykbroker.errors import ExitCode, StartError, shorten
 from pykbroker.testing.compose.service import Service
 from pykbroker.testing.compose.shell import UNKNOWN, ShellCommand, commands_of
 from pykbroker.testing.compose.variables import MAX_VALUE
@@ -233,7 +233,7 @@ class _Interpreter:
             )
         ):
             raise ValueError(
-                f"pykbroker executes nothing, and cannot reproduce the effect of `{shortened(words[0], 80)}`"
+                f"pykbroker executes nothing, and cannot reproduce the effect of `{shorten(words[0], 80)}`"
             )
 
     def _write(self, program: str, command: ShellCommand) -> None:

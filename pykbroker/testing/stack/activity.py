@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import threading
 
-from pykbroker.errors import shortened
+from pykbroker.errors import shorten
 from pykbroker.testing.requests import Request
 
 INTER_BROKER = re.compile(r"broker-\d+-")  # the client IDs of brokers
@@ -28,7 +28,7 @@ class Activity:
             return
         self.has_clients = True
         if not ROUTINE_ERRORS.issuperset(request.errors):
-            line = shortened(repr(request)[1:-1], MAX_LINE)
+            line = shorten(repr(request)[1:-1], MAX_LINE)
             with self._lock:
                 self._failures[line] = self._failures.pop(line, 0) + 1
                 if len(self._failures) > MAX_KINDS:

@@ -41,8 +41,8 @@ class LoopbackNetwork(SocketNetwork):
             return self._store.connect()
         return await super().connect(self._resolve(host), port)
 
-    async def reach(self, host: str, port: int) -> Transport:
-        return await super().reach(self._resolve(host), port)
+    async def connect_transport(self, host: str, port: int) -> Transport:
+        return await super().connect_transport(self._resolve(host), port)
 
     def _resolve(self, host: str) -> str:
         if self._hosts is None:

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from pykbroker.client.connection import Connect, Habits, way_in
 from pykbroker.client.settings import CHECKS_HOST, ClientSettings
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.registry.refusals import RegistryError
-from pykbroker.registry.registry import Registry, Way
+from pykbroker.registry.errors import RegistryError
+from pykbroker.registry.registry import ClusterAccess, Registry
 from pykbroker.testing.broker import HOST, Broker
-from pykbroker.testing.requests import ONLOOKER
+from pykbroker.testing.requests import OBSERVER_CLIENT_ID
 from pykbroker.testing.stack.activity import Activity
 from pykbroker.testing.stack.spec import RegistrySpec
 
@@ -35,8 +35,8 @@ def start_registry(
         brokers[0].faults.apply_to_registry(method)
 
     # With this client ID, the registry's own requests neither count as a client's nor meet injected faults.
-    way = Way(",".join(f"{HOST}:{port}" for port in ports), client, ONLOOKER, connector)
-    way.reach().close()  # reports wrong credentials at once
+    way = ClusterAccess(",".join(f"{HOST}:{port}" for port in ports), client, OBSERVER_CLIENT_ID, connector)
+    way.connect().close()  # reports wrong credentials at once
     options = settings.options._replace(advertised_host=None, advertised_port=None)
     registry = Registry(way, settings.listeners, is_alone, settings.authenticator, before_request, options)
     try:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.machine.network import ListeningSocket, SocketNetwork
 from pykbroker.program_log import get_logger
-from pykbroker.server.net.binding import why_not
+from pykbroker.server.net.binding import explain_bind_error
 from pykbroker.testing.broker import HOST, Broker
 from pykbroker.testing.stack.activity import Activity
 from pykbroker.testing.stack.network import STORE_HOST, LoopbackNetwork, Relay
@@ -24,7 +24,7 @@ from pykbroker.testing.stack.spec import (
     StoreSpec,
     errors_of_service,
 )
-from pykbroker.text.words import list_of
+from pykbroker.text.words import parse_list
 
 if TYPE_CHECKING:
     from pykbroker.broker import Broker as Server
@@ -39,7 +39,7 @@ class StackBroker(Broker):
 
     def __init__(self, name: str, settings: Mapping[str, str], network: LoopbackNetwork) -> None:
         self._network = network
-        if log_dirs := list_of(
+        if log_dirs := parse_list(
             settings.get("log.dirs", "")
         ):  # DescribeLogDirs reports them; they exist only in memory
             self._memory_paths = self._memory_paths._replace(log_dirs=tuple(log_dirs))
@@ -52,12 +52,12 @@ class StackBroker(Broker):
         return f"{'localhost' if first.protocol.endswith('SSL') else HOST}:{first.port}"
 
     def add_scram_credential(self, credential: ScramCredential) -> None:
-        self._ask(self._supervisor.call, _store_credential, credential)
+        self._call(self._supervisor.call, _store_credential, credential)
 
     def wait_for_brokers(self, count: int) -> None:
         """Wait until this broker's Metadata response lists `count` brokers. Raises: StartError."""
         try:
-            self._ask(self._supervisor.call, _wait_for_brokers, count, timeout=JOIN_TIMEOUT_S)
+            self._call(self._supervisor.call, _wait_for_brokers, count, timeout=JOIN_TIMEOUT_S)
         except TimeoutError:
             raise StartError(
                 f"the {count} brokers did not form a cluster within {JOIN_TIMEOUT_S:g} s"
@@ -65,12 +65,12 @@ class StackBroker(Broker):
 
     def check_peers(self) -> None:
         """Connect to every other broker, to detect wrong inter-broker certificates or credentials. Raises: StartError."""
-        self._ask(self._supervisor.call, _check_peers)
+        self._call(self._supervisor.call, _check_peers)
 
     def discard(self) -> None:
         """Stop without a controlled shutdown, which takes time and would only preserve data that is about to be lost."""
         if not self._loop.has_ended:
-            self._ask(self._supervisor.kill)
+            self._call(self._supervisor.kill)
         self.stop()
 
 
@@ -80,14 +80,14 @@ async def _wait_for_brokers(server: Server, count: int) -> None:
 
 
 async def _check_peers(server: Server) -> None:
-    from pykbroker.server.peers.order_messages import SIGN_OF_LIFE
+    from pykbroker.server.peers.control_requests import API_VERSIONS
     from wire.messages.api_versions import ApiVersionsRequest
 
     for other in server.metadata.image.brokers.values():
         if other.id != server.id:
             try:
-                async with server.peers.to(other) as peer:
-                    await peer.ask(SIGN_OF_LIFE, ApiVersionsRequest(), JOIN_TIMEOUT_S)
+                async with server.peers.new_peer(other) as peer:
+                    await peer.request(API_VERSIONS, ApiVersionsRequest(), JOIN_TIMEOUT_S)
             except OSError as error:
                 reason = f"cannot use the inter-broker listener of broker {other.id}: {error}"
                 raise StartError(reason, ExitCode.CONFIG) from None
@@ -95,11 +95,11 @@ async def _check_peers(server: Server) -> None:
 
 async def _store_credential(server: Server, credential: ScramCredential) -> None:
     from pykbroker.core.cluster.znodes import sanitize
-    from pykbroker.core.security.scram import salt_of, stored_credential
-    from pykbroker.server.security.first_users import SALT_BYTES
+    from pykbroker.core.security.scram import make_salt, stored_credential
+    from pykbroker.server.security.initial_users import SALT_BYTES
 
     user, mechanism, password = credential
-    stored = stored_credential(password, mechanism, salt_of(server.clock.random_bytes(SALT_BYTES)))
+    stored = stored_credential(password, mechanism, make_salt(server.clock.random_bytes(SALT_BYTES)))
     await server.controller.configs.change(f"users/{sanitize(user)}", lambda old: {**old, mechanism: stored})
 
 
@@ -137,7 +137,9 @@ class Stack:
         try:
             socket = SocketNetwork().listen(HOST, port)
         except OSError as error:
-            raise StartError(f"{service}: ports: {why_not(error, port)}", ExitCode.UNAVAILABLE) from error
+            raise StartError(
+                f"{service}: ports: {explain_bind_error(error, port)}", ExitCode.UNAVAILABLE
+            ) from error
         self._cleanup.callback(socket.close)
         self.addresses.append((service, f"{HOST}:{socket.port}"))
         return socket
@@ -200,11 +202,11 @@ class Stack:
     def _start_relay(self, forward: Forward) -> None:
         from pykbroker.machine.clock import SystemClock
         from pykbroker.testing.clock import VirtualClock
-        from pykbroker.testing.loop import Loop
+        from pykbroker.testing.loop import LoopThread
 
         relay = Relay(self._listen(forward.service, forward.port), forward.target)
-        loop = Loop(relay.run, VirtualClock(SystemClock().now_ms(), rate=1.0, jumps=False, seed=None))
-        self._cleanup.callback(loop.end, relay.scope.cancel)
+        loop = LoopThread(relay.run, VirtualClock(SystemClock().now_ms(), rate=1.0, jumps=False, seed=None))
+        self._cleanup.callback(loop.stop, relay.scope.cancel)
 
     def stop(self) -> None:
         """Stop everything and complete `activity`. Raises whatever ended a broker earlier."""

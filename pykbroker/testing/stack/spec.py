@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listeners import ListenerAddress
-from pykbroker.config.loading import advertised_of, listeners_of
+from pykbroker.config.loading import advertised_listeners, broker_listeners
 from pykbroker.errors import ConfigError, StartError
 from pykbroker.testing.broker import HOST
-from pykbroker.text.addresses import HIGHEST_PORT
+from pykbroker.text.addresses import MAX_PORT
 
 if TYPE_CHECKING:
     from pykbroker.registry.settings import RegistrySettings
@@ -86,7 +86,7 @@ class ClusterSpec:
         from pykbroker.registry.settings import CommandLine, read_settings  # slow to import
 
         settings = self.brokers[0].settings
-        for listener in listeners_of(BrokerConfig(settings)):
+        for listener in broker_listeners(BrokerConfig(settings)):
             if listener.protocol == "PLAINTEXT":
                 self.registries.append(
                     RegistrySpec("", listener.name, read_settings({}, CommandLine(port=port)))
@@ -155,14 +155,16 @@ def spec_of_options(settings: Mapping[str, str], count: int, port: int | None) -
     """
     config = BrokerConfig(settings)
     listeners = (
-        listeners_of(config) if config.is_set("listeners") else [ListenerAddress("PLAINTEXT", HOST, 0)]
+        broker_listeners(config) if config.is_set("listeners") else [ListenerAddress("PLAINTEXT", HOST, 0)]
     )
-    if port and port + count - 1 > HIGHEST_PORT:
-        raise ConfigError("--port", port, f"{count} brokers would need ports above {HIGHEST_PORT}")
+    if port and port + count - 1 > MAX_PORT:
+        raise ConfigError("--port", port, f"{count} brokers would need ports above {MAX_PORT}")
     # A certificate for tests is usually issued for "localhost".
     hosts = {each.name: "localhost" for each in listeners if each.protocol.endswith("SSL")}
     hosts |= {
-        each.name: each.host for each in advertised_of(config) or () if each.host in (HOST, "localhost")
+        each.name: each.host
+        for each in advertised_listeners(config) or ()
+        if each.host in (HOST, "localhost")
     }
     defaults = {}
     if count > 1:

@@ -20,7 +20,7 @@ from pykbroker.server.cluster.broker_stores import open_database
 from pykbroker.testing.broker import IN_MEMORY
 from pykbroker.testing.clock import VirtualClock
 from pykbroker.testing.disk import MemoryDisk
-from pykbroker.testing.loop import Loop
+from pykbroker.testing.loop import LoopThread
 from pykbroker.testing.threads import InlineThreads
 from zk.server import Limits, Server
 
@@ -53,7 +53,7 @@ class MetadataStore:
         self._ports = ports
         self._in_process = InProcessListener()
         self._scope = trio.CancelScope()
-        self._loop = Loop(self._serve, self._clock)
+        self._loop = LoopThread(self._serve, self._clock)
 
     async def _serve(self, ready: Callable[[], None]) -> None:
         self._token = trio.lowlevel.current_trio_token()
@@ -74,4 +74,4 @@ class MetadataStore:
         return trio.SocketStream(trio.socket.from_stdlib_socket(client))
 
     def stop(self) -> None:
-        self._loop.end(self._scope.cancel)
+        self._loop.stop(self._scope.cancel)

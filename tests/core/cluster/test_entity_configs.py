@@ -49,6 +49,6 @@ def test_who_compares_all_settings_looks_at_few(monkeypatch: pytest.MonkeyPatch)
     before = EntityConfigs.of((f"users/{number}", {"a": "1"}) for number in range(1000))
     after = before.with_config("users/new", {"a": "1"})
     again = after.with_config("users/new", {})
-    monkeypatch.setattr(entity_configs, "part_of", None)  # by which each one would be looked up
+    monkeypatch.setattr(entity_configs, "bucket_of", None)  # by which each one would be looked up
     assert before != after
     assert before == again

@@ -174,4 +174,4 @@ def test_an_id_is_22_characters() -> None:
 def test_a_new_partition_is_led_by_its_first_live_replica() -> None:
     new = znodes.new_partition(3, (2, 1, 3), {1: 4, 3: 5})
     assert (new.leader, new.isr, new.replicas, new.leader_epoch) == (1, (1, 3), (2, 1, 3), 0)
-    assert new.whole == {1: 4, 3: 5}
+    assert new.isr_incarnations == {1: 4, 3: 5}

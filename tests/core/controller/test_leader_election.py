@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from pykbroker.core.cluster.image import PartitionImage
-from pykbroker.core.controller.broker_changes import without_leaving
 from pykbroker.core.controller.leader_election import (
     awaits_comparison,
     elect_leader,
-    is_undecided,
-    led_by,
+    has_deferred_shrink,
+    with_sole_leader,
 )
+from pykbroker.core.controller.partition_changes import without_departing_broker
 
 ALL_LIVE = {1: 1, 2: 1, 3: 1}
-LED_BY_2 = PartitionImage(0, 2, 5, (2, 1, 3), (3, 2, 1), partition_epoch=9, whole=ALL_LIVE)
+LED_BY_2 = PartitionImage(0, 2, 5, (2, 1, 3), (3, 2, 1), partition_epoch=9, isr_incarnations=ALL_LIVE)
 ALONE = PartitionImage(0, 1, 5, (1,), (1,), partition_epoch=9)
 
 
@@ -31,7 +31,7 @@ def test_live_leader_keeps_its_epoch() -> None:
 def test_next_leader_is_the_first_replica_in_the_isr() -> None:
     new = elect_leader(LED_BY_2, lives(b1=1, b3=1), responsive={1, 3})
     assert (new.leader, new.isr, new.leader_epoch, new.partition_epoch) == (3, (1, 3), 6, 10)
-    assert new.whole == {1: 1, 3: 1}
+    assert new.isr_incarnations == {1: 1, 3: 1}
 
 
 def test_responsive_replica_is_preferred() -> None:
@@ -47,10 +47,10 @@ def test_partition_without_a_live_isr_member_keeps_its_isr_and_has_no_leader() -
 
 
 def test_unclean_election_takes_a_replica_outside_the_isr_and_marks_it() -> None:
-    partition = PartitionImage(0, -1, 5, (2,), (2, 1), whole={2: 1})
+    partition = PartitionImage(0, -1, 5, (2,), (2, 1), isr_incarnations={2: 1})
     assert elect_leader(partition, {1: 4}) is partition
     new = elect_leader(partition, {1: 4}, unclean=True)
-    assert (new.leader, new.isr, new.leader_recovery_state, new.whole) == (1, (1,), 1, {1: 4})
+    assert (new.leader, new.isr, new.leader_recovery_state, new.isr_incarnations) == (1, (1,), 1, {1: 4})
     assert elect_leader(partition, {7: 1}, unclean=True) is partition
 
 
@@ -69,10 +69,10 @@ def test_replica_that_stayed_up_is_preferred_to_a_restarted_leader() -> None:
 def test_damaged_replica_leaves_the_isr_when_another_member_responds() -> None:
     now = ALL_LIVE | {1: 2}
     assert elect_leader(LED_BY_2, now) is LED_BY_2
-    assert is_undecided(LED_BY_2, now)
+    assert has_deferred_shrink(LED_BY_2, now)
     led = elect_leader(LED_BY_2, now, responsive={3})
-    assert (led.leader, led.isr, led.whole) == (2, (2, 3), {2: 1, 3: 1})
-    assert not is_undecided(led, now)
+    assert (led.leader, led.isr, led.isr_incarnations) == (2, (2, 3), {2: 1, 3: 1})
+    assert not has_deferred_shrink(led, now)
 
 
 def test_isr_does_not_shrink_without_a_responsive_member() -> None:
@@ -87,12 +87,14 @@ def test_isr_does_not_shrink_without_a_responsive_member() -> None:
 
 
 def test_controlled_shutdown_elects_a_responsive_replica() -> None:
-    led = without_leaving(LED_BY_2, 2, ALL_LIVE, frozenset({1, 3}))
+    led = without_departing_broker(LED_BY_2, 2, ALL_LIVE, frozenset({1, 3}))
     assert (led.leader, led.isr, led.leader_epoch) == (3, (1, 3), 6)
-    assert without_leaving(LED_BY_2, 2, ALL_LIVE, frozenset({2})) is LED_BY_2, "the others may be dead"
-    assert without_leaving(LED_BY_2, 2, lives(b1=2, b2=1, b3=2), frozenset({1, 3})) is LED_BY_2
+    assert without_departing_broker(LED_BY_2, 2, ALL_LIVE, frozenset({2})) is LED_BY_2, (
+        "the others may be dead"
+    )
+    assert without_departing_broker(LED_BY_2, 2, lives(b1=2, b2=1, b3=2), frozenset({1, 3})) is LED_BY_2
     leaderless = LED_BY_2._replace(leader=-1)
-    assert without_leaving(leaderless, 1, ALL_LIVE, frozenset({3})) is leaderless
+    assert without_departing_broker(leaderless, 1, ALL_LIVE, frozenset({3})) is leaderless
 
 
 def test_logs_are_compared_when_no_replica_is_intact() -> None:
@@ -101,9 +103,9 @@ def test_logs_are_compared_when_no_replica_is_intact() -> None:
     assert (waiting.leader, waiting.isr, waiting.leader_epoch) == (-1, (2, 1, 3), 6)
     assert awaits_comparison(waiting, now)
     assert elect_leader(waiting, now, responsive={1, 2, 3}) is waiting
-    chosen = led_by(waiting, 1, now)
+    chosen = with_sole_leader(waiting, 1, now)
     assert (chosen.leader, chosen.isr, chosen.leader_epoch, chosen.partition_epoch) == (1, (1,), 7, 11)
-    assert chosen.whole == {1: 2}
+    assert chosen.isr_incarnations == {1: 2}
 
 
 def test_only_replica_is_elected_at_once() -> None:

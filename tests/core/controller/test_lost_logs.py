@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from pykbroker.core.cluster.image import Eligible, PartitionImage
-from pykbroker.core.controller.broker_changes import elected
-from pykbroker.core.controller.eligible_leaders import electable
+from pykbroker.core.cluster.image import EligibleLeaders, PartitionImage
+from pykbroker.core.controller.eligible_leaders import electable_replicas
 from pykbroker.core.controller.leader_election import awaits_comparison, elect_leader
-from pykbroker.core.controller.partitions_without_logs import with_former_log, without_life, without_log
+from pykbroker.core.controller.partition_changes import elect_on_request
+from pykbroker.core.controller.partitions_without_logs import (
+    with_recovered_log,
+    without_incarnation,
+    without_log,
+)
 
-PARTITION = PartitionImage(0, 1, 5, (1, 2), (1, 2, 3), partition_epoch=9, whole={1: 1, 2: 1})
+PARTITION = PartitionImage(0, 1, 5, (1, 2), (1, 2, 3), partition_epoch=9, isr_incarnations={1: 1, 2: 1})
 
 
 def test_it_leaves_the_isr_and_leads_no_longer() -> None:
@@ -32,20 +36,20 @@ def test_a_leader_that_has_lost_something_does_not_lead_on() -> None:
 
 def test_who_has_lost_one_log_may_not_lead_it_though_the_others_live_on() -> None:
     lives = {1: 1, 2: 1, 3: 1}
-    alone = PARTITION._replace(isr=(1,), whole={1: 1}, eligible=Eligible({2: 1, 3: 1}, 0))
+    alone = PARTITION._replace(isr=(1,), isr_incarnations={1: 1}, eligible=EligibleLeaders({2: 1, 3: 1}, 0))
     for there in (lives, {}):  # whether or not the last one in sync leads
         now = without_log(alone, 2, 7, there)
         assert now.partition_epoch == alone.partition_epoch + 1
-        assert electable(now, lives, 0) == (3,)
-        assert electable(without_log(now, 3, 7, there), lives, 0) == ()
+        assert electable_replicas(now, lives, 0) == (3,)
+        assert electable_replicas(without_log(now, 3, 7, there), lives, 0) == ()
 
 
 def test_logs_that_may_never_have_been_made_are_compared() -> None:
     lives = {1: 1, 2: 1}
-    one = without_life(PARTITION, 1)
-    assert without_life(one, 1) is one
+    one = without_incarnation(PARTITION, 1)
+    assert without_incarnation(one, 1) is one
     assert elect_leader(one, lives).leader == 2
-    assert awaits_comparison(elect_leader(without_life(one, 2), lives), lives)
+    assert awaits_comparison(elect_leader(without_incarnation(one, 2), lives), lives)
 
 
 def test_the_last_in_sync_leaves_nobody() -> None:
@@ -53,11 +57,11 @@ def test_the_last_in_sync_leaves_nobody() -> None:
     waiting = without_log(alone, 1, 7, {})
     assert (waiting.leader, waiting.isr, waiting.lost) == (-1, (), {1: 7})
     assert elect_leader(waiting, {1: 1, 2: 1, 3: 1}) is waiting
-    assert with_former_log(waiting, 1, 6) is waiting  # an older copy
-    back = with_former_log(waiting, 1, 7)
+    assert with_recovered_log(waiting, 1, 6) is waiting  # an older copy
+    back = with_recovered_log(waiting, 1, 7)
     assert (back.isr, dict(back.lost)) == ((1,), {})
-    assert elected(waiting, {1: 1, 3: 1}, unclean=True).leader == 3
-    assert elected(waiting, {1: 1}, unclean=True).leader == 1
+    assert elect_on_request(waiting, {1: 1, 3: 1}, unclean=True).leader == 3
+    assert elect_on_request(waiting, {1: 1}, unclean=True).leader == 1
 
 
 def test_when_all_have_lost_it_there_is_nothing_to_wait_for() -> None:

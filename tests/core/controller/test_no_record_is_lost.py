@@ -15,19 +15,23 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage, PartitionImage, TopicImage
-from pykbroker.core.controller.broker_changes import elected, without_leaving
-from pykbroker.core.controller.isr_changes import IsrChange, judged
+from pykbroker.core.controller.isr_changes import IsrChange, apply_isr_change
 from pykbroker.core.controller.leader_election import (
-    Lives,
+    Incarnations,
     awaits_comparison,
     elect_leader,
-    is_undecided,
-    led_by,
-    lives_in,
-    lives_of,
+    has_deferred_shrink,
+    incarnations_of,
+    isr_incarnations_for,
+    with_sole_leader,
 )
+from pykbroker.core.controller.partition_changes import elect_on_request, without_departing_broker
 from pykbroker.core.controller.partitions_without_logs import without_log
-from pykbroker.core.controller.reassignment import arrived, is_moving, plan_move
+from pykbroker.core.controller.reassignment import (
+    is_reassigning,
+    maybe_complete_reassignment,
+    plan_reassignment,
+)
 from pykbroker.errors import ApiError
 
 REPLICAS = (0, 1, 2)
@@ -68,7 +72,7 @@ class History:
         self.silent = self.dice.sample(REPLICAS, self.dice.choice((0, 0, 1)))
         self.registered = {each: self._registration(each) for each in REPLICAS}
         self.known = dict(self.registered)
-        self.partition = PartitionImage(0, 0, 0, REPLICAS, REPLICAS, whole=self._lives())
+        self.partition = PartitionImage(0, 0, 0, REPLICAS, REPLICAS, isr_incarnations=self._lives())
         self.acknowledged: list[Record] = []
         self.count = self.written = 1
         self.done: list[str] = []
@@ -113,8 +117,8 @@ class History:
         assert set(self.partition.isr) == set(REPLICAS), self.done
         assert self.replicas[self.partition.leader].log[: len(self.acknowledged)] == self.acknowledged
         if self.moves:
-            self.partition = arrived(self.partition, self._lives(), REPLICAS)
-            assert not is_moving(self.partition), self.done
+            self.partition = maybe_complete_reassignment(self.partition, self._lives(), REPLICAS)
+            assert not is_reassigning(self.partition), self.done
 
     def happens(self, event: Callable[[int], None], broker_id: int) -> None:
         self.done.append(f"{event.__name__} {broker_id}")
@@ -168,12 +172,14 @@ class History:
                 self._ask_for(broker_id, tuple(each for each in replica.told.isr if each != lost))
 
     def shrink_alone(self, broker_id: int) -> None:
-        """A leader that does not reach the controller writes the state itself (server/controller/isr_in_znodes.py)."""
+        """A leader that does not reach the controller writes the state itself (server/controller/direct_isr_updates.py)."""
         told, now = self.replicas[broker_id].told, self.partition
         if told is not None and told.partition_epoch == now.partition_epoch and now.leader == broker_id:
             isr = tuple(each for each in now.isr if each == broker_id or self.replicas[each].is_up)
             self.partition = self.replicas[broker_id].told = now._replace(
-                isr=isr, partition_epoch=now.partition_epoch + 1, whole=lives_in(now, isr, {})
+                isr=isr,
+                partition_epoch=now.partition_epoch + 1,
+                isr_incarnations=isr_incarnations_for(now, isr, {}),
             )
             self._acknowledge(broker_id)
 
@@ -184,7 +190,7 @@ class History:
             return
         epochs = {each: self.replicas[each].registration for each in isr}
         change = IsrChange(leader.told.leader_epoch, leader.told.partition_epoch, isr, epochs)
-        found = judged(self.known, TopicImage("t", b"", (self.partition,)), 0, leader_id, change)
+        found = apply_isr_change(self.known, TopicImage("t", b"", (self.partition,)), 0, leader_id, change)
         if isinstance(found, PartitionImage):
             self.partition = leader.told = found
             self._acknowledge(leader_id)
@@ -201,7 +207,7 @@ class History:
         if not replica.is_up:
             if replica.has_new_disk:  # it takes itself out of the ISR
                 others = {each: found for each, found in self.registered.items() if each != broker_id}
-                self.partition = without_log(self.partition, broker_id, 1, lives_of(others))
+                self.partition = without_log(self.partition, broker_id, 1, incarnations_of(others))
                 replica.has_new_disk = False
             self.count += 1
             replica.is_up, replica.registration = True, self.count
@@ -210,7 +216,7 @@ class History:
     def _registration(self, broker_id: int) -> BrokerImage:
         replica = self.replicas[broker_id]
         life = 0 if broker_id in self.silent else replica.life
-        return BrokerImage(broker_id, replica.registration, (), life=life)
+        return BrokerImage(broker_id, replica.registration, (), incarnation=life)
 
     def end_session(self, broker_id: int) -> None:
         if not self.replicas[broker_id].is_up:
@@ -221,7 +227,7 @@ class History:
         replica = self.replicas[broker_id]
         if self._answers(broker_id):
             answering = self._answering() - {broker_id}
-            self.partition = without_leaving(self.partition, broker_id, self._lives(), answering)
+            self.partition = without_departing_broker(self.partition, broker_id, self._lives(), answering)
             self.hear(broker_id)
             replica.on_disk = len(replica.log)
             self.kill(broker_id)
@@ -274,14 +280,14 @@ class History:
             logs = {each: self.replicas[each].log for each in replicas}
             best = max(logs, key=lambda each: (logs[each][-1][0] if logs[each] else -1, len(logs[each])))
             last_epoch = logs[best][-1][0] if logs[best] else -1
-            self.partition = led_by(self.partition, best, lives, last_epoch)
+            self.partition = with_sole_leader(self.partition, best, lives, last_epoch)
         if self.partition is not before:
             self.written = self.count
 
     def elect(self, _: int) -> None:
         """An administrator does, where nobody is in sync; what the new leader lacks is lost."""
         if not self.partition.isr:
-            self.partition = elected(self.partition, self._lives(), unclean=True)
+            self.partition = elect_on_request(self.partition, self._lives(), unclean=True)
             log = self.replicas[self.partition.leader].log
             del self.acknowledged[common_length(log, self.acknowledged) :]
 
@@ -296,15 +302,17 @@ class History:
         topic = TopicImage("t", bytes(16), (self.partition,))
         with suppress(ApiError):  # none of them is in sync
             image = ClusterImage(brokers=self.known).with_topic(topic)
-            self.partition = plan_move(image, "t", 0, wanted, allow_resize=True)
+            self.partition = plan_reassignment(image, "t", 0, wanted, allow_resize=True)
 
     def arrive(self, _: int) -> None:
-        self.partition = arrived(self.partition, self._lives(), self._answering())
+        self.partition = maybe_complete_reassignment(self.partition, self._lives(), self._answering())
         if len(self.partition.replicas) == 1:
-            self.partition = self.partition._replace(whole={})  # the znodes note no life of a single log
+            self.partition = self.partition._replace(
+                isr_incarnations={}
+            )  # the znodes note no life of a single log
 
-    def _lives(self) -> Lives:
-        return lives_of(self.known)
+    def _lives(self) -> Incarnations:
+        return incarnations_of(self.known)
 
     def _answering(self) -> frozenset[int]:
         """Who does so in time."""
@@ -330,7 +338,7 @@ class History:
         replica.told = now
         if broker_id not in now.replicas:  # it deletes its log
             replica.log, replica.on_disk = [], 0
-        if is_undecided(now, self._lives()):
+        if has_deferred_shrink(now, self._lives()):
             self.partition = elect_leader(now, self._lives(), responsive=frozenset({broker_id}))
 
 

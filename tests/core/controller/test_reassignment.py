@@ -6,7 +6,7 @@ import pytest
 
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage, PartitionImage, TopicImage
 from pykbroker.core.controller.assignment import Replicas
-from pykbroker.core.controller.reassignment import arrived, plan_move
+from pykbroker.core.controller.reassignment import maybe_complete_reassignment, plan_reassignment
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
@@ -14,43 +14,51 @@ ALIVE = dict.fromkeys(range(1, 6), 1)
 
 
 def cluster(partition: PartitionImage) -> ClusterImage:
-    brokers = {each: BrokerImage(each, 1, (), life=life) for each, life in ALIVE.items()}
+    brokers = {each: BrokerImage(each, 1, (), incarnation=life) for each, life in ALIVE.items()}
     return ClusterImage(brokers=brokers).with_topic(TopicImage("t", bytes(16), (partition,)))
 
 
 def partition(replicas: Replicas, isr: Replicas | None = None, leader: int | None = None) -> PartitionImage:
     isr = replicas if isr is None else isr
-    return PartitionImage(0, isr[0] if leader is None else leader, 5, isr, replicas, 9, whole=ALIVE)
+    return PartitionImage(
+        0, isr[0] if leader is None else leader, 5, isr, replicas, 9, isr_incarnations=ALIVE
+    )
 
 
 def move(before: PartitionImage, wanted: Replicas | None, resize: bool = True) -> PartitionImage:
-    return plan_move(cluster(before), "t", 0, wanted, resize)
+    return plan_reassignment(cluster(before), "t", 0, wanted, resize)
 
 
 def test_a_move_begins_with_all_replicas_and_ends_with_the_new_ones() -> None:
     moving = move(partition((1, 2)), (2, 3))
-    assert moving == PartitionImage(0, 1, 6, (1, 2), (2, 3, 1), 10, adding=(3,), removing=(1,), whole=ALIVE)
-    assert arrived(moving, ALIVE, ALIVE) is moving
+    assert moving == PartitionImage(
+        0, 1, 6, (1, 2), (2, 3, 1), 10, adding=(3,), removing=(1,), isr_incarnations=ALIVE
+    )
+    assert maybe_complete_reassignment(moving, ALIVE, ALIVE) is moving
     in_sync = moving._replace(isr=(1, 2, 3), partition_epoch=11)
-    assert arrived(in_sync, ALIVE, ALIVE) == PartitionImage(0, 2, 7, (2, 3), (2, 3), 12, whole=ALIVE)
+    assert maybe_complete_reassignment(in_sync, ALIVE, ALIVE) == PartitionImage(
+        0, 2, 7, (2, 3), (2, 3), 12, isr_incarnations=ALIVE
+    )
 
 
 def test_the_leader_stays_if_it_may() -> None:
     in_sync = move(partition((1, 2)), (3, 1))._replace(isr=(1, 2, 3))
-    assert arrived(in_sync, ALIVE, ALIVE).leader == 1
+    assert maybe_complete_reassignment(in_sync, ALIVE, ALIVE).leader == 1
 
 
 def test_what_needs_no_new_replica_is_done_as_soon_as_the_others_answer() -> None:
     fewer = move(partition((1, 2, 3)), (3, 1))
-    assert arrived(fewer, ALIVE, {1}) is fewer
-    assert arrived(fewer, ALIVE, {1, 3}) == PartitionImage(0, 1, 7, (1, 3), (3, 1), 11, whole=ALIVE)
+    assert maybe_complete_reassignment(fewer, ALIVE, {1}) is fewer
+    assert maybe_complete_reassignment(fewer, ALIVE, {1, 3}) == PartitionImage(
+        0, 1, 7, (1, 3), (3, 1), 11, isr_incarnations=ALIVE
+    )
     reordered = move(partition((1, 2, 3)), (3, 2, 1))
-    assert reordered == PartitionImage(0, 1, 6, (1, 2, 3), (3, 2, 1), 10, whole=ALIVE)
+    assert reordered == PartitionImage(0, 1, 6, (1, 2, 3), (3, 2, 1), 10, isr_incarnations=ALIVE)
 
 
 def test_the_only_log_is_whole_when_others_come() -> None:
-    alone = partition((1,))._replace(whole={})  # as a state has it that names one replica
-    assert move(alone, (2, 3)).whole == {1: ALIVE[1]}
+    alone = partition((1,))._replace(isr_incarnations={})  # as a state has it that names one replica
+    assert move(alone, (2, 3)).isr_incarnations == {1: ALIVE[1]}
 
 
 def test_what_changes_nothing_is_left_alone() -> None:
@@ -101,13 +109,13 @@ def test_the_only_data_is_not_called_off() -> None:
 
 def test_it_waits_while_nobody_could_lead() -> None:
     moving = move(partition((1, 2)), (3, 4))._replace(isr=(1, 3, 4))
-    assert arrived(moving, {1: 1, 2: 1}, {1, 2}) is moving
+    assert maybe_complete_reassignment(moving, {1: 1, 2: 1}, {1, 2}) is moving
 
 
 def test_it_waits_while_it_is_open_who_has_everything() -> None:
     """One that is to go may: the logs are not compared yet after a power cut, or a new one may have lost something."""
     without_leader = move(partition((1, 2, 3), leader=-1), (1, 2))
-    assert arrived(without_leader, ALIVE, ALIVE) is without_leader
+    assert maybe_complete_reassignment(without_leader, ALIVE, ALIVE) is without_leader
     moving = move(partition((1, 2, 3)), (1, 2))
-    assert arrived(moving, ALIVE | {2: 2}, ALIVE) is moving
-    assert arrived(moving, ALIVE, ALIVE).replicas == (1, 2)
+    assert maybe_complete_reassignment(moving, ALIVE | {2: 2}, ALIVE) is moving
+    assert maybe_complete_reassignment(moving, ALIVE, ALIVE).replicas == (1, 2)

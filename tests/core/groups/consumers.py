@@ -9,9 +9,9 @@ from typing import Any
 from pykbroker.core.cluster.image import ClusterImage, PartitionImage, TopicImage
 from pykbroker.core.coordinator_machine import ImageChanged
 from pykbroker.core.groups.commands import (
+    GroupHeartbeatResult,
     JoinProtocol,
     JoinResult,
-    PartitionsResult,
     SyncResult,
 )
 from pykbroker.core.groups.consumer.commands import (
@@ -83,7 +83,7 @@ class Consumers(Driver):
             pattern: frozenset(
                 name
                 for name in effect.image.topics
-                if re.fullmatch(pattern, name) and (effect.sees is None or effect.sees(name))
+                if re.fullmatch(pattern, name) and (effect.can_describe is None or effect.can_describe(name))
             )
             for pattern in effect.patterns
         }
@@ -108,7 +108,7 @@ class Consumer:
         self.epoch = 0
         self.owned: dict[bytes, frozenset[int]] = {}
 
-    def ask(self, **changes: Any) -> PartitionsResult:
+    def ask(self, **changes: Any) -> GroupHeartbeatResult:
         """A heartbeat that says what it must, and `changes`."""
         fields: dict[str, Any] = {
             "group_id": GROUP,
@@ -116,16 +116,16 @@ class Consumer:
             "epoch": self.epoch,
             "instance_id": self.fields.get("instance_id"),
         }
-        result: PartitionsResult = self.driver.tell(ConsumerHeartbeat(**fields | changes))
+        result: GroupHeartbeatResult = self.driver.tell(ConsumerHeartbeat(**fields | changes))
         return result
 
-    def beat(self, **changes: Any) -> PartitionsResult:
+    def beat(self, **changes: Any) -> GroupHeartbeatResult:
         """A heartbeat of a client that has done what it was told last."""
         result = self.ask(**{"owned": self.owned} | changes)
         self.take(result)
         return result
 
-    def take(self, result: PartitionsResult) -> None:
+    def take(self, result: GroupHeartbeatResult) -> None:
         if result is PARKED:
             return
         if result.error is ErrorCode.NONE:
@@ -135,12 +135,12 @@ class Consumer:
         elif result.error in LOST:
             self.epoch, self.owned = 0, {}
 
-    def join(self, **changes: Any) -> PartitionsResult:
+    def join(self, **changes: Any) -> GroupHeartbeatResult:
         """The first heartbeat, or one to begin anew."""
         self.epoch, self.owned = 0, {}
         return self.beat(**self.fields | changes)
 
-    def leave(self, epoch: int = -1) -> PartitionsResult:
+    def leave(self, epoch: int = -1) -> GroupHeartbeatResult:
         self.owned = {}
         return self.ask(epoch=epoch)
 

@@ -18,8 +18,8 @@ from pykbroker.core.groups.commands import (
     Sync,
     SyncResult,
 )
-from pykbroker.core.groups.decisions import LongDecision, decide
 from pykbroker.core.groups.machine import GroupMachine
+from pykbroker.core.groups.modern_manager import OffloadedDecision, run_offloaded
 from pykbroker.core.groups.records import decode, encode
 from pykbroker.core.groups.rules import GroupRules
 from wire.errors import ErrorCode
@@ -65,9 +65,9 @@ class Driver:
         self.open: set[int] = set()
         self.timers: dict[Any, tuple[int, Any]] = {}
         self.tickets = 0
-        self.long: list[LongDecision] = []
+        self.long: list[OffloadedDecision] = []
         self.holds_long = False
-        self.machine.loaded(self.now_ms)
+        self.machine.on_loaded(self.now_ms)
 
     @property
     def groups(self) -> dict[str, Any]:
@@ -116,7 +116,7 @@ class Driver:
             record = decode(key, value)
             assert record is not None
             other.machine.apply(record)
-        other._carry_out(other.machine.loaded(other.now_ms))
+        other._carry_out(other.machine.on_loaded(other.now_ms))
         return other
 
     def _carry_out(self, decision: Any) -> None:
@@ -133,7 +133,7 @@ class Driver:
             self.open.remove(ticket)
             self.answers[ticket] = result
         for effect in decision.effects:
-            if isinstance(effect, LongDecision):
+            if isinstance(effect, OffloadedDecision):
                 self.long.append(effect)
             else:
                 self.perform(effect)
@@ -144,7 +144,7 @@ class Driver:
         """What threads decide in a broker."""
         self.holds_long = False
         while self.long:
-            self.hear(decide(self.long.pop(0)))
+            self.hear(run_offloaded(self.long.pop(0)))
             self.advance(0)
 
     def perform(self, effect: Any) -> None:

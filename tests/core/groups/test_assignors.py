@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pykbroker.core.groups.consumer.assignors import ASSIGNORS, Reader, assign_range, assign_uniform
+from pykbroker.core.groups.consumer.assignors import ASSIGNORS, MemberSpec, assign_range, assign_uniform
 from pykbroker.core.groups.subscribers import Assignment
 
 TOPICS = (b"a", b"b", b"c", b"d")
@@ -13,9 +13,11 @@ sizes = st.fixed_dictionaries({topic: st.integers(1, 9) for topic in TOPICS})
 subscriptions = st.lists(st.sets(st.sampled_from(TOPICS)).map(frozenset), min_size=1, max_size=7)
 
 
-def group(topics: list[frozenset[bytes]], targets: dict[str, Assignment] | None = None) -> dict[str, Reader]:
+def group(
+    topics: list[frozenset[bytes]], targets: dict[str, Assignment] | None = None
+) -> dict[str, MemberSpec]:
     return {
-        f"m{number}": Reader(each, (targets or {}).get(f"m{number}", {}))
+        f"m{number}": MemberSpec(each, (targets or {}).get(f"m{number}", {}))
         for number, each in enumerate(topics)
     }
 
@@ -87,5 +89,5 @@ def test_range_gives_the_same_partitions_of_topics_of_equal_size() -> None:
 
 def test_range_keeps_the_order_of_instances() -> None:
     one = frozenset({b"a"})
-    members = {"z": Reader(one, {}, "1"), "a": Reader(one, {}, "2"), "0": Reader(one, {})}
+    members = {"z": MemberSpec(one, {}, "1"), "a": MemberSpec(one, {}, "2"), "0": MemberSpec(one, {})}
     assert assign_range(members, {b"a": 3}) == {"z": {b"a": {0}}, "a": {b"a": {1}}, "0": {b"a": {2}}}

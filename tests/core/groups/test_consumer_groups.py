@@ -7,7 +7,6 @@ import pytest
 from pykbroker.core.cluster.image import TopicImage
 from pykbroker.core.coordinator_machine import ImageChanged
 from pykbroker.core.groups.commands import (
-    CheckMember,
     CommitOffsets,
     DeleteGroup,
     DeleteOffsets,
@@ -16,6 +15,7 @@ from pykbroker.core.groups.commands import (
     ListedGroup,
     ListGroups,
     OffsetToCommit,
+    ValidateOffsetFetch,
 )
 from pykbroker.core.groups.consumer.commands import ConsumerHeartbeat
 from pykbroker.core.groups.consumer.rules import ConsumerSettings
@@ -249,7 +249,7 @@ def test_who_joins_or_leaves_by_an_expression_looks_at_no_topic_that_he_has_not(
 
 def test_topics_that_a_client_may_not_see_are_not_matched() -> None:
     d = Consumers(ab=1, ac=1)
-    a = Consumer(d, "a", pattern="a.", sees=lambda topic: topic != "ac")
+    a = Consumer(d, "a", pattern="a.", can_describe=lambda topic: topic != "ac")
     a.join()
     a.beat()
     assert a.owned == {topic_id("ab"): {0}}
@@ -348,7 +348,7 @@ def test_commits_need_the_member_epoch() -> None:
     assert commit(d, "a", 9) is ErrorCode.STALE_MEMBER_EPOCH
     assert commit(d, "c", 2) is ErrorCode.UNKNOWN_MEMBER_ID
     assert commit(d, "", -1) is ErrorCode.UNKNOWN_MEMBER_ID
-    assert commit(d, "a", 2, knows_epochs=False) is ErrorCode.UNSUPPORTED_VERSION
+    assert commit(d, "a", 2, supports_member_epochs=False) is ErrorCode.UNSUPPORTED_VERSION
     b.join()
     settle(a, b)
     assert (a.epoch, a.partitions(), b.partitions()) == (3, [0], [1])
@@ -360,10 +360,10 @@ def test_commits_need_the_member_epoch() -> None:
 def test_reading_with_a_member_epoch() -> None:
     d = Consumers(t=1)
     Consumer(d, "a", "t").join()
-    assert d.tell(CheckMember(GROUP, "a", 2)) is ErrorCode.NONE
-    assert d.tell(CheckMember(GROUP, "a", 9)) is ErrorCode.STALE_MEMBER_EPOCH
-    assert d.tell(CheckMember(GROUP, "b", 1)) is ErrorCode.UNKNOWN_MEMBER_ID
-    assert d.tell(CheckMember("another", "b", 1)) is ErrorCode.NONE
+    assert d.tell(ValidateOffsetFetch(GROUP, "a", 2)) is ErrorCode.NONE
+    assert d.tell(ValidateOffsetFetch(GROUP, "a", 9)) is ErrorCode.STALE_MEMBER_EPOCH
+    assert d.tell(ValidateOffsetFetch(GROUP, "b", 1)) is ErrorCode.UNKNOWN_MEMBER_ID
+    assert d.tell(ValidateOffsetFetch("another", "b", 1)) is ErrorCode.NONE
 
 
 def test_a_group_is_listed_and_deleted() -> None:

@@ -26,7 +26,7 @@ from pykbroker.core.groups.records import (
     decode,
     encode,
 )
-from pykbroker.core.groups.subscribers import ClassicJoin, Subscriber
+from pykbroker.core.groups.subscribers import ClassicMetadata, Subscriber
 
 
 def record_of(part: str, group_id: str, name: str, stored: Any) -> PartRecord:
@@ -122,7 +122,7 @@ def test_regex_record_makes_kafka_resolve_again() -> None:
 
 
 def test_classic_member_round_trips() -> None:
-    classic = ClassicJoin(45_000, (JoinProtocol("range", b"r"), JoinProtocol("sticky", b"")))
+    classic = ClassicMetadata(45_000, (JoinProtocol("range", b"r"), JoinProtocol("sticky", b"")))
     record = record_of(MEMBER, "g", "m", Subscriber(topics=("t",), classic=classic))
     assert decode(*encode(record)) == record
 

@@ -11,7 +11,7 @@ from pykbroker.core.groups.commands import (
     Leave,
     LeaveResult,
     LeavingMember,
-    LeftMember,
+    MemberLeaveResult,
     Sync,
     SyncResult,
 )
@@ -196,7 +196,7 @@ def test_the_end_of_a_session_starts_a_rebalance_of_the_others() -> None:
 def test_leaving_starts_a_rebalance_of_the_others() -> None:
     d = Driver()
     leader, follower = d.stable(2)
-    assert d.leave(leader.member_id).members == (LeftMember(leader.member_id, None, ErrorCode.NONE),)
+    assert d.leave(leader.member_id).members == (MemberLeaveResult(leader.member_id, None, ErrorCode.NONE),)
     assert d.heartbeat(follower) is ErrorCode.REBALANCE_IN_PROGRESS
 
 
@@ -232,7 +232,7 @@ def test_nobody_left_so_nothing_happens() -> None:
     ("group_id", "result"),
     [
         ("", LeaveResult(ErrorCode.INVALID_GROUP_ID)),
-        ("x", LeaveResult(ErrorCode.NONE, (LeftMember("m", None, ErrorCode.UNKNOWN_MEMBER_ID),))),
+        ("x", LeaveResult(ErrorCode.NONE, (MemberLeaveResult("m", None, ErrorCode.UNKNOWN_MEMBER_ID),))),
     ],
 )
 def test_leaving_no_group(group_id: str, result: LeaveResult) -> None:

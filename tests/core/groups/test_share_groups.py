@@ -9,10 +9,14 @@ import pytest
 from pykbroker.core.groups.commands import DeleteGroup, JoinResult, ListedGroup, ListGroups
 from pykbroker.core.groups.share import heartbeat
 from pykbroker.core.groups.share.assignor import assign
-from pykbroker.core.groups.share.commands import ForgetShareOffsets, MoveShareGroup, SharedPartitions
+from pykbroker.core.groups.share.commands import (
+    AlterShareOffsets,
+    DeleteShareOffsets,
+    ListInitializedPartitions,
+)
 from tests.core.groups.consumers import cluster, topic_id
 from tests.core.groups.driver import GROUP, PARKED
-from tests.core.groups.sharers import Sharer, Sharers
+from tests.core.groups.share_members import Sharer, Sharers
 from tests.work import at_most_lines
 from wire.errors import ErrorCode
 
@@ -174,12 +178,12 @@ def test_an_empty_group_has_nothing_to_share_out() -> None:
 
 def test_a_group_is_moved_and_forgets() -> None:
     driver = Sharers(t=2, u=1)
-    assert driver.tell(MoveShareGroup(GROUP, {T: {0: 7}})) == {}
+    assert driver.tell(AlterShareOffsets(GROUP, {T: {0: 7}})) == {}
     assert driver.states == {(T, 0): 7}
-    assert driver.tell(SharedPartitions(GROUP)) == {T: {0}}
+    assert driver.tell(ListInitializedPartitions(GROUP)) == {T: {0}}
     unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-    assert driver.tell(ForgetShareOffsets(GROUP, (T, U))) == {T: ErrorCode.NONE, U: unknown}
-    assert driver.tell(SharedPartitions(GROUP)) == {}
+    assert driver.tell(DeleteShareOffsets(GROUP, (T, U))) == {T: ErrorCode.NONE, U: unknown}
+    assert driver.tell(ListInitializedPartitions(GROUP)) == {}
 
 
 def test_nothing_stays_of_a_deleted_topic() -> None:
@@ -187,7 +191,7 @@ def test_nothing_stays_of_a_deleted_topic() -> None:
     member = Sharer(driver, "a", "t")
     member.beat()
     driver.set_topics(gone=frozenset({"t"}))
-    assert driver.tell(SharedPartitions(GROUP)) == {}
+    assert driver.tell(ListInitializedPartitions(GROUP)) == {}
     driver.advance(1_000)
     member.beat()
     assert member.owned == {}

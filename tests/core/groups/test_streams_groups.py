@@ -6,14 +6,20 @@ from typing import Any
 
 import pytest
 
-from pykbroker.core.groups.commands import CheckMember, CommitOffsets, DeleteGroup, ListGroups, OffsetToCommit
+from pykbroker.core.groups.commands import (
+    CommitOffsets,
+    DeleteGroup,
+    ListGroups,
+    OffsetToCommit,
+    ValidateOffsetFetch,
+)
 from pykbroker.core.groups.consumer.commands import ConsumerHeartbeat
-from pykbroker.core.groups.membership import AT_ONCE
+from pykbroker.core.groups.membership import MAX_INLINE_WORK
 from pykbroker.core.groups.streams.commands import StreamsHeartbeat
 from pykbroker.core.groups.streams.records import Endpoint, Tasks
 from pykbroker.core.groups.streams.topology import StatusCode
 from tests.core.groups.driver import GROUP, PARKED, Driver, durable
-from tests.core.groups.streamers import Application, Thread, topology
+from tests.core.groups.streams_members import Application, Thread, topology
 from wire.errors import ErrorCode
 
 
@@ -207,7 +213,7 @@ def test_the_application_shuts_down() -> None:
     first, second = Thread(application, "first"), Thread(application, "second")
     first.join()
     second.join()
-    second.say(epoch=-1, shuts_down=True)
+    second.say(epoch=-1, shutdown_application=True)
     (status,) = first.beat().statuses
     assert status.code is StatusCode.SHUTDOWN_APPLICATION
     assert "second" in status.detail
@@ -246,12 +252,12 @@ def test_tasks_that_do_not_exist() -> None:
 
 def test_a_large_group_is_decided_on_beside_the_loop() -> None:
     """Who wants something of it meanwhile waits in line, and one that has called in time stays."""
-    application = Application({"t": AT_ONCE + 1})
+    application = Application({"t": MAX_INLINE_WORK + 1})
     first, second = Thread(application, "first"), Thread(application, "second")
     first.join()
     second.join()
     application.settle(first, second)
-    assert len(first.runs) == AT_ONCE // 2 + 1
+    assert len(first.runs) == MAX_INLINE_WORK // 2 + 1
     application.holds_long = True
     application.advance(44_000)
     third = application.ask(heartbeat_of(Thread(application, "third")))
@@ -269,7 +275,7 @@ def test_a_large_group_is_decided_on_beside_the_loop() -> None:
 
 
 def test_a_long_decision_about_a_group_that_is_gone_is_taken_anew() -> None:
-    application = Application({"t": AT_ONCE + 1})
+    application = Application({"t": MAX_INLINE_WORK + 1})
     first = Thread(application, "first")
     first.join()
     first.say(epoch=-1)
@@ -303,8 +309,8 @@ def test_who_commits() -> None:
     application.settle(first, second)
     assert commit(application, "first", before, first.runs[0]) == [ErrorCode.NONE], "it has run it since"
     assert commit(application, "first", before, second.runs[0]) is ErrorCode.STALE_MEMBER_EPOCH
-    assert application.tell(CheckMember(GROUP, "first", first.epoch)) is ErrorCode.NONE
-    assert application.tell(CheckMember(GROUP, "first", before)) is ErrorCode.STALE_MEMBER_EPOCH
+    assert application.tell(ValidateOffsetFetch(GROUP, "first", first.epoch)) is ErrorCode.NONE
+    assert application.tell(ValidateOffsetFetch(GROUP, "first", before)) is ErrorCode.STALE_MEMBER_EPOCH
 
 
 def test_a_new_coordinator_knows_the_group() -> None:

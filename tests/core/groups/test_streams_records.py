@@ -19,10 +19,10 @@ from pykbroker.core.groups.records import (
 )
 from pykbroker.core.groups.streams.records import (
     TOPOLOGY,
+    AssignedTasks,
     CurrentTasks,
-    HeldTasks,
-    Instance,
     StreamsGroupEpoch,
+    StreamsMemberMetadata,
     Tasks,
 )
 from pykbroker.core.groups.streams.topology import CopartitionGroup, InternalTopic, Subtopology, Topology
@@ -57,7 +57,7 @@ WRITTEN: list[tuple[str, str, PartRecord]] = [
             MEMBER,
             "nothing-two",
             "m",
-            Instance(
+            StreamsMemberMetadata(
                 instance_id=None,
                 rack_id=None,
                 client_id="conformance",
@@ -100,12 +100,12 @@ WRITTEN: list[tuple[str, str, PartRecord]] = [
                 epoch=3,
                 previous_epoch=3,
                 state=MemberState.UNREVOKED,
-                assigned=HeldTasks(
+                assigned=AssignedTasks(
                     active={("0", 0): 3, ("0", 1): 3, ("1", 0): 3},
                     standby=frozenset({("1", 1), ("1", 2)}),
                     warmup=frozenset(),
                 ),
-                revoking=HeldTasks(
+                revoking=AssignedTasks(
                     active={("0", 2): 3, ("1", 1): 3, ("1", 2): 3}, standby=frozenset(), warmup=frozenset()
                 ),
             ),

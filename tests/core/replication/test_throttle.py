@@ -6,15 +6,15 @@ import math
 
 import pytest
 
-from pykbroker.core.replication.throttle import NO_BOUND, Pace, lists
+from pykbroker.core.replication.throttle import UNLIMITED_RATE, ReplicationThrottle, is_throttled_replica
 
 
 @pytest.mark.parametrize("size", [1, 1_000, 250_000])
 def test_in_the_long_run_the_rate_is_reached_and_kept(size: int) -> None:
-    pace, copied, now_ms = Pace(100_000), 0, 5_000
+    pace, copied, now_ms = ReplicationThrottle(100_000), 0, 5_000
     while now_ms < 65_000:
         if pace.wait_ms(now_ms) == 0:
-            pace.copied(size, now_ms)
+            pace.record(size, now_ms)
             copied += size
         now_ms += 1 if size == 1 else 7
     most = 100_000 * 61 + size
@@ -22,28 +22,28 @@ def test_in_the_long_run_the_rate_is_reached_and_kept(size: int) -> None:
 
 
 def test_an_hour_of_silence_is_no_licence_for_a_flood() -> None:
-    pace = Pace(1_000)
-    pace.copied(1, 0)
-    pace.copied(3_000, 3_600_000)
+    pace = ReplicationThrottle(1_000)
+    pace.record(1, 0)
+    pace.record(3_000, 3_600_000)
     assert pace.wait_ms(3_600_000) == 2_000
 
 
 def test_another_rate_counts_at_once() -> None:
-    pace = Pace(10)
-    pace.copied(1_000, 0)
+    pace = ReplicationThrottle(10)
+    pace.record(1_000, 0)
     assert pace.wait_ms(0) == 100_000
     pace.rate = 1_000
     assert pace.wait_ms(0) == 1_000
     pace.rate = 0
     assert pace.wait_ms(0) == math.inf
-    pace.rate = NO_BOUND
+    pace.rate = UNLIMITED_RATE
     assert pace.wait_ms(0) == 0
     pace.rate = 10
     assert pace.wait_ms(0) == 0
 
 
 def test_which_replicas_are_throttled() -> None:
-    assert lists(("*",), 3, 7)
-    assert lists(("0:1", "3:7"), 3, 7)
-    assert not lists(("0:1", "3:7"), 3, 1)
-    assert not lists((), 0, 0)
+    assert is_throttled_replica(("*",), 3, 7)
+    assert is_throttled_replica(("0:1", "3:7"), 3, 7)
+    assert not is_throttled_replica(("0:1", "3:7"), 3, 1)
+    assert not is_throttled_replica((), 0, 0)

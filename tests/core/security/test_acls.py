@@ -10,40 +10,40 @@ from hypothesis import strategies as st
 
 from pykbroker.core.security.acls import (
     ALL,
+    ALL_OPERATION_BITS,
     ALLOW,
     ANY,
     DENY,
-    EVERY_HOST,
-    EVERY_OPERATION,
-    EVERYBODY,
     LITERAL,
     MATCH,
     PREFIXED,
-    Acls,
-    Decisions,
-    Entry,
-    Filter,
-    Pattern,
+    WILDCARD_HOST,
+    WILDCARD_PRINCIPAL,
+    AclCache,
+    AclEntry,
+    AclEvaluator,
+    AclFilter,
+    ResourcePattern,
     with_entries,
     without_entries,
 )
-from pykbroker.core.security.operations import AclOperation, Kind, bits
+from pykbroker.core.security.operations import AclOperation, ResourceType, operation_bits
 from tests.work import at_most_lines
 
 READ, WRITE, DESCRIBE = AclOperation.READ, AclOperation.WRITE, AclOperation.DESCRIBE
-TOPIC, GROUP = Kind.TOPIC, Kind.GROUP
+TOPIC, GROUP = ResourceType.TOPIC, ResourceType.GROUP
 ALICE, HERE, ELSEWHERE = "User:alice", "192.0.2.1", "192.0.2.2"
 
 NAMES = ("a", "ab", "abc", "b", "*")
-PRINCIPALS = (ALICE, "User:bob", EVERYBODY)
+PRINCIPALS = (ALICE, "User:bob", WILDCARD_PRINCIPAL)
 AROUND_HERE = "192.0.2.0/31"  # a network that HERE is in
 HOSTS = (HERE, ELSEWHERE, AROUND_HERE, "*")
 
 patterns = st.builds(
-    Pattern, st.sampled_from([int(TOPIC), int(GROUP)]), st.sampled_from(NAMES), st.sampled_from([LITERAL, PREFIXED])
+    ResourcePattern, st.sampled_from([int(TOPIC), int(GROUP)]), st.sampled_from(NAMES), st.sampled_from([LITERAL, PREFIXED])
 )  # fmt: skip
 entries = st.builds(
-    Entry,
+    AclEntry,
     st.sampled_from(PRINCIPALS),
     st.sampled_from(HOSTS),
     st.sampled_from([ALL, *map(int, AclOperation)]),
@@ -51,12 +51,12 @@ entries = st.builds(
 )
 changes = st.lists(st.tuples(st.booleans(), patterns, st.lists(entries, max_size=3)), max_size=30)
 
-Model = set[tuple[Pattern, Entry]]
+Model = set[tuple[ResourcePattern, AclEntry]]
 
 
-def changed(what: list[tuple[bool, Pattern, list[Entry]]]) -> tuple[Acls, Model]:
+def changed(what: list[tuple[bool, ResourcePattern, list[AclEntry]]]) -> tuple[AclCache, Model]:
     """The same changes to both. True: added."""
-    acls, model = Acls(), set()
+    acls, model = AclCache(), set()
     for is_added, pattern, rows in what:
         change: Callable[..., object] = with_entries if is_added else without_entries
         acls.put(pattern, change(acls.rules(pattern), rows))
@@ -65,10 +65,10 @@ def changed(what: list[tuple[bool, Pattern, list[Entry]]]) -> tuple[Acls, Model]
     return acls, model
 
 
-def bears_on(pattern: Pattern, kind: int, name: str) -> bool:
-    if pattern.kind != kind:
+def bears_on(pattern: ResourcePattern, kind: int, name: str) -> bool:
+    if pattern.resource_type != kind:
         return False
-    return name.startswith(pattern.name) if pattern.form == PREFIXED else pattern.name in (name, "*")
+    return name.startswith(pattern.name) if pattern.pattern_type == PREFIXED else pattern.name in (name, "*")
 
 
 def may(model: Model, principal: str, host: str, operation: int, kind: int, name: str) -> bool | None:
@@ -81,7 +81,9 @@ def may(model: Model, principal: str, host: str, operation: int, kind: int, name
     if not bearing:
         return None
     hosts = (host, "*", AROUND_HERE) if host == HERE else (host, "*")
-    mine = [each for each in bearing if each.principal in (principal, EVERYBODY) and each.host in hosts]
+    mine = [
+        each for each in bearing if each.principal in (principal, WILDCARD_PRINCIPAL) and each.host in hosts
+    ]
     if any(each.permission == DENY and each.operation in (operation, ALL) for each in mine):
         return False
     enough = {ALL, operation, *implied_by.get(operation, ())}  # type: ignore[call-overload]
@@ -89,10 +91,12 @@ def may(model: Model, principal: str, host: str, operation: int, kind: int, name
 
 
 @given(changes)
-def test_additions_and_removals_match_a_set_model(what: list[tuple[bool, Pattern, list[Entry]]]) -> None:
+def test_additions_and_removals_match_a_set_model(
+    what: list[tuple[bool, ResourcePattern, list[AclEntry]]],
+) -> None:
     """Removing one ACL takes no other along."""
     acls, model = changed(what)
-    assert {(pattern, entry) for pattern, rows in acls.find(Filter()) for entry in rows} == model
+    assert {(pattern, entry) for pattern, rows in acls.find(AclFilter()) for entry in rows} == model
 
 
 @given(
@@ -102,20 +106,22 @@ def test_additions_and_removals_match_a_set_model(what: list[tuple[bool, Pattern
     st.sampled_from(HOSTS[:2]),
 )
 def test_decision_combines_all_matching_acls(
-    what: list[tuple[bool, Pattern, list[Entry]]], name: str, principal: str, host: str
+    what: list[tuple[bool, ResourcePattern, list[AclEntry]]], name: str, principal: str, host: str
 ) -> None:  # fmt: skip
     acls, model = changed(what)
     for open_to_all in (False, True):
-        decisions = Decisions(acls, allow_if_no_acl=open_to_all)
+        decisions = AclEvaluator(acls, allow_if_no_acl=open_to_all)
         for operation in AclOperation:
             said = may(model, principal, host, operation, TOPIC, name)
             expected = open_to_all if said is None else said
-            assert bool(decisions.rights(principal, host, TOPIC, name) >> operation & 1) is expected
+            assert (
+                bool(decisions.allowed_operations(principal, host, TOPIC, name) >> operation & 1) is expected
+            )
 
 
 @given(changes, st.sampled_from(PRINCIPALS[:2]), st.booleans())
 def test_authorization_on_any_resource_of_a_type(
-    what: list[tuple[bool, Pattern, list[Entry]]], principal: str, open_to_all: bool
+    what: list[tuple[bool, ResourcePattern, list[AclEntry]]], principal: str, open_to_all: bool
 ) -> None:
     """There is one that he may write to, whether it exists or not. Names of other letters stand for all others."""
     acls, model = changed(what)
@@ -125,22 +131,23 @@ def test_authorization_on_any_resource_of_a_type(
         for said in (may(model, principal, HERE, WRITE, TOPIC, name) for name in others)
     )
     assert (
-        Decisions(acls, allow_if_no_acl=open_to_all).allows_on_any(principal, HERE, WRITE, TOPIC) is expected
+        AclEvaluator(acls, allow_if_no_acl=open_to_all).allows_on_any(principal, HERE, WRITE, TOPIC)
+        is expected
     )
 
 
-def matches(wanted: Filter, pattern: Pattern, entry: Entry) -> bool:
+def matches(wanted: AclFilter, pattern: ResourcePattern, entry: AclEntry) -> bool:
     """ResourcePatternFilter and AccessControlEntryFilter."""
     if wanted.name is None:
         named = True
-    elif wanted.form == MATCH:
-        named = bears_on(pattern, pattern.kind, wanted.name)
+    elif wanted.pattern_type == MATCH:
+        named = bears_on(pattern, pattern.resource_type, wanted.name)
     else:
         named = wanted.name == pattern.name
     return (
         named
-        and wanted.kind in (ANY, pattern.kind)
-        and wanted.form in (ANY, MATCH, pattern.form)
+        and wanted.resource_type in (ANY, pattern.resource_type)
+        and wanted.pattern_type in (ANY, MATCH, pattern.pattern_type)
         and wanted.principal in (None, entry.principal)
         and wanted.host in (None, entry.host)
         and wanted.operation in (ANY, entry.operation)
@@ -149,7 +156,7 @@ def matches(wanted: Filter, pattern: Pattern, entry: Entry) -> bool:
 
 
 filters = st.builds(
-    Filter,
+    AclFilter,
     st.sampled_from([ANY, TOPIC, GROUP, 99]),
     st.sampled_from([None, *NAMES]),
     st.sampled_from([ANY, MATCH, LITERAL, PREFIXED, 99]),
@@ -162,7 +169,7 @@ filters = st.builds(
 
 @given(changes, filters)
 def test_filter_finds_the_matching_acls(
-    what: list[tuple[bool, Pattern, list[Entry]]], wanted: Filter
+    what: list[tuple[bool, ResourcePattern, list[AclEntry]]], wanted: AclFilter
 ) -> None:
     acls, model = changed(what)
     found = {(pattern, entry) for pattern, rows in acls.find(wanted) for entry in rows}
@@ -170,26 +177,26 @@ def test_filter_finds_the_matching_acls(
 
 
 def test_super_users_may_do_everything() -> None:
-    acls = Acls()
-    acls.put(Pattern(TOPIC, "*"), with_entries({}, [Entry(EVERYBODY, "*", ALL, DENY)]))
-    decisions = Decisions(acls, [ALICE])
-    assert decisions.rights(ALICE, HERE, TOPIC, "orders") == EVERY_OPERATION
-    assert decisions.rights("User:bob", HERE, TOPIC, "orders") == 0
+    acls = AclCache()
+    acls.put(ResourcePattern(TOPIC, "*"), with_entries({}, [AclEntry(WILDCARD_PRINCIPAL, "*", ALL, DENY)]))
+    decisions = AclEvaluator(acls, [ALICE])
+    assert decisions.allowed_operations(ALICE, HERE, TOPIC, "orders") == ALL_OPERATION_BITS
+    assert decisions.allowed_operations("User:bob", HERE, TOPIC, "orders") == 0
 
 
 @pytest.mark.parametrize("form", [LITERAL, PREFIXED])
 def test_decision_cost_is_independent_of_the_acl_count(form: int) -> None:
     """No question walks over the 100,000 that there are."""
-    acls = Acls()
+    acls = AclCache()
     for number in range(100_000):
-        entry = Entry(f"User:{number % 1000}", "*", READ, ALLOW)
-        acls.put(Pattern(TOPIC, f"topic-{number}", form), with_entries({}, [entry]))
-    decisions = Decisions(acls)
+        entry = AclEntry(f"User:{number % 1000}", "*", READ, ALLOW)
+        acls.put(ResourcePattern(TOPIC, f"topic-{number}", form), with_entries({}, [entry]))
+    decisions = AclEvaluator(acls)
     for number in range(0, 100_000, 999):
         with at_most_lines(500):
-            rights = decisions.rights(f"User:{number % 1000}", HERE, TOPIC, f"topic-{number}")
+            rights = decisions.allowed_operations(f"User:{number % 1000}", HERE, TOPIC, f"topic-{number}")
         assert rights >> READ & 1
-    assert decisions.rights("User:5", HERE, TOPIC, "topic-5") == bits(READ, DESCRIBE)
+    assert decisions.allowed_operations("User:5", HERE, TOPIC, "topic-5") == operation_bits(READ, DESCRIBE)
 
 
 @pytest.mark.parametrize(
@@ -198,13 +205,19 @@ def test_decision_cost_is_independent_of_the_acl_count(form: int) -> None:
 )
 def test_denial_in_java_ipv6_format_applies(host: str, written: str) -> None:
     """Java writes all groups of it."""
-    acls = Acls()
-    everywhere = Entry("User:a", EVERY_HOST, AclOperation.READ, ALLOW)
-    for principal in ("User:a", EVERYBODY):
-        denial = Entry(principal, written, AclOperation.READ, DENY)
-        acls.put(Pattern(Kind.TOPIC, "t"), with_entries({}, [everywhere, denial]))
-        assert Decisions(acls).rights("User:a", host, Kind.TOPIC, "t") == bits(AclOperation.DESCRIBE)
-        assert Decisions(acls).rights("User:a", "::2", Kind.TOPIC, "t") >> AclOperation.READ & 1
+    acls = AclCache()
+    everywhere = AclEntry("User:a", WILDCARD_HOST, AclOperation.READ, ALLOW)
+    for principal in ("User:a", WILDCARD_PRINCIPAL):
+        denial = AclEntry(principal, written, AclOperation.READ, DENY)
+        acls.put(ResourcePattern(ResourceType.TOPIC, "t"), with_entries({}, [everywhere, denial]))
+        assert AclEvaluator(acls).allowed_operations(
+            "User:a", host, ResourceType.TOPIC, "t"
+        ) == operation_bits(AclOperation.DESCRIBE)
+        assert (
+            AclEvaluator(acls).allowed_operations("User:a", "::2", ResourceType.TOPIC, "t")
+            >> AclOperation.READ
+            & 1
+        )
 
 
 @pytest.mark.parametrize(
@@ -221,8 +234,8 @@ def test_denial_in_java_ipv6_format_applies(host: str, written: str) -> None:
     ],
 )
 def test_acl_host_may_be_a_network(host: str, network: str, is_in: bool) -> None:
-    acls, pattern = Acls(), Pattern(Kind.TOPIC, "t")
-    acls.put(pattern, with_entries({}, [Entry("User:a", network, AclOperation.READ, ALLOW)]))
-    assert bool(Decisions(acls).rights("User:a", host, Kind.TOPIC, "t")) is is_in
+    acls, pattern = AclCache(), ResourcePattern(ResourceType.TOPIC, "t")
+    acls.put(pattern, with_entries({}, [AclEntry("User:a", network, AclOperation.READ, ALLOW)]))
+    assert bool(AclEvaluator(acls).allowed_operations("User:a", host, ResourceType.TOPIC, "t")) is is_in
     acls.put(pattern, {})
     assert not acls._networks

@@ -16,13 +16,13 @@ from pykbroker.core.security.quota_entities import (
     MUTATION,
     PRODUCE,
     REQUEST,
-    Change,
-    Component,
     Entity,
-    changed,
+    FilterComponent,
+    QuotaChange,
+    apply_changes,
     check_filter,
     entity_at,
-    matching,
+    matching_entities,
     path_of,
 )
 from pykbroker.errors import ApiError
@@ -73,15 +73,17 @@ def test_what_cannot_have_quotas(entity: Entity) -> None:
 
 def test_a_change_leaves_the_rest() -> None:
     before = {"SCRAM-SHA-256": "secret", PRODUCE: "5", FETCH: "6"}
-    after = changed(before, False, [Change(PRODUCE, None), Change(REQUEST, 0.5), Change(FETCH, 1e15)])
+    after = apply_changes(
+        before, False, [QuotaChange(PRODUCE, None), QuotaChange(REQUEST, 0.5), QuotaChange(FETCH, 1e15)]
+    )
     assert after == {"SCRAM-SHA-256": "secret", REQUEST: "0.5", FETCH: "1000000000000000"}
-    assert changed({}, True, [Change(CONNECTION, 3.0)]) == {CONNECTION: "3"}
+    assert apply_changes({}, True, [QuotaChange(CONNECTION, 3.0)]) == {CONNECTION: "3"}
 
 
 def test_no_login_is_removed_as_a_quota() -> None:
     """In Kafka 3.9 it is."""
     before = {"SCRAM-SHA-256": "secret"}
-    assert changed(before, False, [Change("SCRAM-SHA-256", None)]) == before
+    assert apply_changes(before, False, [QuotaChange("SCRAM-SHA-256", None)]) == before
 
 
 @pytest.mark.parametrize(
@@ -99,19 +101,19 @@ def test_no_login_is_removed_as_a_quota() -> None:
 )
 def test_no_quota(key: str, value: float) -> None:
     with pytest.raises(ApiError, match=re.escape(key)) as caught:
-        changed({}, False, [Change(key, value)])
+        apply_changes({}, False, [QuotaChange(key, value)])
     assert caught.value.code is ErrorCode.INVALID_REQUEST
 
 
 def test_a_quota_may_be_the_largest_long() -> None:
     """As which many write that there is no bound. In a request it is a float, which is one more."""
     largest = (1 << 63) - 1
-    assert changed({}, False, [Change(PRODUCE, float(largest))]) == {PRODUCE: str(largest)}
+    assert apply_changes({}, False, [QuotaChange(PRODUCE, float(largest))]) == {PRODUCE: str(largest)}
 
 
 def test_a_quota_twice() -> None:
     with pytest.raises(ApiError, match="twice"):
-        changed({}, False, [Change(PRODUCE, 1.0), Change(PRODUCE, None)])
+        apply_changes({}, False, [QuotaChange(PRODUCE, 1.0), QuotaChange(PRODUCE, None)])
 
 
 CONFIGS = {
@@ -144,8 +146,8 @@ CONFIGS = {
 def test_what_a_filter_finds(
     components: list[tuple[str, int, str | None]], strict: bool, found: list[str]
 ) -> None:
-    wanted = [Component(*each) for each in components]
+    wanted = [FilterComponent(*each) for each in components]
     check_filter(wanted)
-    entries = list(matching(CONFIGS, wanted, strict))
+    entries = list(matching_entities(CONFIGS, wanted, strict))
     assert [str(int(next(iter(quotas.values())))) for _, quotas in entries] == found
     assert all("SCRAM-SHA-256" not in quotas for _, quotas in entries)

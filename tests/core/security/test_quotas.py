@@ -9,18 +9,18 @@ import pytest
 from pykbroker.core.security.quotas import (
     ALL,
     DEFAULT,
-    LONGEST_WAIT_MS,
-    Found,
-    Purse,
+    MAX_THROTTLE_MS,
+    QuotaKey,
     Rate,
-    Whom,
+    ResolvedQuota,
+    TokenBucket,
     Windows,
-    quota_of,
+    resolve_quota,
 )
 
 ALICE, APP = "alice", "app"
 EACH, USER, CLIENT = (ALICE, APP), (ALICE, ALL), (ALL, APP)
-LEVELS: list[tuple[Whom, Whom]] = [
+LEVELS: list[tuple[QuotaKey, QuotaKey]] = [
     ((ALICE, APP), EACH),
     ((ALICE, DEFAULT), EACH),
     ((ALICE, ALL), USER),
@@ -35,18 +35,18 @@ WINDOWS = Windows(11, 1000)
 
 
 def test_most_specific_quota_applies() -> None:
-    quotas: dict[Whom, float] = {("bob", APP): 1.0, (ALL, "other"): 2.0}
-    assert quota_of(quotas, ALICE, APP) is None
+    quotas: dict[QuotaKey, float] = {("bob", APP): 1.0, (ALL, "other"): 2.0}
+    assert resolve_quota(quotas, ALICE, APP) is None
     for limit, (entity, sharers) in enumerate(reversed(LEVELS), 1):
         quotas[entity] = limit
-        assert quota_of(quotas, ALICE, APP) == Found(limit, sharers)
+        assert resolve_quota(quotas, ALICE, APP) == ResolvedQuota(limit, sharers)
 
 
 def test_steady_usage_within_the_quota_is_never_throttled() -> None:
     rate = Rate(WINDOWS)
     for now_ms in range(0, 100_000, 100):
         rate.record(10, now_ms)
-        assert rate.wait_ms(110, now_ms) == 0
+        assert rate.throttle_ms(110, now_ms) == 0
 
 
 def test_client_that_honours_the_throttle_time_meets_its_quota() -> None:
@@ -58,7 +58,7 @@ def test_client_that_honours_the_throttle_time_meets_its_quota() -> None:
             amount = limit * dice.uniform(0, 5)
             rate.record(amount, now_ms)
             used += amount
-            now_ms += rate.wait_ms(limit, now_ms) + dice.randrange(200)
+            now_ms += rate.throttle_ms(limit, now_ms) + dice.randrange(200)
         assert used <= 1.15 * limit * (now_ms / 1000 + WINDOWS.number), seed
 
 
@@ -66,17 +66,17 @@ def test_throttle_time_matches_kafka() -> None:
     """(O - T) / T * W, with the last ten windows for a new client, and so much of the eleventh as there was."""
     rate = Rate(WINDOWS)
     rate.record(300, 5_000)
-    assert rate.wait_ms(20, 5_000) == 5_000
-    assert rate.wait_ms(20, 5_500) == 4_500
-    assert rate.wait_ms(20, 5_500, extra=100) == 9_500
-    assert rate.wait_ms(20, 16_000) == 0
-    assert rate.wait_ms(20, 16_000, extra=1e9) == 0
+    assert rate.throttle_ms(20, 5_000) == 5_000
+    assert rate.throttle_ms(20, 5_500) == 4_500
+    assert rate.throttle_ms(20, 5_500, extra=100) == 9_500
+    assert rate.throttle_ms(20, 16_000) == 0
+    assert rate.throttle_ms(20, 16_000, extra=1e9) == 0
 
 
 def test_throttle_time_fits_an_int32() -> None:
     rate = Rate(WINDOWS)
     rate.record(1e18, 0)
-    assert rate.wait_ms(1, 0) == LONGEST_WAIT_MS
+    assert rate.throttle_ms(1, 0) == MAX_THROTTLE_MS
 
 
 def test_rate_keeps_only_its_windows() -> None:
@@ -87,21 +87,21 @@ def test_rate_keeps_only_its_windows() -> None:
 
 
 def test_token_bucket_can_be_overdrawn_once() -> None:
-    purse = Purse(WINDOWS)
-    assert purse.wait_ms(5, 0) == 0
-    purse.spend(60, 5, 0)  # it held 55
-    assert purse.wait_ms(5, 0) == 1000
-    assert purse.wait_ms(5, 400) == 600
-    assert purse.wait_ms(5, 1000) == 0
-    purse.spend(1, 5, 1000)
-    assert purse.wait_ms(5, 1000) == 200
+    purse = TokenBucket(WINDOWS)
+    assert purse.throttle_ms(5, 0) == 0
+    purse.consume(60, 5, 0)  # it held 55
+    assert purse.throttle_ms(5, 0) == 1000
+    assert purse.throttle_ms(5, 400) == 600
+    assert purse.throttle_ms(5, 1000) == 0
+    purse.consume(1, 5, 1000)
+    assert purse.throttle_ms(5, 1000) == 200
 
 
 @pytest.mark.parametrize("rest_ms", [11_000, 10_000_000])
 def test_token_bucket_capacity_is_what_the_windows_allow(rest_ms: int) -> None:
-    purse = Purse(WINDOWS)
-    purse.spend(55, 5, 0)
-    purse.spend(55, 5, rest_ms)
-    assert purse.wait_ms(5, rest_ms) == 0
-    purse.spend(1, 5, rest_ms)
-    assert purse.wait_ms(5, rest_ms) == 200
+    purse = TokenBucket(WINDOWS)
+    purse.consume(55, 5, 0)
+    purse.consume(55, 5, rest_ms)
+    assert purse.throttle_ms(5, rest_ms) == 0
+    purse.consume(1, 5, rest_ms)
+    assert purse.throttle_ms(5, rest_ms) == 200

@@ -9,26 +9,26 @@ import pytest
 from pykbroker.core.cluster.stored_json import MalformedZnode
 from pykbroker.core.security.principals import Principal
 from pykbroker.core.security.tokens import (
-    Lifetimes,
-    Token,
-    TokenLogin,
+    DelegationToken,
+    TokenCredential,
+    TokenLifetimes,
+    expire_token,
     format_token,
     new_token,
     parse_token,
     password_of,
-    renewed,
+    renew_token,
     secret_of,
-    shortened,
 )
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
 ALICE, BOB, CAROL = (Principal("User", name) for name in ("alice", "bob", "carol"))
-WEEK, DAY = Lifetimes(700, 100), 100
+WEEK, DAY = TokenLifetimes(700, 100), 100
 AGES = 2**63 - 1
 
 
-def made(lifetime_ms: int = -1, *renewers: Principal) -> Token:
+def made(lifetime_ms: int = -1, *renewers: Principal) -> DelegationToken:
     return new_token("id", ALICE, CAROL, renewers, 1000, lifetime_ms, WEEK)
 
 
@@ -45,9 +45,9 @@ def made(lifetime_ms: int = -1, *renewers: Principal) -> Token:
 )
 def test_a_token_lives_as_long_as_the_settings_grant(asked: int, expires: int, ends: int) -> None:
     token = made(asked)
-    assert (token.expires_ms, token.ends_ms) == (expires, ends)
-    assert token.holds(expires - 1)
-    assert not token.holds(expires)
+    assert (token.expires_ms, token.max_ms) == (expires, ends)
+    assert token.is_valid(expires - 1)
+    assert not token.is_valid(expires)
 
 
 def test_renewers_are_users() -> None:
@@ -58,27 +58,32 @@ def test_renewers_are_users() -> None:
 
 def test_a_renewal_counts_from_now_and_ends_with_the_token() -> None:
     token = made(-1, BOB)
-    assert renewed(token, BOB, 1050, 500, WEEK).expires_ms == 1550
-    assert renewed(token, ALICE, 1050, AGES, WEEK).expires_ms == 1700
+    assert renew_token(token, BOB, 1050, 500, WEEK).expires_ms == 1550
+    assert renew_token(token, ALICE, 1050, AGES, WEEK).expires_ms == 1700
     for usual in (-1, 0):
-        assert renewed(token, ALICE, 1050, usual, WEEK).expires_ms == 1150
-    assert renewed(token, ALICE, 1050, 10, WEEK).expires_ms == 1060
+        assert renew_token(token, ALICE, 1050, usual, WEEK).expires_ms == 1150
+    assert renew_token(token, ALICE, 1050, 10, WEEK).expires_ms == 1060
 
 
 def test_a_token_is_ended_sooner_or_at_once() -> None:
     token = made(-1, BOB)
-    later = shortened(token, BOB, 1050, 0)
+    later = expire_token(token, BOB, 1050, 0)
     assert later is not None
     assert later.expires_ms == 1050
-    assert shortened(token, ALICE, 1050, -1) is None
-    assert shortened(token, ALICE, 5000, -1) is None  # also one that has expired already
+    assert expire_token(token, ALICE, 1050, -1) is None
+    assert expire_token(token, ALICE, 5000, -1) is None  # also one that has expired already
 
 
-@pytest.mark.parametrize("who", [CAROL, Principal("Group", "bob"), ALICE._replace(by_token=True)], ids=str)
+@pytest.mark.parametrize(
+    "who", [CAROL, Principal("Group", "bob"), ALICE._replace(token_authenticated=True)], ids=str
+)
 def test_others_change_nothing(who: Principal) -> None:
     """Neither who has made it for another, nor the owner who has come by a token."""
     token = made(-1, BOB)
-    for change in (lambda: renewed(token, who, 1050, 1, WEEK), lambda: shortened(token, who, 1050, -1)):
+    for change in (
+        lambda: renew_token(token, who, 1050, 1, WEEK),
+        lambda: expire_token(token, who, 1050, -1),
+    ):
         with pytest.raises(ApiError) as refused:
             change()
         assert refused.value.code == ErrorCode.DELEGATION_TOKEN_OWNER_MISMATCH
@@ -86,8 +91,8 @@ def test_others_change_nothing(who: Principal) -> None:
 
 def test_what_has_expired_stays_so() -> None:
     for change in (
-        lambda: renewed(made(), ALICE, 1100, 50, WEEK),
-        lambda: shortened(made(), ALICE, 1100, 50),
+        lambda: renew_token(made(), ALICE, 1100, 50, WEEK),
+        lambda: expire_token(made(), ALICE, 1100, 50),
     ):
         with pytest.raises(ApiError) as refused:
             change()
@@ -102,7 +107,7 @@ def test_the_secret_is_an_hmac_of_the_id() -> None:
 
 
 def test_no_secret_is_shown() -> None:
-    login = TokenLogin(ALICE, "planted secret", 5)
+    login = TokenCredential(ALICE, "planted secret", 5)
     assert "planted" not in f"{login!r} {login}"
 
 

@@ -4,11 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from pykbroker.core.security.jwts import InvalidToken, Rules, admitted, parse_jwt
-from pykbroker.core.security.unsecured_tokens import asks_for_them, extensions_of, made_token, rules_of
+from pykbroker.core.security.jwts import ClaimRules, InvalidToken, parse_jwt, validate_claims
+from pykbroker.core.security.unsecured_tokens import (
+    claim_rules,
+    create_token,
+    extensions_of,
+    has_unsecured_options,
+)
 from tests.clocks import NOW_MS
 
-ANY = Rules(None, None, 30, "sub", "scope")
+ANY = ClaimRules(None, None, 30, "sub", "scope")
 
 
 def test_login_options_become_claims() -> None:
@@ -20,13 +25,13 @@ def test_login_options_become_claims() -> None:
         "unsecuredLoginExtension_traceId": "123",
         "unsecuredValidatorRequiredScope": "READ",
     }
-    token = parse_jwt(made_token(options, NOW_MS))
+    token = parse_jwt(create_token(options, NOW_MS))
     assert (token.header, token.signature) == ({"alg": "none"}, b"")
     now_s = NOW_MS / 1000
     claims = {"sub": "admin", "floor": 7.0, "scope": ["READ", "WRITE"], "iat": now_s, "exp": now_s + 60}
     assert token.claims == claims
     assert extensions_of(options) == {"traceId": "123"}
-    assert admitted(claims, rules_of(options, ANY), NOW_MS).user == "admin"
+    assert validate_claims(claims, claim_rules(options, ANY), NOW_MS).user == "admin"
 
 
 @pytest.mark.parametrize(
@@ -45,7 +50,7 @@ def test_login_options_become_claims() -> None:
 )
 def test_invalid_login_options_are_rejected(options: dict[str, str], why: str) -> None:
     with pytest.raises(ValueError, match=why):
-        made_token(options, NOW_MS)
+        create_token(options, NOW_MS)
 
 
 def test_validator_options_set_the_claim_rules() -> None:
@@ -55,14 +60,14 @@ def test_validator_options_set_the_claim_rules() -> None:
         "unsecuredValidatorRequiredScope": "READ WRITE",
         "unsecuredValidatorAllowableClockSkewMs": "2500",
     }
-    assert asks_for_them(options)
-    assert not asks_for_them({"clientId": "x"})
-    rules = rules_of(options, ANY)
+    assert has_unsecured_options(options)
+    assert not has_unsecured_options({"clientId": "x"})
+    rules = claim_rules(options, ANY)
     assert rules == (None, None, 2.5, "me", "may", {"READ", "WRITE"})
     claims = {"me": "alice", "may": "WRITE READ", "iat": 0, "exp": NOW_MS}
-    assert admitted(claims, rules, NOW_MS).user == "alice"
+    assert validate_claims(claims, rules, NOW_MS).user == "alice"
     with pytest.raises(InvalidToken, match="lacks a required scope"):
-        admitted(claims | {"may": ["READ"]}, rules, NOW_MS)
-    assert rules_of({}, ANY) == ANY
+        validate_claims(claims | {"may": ["READ"]}, rules, NOW_MS)
+    assert claim_rules({}, ANY) == ANY
     with pytest.raises(ValueError, match="milliseconds"):
-        rules_of({"unsecuredValidatorAllowableClockSkewMs": "soon"}, ANY)
+        claim_rules({"unsecuredValidatorAllowableClockSkewMs": "soon"}, ANY)

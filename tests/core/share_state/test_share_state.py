@@ -9,19 +9,19 @@ from typing import Any
 import pytest
 
 from pykbroker.core.coordinator_machine import ImageChanged, Ticket
-from pykbroker.core.share_state.batches import combined
+from pykbroker.core.share_state.batches import combine_batches
 from pykbroker.core.share_state.commands import (
     DeleteBefore,
-    DropState,
-    MakeState,
+    DeleteState,
+    InitializeState,
     ReadResult,
     ReadState,
+    ReadSummary,
     SnapshotAll,
-    Summarize,
-    Summary,
+    StateSummary,
     WriteState,
 )
-from pykbroker.core.share_state.machine import ShareStateMachine, StateRules
+from pykbroker.core.share_state.machine import ShareCoordinatorRules, ShareStateMachine
 from pykbroker.core.share_state.records import (
     ACKNOWLEDGED,
     AVAILABLE,
@@ -42,7 +42,7 @@ class Keeper:
     """A machine, and the log of what it wrote."""
 
     def __init__(self, updates_per_snapshot: int = 500) -> None:
-        self.rules = StateRules(updates_per_snapshot)
+        self.rules = ShareCoordinatorRules(updates_per_snapshot)
         self.machine = ShareStateMachine(self.rules)
         self.log: list[Any] = []
         self.effects: list[Any] = []
@@ -71,7 +71,7 @@ def write(start: int, *batches: StateBatch, epoch: int = 1, leader: int = 3) -> 
 
 def begun(**rules: int) -> Keeper:
     keeper = Keeper(**rules)
-    assert keeper.tell(MakeState(KEY, 1)) is ErrorCode.NONE
+    assert keeper.tell(InitializeState(KEY, 1)) is ErrorCode.NONE
     assert keeper.tell(ReadState(KEY, 3)) == ReadResult(epoch=1)
     return keeper
 
@@ -88,21 +88,21 @@ def test_what_was_written_is_there_after_a_start() -> None:
 
 def test_what_is_left_of_a_partition_is_known_from_where_its_group_was_set() -> None:
     keeper = Keeper()
-    keeper.tell(MakeState(KEY, 1))
-    assert keeper.tell(Summarize(KEY)) == Summary(epoch=1)
-    keeper.tell(MakeState(KEY, 1, 5))
-    assert keeper.tell(Summarize(KEY)) == Summary(epoch=1, start_offset=5, done=0)
+    keeper.tell(InitializeState(KEY, 1))
+    assert keeper.tell(ReadSummary(KEY)) == StateSummary(epoch=1)
+    keeper.tell(InitializeState(KEY, 1, 5))
+    assert keeper.tell(ReadSummary(KEY)) == StateSummary(epoch=1, start_offset=5, complete_count=0)
 
 
 def test_a_late_write_forgets_nothing_that_is_done() -> None:
     """Where a group stands would seem to go back."""
     keeper = begun()
-    keeper.tell(write(5, DONE)._replace(done=3))
+    keeper.tell(write(5, DONE)._replace(complete_count=3))
     for late in (write(2), write(5)):
         keeper.tell(late)
-        assert keeper.tell(Summarize(KEY)).done == 3
+        assert keeper.tell(ReadSummary(KEY)).complete_count == 3
     keeper.tell(write(6))
-    assert keeper.tell(Summarize(KEY)).done == 0
+    assert keeper.tell(ReadSummary(KEY)).complete_count == 0
 
 
 @pytest.mark.parametrize(
@@ -111,8 +111,8 @@ def test_a_late_write_forgets_nothing_that_is_done() -> None:
         (write(0, DONE, leader=2), ErrorCode.FENCED_LEADER_EPOCH),
         (write(0, DONE, epoch=0), ErrorCode.FENCED_STATE_EPOCH),
         (write(0, DONE)._replace(key=KEY._replace(partition=1)), ErrorCode.INVALID_REQUEST),
-        (MakeState(KEY, 0), ErrorCode.FENCED_STATE_EPOCH),
-        (MakeState(KEY._replace(partition=1), 1), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION),
+        (InitializeState(KEY, 0), ErrorCode.FENCED_STATE_EPOCH),
+        (InitializeState(KEY._replace(partition=1), 1), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION),
         (ReadState(KEY, 2), ErrorCode.FENCED_LEADER_EPOCH),
     ],
 )
@@ -142,11 +142,11 @@ def test_what_comes_late_brings_nothing_back() -> None:
     keeper.tell(write(5, StateBatch(5, 5, ACKNOWLEDGED, 1)))
     late = write(0, StateBatch(7, 7, ACKNOWLEDGED, 1))
     assert keeper.tell(late) is ErrorCode.NONE
-    assert keeper.tell(MakeState(KEY, 2)) is ErrorCode.NONE
+    assert keeper.tell(InitializeState(KEY, 2)) is ErrorCode.NONE
     expected = StateBatch(5, 5, ACKNOWLEDGED, 1), StateBatch(7, 7, ACKNOWLEDGED, 1)
     assert keeper.tell(ReadState(KEY, 3)) == ReadResult(epoch=1, start_offset=5, batches=expected)
     assert keeper.replayed() == keeper.machine.states
-    assert keeper.tell(MakeState(KEY, 2, start_offset=0)) is ErrorCode.NONE
+    assert keeper.tell(InitializeState(KEY, 2, start_offset=0)) is ErrorCode.NONE
     assert keeper.tell(ReadState(KEY, 3)) == ReadResult(epoch=2, start_offset=0)
 
 
@@ -170,11 +170,11 @@ def test_nothing_before_new_snapshots_is_needed() -> None:
 
 
 def test_what_is_dropped_and_what_goes_with_its_topic() -> None:
-    for end in (DropState(KEY), ImageChanged(cluster(), frozenset({"t"}))):
+    for end in (DeleteState(KEY), ImageChanged(cluster(), frozenset({"t"}))):
         keeper = begun()
         keeper.tell(end)
         assert keeper.replayed() == {}
-    assert keeper.tell(Summarize(KEY)) == Summary(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+    assert keeper.tell(ReadSummary(KEY)) == StateSummary(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
 
 
 def test_batches_are_combined_as_their_records_would_be() -> None:
@@ -189,7 +189,7 @@ def test_batches_are_combined_as_their_records_would_be() -> None:
             start = max(start, rng.randrange(8))
             known.update(dict.fromkeys(range(new.first, new.last + 1), new[2:]))
             known = {offset: each for offset, each in known.items() if offset >= start}
-            batches = combined(batches, [new], start)
+            batches = combine_batches(batches, [new], start)
         told = {offset: each[2:] for each in batches for offset in range(each.first, each.last + 1)}
         assert told == known
         ends = pairwise(batches)

@@ -4,60 +4,66 @@ from __future__ import annotations
 
 import pytest
 
-from pykbroker.core.sharing.sessions import BEGIN, END, LAST, Sessions, Sharer
+from pykbroker.core.sharing.sessions import (
+    FINAL_EPOCH,
+    INITIAL_EPOCH,
+    MAX_EPOCH,
+    ShareSessionCache,
+    ShareSessionKey,
+)
 from pykbroker.errors import ApiError
 from pykbroker.partition_ids import TopicIdPartition
 from wire.errors import ErrorCode
 
-A, B = Sharer("g", "a"), Sharer("g", "b")
+A, B = ShareSessionKey("g", "a"), ShareSessionKey("g", "b")
 PLACES: list[TopicIdPartition] = [(b"t" * 16, index) for index in range(3)]
 
 
 def test_partitions_come_and_go_and_take_turns() -> None:
-    sessions = Sessions(10)
-    assert sessions.begin(A, PLACES[:2]).turn() == [PLACES[1], PLACES[0]]
-    session = sessions.go_on(A, 1, PLACES[2:], PLACES[:1])
-    assert session.turn() == [PLACES[1], PLACES[2]]
-    assert sessions.go_on(A, 2).turn() == [PLACES[2], PLACES[1]]
+    sessions = ShareSessionCache(10)
+    assert sessions.open(A, PLACES[:2]).rotated_partitions() == [PLACES[1], PLACES[0]]
+    session = sessions.update(A, 1, PLACES[2:], PLACES[:1])
+    assert session.rotated_partitions() == [PLACES[1], PLACES[2]]
+    assert sessions.update(A, 2).rotated_partitions() == [PLACES[2], PLACES[1]]
 
 
 def test_what_a_member_has_asked_for_the_first_time_is_known() -> None:
-    sessions = Sessions(10)
-    session = sessions.begin(A, PLACES[:2])
-    assert session.unheard == {*PLACES[:2]}
-    session.unheard.clear()
-    sessions.go_on(A, 1, PLACES)  # two of them are not new
-    assert session.unheard == {PLACES[2]}
-    sessions.go_on(A, 2, forgotten=PLACES[2:])
-    assert not session.unheard
+    sessions = ShareSessionCache(10)
+    session = sessions.open(A, PLACES[:2])
+    assert session.unreported == {*PLACES[:2]}
+    session.unreported.clear()
+    sessions.update(A, 1, PLACES)  # two of them are not new
+    assert session.unreported == {PLACES[2]}
+    sessions.update(A, 2, forgotten=PLACES[2:])
+    assert not session.unreported
 
 
 def test_a_request_out_of_order_changes_nothing() -> None:
-    sessions = Sessions(10)
-    sessions.begin(A, PLACES)
-    for epoch in (2, LAST):
+    sessions = ShareSessionCache(10)
+    sessions.open(A, PLACES)
+    for epoch in (2, MAX_EPOCH):
         with pytest.raises(ApiError) as refusal:
-            sessions.go_on(A, epoch, forgotten=PLACES)
+            sessions.update(A, epoch, forgotten=PLACES)
         assert refusal.value.code is ErrorCode.INVALID_SHARE_SESSION_EPOCH
-    assert len(sessions.go_on(A, 1).partitions) == 3
+    assert len(sessions.update(A, 1).partitions) == 3
     with pytest.raises(ApiError) as refusal:
-        sessions.go_on(B, 1)
+        sessions.update(B, 1)
     assert refusal.value.code is ErrorCode.SHARE_SESSION_NOT_FOUND
 
 
 def test_epochs_begin_again_after_the_last() -> None:
-    sessions = Sessions(10)
-    sessions.begin(A, PLACES).epoch = LAST
-    assert sessions.go_on(A, LAST).epoch == BEGIN + 1
+    sessions = ShareSessionCache(10)
+    sessions.open(A, PLACES).epoch = MAX_EPOCH
+    assert sessions.update(A, MAX_EPOCH).epoch == INITIAL_EPOCH + 1
 
 
 def test_there_is_room_for_so_many() -> None:
-    sessions = Sessions(1)
-    sessions.begin(A, PLACES)
-    sessions.begin(A, PLACES)  # anew
+    sessions = ShareSessionCache(1)
+    sessions.open(A, PLACES)
+    sessions.open(A, PLACES)  # anew
     with pytest.raises(ApiError) as refusal:
-        sessions.begin(B, PLACES)
+        sessions.open(B, PLACES)
     assert refusal.value.code is ErrorCode.SHARE_SESSION_LIMIT_REACHED
-    assert sessions.go_on(A, END) is sessions.end(A)
-    assert not sessions.of_group
-    sessions.begin(B, PLACES)
+    assert sessions.update(A, FINAL_EPOCH) is sessions.close(A)
+    assert not sessions.count_by_group
+    sessions.open(B, PLACES)

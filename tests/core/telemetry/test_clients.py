@@ -7,19 +7,24 @@ from collections.abc import Callable
 import pytest
 
 from pykbroker.core.telemetry.clients import ClientTelemetry, TelemetryClient
-from pykbroker.core.telemetry.otlp import Point
-from pykbroker.core.telemetry.pushed import Pushed
-from pykbroker.core.telemetry.subscriptions import AskedMetrics, asked_of, subscription, subscriptions_of
+from pykbroker.core.telemetry.otlp import DataPoint
+from pykbroker.core.telemetry.pushed import PushedMetrics
+from pykbroker.core.telemetry.subscriptions import (
+    ClientSubscription,
+    parse_subscription,
+    parse_subscriptions,
+    subscription_for,
+)
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
 ID = bytes(range(16))
-ASKED = AskedMetrics(("org.apache.kafka.producer.",), 1000)
+ASKED = ClientSubscription(("org.apache.kafka.producer.",), 1000)
 ZSTD = 4
 
 
-def asked(settings: dict[str, dict[str, str]], **client: str) -> AskedMetrics:
-    steps = asked_of(client, subscriptions_of(settings))
+def asked(settings: dict[str, dict[str, str]], **client: str) -> ClientSubscription:
+    steps = subscription_for(client, parse_subscriptions(settings))
     while True:
         try:
             next(steps)
@@ -33,10 +38,10 @@ def test_matching_subscriptions_are_merged() -> None:
         "client-metrics/b": {"metrics": "three", "interval.ms": "1000", "match": "client_id=shop-.*"},
         "groups/g": {"metrics": "none of these"},
     }
-    assert asked(settings, client_id="shop-1") == AskedMetrics(("one", "three", "two"), 1000)
-    assert asked(settings, client_id="a shop-1") == AskedMetrics(("one", "two"), 5000)
-    assert asked({}, client_id="shop-1") == AskedMetrics((), 300_000)
-    assert asked({"client-metrics/all": {"metrics": "x,*"}}) == AskedMetrics(("*",), 300_000)
+    assert asked(settings, client_id="shop-1") == ClientSubscription(("one", "three", "two"), 1000)
+    assert asked(settings, client_id="a shop-1") == ClientSubscription(("one", "two"), 5000)
+    assert asked({}, client_id="shop-1") == ClientSubscription((), 300_000)
+    assert asked({"client-metrics/all": {"metrics": "x,*"}}) == ClientSubscription(("*",), 300_000)
 
 
 def test_client_must_match_all_patterns() -> None:
@@ -48,11 +53,15 @@ def test_client_must_match_all_patterns() -> None:
 def test_invalid_pattern_is_rejected() -> None:
     for wrong in ("client_id=(", r"client_id=\bx"):
         with pytest.raises(ValueError, match=r"missing|not supported"):
-            subscription({"match": wrong})
+            parse_subscription({"match": wrong})
 
 
 def test_subscription_id_is_the_same_on_every_broker() -> None:
-    assert ASKED.id_for(ID) == AskedMetrics(*ASKED).id_for(ID) != ASKED._replace(interval_ms=2000).id_for(ID)
+    assert (
+        ASKED.id_for(ID)
+        == ClientSubscription(*ASKED).id_for(ID)
+        != ASKED._replace(interval_ms=2000).id_for(ID)
+    )
     assert all(-(1 << 31) <= ASKED.id_for(bytes([each]) * 16) < 1 << 31 for each in range(50))
 
 
@@ -60,23 +69,23 @@ Step = Callable[[TelemetryClient, int], None]
 
 
 def ask(client: TelemetryClient, now_ms: int) -> None:
-    client.ask(now_ms)
+    client.record_subscription_request(now_ms)
 
 
 def push(client: TelemetryClient, now_ms: int) -> None:
-    client.push(now_ms, client.subscription_id, ZSTD, False)
+    client.record_push(now_ms, client.subscription_id, ZSTD, False)
 
 
 def push_last(client: TelemetryClient, now_ms: int) -> None:
-    client.push(now_ms, client.subscription_id, ZSTD, True)
+    client.record_push(now_ms, client.subscription_id, ZSTD, True)
 
 
 def push_old(client: TelemetryClient, now_ms: int) -> None:
-    client.push(now_ms, client.subscription_id + 1, ZSTD, False)
+    client.record_push(now_ms, client.subscription_id + 1, ZSTD, False)
 
 
 def push_packed_oddly(client: TelemetryClient, now_ms: int) -> None:
-    client.push(now_ms, client.subscription_id, 9, False)
+    client.record_push(now_ms, client.subscription_id, 9, False)
 
 
 FINE, EARLY, WRONG = ErrorCode.NONE, ErrorCode.THROTTLING_QUOTA_EXCEEDED, ErrorCode.INVALID_REQUEST
@@ -107,19 +116,19 @@ def test_request_sequences_get_the_expected_errors(steps: list[tuple[Step, int, 
 
 def test_client_is_dropped_on_subscription_change_or_expiry() -> None:
     telemetry = ClientTelemetry(1000)
-    client = TelemetryClient(ID, {}, ASKED, telemetry.round)
+    client = TelemetryClient(ID, {}, ASKED, telemetry.version)
     telemetry.add(client, 0)
     assert telemetry.client(ID, 60_000) is client
     assert telemetry.client(ID, 120_001) is None
-    telemetry.take_settings({})
+    telemetry.update_subscriptions({})
     assert telemetry.client(ID, 60_000) is None
 
 
 def test_deltas_accumulate_and_gauges_are_replaced() -> None:
-    pushed = Pushed()
+    pushed = PushedMetrics()
     for value in (3.0, 4.0):
-        points = [Point("sum", (), value, True), Point("gauge", (), value, False)]
-        pushed.take(ID, {}, points, now_ms=0, until_ms=100)
+        points = [DataPoint("sum", (), value, True), DataPoint("gauge", (), value, False)]
+        pushed.record(ID, {}, points, now_ms=0, expires_ms=100)
     assert [each.values for each in pushed] == [{("sum", ()): 7.0, ("gauge", ()): 4.0}]
     pushed.expire(100)
     assert not list(pushed)
@@ -127,17 +136,17 @@ def test_deltas_accumulate_and_gauges_are_replaced() -> None:
 
 def test_pushed_values_are_bounded_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pykbroker.core.telemetry.pushed.MAX_BYTES", 3000)
-    pushed = Pushed()
-    points = [Point("m", (("topic", f"{number}" * 500),), 1.0, False) for number in range(5)]
-    pushed.take(ID, {}, points, now_ms=0, until_ms=10_000)
-    pushed.take(b"another", {}, points, now_ms=5000, until_ms=20_000)
-    assert ([len(each.values) for each in pushed], pushed.left_out) == ([3], 7)
-    pushed.take(b"another", {}, points, now_ms=10_000, until_ms=20_000)
+    pushed = PushedMetrics()
+    points = [DataPoint("m", (("topic", f"{number}" * 500),), 1.0, False) for number in range(5)]
+    pushed.record(ID, {}, points, now_ms=0, expires_ms=10_000)
+    pushed.record(b"another", {}, points, now_ms=5000, expires_ms=20_000)
+    assert ([len(each.values) for each in pushed], pushed.dropped_count) == ([3], 7)
+    pushed.record(b"another", {}, points, now_ms=10_000, expires_ms=20_000)
     assert [len(each.values) for each in pushed] == [3]
 
 
 def test_push_cost_is_independent_of_the_client_count() -> None:
-    class Counting(Pushed):
+    class Counting(PushedMetrics):
         looks = 0
 
         def expire(self, now_ms: int) -> None:
@@ -146,5 +155,5 @@ def test_push_cost_is_independent_of_the_client_count() -> None:
 
     pushed = Counting()
     for number in range(100):
-        pushed.take(bytes([number]), {}, [], now_ms=number, until_ms=1000)
+        pushed.record(bytes([number]), {}, [], now_ms=number, expires_ms=1000)
     assert pushed.looks == 1

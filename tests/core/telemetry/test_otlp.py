@@ -7,14 +7,14 @@ from pathlib import Path
 import pytest
 
 from pykbroker.core.telemetry import otlp
-from pykbroker.core.telemetry.otlp import Malformed, Point, points_of
+from pykbroker.core.telemetry.otlp import DataPoint, MalformedMetrics, parse_metrics
 from tests.core.telemetry.otlp_message import gauge, message, part, point, total
 
 REAL = Path(__file__).with_name("pushed_by_librdkafka.bin").read_bytes()
 
 
 def test_parses_a_librdkafka_push() -> None:
-    found = {each.name.removeprefix("org.apache.kafka.producer."): each for each in points_of(REAL)}
+    found = {each.name.removeprefix("org.apache.kafka.producer."): each for each in parse_metrics(REAL)}
     assert found["connection.creation.total"].is_delta
     assert not found["record.queue.time.avg"].is_delta
     assert found["node.request.latency.avg"].attributes == (("node.id", "0"),)
@@ -29,11 +29,11 @@ def test_parses_values_with_their_attributes() -> None:
         client_rack="r1",
     )
     rack = ("client_rack", "r1")
-    assert points_of(data) == [
-        Point("queue", (rack, ("topic", "orders")), 0.5, False),
-        Point("queue", (rack, ("partition", "-1")), -7.0, False),
-        Point("sent", (rack,), 3.0, True),
-        Point("ever", (rack,), 4.0, False),
+    assert parse_metrics(data) == [
+        DataPoint("queue", (rack, ("topic", "orders")), 0.5, False),
+        DataPoint("queue", (rack, ("partition", "-1")), -7.0, False),
+        DataPoint("sent", (rack,), 3.0, True),
+        DataPoint("ever", (rack,), 4.0, False),
     ]
 
 
@@ -43,8 +43,8 @@ def test_truncated_or_corrupt_push_raises_no_unexpected_error() -> None:
     for at in range(0, len(REAL), 3):
         for data in (REAL[:at], REAL[:at] + b"\xff" + REAL[at + 1 :]):
             try:
-                points_of(data)
-            except Malformed:
+                parse_metrics(data)
+            except MalformedMetrics:
                 continue
             read += 1
     assert read
@@ -69,5 +69,5 @@ def test_malformed_or_oversized_push_is_rejected(data: bytes, monkeypatch: pytes
     for name in ("MAX_POINTS", "MAX_ATTRIBUTES"):
         monkeypatch.setattr(otlp, name, MOST)
     monkeypatch.setattr(otlp, "MAX_FIELDS", 100 * MOST)
-    with pytest.raises(Malformed):
-        points_of(data)
+    with pytest.raises(MalformedMetrics):
+        parse_metrics(data)

@@ -8,9 +8,9 @@ from pykbroker.core.coordinator_machine import Producer
 from pykbroker.core.transactions.commands import (
     AddPartitions,
     AllocateProducerId,
-    Begin,
-    Describe,
+    DescribeTransaction,
     EndTransaction,
+    InitProducerId,
     MarkersWritten,
     ProducerIdAllocated,
     ProducerResult,
@@ -48,7 +48,7 @@ class Driver:
             record = decode(key, value)
             assert record is not None
             self.machine.apply(record)
-        self._carry_out(self.machine.loaded(self.now_ms))
+        self._carry_out(self.machine.on_loaded(self.now_ms))
 
     def ask(self, command: Any) -> Any:
         """The answer, or None if there is none yet."""
@@ -106,7 +106,7 @@ class Driver:
     def begin(
         self, expected: Producer | None = None, timeout_ms: int = 60_000, key: str = ID
     ) -> ProducerResult:
-        result = self.ask(Begin(key, timeout_ms, expected))
+        result = self.ask(InitProducerId(key, timeout_ms, expected))
         assert isinstance(result, ProducerResult)
         return result
 
@@ -123,6 +123,6 @@ class Driver:
 
     @property
     def now(self) -> Transaction:
-        found = self.ask(Describe(ID))
+        found = self.ask(DescribeTransaction(ID))
         assert isinstance(found, Transaction)
         return found

@@ -10,15 +10,15 @@ import pytest
 from pykbroker.core.coordinator_machine import Producer
 from pykbroker.core.transactions.commands import (
     AllocateProducerId,
-    Begin,
+    InitProducerId,
     ProducerIdAllocated,
-    TimedOut,
+    TransactionTimedOut,
     VerifyPartitions,
 )
-from pykbroker.core.transactions.fencing import LAST_EPOCH
-from pykbroker.core.transactions.machine import COMPLETE_WRITTEN_MS, TransactionRules
+from pykbroker.core.transactions.fencing import MAX_PRODUCER_EPOCH
+from pykbroker.core.transactions.machine import COMPLETION_DELAY_MS, TransactionRules
 from pykbroker.core.transactions.records import Transaction, encode
-from pykbroker.core.transactions.states import State, diagram
+from pykbroker.core.transactions.states import TxnState, diagram
 from tests.core.transactions.driver import ID, PARTITIONS, Driver
 from wire.errors import ErrorCode
 from wire.records.record import Record, build_batch
@@ -35,7 +35,7 @@ def test_a_transaction(newer: bool, committed: bool) -> None:
     producer = d.begun()
     assert producer == (4_001, 0)
     assert d.add(producer) is OK
-    assert d.now.state is State.ONGOING
+    assert d.now.state is TxnState.ONGOING
     result = d.end(producer, committed, newer)
     assert result == (OK, (4_001, int(newer)))
     (markers,) = d.written
@@ -44,7 +44,7 @@ def test_a_transaction(newer: bool, committed: bool) -> None:
         committed,
         PARTITIONS,
     )
-    assert d.now.state is (State.COMPLETE_COMMIT if committed else State.COMPLETE_ABORT)
+    assert d.now.state is (TxnState.COMPLETE_COMMIT if committed else TxnState.COMPLETE_ABORT)
     assert d.now.partitions == frozenset()
 
 
@@ -60,11 +60,11 @@ def test_a_decision_outlives_the_coordinator(newer: bool) -> None:
     assert d.end(producer, False, newer).error is ErrorCode.INVALID_TXN_STATE
     assert d.end(producer, True, newer).error is ErrorCode.CONCURRENT_TRANSACTIONS
     d.write_markers()
-    assert d.now.state is State.COMPLETE_COMMIT
+    assert d.now.state is TxnState.COMPLETE_COMMIT
     d.restart()
     assert d.markers == before, "that they stand was not written yet"
     d.write_markers()
-    d.advance(COMPLETE_WRITTEN_MS)
+    d.advance(COMPLETION_DELAY_MS)
     d.restart()
     assert d.markers == []
     assert d.end(producer, True, newer).error is OK, "a lost answer is given again"
@@ -87,10 +87,10 @@ def test_a_transaction_that_takes_too_long_is_aborted() -> None:
     producer = d.begun()
     d.add(producer)
     d.advance(59_999)
-    assert d.now.state is State.ONGOING
+    assert d.now.state is TxnState.ONGOING
     d.restart()
     d.advance(1)
-    assert d.now.state is State.COMPLETE_ABORT, "also by a coordinator that took over meanwhile"
+    assert d.now.state is TxnState.COMPLETE_ABORT, "also by a coordinator that took over meanwhile"
     assert d.add(producer) is ErrorCode.PRODUCER_FENCED
 
 
@@ -99,12 +99,12 @@ def test_a_timeout_that_comes_late_aborts_no_later_transaction() -> None:
     d = Driver()
     producer = d.begun()
     d.add(producer)
-    late = TimedOut(ID, producer, d.now.started_ms)
+    late = TransactionTimedOut(ID, producer, d.now.started_ms)
     d.end(producer)
     d.advance(1)
     d.add(producer)
     d.ask(late)
-    assert d.now.state is State.ONGOING
+    assert d.now.state is TxnState.ONGOING
 
 
 @pytest.mark.parametrize("by_ms", [-3_600_000, 3_600_000])
@@ -115,9 +115,9 @@ def test_a_clock_that_is_set_neither_ends_a_transaction_nor_keeps_it_open(by_ms:
     d.now_ms += by_ms
     d.restart()
     d.advance(5_000)
-    assert d.now.state is State.ONGOING
+    assert d.now.state is TxnState.ONGOING
     d.advance(55_000)
-    assert d.now.state is State.COMPLETE_ABORT
+    assert d.now.state is TxnState.COMPLETE_ABORT
 
 
 def test_a_timeout_does_not_meet_the_next_transaction() -> None:
@@ -128,7 +128,7 @@ def test_a_timeout_does_not_meet_the_next_transaction() -> None:
     d.end(producer)
     d.add(producer)
     d.advance(50_000)
-    assert d.now.state is State.ONGOING
+    assert d.now.state is TxnState.ONGOING
 
 
 def test_who_gives_up_while_the_last_end_is_written_asks_again() -> None:
@@ -144,14 +144,14 @@ def test_who_gives_up_while_the_last_end_is_written_asks_again() -> None:
 def test_epochs_run_out_and_a_new_producer_id_follows() -> None:
     d = Driver()
     d.begun()
-    producer = d.pass_epochs(LAST_EPOCH - 3)
-    while producer.epoch < LAST_EPOCH:
+    producer = d.pass_epochs(MAX_PRODUCER_EPOCH - 3)
+    while producer.epoch < MAX_PRODUCER_EPOCH:
         producer = d.end(producer, False, newer=True).producer
     d.add(producer)
     last = producer
     producer = d.end(last, True, newer=True).producer
     assert producer == (last.id + 1, 0)
-    assert d.written[-1].producer == (last.id, LAST_EPOCH + 1)
+    assert d.written[-1].producer == (last.id, MAX_PRODUCER_EPOCH + 1)
     assert d.end(last, True, newer=True) == (OK, producer), "the answer was lost"
     assert d.add(producer) is OK
 
@@ -159,8 +159,8 @@ def test_epochs_run_out_and_a_new_producer_id_follows() -> None:
 def test_epochs_run_out_at_the_start_of_a_producer_too() -> None:
     d = Driver()
     d.begun()
-    producer = d.pass_epochs(LAST_EPOCH - 3)
-    while producer.epoch < LAST_EPOCH:
+    producer = d.pass_epochs(MAX_PRODUCER_EPOCH - 3)
+    while producer.epoch < MAX_PRODUCER_EPOCH:
         producer = d.begun()
     assert d.begin(producer).producer == (producer.id + 1, 0)
 
@@ -169,12 +169,12 @@ def test_the_epoch_that_only_fences_belongs_to_nobody() -> None:
     """A transaction in the last epoch is aborted in the one above, and nobody goes on from there."""
     d = Driver()
     d.begun()
-    producer = d.pass_epochs(LAST_EPOCH - 3)
-    while producer.epoch < LAST_EPOCH:
+    producer = d.pass_epochs(MAX_PRODUCER_EPOCH - 3)
+    while producer.epoch < MAX_PRODUCER_EPOCH:
         producer = d.end(producer, False, newer=True).producer
     d.add(producer)
     d.advance(60_000)
-    fencing = Producer(producer.id, LAST_EPOCH + 1)
+    fencing = Producer(producer.id, MAX_PRODUCER_EPOCH + 1)
     assert d.now.producer == fencing
     assert d.add(fencing) is ErrorCode.PRODUCER_FENCED
     for asked in (producer, fencing):
@@ -186,8 +186,8 @@ def test_the_epoch_that_only_fences_belongs_to_nobody() -> None:
 
 def test_producer_ids_that_cannot_be_had_are_told() -> None:
     d = Driver()
-    assert d.machine.decide(Begin(ID, 1_000), d.now_ms, 77).effects == [AllocateProducerId(ID)]
-    assert d.machine.decide(Begin(ID, 1_000), d.now_ms, 78).effects == [], "it is asked for once"
+    assert d.machine.decide(InitProducerId(ID, 1_000), d.now_ms, 77).effects == [AllocateProducerId(ID)]
+    assert d.machine.decide(InitProducerId(ID, 1_000), d.now_ms, 78).effects == [], "it is asked for once"
     assert list(d.machine.parked()) == [77, 78]
     refused = ProducerIdAllocated(ID, -1, ErrorCode.COORDINATOR_NOT_AVAILABLE)
     replies = d.machine.decide(refused, d.now_ms).replies
@@ -241,7 +241,10 @@ def test_any_history_with_crashes_decides_each_transaction_once(newer: bool) -> 
                 committed, asked = dice.random() < 0.5, producer
                 for _ in range(1 + (what == "end again")):
                     result = d.end(asked, committed, newer)
-                    if result.error is OK and d.now.state in (State.PREPARE_COMMIT, State.PREPARE_ABORT):
+                    if result.error is OK and d.now.state in (
+                        TxnState.PREPARE_COMMIT,
+                        TxnState.PREPARE_ABORT,
+                    ):
                         assert promised.setdefault((*result.producer, len(d.written)), committed) == committed
                         producer = result.producer
                     elif result.error is OK:
@@ -256,7 +259,12 @@ def test_any_history_with_crashes_decides_each_transaction_once(newer: bool) -> 
             else:
                 d.advance(dice.randint(0, 40_000))
         d.write_markers()
-        assert d.now.state in (State.EMPTY, State.ONGOING, State.COMPLETE_ABORT, State.COMPLETE_COMMIT)
+        assert d.now.state in (
+            TxnState.EMPTY,
+            TxnState.ONGOING,
+            TxnState.COMPLETE_ABORT,
+            TxnState.COMPLETE_COMMIT,
+        )
         for (producer_id, epoch, position), committed in promised.items():
             assert (d.written[position].producer, d.written[position].committed) == (
                 (producer_id, epoch),
@@ -277,9 +285,11 @@ def test_a_transaction_grows_only_as_long_as_it_can_be_ended(newer: bool, runs_o
     d = Driver(TransactionRules(max_batch_bytes=lambda: most), writes_markers=False)
     producer = d.begun()
     if runs_out:  # then the decision names two more producer ids
-        d.log.append(encode(Transaction(ID, Producer(producer.id, LAST_EPOCH), 60_000, previous_id=3)))
+        d.log.append(
+            encode(Transaction(ID, Producer(producer.id, MAX_PRODUCER_EPOCH), 60_000, previous_id=3))
+        )
         d.restart()
-        producer = Producer(producer.id, LAST_EPOCH)
+        producer = Producer(producer.id, MAX_PRODUCER_EPOCH)
     added = 0
     while (code := d.add(producer, frozenset({("topic", added)}))) is OK:
         added += 1
@@ -288,7 +298,7 @@ def test_a_transaction_grows_only_as_long_as_it_can_be_ended(newer: bool, runs_o
     assert len(d.now.partitions) == added, "it goes on as it was"
     assert d.end(producer, True, newer).error is OK
     d.write_markers()
-    assert d.now.state is State.COMPLETE_COMMIT
+    assert d.now.state is TxnState.COMPLETE_COMMIT
     assert max(len(build_batch([Record(0, 0, *each)])) for each in d.log) <= most
 
 

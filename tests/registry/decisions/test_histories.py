@@ -18,9 +18,9 @@ from pykbroker.registry.decisions.commands import (
     SetMode,
     UpdateConfig,
 )
+from pykbroker.registry.errors import RegistryError
 from pykbroker.registry.names import context_of
-from pykbroker.registry.refusals import RegistryError
-from pykbroker.registry.stored import Reference
+from pykbroker.registry.records import Reference
 from tests.registry.history import History, compacted, contents, record, replayed
 
 subjects = st.sampled_from(["a", "b", ":.c:a", ":.c:b"])

@@ -16,8 +16,8 @@ from pykbroker.registry.decisions.commands import (
     UpdateConfig,
 )
 from pykbroker.registry.decisions.lookup import look_up
-from pykbroker.registry.refusals import RegistryError
-from pykbroker.registry.stored import Reference, Version
+from pykbroker.registry.errors import RegistryError
+from pykbroker.registry.records import Reference, Version
 from pykbroker.registry.subjects import Subjects
 from tests.registry.history import History, record
 
@@ -279,7 +279,7 @@ def test_imported_invalid_json_schema_stays_usable(history: History, text: str) 
 
 
 def test_stored_schema_that_cannot_be_parsed_is_found_by_its_text(history: History) -> None:
-    history.subjects.apply(*Version("orders", 1, 5, "<xs:schema/>", "XML").change())
+    history.subjects.apply(*Version("orders", 1, 5, "<xs:schema/>", "XML").to_record())
     assert history.register("orders", "<xs:schema/>", type="XML").id == 5
     history.execute(UpdateConfig("orders", {"compatibilityLevel": "NONE"}))
     assert history.register("orders", FIRST).version == 2

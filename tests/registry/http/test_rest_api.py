@@ -14,10 +14,10 @@ import pytest
 from pykbroker.client.settings import ClientSettings
 from pykbroker.registry.http import server
 from pykbroker.registry.http.server import MAX_LARGE_BODIES
-from pykbroker.registry.registry import Place, Registry, Way
+from pykbroker.registry.registry import ClusterAccess, HttpListener, Registry
 from pykbroker.testing import Broker
-from tests.registry.asking import ask
 from tests.registry.history import record
+from tests.registry.rest_client import send
 
 FIRST, SECOND = record(a="int"), record(a="int", b=("int", 0))
 
@@ -31,7 +31,7 @@ class Client:
     def __call__(self, line: str, body: Any = None, status: int = 200, **headers: str) -> Any:
         """Send a request such as "GET /subjects" and return the response body."""
         method, _, path = line.partition(" ")
-        found, response = ask(self.url, method, path, body, **headers)
+        found, response = send(self.url, method, path, body, **headers)
         assert found == status, response
         return response
 
@@ -48,8 +48,8 @@ class Client:
 
 @pytest.fixture
 def client(kafka_broker: Broker) -> Iterator[Client]:
-    way = Way(kafka_broker.bootstrap_servers, ClientSettings({}))
-    with Registry(way, Place("127.0.0.1", 0), is_alone=True) as registry:
+    way = ClusterAccess(kafka_broker.bootstrap_servers, ClientSettings({}))
+    with Registry(way, HttpListener("127.0.0.1", 0), is_alone=True) as registry:
         yield Client(registry.url)
 
 
@@ -252,8 +252,8 @@ def test_malformed_request_gets_an_error_with_a_message(
 
 
 def test_wrong_content_type_origin_and_protocol_are_rejected(client: Client) -> None:
-    assert ask(client.url, "POST", "/subjects/a", {}, **{"Content-Type": "text/plain"})[0] == 415
-    assert ask(client.url, "GET", "/subjects", None, Origin="http://example.org")[0] == 403
+    assert send(client.url, "POST", "/subjects/a", {}, **{"Content-Type": "text/plain"})[0] == 415
+    assert send(client.url, "GET", "/subjects", None, Origin="http://example.org")[0] == 403
     host, port = client.url.removeprefix("http://").split(":")
     with socket.create_connection((host, int(port))) as stream:
         stream.sendall(b"no HTTP at all\r\n\r\n")

@@ -21,7 +21,7 @@ def test_referenced_type_is_written_by_name() -> None:
     text = '{"type": "record", "name": "com.Team", "fields": [{"name": "first", "type": "com.Person"}]}'
     schema = parse("AVRO", text, [Reference("com.Person", parse("AVRO", PERSON))])
     assert '"type":"Person"' in schema.text
-    assert '"fields":[{"name":"age"' in schema.whole
+    assert '"fields":[{"name":"age"' in schema.resolved_text
     with pytest.raises(InvalidSchema, match=r"unknown type .com\.Person"):
         parse("AVRO", text)
 

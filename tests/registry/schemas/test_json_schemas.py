@@ -14,7 +14,7 @@ import pytest
 from pykbroker.registry.schemas import InvalidSchema, Reference, parse
 from pykbroker.registry.schemas.json_schema.matching import covers_smaller_side
 from pykbroker.registry.schemas.json_schema.schema import JsonSchema
-from pykbroker.registry.schemas.json_schema.validators import matches, refusal
+from pykbroker.registry.schemas.json_schema.validators import matches, validation_error
 
 DRAFT_2020 = "https://json-schema.org/draft/2020-12/schema"
 CLOSED = {"additionalProperties": False}
@@ -258,8 +258,8 @@ def test_flawed_schema_that_confluent_accepts_can_validate_values(
 ) -> None:
     parsed = parse("JSON", json.dumps(schema))
     assert isinstance(parsed, JsonSchema)
-    assert refusal(parsed, valid) == ""
-    assert refusal(parsed, invalid).startswith("the value")
+    assert validation_error(parsed, valid) == ""
+    assert validation_error(parsed, invalid).startswith("the value")
 
 
 @pytest.mark.parametrize(

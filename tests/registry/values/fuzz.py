@@ -28,12 +28,12 @@ from google.protobuf.descriptor import FieldDescriptor
 
 from pykbroker.registry.schemas import InvalidSchema, Schema, parse
 from pykbroker.registry.schemas.avro.schema import AvroSchema
-from pykbroker.registry.schemas.avro.types import AvroType, Enum, Fixed, Items, Record, Union
+from pykbroker.registry.schemas.avro.types import AvroType, Container, Enum, Fixed, Record, Union
+from pykbroker.registry.values.client import RegisteredSchema
 from pykbroker.registry.values.exact_json import parse_stored, to_json
 from pykbroker.registry.values.framing import Frame, encode_varint
 from pykbroker.registry.values.protobuf_data import new_message
 from pykbroker.registry.values.serde import Serializer, decode
-from pykbroker.registry.values.source import RegisteredSchema
 
 NAMES = ["a", "base64", "string", "null", "map", "long", "value", "T0", "T1"]
 TEXTS = [*NAMES, "", "nan", "NaN", "-Infinity", "12.50", "2026-03-01", "é\x7f\u2028\0", "\U0001f600", "/w=="]
@@ -142,7 +142,7 @@ def random_avro_data(rng: random.Random, kind: AvroType, depth: int = 0) -> byte
     if isinstance(kind, Union):
         position = rng.randrange(len(kind.branches))
         return encode_varint(position) + random_avro_data(rng, kind.branches[position], depth + 1)
-    if isinstance(kind, Items):
+    if isinstance(kind, Container):
         keys = [
             sized(key.encode()) if kind.kind == "map" else b"" for key in rng.sample(TEXTS, rng.randrange(3))
         ]

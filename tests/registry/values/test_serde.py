@@ -8,10 +8,10 @@ from uuid import UUID
 import pytest
 
 from pykbroker.registry.schemas import parse
+from pykbroker.registry.values.client import RegisteredSchema, RegistryClient, SchemaUnavailable
 from pykbroker.registry.values.exact_json import to_json
 from pykbroker.registry.values.framing import Frame
 from pykbroker.registry.values.serde import Serializer, decode, deserialize
-from pykbroker.registry.values.source import RegisteredSchema, SchemaSource, SchemaUnavailable
 
 GUID = "89791762-2336-4186-9674-299b90a802e2"
 MESSAGES = (
@@ -33,7 +33,7 @@ RESPONSES: dict[str, dict[str, Any]] = {
 }
 
 
-class Canned(SchemaSource):
+class Canned(RegistryClient):
     def __init__(self) -> None:
         super().__init__("http://user:secret@registry.example:81/x/")
         self.requests: list[str] = []
@@ -87,7 +87,7 @@ def test_latest_version_expires_from_the_cache(monkeypatch: pytest.MonkeyPatch) 
     source.latest("t-value")
     source.latest("t-value")
     assert len(source.requests) == 1
-    monkeypatch.setattr("pykbroker.registry.values.source.CACHE_TTL_MS", 0)
+    monkeypatch.setattr("pykbroker.registry.values.client.CACHE_TTL_MS", 0)
     source.latest("t-value")
     source.by_id(1)
     source.by_id(1)
@@ -105,7 +105,7 @@ def test_first_message_that_accepts_the_value_is_written() -> None:
 @pytest.mark.parametrize("url", ["", "ftp://x", "http://", "http://x:port", "http://x?y=1"])
 def test_invalid_url_is_rejected(url: str) -> None:
     with pytest.raises(ValueError, match=r"URL|[Pp]ort"):
-        SchemaSource(url)
+        RegistryClient(url)
 
 
 EXACT = """syntax = "proto3"; package p;

@@ -10,7 +10,7 @@ import trio
 import trio.testing
 
 from pykbroker.machine.clock import SystemClock
-from pykbroker.server.cluster.notifications import OUTDATED_AT_ONCE, Notifications
+from pykbroker.server.cluster.notifications import PURGE_BATCH_SIZE, Notifications
 
 PREFIX = "/config/changes/config_change_"
 
@@ -20,9 +20,9 @@ class Counted(Notifications):
 
     looks: list[str] = []
 
-    def are(self, name: str) -> bool:
+    def is_notification(self, name: str) -> bool:
         self.looks.append(name)
-        return super().are(name)
+        return super().is_notification(name)
 
 
 class StoreOfThousands:
@@ -47,15 +47,15 @@ async def test_a_change_costs_no_more_after_thousands_of_others() -> None:
         taken.extend(paths)
 
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(notifications.follow, take_in)
+        nursery.start_soon(notifications.watch, take_in)
         await trio.testing.wait_all_tasks_blocked()
         assert len(taken) == 5_000
         taken.clear()
         notifications.looks.clear()
-        assert await notifications.outdated() == []
+        assert await notifications.expired_deletes() == []
         store.names.append("config_change_0000005000")
         store.on_change(None)
         await trio.testing.wait_all_tasks_blocked()
         nursery.cancel_scope.cancel()
     assert taken == [f"{PREFIX}0000005000"]
-    assert len(notifications.looks) <= OUTDATED_AT_ONCE + 2
+    assert len(notifications.looks) <= PURGE_BATCH_SIZE + 2

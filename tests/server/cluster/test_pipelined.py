@@ -6,7 +6,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from pykbroker.server.cluster.pipelined import each_of
+from pykbroker.server.cluster.pipelined import map_concurrently
 
 
 class Asked:
@@ -29,7 +29,7 @@ class Asked:
 async def test_answers_stand_in_the_order_of_the_questions(autojump_clock: MockClock) -> None:
     asked = Asked()
     items = list(range(100))
-    assert await each_of(items, asked, 10) == [item * 2 for item in items]
+    assert await map_concurrently(items, asked, 10) == [item * 2 for item in items]
     assert asked.most == 10
     assert trio.current_time() == pytest.approx(10)
 
@@ -37,7 +37,7 @@ async def test_answers_stand_in_the_order_of_the_questions(autojump_clock: MockC
 async def test_the_first_failure_ends_the_rest_and_is_raised_as_it_is(autojump_clock: MockClock) -> None:
     asked = Asked()
     with pytest.raises(ValueError, match="-1"):
-        await each_of([0, 1, -1, *range(100)], asked, 3)
+        await map_concurrently([0, 1, -1, *range(100)], asked, 3)
     assert asked.begun <= 6
 
 
@@ -55,6 +55,6 @@ async def test_who_answers_at_once_is_asked_by_one_task_that_lets_others_go_on()
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(others)
-        assert await each_of(range(1000), answer) == list(range(1000))
+        assert await map_concurrently(range(1000), answer) == list(range(1000))
         nursery.cancel_scope.cancel()
     assert 5 < turns < 100

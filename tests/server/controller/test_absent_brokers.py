@@ -9,7 +9,7 @@ import trio
 
 from pykbroker.core.cluster.image import BrokerImage
 from pykbroker.server.controller.absent_brokers import AbsentBrokers
-from tests.server.replication.test_standing_down import SESSION_S, Session
+from tests.server.replication.test_leadership_monitor import SESSION_S, Session
 from zk.data import KeeperState
 
 KNOWN = {number: BrokerImage(number, 10 + number, ()) for number in range(3)}
@@ -28,12 +28,12 @@ def back(*numbers: int) -> Mapping[int, BrokerImage]:
 async def test_those_that_are_missing_count_for_the_time_of_one_more_session(autojump_clock: Any) -> None:
     session = Session()
     absences = AbsentBrokers(session, lambda: KNOWN)
-    assert absences.counted({}) == {}
+    assert absences.with_awaited({}) == {}
     lose(session)
-    assert absences.counted(back(1)) == {**KNOWN, **back(1)}
+    assert absences.with_awaited(back(1)) == {**KNOWN, **back(1)}
     assert absences.until == trio.current_time() + SESSION_S
     await trio.sleep_until(absences.until)
-    assert absences.counted(back(1)) == back(1)
+    assert absences.with_awaited(back(1)) == back(1)
     assert absences.until == float("inf")
 
 
@@ -41,9 +41,9 @@ async def test_who_was_back_and_goes_is_gone(autojump_clock: Any) -> None:
     session = Session()
     absences = AbsentBrokers(session, lambda: KNOWN)
     lose(session)
-    absences.counted({2: KNOWN[2]})  # that session has not ended yet
-    assert absences.counted(back(0, 1)).keys() == {0, 1, 2}
-    assert absences.counted(back(0)).keys() == {0, 2}
+    absences.with_awaited({2: KNOWN[2]})  # that session has not ended yet
+    assert absences.with_awaited(back(0, 1)).keys() == {0, 1, 2}
+    assert absences.with_awaited(back(0)).keys() == {0, 2}
 
 
 async def test_only_a_long_absence_says_that_others_may_have_lost_their_sessions(autojump_clock: Any) -> None:
@@ -54,4 +54,4 @@ async def test_only_a_long_absence_says_that_others_may_have_lost_their_sessions
         await trio.sleep(away_s)
         session.lives_until = trio.current_time() + SESSION_S
         session.become(KeeperState.SYNC_CONNECTED)
-        assert bool(absences.counted({})) is awaited
+        assert bool(absences.with_awaited({})) is awaited

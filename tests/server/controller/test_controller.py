@@ -12,7 +12,7 @@ import trio
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.broker_znodes import format_broker
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage, Endpoint
-from pykbroker.core.controller.leader_election import lives_of, whole_replicas
+from pykbroker.core.controller.leader_election import incarnations_of, intact_replicas
 from pykbroker.core.controller.topic_creation_rules import NewTopic
 from pykbroker.errors import StartError
 from pykbroker.server.cluster import broker_registration
@@ -46,7 +46,7 @@ async def test_a_fresh_store_gets_kafkas_paths_the_registration_and_a_controller
             stat.czxid,
             (Endpoint("PLAINTEXT", "127.0.0.1", 9092),),
             transaction_version=2,
-            life=1,
+            incarnation=1,
             group_version=1,
             streams_version=1,
             share_version=2,
@@ -102,20 +102,20 @@ async def test_log_dirs_and_store_must_belong_together(tmp_path: Path) -> None:
     clock = CountingClock()
     async with store_at(tmp_path / "zk", clock) as store:
         assert (
-            await broker_registration.prepare(store, "khgGIW-wQ9-jiTWI2oHo1g", clock)
+            await broker_registration.prepare_cluster(store, "khgGIW-wQ9-jiTWI2oHo1g", clock)
             == "khgGIW-wQ9-jiTWI2oHo1g"
         )
-        assert await broker_registration.prepare(store, None, clock) == "khgGIW-wQ9-jiTWI2oHo1g"
+        assert await broker_registration.prepare_cluster(store, None, clock) == "khgGIW-wQ9-jiTWI2oHo1g"
         with pytest.raises(StartError, match="belong to cluster eCjo"):
-            await broker_registration.prepare(store, "eCjoMik0TKymiqIbJegi8g", clock)
+            await broker_registration.prepare_cluster(store, "eCjoMik0TKymiqIbJegi8g", clock)
 
 
 async def test_new_cluster_takes_the_configured_id_and_then_rejects_another(tmp_path: Path) -> None:
     clock = CountingClock()
     async with store_at(tmp_path / "zk", clock) as store:
-        assert await broker_registration.prepare(store, None, clock, "wanted") == "wanted"
+        assert await broker_registration.prepare_cluster(store, None, clock, "wanted") == "wanted"
         with pytest.raises(StartError, match="INCONSISTENT_CLUSTER_ID"):
-            await broker_registration.prepare(store, None, clock, "another")
+            await broker_registration.prepare_cluster(store, None, clock, "another")
 
 
 async def test_two_brokers_of_one_id_do_not_start(tmp_path: Path) -> None:
@@ -285,10 +285,10 @@ async def test_a_new_state_hides_nobody_who_has_lost_something(tmp_path: Path) -
         # The controller reads all again, since somebody else writes topics.
         await cluster.store.create("/brokers/topics/u", b'{"version":1,"partitions":{"0":[0]}}')
         await controller.topics.create([NewTopic("u", 1, 1)])
-        await controller.brokers_are(await controller.registered_brokers.read())
+        await controller.update_brokers(await controller.registered_brokers.read())
         partition = cluster.image.topics["t"].partitions[0]
         assert 2 in partition.isr
-        assert whole_replicas(partition, lives_of(cluster.image.brokers)) == {1}
+        assert intact_replicas(partition, incarnations_of(cluster.image.brokers)) == {1}
 
 
 # -- a disk that is full -----------------------------------------------------------------------------------------------

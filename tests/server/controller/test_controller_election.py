@@ -26,7 +26,7 @@ class Overtaken:
         if self._reads == 2:
             with suppress(NoNode):
                 await self._other.delete("/controller")
-            assert await controller_election.stand(self._other, 2, 0) is not None
+            assert await controller_election.try_elect(self._other, 2, 0) is not None
         return await self._store.get(path, watch)
 
 
@@ -34,10 +34,10 @@ async def test_the_epoch_is_that_of_the_controller_that_was_found(tmp_path: Path
     store = EmbeddedStore.open(str(tmp_path), now_ms=lambda: 0, files=DiskFiles(), sync="background")
     database = store.database
     first = database.connect()  # the controller until now
-    await broker_registration.prepare(first, None, SystemClock())
-    assert await controller_election.stand(first, 0, 0) is not None
+    await broker_registration.prepare_cluster(first, None, SystemClock())
+    assert await controller_election.try_elect(first, 0, 0) is not None
     await first.close()
-    steps, leadership = await controller_election.candidacy(Overtaken(database), 1, 0)
+    steps, leadership = await controller_election.election_steps(Overtaken(database), 1, 0)
     assert steps or leadership == controller_election.ControllerTerm(2, 2, 2)
     await store.close()
 
@@ -45,7 +45,7 @@ async def test_the_epoch_is_that_of_the_controller_that_was_found(tmp_path: Path
 async def test_a_controller_whose_znode_is_deleted_does_not_take_the_next_epoch(tmp_path: Path) -> None:
     """Both would write, and give orders, as if they were the only one. The simulation found it."""
     store = EmbeddedStore.open(str(tmp_path), now_ms=lambda: 0, files=DiskFiles(), sync="background")
-    await broker_registration.prepare(store, None, SystemClock())
-    assert await controller_election.stand(store, 1, 0) is not None
-    assert await controller_election.stand(Overtaken(store.database), 1, 0) is None
+    await broker_registration.prepare_cluster(store, None, SystemClock())
+    assert await controller_election.try_elect(store, 1, 0) is not None
+    assert await controller_election.try_elect(Overtaken(store.database), 1, 0) is None
     await store.close()

@@ -31,7 +31,7 @@ async def test_a_topic_that_cannot_be_is_told_once(tmp_path: Path, caplog: pytes
     async with cluster_at(tmp_path, {"default.replication.factor": "3"}) as cluster:
         for _ in range(5):
             await cluster.controller.topic_auto_creation.create(["orders"])
-            cluster.controller.topic_auto_creation.tell(["bills", "events"])
+            cluster.controller.topic_auto_creation.log_creation_disabled(["bills", "events"])
     (refused,) = [line for line in caplog.messages if "orders" in line]
     (missing,) = [line for line in caplog.messages if "bills" in line]
     assert "default.replication.factor" in refused

@@ -18,7 +18,7 @@ from pykbroker.core.groups.commands import (
 )
 from pykbroker.errors import ApiError
 from tests.api.group_client import BROKER, SETTINGS, Client, a_client, topic
-from tests.server.coordinators.test_in_turns import WorkClock, watched
+from tests.server.coordinators.test_event_loop_fairness import WorkClock, watched
 from wire.records.batch import Codec, read_header
 
 GROUPS = [f"group-{i}" for i in range(20)]
@@ -174,8 +174,8 @@ async def test_a_log_that_could_not_be_read_is_tried_again_when_somebody_asks(
         house, index = client.house, partition_of("g", 50)
         await commit(client, "g", 1)
         house.partitions[index].log.broken = OSError(5, "Input/output error")
-        house.groups.resigned(index)
-        house.groups.elected(index, 1)
+        house.groups.on_resignation(index)
+        house.groups.on_election(index, 1)
         await trio.testing.wait_all_tasks_blocked()
         with pytest.raises(ApiError, match="NOT_COORDINATOR"):
             await committed(client, "g")

@@ -15,25 +15,25 @@ from pykbroker.core.groups.records import GroupRecord, OffsetRecord, StoredGroup
 from pykbroker.core.groups.records import Record as GroupsRecord
 from pykbroker.core.groups.records import encode as encode_offset
 from pykbroker.core.groups.rules import GroupRules
-from pykbroker.core.share_state.machine import ShareStateMachine, StateRules
+from pykbroker.core.share_state.machine import ShareCoordinatorRules, ShareStateMachine
 from pykbroker.core.share_state.records import (
     ACKNOWLEDGED,
     ShareKey,
     ShareState,
+    ShareUpdate,
     SnapshotRecord,
     StateBatch,
-    Update,
     UpdateRecord,
 )
 from pykbroker.core.share_state.records import Record as ShareRecord
 from pykbroker.core.share_state.records import encode as encode_share
 from pykbroker.core.transactions.machine import TransactionMachine, TransactionRules
-from pykbroker.core.transactions.records import Forgotten, Record, Transaction, encode
-from pykbroker.core.transactions.states import State
+from pykbroker.core.transactions.records import Record, Transaction, TransactionTombstone, encode
+from pykbroker.core.transactions.states import TxnState
 from pykbroker.log.validate import AppendOrigin
-from pykbroker.server.coordinators.shard_replay import AT_ONCE, replay
+from pykbroker.server.coordinators.shard_replay import RECORDS_PER_YIELD, replay
 from tests.core.groups.driver import durable
-from tests.server.coordinators.test_in_turns import watched
+from tests.server.coordinators.test_event_loop_fairness import watched
 from tests.server.memory_partition import MemoryPartition
 from wire.records.batch import TRANSACTIONAL_BIT, read_header
 from wire.records.markers import EndMarker, build_marker
@@ -57,16 +57,16 @@ def write(partition: MemoryPartition, records: list[Raw]) -> None:
 async def test_the_last_record_of_each_id_counts() -> None:
     partition = MemoryPartition()
     ids = [f"id-{number}" for number in range(30)]
-    states = (State.EMPTY, State.ONGOING, State.PREPARE_COMMIT, State.COMPLETE_COMMIT)
+    states = (TxnState.EMPTY, TxnState.ONGOING, TxnState.PREPARE_COMMIT, TxnState.COMPLETE_COMMIT)
     for state in states:
         for name in ids:
             write(partition, [Raw(0, 0, *encode(Transaction(name, Producer(1, 0), 1_000, state)))])
-    write(partition, [Raw(0, 0, *encode(Forgotten("id-7")))])
+    write(partition, [Raw(0, 0, *encode(TransactionTombstone("id-7")))])
     machine = Counting(TransactionRules())
     count, end = await replay(partition, machine)
     assert (count, end) == (4 * 30 + 1, 4 * 30 + 1)
     assert machine.transactions.keys() == set(ids) - {"id-7"}
-    assert {each.state for each in machine.transactions.values()} == {State.COMPLETE_COMMIT}
+    assert {each.state for each in machine.transactions.values()} == {TxnState.COMPLETE_COMMIT}
     assert machine.decoded == len(ids)
 
 
@@ -100,7 +100,7 @@ async def test_a_thousand_commits_of_an_offset_are_one_to_decode() -> None:
         write(partition, [committed((long_name, "t", number % 10), number)])
     machine = CountingGroups(GroupRules())
     await replay(partition, machine)
-    assert {index: stored.offset for index, stored in machine.offsets.of("g" * 80)["t"].items()} == {
+    assert {index: stored.offset for index, stored in machine.offsets.of_group("g" * 80)["t"].items()} == {
         index: 990 + index for index in range(10)
     }
     assert machine.decoded == 10
@@ -108,15 +108,15 @@ async def test_a_thousand_commits_of_an_offset_are_one_to_decode() -> None:
 
 async def test_updates_of_a_share_group_add_up() -> None:
     partition, key = MemoryPartition(), ShareKey("g", bytes(range(16)), 0)
-    before = ShareStateMachine(StateRules())
+    before = ShareStateMachine(ShareCoordinatorRules())
     records: list[ShareRecord] = [SnapshotRecord(key, ShareState(1, 0))]
     for offset in range(3):
         batch = StateBatch(2 * offset + 1, 2 * offset + 1, ACKNOWLEDGED, 1)
-        records.append(UpdateRecord(key, Update(0, -1, -1, -1, (batch,))))
+        records.append(UpdateRecord(key, ShareUpdate(0, -1, -1, -1, (batch,))))
     for record in records:
         before.apply(record)
         write(partition, [Raw(0, 0, *encode_share(record))])
-    after = ShareStateMachine(StateRules())
+    after = ShareStateMachine(ShareCoordinatorRules())
     await replay(partition, after)
     assert after.states == before.states
     assert len(after.states[key].batches) == 3
@@ -132,7 +132,7 @@ async def test_what_stands_behind_a_batch_that_compaction_has_emptied_is_found()
     write(partition, [committed(("g", "t", 0), 2)])
     machine = GroupMachine(GroupRules())
     await replay(partition, machine)
-    assert machine.offsets.of("g")["t"][0].offset == 2
+    assert machine.offsets.of_group("g")["t"][0].offset == 2
 
 
 def one_by_one(read: Callable[..., bytes]) -> Callable[..., bytes]:
@@ -196,7 +196,7 @@ async def test_wide_transactions_are_loaded_with_pauses() -> None:
     partition = MemoryPartition()
     everywhere = frozenset(("t", index) for index in range(5_000))
     for number in range(10):
-        wide = Transaction(f"id-{number}", Producer(1, 0), 1_000, State.ONGOING, everywhere)
+        wide = Transaction(f"id-{number}", Producer(1, 0), 1_000, TxnState.ONGOING, everywhere)
         write(partition, [Raw(0, 0, *encode(wide))])
     machine = Counting(TransactionRules())
     with watched(lambda: machine.decoded) as witness:
@@ -208,10 +208,10 @@ async def test_wide_transactions_are_loaded_with_pauses() -> None:
 async def test_a_batch_of_very_many_offsets_is_loaded_with_pauses() -> None:
     partition = MemoryPartition()
     offset = StoredOffset(3, -1, "", 0, -1)
-    rows = [encode_offset(OffsetRecord("g", "t", index, offset)) for index in range(5 * AT_ONCE)]
+    rows = [encode_offset(OffsetRecord("g", "t", index, offset)) for index in range(5 * RECORDS_PER_YIELD)]
     write(partition, [Raw(0, 0, *row) for row in rows])
     machine = GroupMachine(GroupRules())
-    with watched(lambda: len(machine.offsets.of("g").get("t", ()))) as witness:
+    with watched(lambda: len(machine.offsets.of_group("g").get("t", ()))) as witness:
         await replay(partition, machine)
-    assert len(machine.offsets.of("g")["t"]) == 5 * AT_ONCE
-    assert witness.most <= AT_ONCE
+    assert len(machine.offsets.of_group("g")["t"]) == 5 * RECORDS_PER_YIELD
+    assert witness.most <= RECORDS_PER_YIELD

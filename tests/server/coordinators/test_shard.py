@@ -70,7 +70,7 @@ class House:
 
     def committed(self) -> int:
         pending = self.shard.post(FetchOffsets("g", (("t", (0,)),)))
-        assert pending.is_answered
+        assert pending.is_done
         offset: int = pending.result[0].offset
         return offset
 
@@ -118,7 +118,7 @@ def join(member_id: str = "", **changes: Any) -> Join:
 async def test_idle_shard_replies_inline_without_a_task(autojump_clock: MockClock) -> None:
     async with house() as h:
         pending = h.shard.post(DescribeGroup("g"))
-        assert pending.is_answered
+        assert pending.is_done
         assert pending.result is None
         assert not h.nursery.child_tasks
 
@@ -130,8 +130,8 @@ async def test_applied_records_are_visible_only_once_committed(autojump_clock: M
         write = h.shard.post(commit(5))
         read = h.shard.post(FetchOffsets("g", (("t", (0,)),)))
         await wait_all_tasks_blocked()
-        assert not write.is_answered
-        assert not read.is_answered
+        assert not write.is_done
+        assert not read.is_done
         h.partition.replicate()
         assert (await write.wait()) == [ErrorCode.NONE]
         assert (await read.wait())[0].offset == 5
@@ -145,7 +145,7 @@ async def test_requests_queued_during_replication_share_one_batch(autojump_clock
         assert len(h.partition.log.batches) == 1
         h.partition.replicate()
         await wait_all_tasks_blocked()
-        assert [pending.is_answered for pending in pendings] == [True] + [False] * 9
+        assert [pending.is_done for pending in pendings] == [True] + [False] * 9
         assert len(h.partition.log.batches) == 2
         h.partition.replicate()
         assert [await pending.wait() for pending in pendings] == [[ErrorCode.NONE]] * 10
@@ -157,7 +157,7 @@ async def test_many_tombstones_are_split_into_batches(autojump_clock: MockClock)
         offsets = tuple(OffsetToCommit("t", i, i) for i in range(100))
         await h.ask(commit(0, offsets=offsets))
         h.partition.settings = TopicSettings(max_message_bytes=1_000)
-        h.shard.tell(ImageChanged(ClusterImage(), frozenset("t")))
+        h.shard.send(ImageChanged(ClusterImage(), frozenset("t")))
         sizes = [len(batch) for batch in h.partition.log.batches[1:]]
         assert len(sizes) == 3
         assert 950 < max(sizes) <= 1_000
@@ -243,7 +243,7 @@ async def test_replication_failure_fails_all_waiting_requests(autojump_clock: Mo
         h.partition.replicates = False
         pendings = [h.shard.post(commit(n, group_id="other")) for n in range(2)]
         await wait_all_tasks_blocked()
-        assert not parked.is_answered
+        assert not parked.is_done
         h.partition.lose_leadership()
         for pending in (parked, *pendings):
             with pytest.raises(ApiError, match="NOT_COORDINATOR"):
@@ -279,7 +279,7 @@ async def test_closed_shard_rejects_requests(autojump_clock: MockClock) -> None:
         assert not h.nursery.child_tasks
         with pytest.raises(ApiError, match="NOT_COORDINATOR"):
             h.shard.post(DescribeGroup("g"))
-        if not parked.is_answered:
+        if not parked.is_done:
             pytest.fail("somebody still waits")
 
 
@@ -367,7 +367,7 @@ async def test_topic_deletion_during_loading_is_applied_afterwards(autojump_cloc
     async with house(partition) as h:
         await h.ask(commit(7))
     async with house(MemoryPartition(partition.log)) as h:
-        h.shard.tell(ImageChanged(ClusterImage(), frozenset("t")))
+        h.shard.send(ImageChanged(ClusterImage(), frozenset("t")))
         await wait_all_tasks_blocked()
         assert h.committed() == -1
 
@@ -475,7 +475,7 @@ async def test_bug_during_activation_closes_only_that_shard(autojump_clock: Mock
             shard = Shard(
                 "shard",
                 0,
-                Faulty(h.rules, "loaded"),
+                Faulty(h.rules, "on_loaded"),
                 partition,
                 TrioClock(),
                 h.nursery,
@@ -491,7 +491,7 @@ async def test_bug_in_an_internal_command_does_not_propagate(autojump_clock: Moc
     """Such as the deletion of a topic, which is not the one to fail."""
     async with house() as h:
         await h.ask(commit(1))
-        h.shard.tell("no command of any machine")
+        h.shard.send("no command of any machine")
         await wait_all_tasks_blocked()
         assert h.failures == 1
         assert h.committed() == 1

@@ -51,7 +51,7 @@ Command = Note | End | Look | AskOutside | Fetched
 
 
 class Diary:
-    replaces = True
+    last_record_wins = True
 
     def __init__(self) -> None:
         self.lines: list[str] = []
@@ -82,7 +82,7 @@ class Diary:
             out.records.append(command.text)
         return out
 
-    def only_reads(self, command: Command) -> bool:
+    def is_read_only(self, command: Command) -> bool:
         return isinstance(command, Look)
 
     def apply(self, record: str, producer: Producer | None = None) -> None:
@@ -92,7 +92,7 @@ class Diary:
         lines = self.open.pop(producer.id, [])
         self.lines += lines if committed else []
 
-    def loaded(self, now_ms: int) -> Decision[str]:
+    def on_loaded(self, now_ms: int) -> Decision[str]:
         return Decision()
 
     def parked(self) -> Iterator[Ticket]:
@@ -186,7 +186,7 @@ async def test_commands_of_one_turn_keep_their_order_in_the_log(autojump_clock: 
         desk.partition.replicates = False
         first = desk.shard.post(Note("first"))
         for command in (Note("a"), Note("b"), Note("c", ANNA), Note("d"), End(ANNA, True), Note("e")):
-            desk.shard.tell(command)
+            desk.shard.send(command)
         desk.partition.replicate()
         await first.wait()
         desk.partition.replicates = True
@@ -210,8 +210,8 @@ async def test_effects_start_after_their_records_are_committed(autojump_clock: M
         desk.partition.replicate()
         await wait_all_tasks_blocked()
         assert desk.effects == ["fetch"]
-        assert not asked.is_answered
-        desk.shard.tell(Fetched("news"))
+        assert not asked.is_done
+        desk.shard.send(Fetched("news"))
         assert await asked.wait() == "news"
 
 
@@ -223,7 +223,7 @@ async def test_under_min_isr_rejects_writes_but_not_reads(autojump_clock: MockCl
         with pytest.raises(ApiError, match="COORDINATOR_NOT_AVAILABLE"):
             await desk.ask(Note("b"))
         assert await desk.ask(Look()) == ("a",)
-        desk.shard.tell(Note("nobody waits for it"))
+        desk.shard.send(Note("nobody waits for it"))
         await trio.sleep(5)
         assert await desk.ask(Look()) == ("a",)
         desk.partition.in_sync = True
@@ -243,7 +243,7 @@ async def test_replies_after_replay_wait_for_uncommitted_records(autojump_clock:
         await wait_all_tasks_blocked()
         looked = again.shard.post(Look())
         await wait_all_tasks_blocked()
-        assert not looked.is_answered
+        assert not looked.is_done
         partition.replicate()
         assert await looked.wait() == ("a",)
 

@@ -219,7 +219,7 @@ class Late:
     def after(self, count: int) -> Late:
         return Late(self.data[count:], self.made)
 
-    def place(self) -> None:
+    def file_position(self) -> None:
         return None
 
 
@@ -249,7 +249,7 @@ def test_a_part_that_cannot_be_read_hears_of_it() -> None:
         def read(self, count: int) -> bytes:
             raise failure(errno.EIO)
 
-        def tell_failure(self, error: OSError) -> None:
+        def report_failure(self, error: OSError) -> None:
             told.append(error.errno)
 
     peer, told = Peer(room=1 << 30), list[int]()

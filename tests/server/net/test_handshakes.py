@@ -19,10 +19,10 @@ from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.core.security.principals import ANONYMOUS, Principal
 from pykbroker.machine.files import DiskFiles
 from pykbroker.server.net import handshakes
+from pykbroker.server.net.certificate_reloader import CHECK_INTERVAL_S, CertificateReloader
 from pykbroker.server.net.connection import Connection
 from pykbroker.server.net.listener import Listener, ListenerLimits
-from pykbroker.server.net.memory_budget import Budget
-from pykbroker.server.net.new_certificates import LOOK_S, NewCertificates
+from pykbroker.server.net.memory_budget import MemoryBudget
 from pykbroker.server.net.tls_settings import ListenerTls
 from pykbroker.testing.clock import VirtualClock
 from pykbroker.testing.network import MemoryNetwork
@@ -77,7 +77,7 @@ async def port(login: Any = None, most: int = 1 << 30, **settings: str) -> Async
     host = network.host("broker")
     given = {"ssl.keystore.key": BROKER, "ssl.truststore.certificates": AUTHORITY.cert_pem.bytes().decode()}
     given |= {name.replace("_", "."): value for name, value in settings.items()}
-    tls = ListenerTls(ListenerSettings(BrokerConfig(given), "SSL"), DiskFiles(), by_login=False)
+    tls = ListenerTls(ListenerSettings(BrokerConfig(given), "SSL"), DiskFiles(), uses_sasl=False)
     poller = host.new_poller(clock)
     listener = Listener(
         "SSL",
@@ -86,8 +86,8 @@ async def port(login: Any = None, most: int = 1 << 30, **settings: str) -> Async
         poller,
         ListenerLimits(1 << 20, most, 1 << 30, 0),
         clock,
-        Budget(-1, clock),
-        login=login,
+        MemoryBudget(-1, clock),
+        sasl=login,
         tls=tls,
         threads=InlineThreads(),
     )
@@ -168,7 +168,7 @@ def test_plaintext_client_is_logged_in_one_line(caplog: pytest.LogCaptureFixture
 def test_stalled_handshake_is_closed_and_blocks_no_others(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(handshakes, "MOST_AT_ONCE", 5)
+    monkeypatch.setattr(handshakes, "MAX_CONCURRENT", 5)
     hello = ssl.MemoryBIO()
     with pytest.raises(ssl.SSLWantReadError):
         ssl.create_default_context().wrap_bio(ssl.MemoryBIO(), hello, server_hostname="x").do_handshake()
@@ -202,7 +202,7 @@ def test_stalled_handshake_is_closed_and_blocks_no_others(
 
 def test_simultaneous_handshakes_queue(monkeypatch: pytest.MonkeyPatch) -> None:
     """Only who keeps the broker waiting gives way."""
-    monkeypatch.setattr(handshakes, "MOST_AT_ONCE", 5)
+    monkeypatch.setattr(handshakes, "MAX_CONCURRENT", 5)
 
     async def main() -> None:
         async with port() as each, trio.open_nursery() as nursery:
@@ -214,7 +214,7 @@ def test_simultaneous_handshakes_queue(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_simultaneous_handshakes_succeed_with_high_latency(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(handshakes, "MOST_AT_ONCE", 5)
+    monkeypatch.setattr(handshakes, "MAX_CONCURRENT", 5)
 
     async def main() -> None:
         async with port() as each, trio.open_nursery() as nursery:
@@ -277,8 +277,8 @@ def test_new_certificates_need_no_restart(tmp_path: Path, caplog: pytest.LogCapt
 
     async def main() -> None:
         config = BrokerConfig({"ssl.keystore.location": str(file)})
-        tls = ListenerTls(ListenerSettings(config, "SSL"), DiskFiles(), by_login=False)
-        certificates = NewCertificates({"SSL": tls}, lambda: config, InlineThreads())
+        tls = ListenerTls(ListenerSettings(config, "SSL"), DiskFiles(), uses_sasl=False)
+        certificates = CertificateReloader({"SSL": tls}, lambda: config, InlineThreads())
         first = tls.context
         async with trio.open_nursery() as nursery:
             nursery.start_soon(certificates.run)
@@ -290,7 +290,7 @@ def test_new_certificates_need_no_restart(tmp_path: Path, caplog: pytest.LogCapt
             [line] = [each for each in caplog.messages if "keeping the old ones" in each]
             assert str(file) in line, "told once"
             file.write_bytes(renewed)
-            await trio.sleep(LOOK_S + 1)
+            await trio.sleep(CHECK_INTERVAL_S + 1)
             second = tls.context
             assert second is not first
             certificates.settings_changed()
@@ -319,14 +319,14 @@ def test_invalid_tls_setting_does_not_stop_the_broker(
 
     async def main() -> None:
         config = BrokerConfig({"ssl.keystore.location": str(file)})
-        tls = ListenerTls(ListenerSettings(config, "SSL"), DiskFiles(), by_login=False)
+        tls = ListenerTls(ListenerSettings(config, "SSL"), DiskFiles(), uses_sasl=False)
         first = tls.context
-        certificates = NewCertificates({"SSL": tls}, lambda: config, InlineThreads())
+        certificates = CertificateReloader({"SSL": tls}, lambda: config, InlineThreads())
         async with trio.open_nursery() as nursery:
             nursery.start_soon(certificates.run)
             config = config.with_dynamic(broker={setting: value})
             certificates.settings_changed()
-            await trio.sleep(LOOK_S * 3)
+            await trio.sleep(CHECK_INTERVAL_S * 3)
             assert tls.context is first
             [line] = [each for each in caplog.messages if "keeping the old ones" in each]
             assert setting in line, "told once, with its cause"
@@ -343,12 +343,12 @@ def test_dynamic_certificates_apply_after_a_restart(tmp_path: Path) -> None:
 
     async def main() -> None:
         static = BrokerConfig({"ssl.keystore.location": str(file)})
-        tls = ListenerTls(ListenerSettings(static, "SSL"), DiskFiles(), by_login=False)
+        tls = ListenerTls(ListenerSettings(static, "SSL"), DiskFiles(), uses_sasl=False)
         first = tls.context
         config = static.with_dynamic(broker={"ssl.keystore.location": str(renewed)})
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(NewCertificates({"SSL": tls}, lambda: config, InlineThreads()).run)
-            await trio.sleep(LOOK_S / 100)
+            nursery.start_soon(CertificateReloader({"SSL": tls}, lambda: config, InlineThreads()).run)
+            await trio.sleep(CHECK_INTERVAL_S / 100)
             assert tls.context is not first
             nursery.cancel_scope.cancel()
 

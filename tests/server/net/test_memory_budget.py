@@ -6,12 +6,12 @@ import struct
 
 import pytest
 
-from pykbroker.server.net.memory_budget import KEPT_BYTES, WORTH_KEEPING, Budget
+from pykbroker.server.net.memory_budget import MAX_POOL_BYTES, MIN_POOLED_BYTES, MemoryBudget
 from tests.server.memory import Peer, SteppingClock, frame
 
 
 class Holder:
-    def __init__(self, budget: Budget) -> None:
+    def __init__(self, budget: MemoryBudget) -> None:
         self.budget = budget
         self.reason: str | None = None
 
@@ -25,7 +25,7 @@ class Holder:
 
 
 def test_who_took_most_for_longest_is_closed_until_a_quarter_is_free() -> None:
-    budget = Budget(1000, clock := SteppingClock())
+    budget = MemoryBudget(1000, clock := SteppingClock())
     stalled = Holder(budget).hold(300)
     small = Holder(budget).hold(10)
     clock.step_ms = 10_000
@@ -42,7 +42,7 @@ def test_who_took_most_for_longest_is_closed_until_a_quarter_is_free() -> None:
 
 
 def test_what_is_given_back_counts_no_more() -> None:
-    budget = Budget(1000, SteppingClock())
+    budget = MemoryBudget(1000, SteppingClock())
     holders = [Holder(budget) for _ in range(100)]
     for holder in holders:
         holder.hold(900).hold(50).hold(0)
@@ -51,13 +51,13 @@ def test_what_is_given_back_counts_no_more() -> None:
 
 
 def test_no_bound() -> None:
-    budget = Budget(-1, SteppingClock())
+    budget = MemoryBudget(-1, SteppingClock())
     assert Holder(budget).hold(1 << 40).reason is None
 
 
 def test_requests_that_stall() -> None:
     """Each sends 3 MB of a request of 4 MB."""
-    budget = Budget(10_000_000, clock := SteppingClock())
+    budget = MemoryBudget(10_000_000, clock := SteppingClock())
     clock.step_ms = 1
     peers = [Peer(budget=budget) for _ in range(10)]
     for peer in peers:
@@ -69,7 +69,7 @@ def test_requests_that_stall() -> None:
 
 
 def test_answers_that_are_not_taken() -> None:
-    budget = Budget(10_000_000, clock := SteppingClock())
+    budget = MemoryBudget(10_000_000, clock := SteppingClock())
     clock.step_ms = 1
     peers = [Peer(room=0, budget=budget) for _ in range(10)]
     for peer in peers:
@@ -79,7 +79,7 @@ def test_answers_that_are_not_taken() -> None:
 
 
 def test_a_request_that_waits_counts_too() -> None:
-    budget = Budget(1 << 30, SteppingClock())
+    budget = MemoryBudget(1 << 30, SteppingClock())
     peer = Peer(budget=budget)
     peer.say(frame(b"wait" + bytes(1_000_000)))
     assert budget.total == 1_000_004
@@ -90,37 +90,37 @@ def test_a_request_that_waits_counts_too() -> None:
 @pytest.mark.parametrize("start", [b"", b"wait"])
 def test_a_buffer_serves_one_frame_after_the_other(start: bytes) -> None:
     """Longer and shorter ones, and nobody gets to see what stood there before."""
-    budget = Budget(-1, SteppingClock())
+    budget = MemoryBudget(-1, SteppingClock())
     peers = [Peer(budget=budget), Peer(budget=budget)]
     buffers = set()
     for number, size in enumerate((300_000, 100_000, 900_000, 300_000, 900_000)):
         peer, body = peers[number % 2], start + bytes([number]) * size
         answer = peer.say(frame(body)) or peer.finish_parked()
         assert answer == frame(body)
-        buffer = budget.take(size)
+        buffer = budget.take_buffer(size)
         assert buffer is not None
-        assert budget.take(size) is None
+        assert budget.take_buffer(size) is None
         buffers.add(id(buffer))
-        budget.keep(buffer)
+        budget.return_buffer(buffer)
     assert len(buffers) == 1
 
 
 def test_a_buffer_that_is_still_looked_at_is_not_used_again() -> None:
-    budget = Budget(-1, SteppingClock())
-    buffer = bytearray(WORTH_KEEPING)
+    budget = MemoryBudget(-1, SteppingClock())
+    buffer = bytearray(MIN_POOLED_BYTES)
     with memoryview(buffer):
-        budget.keep(buffer)
-        assert budget.take(WORTH_KEEPING) is None
-    budget.keep(buffer)
-    assert budget.take(1000) is None  # who sends so little, and slowly, is not to hold it
-    assert budget.take(WORTH_KEEPING) is buffer
+        budget.return_buffer(buffer)
+        assert budget.take_buffer(MIN_POOLED_BYTES) is None
+    budget.return_buffer(buffer)
+    assert budget.take_buffer(1000) is None  # who sends so little, and slowly, is not to hold it
+    assert budget.take_buffer(MIN_POOLED_BYTES) is buffer
 
 
 def test_few_buffers_are_kept() -> None:
-    budget = Budget(-1, SteppingClock())
-    for size in (WORTH_KEEPING - 1, KEPT_BYTES + 1, *[KEPT_BYTES // 4] * 9):
-        budget.keep(bytearray(size))
+    budget = MemoryBudget(-1, SteppingClock())
+    for size in (MIN_POOLED_BYTES - 1, MAX_POOL_BYTES + 1, *[MAX_POOL_BYTES // 4] * 9):
+        budget.return_buffer(bytearray(size))
     kept = []
-    while (buffer := budget.take(KEPT_BYTES)) is not None:
+    while (buffer := budget.take_buffer(MAX_POOL_BYTES)) is not None:
         kept.append(len(buffer))
-    assert kept == [KEPT_BYTES // 4] * 4
+    assert kept == [MAX_POOL_BYTES // 4] * 4

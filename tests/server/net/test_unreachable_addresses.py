@@ -7,12 +7,12 @@ import socket
 import pytest
 
 from pykbroker.config.listeners import ListenerAddress
-from pykbroker.server.net.unreachable_addresses import tell_unreachable
+from pykbroker.server.net.unreachable_addresses import warn_unreachable
 
 
 def told(host: str, port: int) -> list[str]:
     lines: list[str] = []
-    tell_unreachable([ListenerAddress("PLAINTEXT", host, port)], lines.append)
+    warn_unreachable([ListenerAddress("PLAINTEXT", host, port)], lines.append)
     return lines
 
 

@@ -27,6 +27,6 @@ def test_failed_request_names_the_cause(error: Exception | None, reason: str) ->
 
     async def main() -> None:
         with pytest.raises(Unreachable, match=f"^there:9092: {reason}$"):
-            await Peer(connect, "there", 9092, "me").ask(FETCH, FetchRequest(), timeout_s=5)
+            await Peer(connect, "there", 9092, "me").request(FETCH, FetchRequest(), timeout_s=5)
 
     trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))

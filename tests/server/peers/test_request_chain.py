@@ -9,8 +9,8 @@ import pytest
 import trio
 
 from pykbroker.server.peers.log_requests import FETCH
-from pykbroker.server.peers.peer import LARGEST_ANSWER, Unreachable
-from pykbroker.server.peers.request_chain import LONGEST_SILENCE_S, RequestChain
+from pykbroker.server.peers.peer import MAX_RESPONSE_BYTES, Unreachable
+from pykbroker.server.peers.request_chain import REQUEST_TIMEOUT_S, RequestChain
 from pykbroker.testing.clock import VirtualClock
 from pykbroker.testing.network import MemoryNetwork
 from wire.framing import FrameReader, frame
@@ -31,7 +31,7 @@ def talk(main: Talk) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(poller.run)
             async with network.host("there").listen("", 9092) as listening:
-                conversation = RequestChain(here.reach, poller, clock, "there", 9092, "me", FETCH)
+                conversation = RequestChain(here.connect_transport, poller, clock, "there", 9092, "me", FETCH)
                 await main(conversation, listening)
                 conversation.close()
             nursery.cancel_scope.cancel()
@@ -74,12 +74,12 @@ def test_chain_runs_until_there_is_no_next_request() -> None:
     async def main(conversation: RequestChain, listening: trio.abc.Listener[trio.abc.Stream]) -> None:
         heard: list[int] = []
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(conversation.hold, FIRST, until(3, heard))
+            nursery.start_soon(conversation.run, FIRST, until(3, heard))
             stream = await listening.accept()
             await answers(stream, 3)
         assert heard == [10, 20, 30]
         async with trio.open_nursery() as nursery:  # over the same connection
-            nursery.start_soon(conversation.hold, FIRST, until(1, heard))
+            nursery.start_soon(conversation.run, FIRST, until(1, heard))
             await answers(stream, 1)
         assert heard == [10, 20, 30, 10]
 
@@ -91,7 +91,7 @@ def test_connection_lost_between_runs_is_reopened() -> None:
         heard: list[int] = []
         for _ in range(2):
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(conversation.hold, FIRST, until(1, heard))
+                nursery.start_soon(conversation.run, FIRST, until(1, heard))
                 stream = await listening.accept()
                 await answers(stream, 1)
                 await stream.aclose()
@@ -110,7 +110,7 @@ async def close_half_way(stream: trio.abc.Stream) -> None:
 
 
 async def announce_too_much(stream: trio.abc.Stream) -> None:
-    await stream.send_all((LARGEST_ANSWER + 1).to_bytes(4, "big"))
+    await stream.send_all((MAX_RESPONSE_BYTES + 1).to_bytes(4, "big"))
 
 
 async def answer_another_question(stream: trio.abc.Stream) -> None:
@@ -126,7 +126,7 @@ async def say_more_than_asked(stream: trio.abc.Stream) -> None:
 
 
 async def be_silent(stream: trio.abc.Stream) -> None:
-    await trio.sleep(2 * LONGEST_SILENCE_S + 1)
+    await trio.sleep(2 * REQUEST_TIMEOUT_S + 1)
 
 
 @pytest.mark.parametrize(
@@ -134,7 +134,7 @@ async def be_silent(stream: trio.abc.Stream) -> None:
     [
         (close, "the connection was closed"),
         (close_half_way, "the connection was closed"),
-        (announce_too_much, f"is above the limit of {LARGEST_ANSWER}"),
+        (announce_too_much, f"is above the limit of {MAX_RESPONSE_BYTES}"),
         (answer_another_question, "answer 7 to request 1"),
         (answer_nonsense, "invalid Kafka response"),
         (say_more_than_asked, "answer 1 to request 2"),
@@ -149,14 +149,14 @@ def test_failure_is_reported_and_the_next_run_reconnects(
 
         async def hold() -> None:
             with pytest.raises(Unreachable, match=f"^there:9092: .*{reason}"):
-                await conversation.hold(FIRST, until(5, heard))
+                await conversation.run(FIRST, until(5, heard))
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(hold)
             await wrong(await listening.accept())
         heard.clear()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(conversation.hold, FIRST, until(1, heard))
+            nursery.start_soon(conversation.run, FIRST, until(1, heard))
             await answers(await listening.accept(), 1)
         assert heard == [10]
 
@@ -167,11 +167,11 @@ def test_cancellation_discards_the_pending_response() -> None:
     async def main(conversation: RequestChain, listening: trio.abc.Listener[trio.abc.Stream]) -> None:
         heard: list[int] = []
         with trio.move_on_after(1):
-            await conversation.hold(FIRST, until(1, heard))
+            await conversation.run(FIRST, until(1, heard))
         late = await listening.accept()
         await late.send_all(answer(1, 990))
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(conversation.hold, FIRST, until(1, heard))
+            nursery.start_soon(conversation.run, FIRST, until(1, heard))
             await answers(await listening.accept(), 1)
         assert heard == [10]
 
@@ -182,6 +182,6 @@ def test_refused_connection_raises_unreachable() -> None:
     async def main(conversation: RequestChain, listening: trio.abc.Listener[trio.abc.Stream]) -> None:
         await listening.aclose()
         with pytest.raises(Unreachable):
-            await conversation.hold(FIRST, until(1, []))
+            await conversation.run(FIRST, until(1, []))
 
     talk(main)

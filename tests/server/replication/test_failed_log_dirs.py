@@ -25,9 +25,9 @@ async def test_a_disk_is_well_of_which_another_program_holds_a_file() -> None:
     partition = replica()
     nothing: Any = SimpleNamespace()
     dirs = FailedLogDirs(nothing, 0, lambda: [partition], lambda _: None, nothing, nothing)
-    dirs.failed(partition, BlockingIOError(errno.EAGAIN, "another program holds this file"))
+    dirs.on_failure(partition, BlockingIOError(errno.EAGAIN, "another program holds this file"))
     assert not partition.is_offline
-    dirs.failed(partition, OSError(errno.EIO, "Input/output error"))
+    dirs.on_failure(partition, OSError(errno.EIO, "Input/output error"))
     assert partition.is_offline
 
 
@@ -49,7 +49,7 @@ async def test_a_disk_is_well_again_whose_replicas_were_stopped(world: MemoryWor
     dirs = FailedLogDirs(store, 0, lambda: held, lambda _: None, machine.files, machine.threads)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(dirs.run)
-        dirs.failed(partition, OSError(errno.EFBIG, "File too large"))
+        dirs.on_failure(partition, OSError(errno.EFBIG, "File too large"))
         await trio.sleep(60)
         nursery.cancel_scope.cancel()
     assert len(told) == 2

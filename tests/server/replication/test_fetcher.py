@@ -9,9 +9,9 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.log.batch_file import LARGE
-from pykbroker.server.replication.fetch_session import FetchRules
-from pykbroker.server.replication.fetcher import Fetcher
+from pykbroker.log.batch_file import LARGE_BATCH_BYTES
+from pykbroker.server.replication.fetch_session import FetcherOptions
+from pykbroker.server.replication.fetcher import ReplicaFetcher
 from tests.server.memory import SteppingClock
 from wire.errors import ErrorCode
 from wire.messages.fetch import (
@@ -26,7 +26,7 @@ from wire.messages.fetch import (
 TOPIC_ID = bytes(range(16))
 ROWS = {
     "append_as_follower": PartitionData(records=b"batch"),
-    "write_run": PartitionData(records=bytes(LARGE)),
+    "write_large_batches": PartitionData(records=bytes(LARGE_BATCH_BYTES)),
     "truncate_to_leader": PartitionData(diverging_epoch=EpochEndOffset(epoch=1, end_offset=0)),
     "truncate_to_range": PartitionData(error_code=ErrorCode.OFFSET_OUT_OF_RANGE),
 }
@@ -42,13 +42,13 @@ async def test_response_from_a_former_leader_epoch_is_dropped(
         topic_id=TOPIC_ID,
         index=0,
         leader_epoch=1,
-        fetches_throttled=False,
-        awaits_flush=False,
-        write_run=AsyncMock(),
+        is_follower_throttled=False,
+        needs_flush=False,
+        write_large_batches=AsyncMock(),
     )
     partition.log = Mock(log_end_offset=5, log_start_offset=0, epochs=Mock(latest=1))
     for function in ("truncate_to_leader", "truncate_to_range", "rewind_to_batch_start"):
-        monkeypatch.setattr(f"{Fetcher.__module__}.{function}", getattr(partition, function))
+        monkeypatch.setattr(f"{ReplicaFetcher.__module__}.{function}", getattr(partition, function))
     responses = [
         FetchResponse(responses=[FetchableTopicResponse(topic_id=TOPIC_ID, partitions=[ROWS[method]])])
     ]
@@ -61,9 +61,9 @@ async def test_response_from_a_former_leader_epoch_is_dropped(
         )
         receive(responses.pop())
 
-    leader = Mock(fetch=fetch, bounds=AsyncMock(return_value=(0, 3)), aclose=AsyncMock())
-    fetcher = Fetcher(1, leader, ReplicaState, FetchRules(), SteppingClock(), Mock(), Mock())
-    fetcher.follow(partition)
+    leader = Mock(fetch=fetch, fetch_offset_range=AsyncMock(return_value=(0, 3)), aclose=AsyncMock())
+    fetcher = ReplicaFetcher(1, leader, ReplicaState, FetcherOptions(), SteppingClock(), Mock(), Mock())
+    fetcher.add_partition(partition)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(fetcher.run)
         await trio.testing.wait_all_tasks_blocked()

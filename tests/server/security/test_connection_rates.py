@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.znodes import sanitize
-from pykbroker.server.security.connection_rates import ConnectionRates
+from pykbroker.server.security.connection_rates import ConnectionRateQuotas
 
 
 def test_a_quota_that_is_written_in_another_way_outlives_the_former_one() -> None:
-    rates = ConnectionRates(BrokerConfig(), lambda: 0)
+    rates = ConnectionRateQuotas(BrokerConfig(), lambda: 0)
     former, latter = (f"ips/{sanitize(each)}" for each in ("0:0:0:0:0:0:0:1", "::1"))
     for path in former, latter:
-        rates.put(path, {"connection_creation_rate": "0.001"})
-    rates.put(former, {})
-    assert [rates.refusal_ms("::1") > 0 for _ in range(2)] == [False, True]
-    rates.put(latter, {})
-    assert rates.refusal_ms("::1") == 0
+        rates.update_entity(path, {"connection_creation_rate": "0.001"})
+    rates.update_entity(former, {})
+    assert [rates.address_throttle_ms("::1") > 0 for _ in range(2)] == [False, True]
+    rates.update_entity(latter, {})
+    assert rates.address_throttle_ms("::1") == 0

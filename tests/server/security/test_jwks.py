@@ -10,12 +10,12 @@ import trio
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from jwt.algorithms import OKPAlgorithm
 
-from pykbroker.machine.documents import Place
-from pykbroker.server.security.jwks import LONGEST_WAIT_S, ProvidersKeys, Refreshing
+from pykbroker.machine.url_fetch import DocumentUrl
+from pykbroker.server.security.jwks import REFRESH_TIMEOUT_S, JwksCache, RefreshPolicy
 from pykbroker.testing.world import MemoryWorld
 
-PLACE = Place("http", "localhost", 8080, "/keys")
-HOURLY = Refreshing(3_600_000, 100, 10_000)
+PLACE = DocumentUrl("http", "localhost", 8080, "/keys")
+HOURLY = RefreshPolicy(3_600_000, 100, 10_000)
 
 
 class Provider:
@@ -41,14 +41,14 @@ def key(name: str) -> dict[str, object]:
 
 def with_keys(
     provider: Provider,
-    test: Callable[[ProvidersKeys], Awaitable[None]],
-    refreshing: Refreshing = HOURLY,
+    test: Callable[[JwksCache], Awaitable[None]],
+    refreshing: RefreshPolicy = HOURLY,
 ) -> None:
     world = MemoryWorld()
 
     async def main() -> None:
         host = world.host("broker").world
-        keys = ProvidersKeys(PLACE, host, refreshing)
+        keys = JwksCache(PLACE, host, refreshing)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(trio.serve_listeners, provider.serve, [host.network.listen("localhost", 8080)])
             nursery.start_soon(keys.run)
@@ -58,12 +58,12 @@ def with_keys(
     world.run(main)
 
 
-def knows(keys: ProvidersKeys, name: str) -> bool:
-    return bool(keys.fitting(name, "EdDSA"))
+def knows(keys: JwksCache, name: str) -> bool:
+    return bool(keys.matching_keys(name, "EdDSA"))
 
 
 def test_the_first_login_waits_for_the_keys() -> None:
-    async def test(keys: ProvidersKeys) -> None:
+    async def test(keys: JwksCache) -> None:
         assert not knows(keys, "one")
         await keys.refresh()
         assert knows(keys, "one")
@@ -74,7 +74,7 @@ def test_the_first_login_waits_for_the_keys() -> None:
 def test_keys_are_read_again_when_it_is_time() -> None:
     provider = Provider("one")
 
-    async def test(keys: ProvidersKeys) -> None:
+    async def test(keys: JwksCache) -> None:
         await trio.sleep(3_599)
         provider.names = ("two",)
         assert knows(keys, "one")
@@ -89,7 +89,7 @@ def test_keys_are_read_again_when_it_is_time() -> None:
 def test_known_keys_stay_while_the_provider_is_away(caplog: pytest.LogCaptureFixture) -> None:
     provider = Provider("one")
 
-    async def test(keys: ProvidersKeys) -> None:
+    async def test(keys: JwksCache) -> None:
         await trio.sleep(1)
         provider.names = None
         await trio.sleep(3_700)
@@ -107,7 +107,7 @@ def test_known_keys_stay_while_the_provider_is_away(caplog: pytest.LogCaptureFix
 def test_tokens_with_made_up_keys_do_not_keep_the_provider_busy() -> None:
     provider = Provider("one")
 
-    async def test(keys: ProvidersKeys) -> None:
+    async def test(keys: JwksCache) -> None:
         await trio.sleep(60)
         began = trio.current_time()
         for _ in range(100):
@@ -123,9 +123,9 @@ def test_a_login_does_not_wait_for_ever() -> None:
     provider = Provider()
     provider.names = None
 
-    async def test(keys: ProvidersKeys) -> None:
+    async def test(keys: JwksCache) -> None:
         await trio.sleep(60)
-        with trio.fail_after(LONGEST_WAIT_S + 1):
+        with trio.fail_after(REFRESH_TIMEOUT_S + 1):
             await keys.refresh()
         before = provider.readings
         async with trio.open_nursery() as nursery:

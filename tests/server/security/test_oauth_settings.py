@@ -11,12 +11,12 @@ import trio
 import trio.testing
 
 from pykbroker.config.broker import BrokerConfig
-from pykbroker.config.kafkas_classes import UNSECURED_TOKEN_CHECK
+from pykbroker.config.builtin_classes import UNSECURED_VALIDATOR_HANDLER
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.errors import ConfigError
-from pykbroker.machine.world import machine
-from pykbroker.server.peers.own_tokens import TokenClient, own_tokens, read_token
-from pykbroker.server.security.mechanisms import LoginSurroundings
+from pykbroker.machine.world import real_world
+from pykbroker.server.peers.oauth_tokens import TokenClient, create_token_cache, read_token
+from pykbroker.server.security.mechanisms import MechanismContext
 from pykbroker.server.security.oauthbearer import prepare
 from tests.clocks import NOW_MS, TrioClock
 from tests.identity_provider import AUDIENCE, ISSUER, IdentityProvider
@@ -39,8 +39,8 @@ def prepared(settings: dict[str, str]) -> int:
     """How many tasks it has begun."""
     tasks: list[Any] = []
     nobody = cast("Any", None)
-    surroundings = LoginSurroundings(
-        "OAUTHBEARER", listener(settings), machine(), nobody, nobody, nobody, tasks.append
+    surroundings = MechanismContext(
+        "OAUTHBEARER", listener(settings), real_world(), nobody, nobody, nobody, tasks.append
     )
     prepare(surroundings)
     return len(tasks)
@@ -75,7 +75,7 @@ def test_weaker_validation_needs_an_opt_in_and_warns(caplog: pytest.LogCaptureFi
     loose = {f"sasl.oauthbearer.allow.unverified.{each}": "true" for each in ("issuer", "audience")}
     assert prepared({JWKS: KEYS[JWKS]} | loose) == 1
     assert caplog.text.count("issued for other services") == 2
-    assert prepared({"sasl.server.callback.handler.class": UNSECURED_TOKEN_CHECK}) == 0
+    assert prepared({"sasl.server.callback.handler.class": UNSECURED_VALIDATOR_HANDLER}) == 0
     assert "can authenticate as any user" in caplog.text
 
 
@@ -86,14 +86,14 @@ def test_token_expiry_is_parsed() -> None:
     now_s = NOW_MS // 1000
     provider = IdentityProvider(lambda: now_s)
     token = provider.token("broker", exp=now_s + 100)
-    assert read_token(f"{token}\n".encode(), NOW_MS, is_answer=False) == (token, NOW_MS + 100_000)
+    assert read_token(f"{token}\n".encode(), NOW_MS, is_response=False) == (token, NOW_MS + 100_000)
     for encoding in ("utf-8-sig", "utf-16"):
-        assert read_token(f"{token}\r\n".encode(encoding), NOW_MS, is_answer=False)[0] == token
+        assert read_token(f"{token}\r\n".encode(encoding), NOW_MS, is_response=False)[0] == token
     silent = provider.token("broker", exp=None)
     answer = json.dumps({"access_token": silent, "expires_in": 50}).encode()
-    assert read_token(answer, NOW_MS, is_answer=True) == (silent, NOW_MS + 50_000)
+    assert read_token(answer, NOW_MS, is_response=True) == (silent, NOW_MS + 50_000)
     with pytest.raises(OSError, match="has no expiry time"):
-        read_token(silent.encode(), NOW_MS, is_answer=False)
+        read_token(silent.encode(), NOW_MS, is_response=False)
 
 
 @pytest.mark.parametrize("document", [b"", b"{}", b"[]", b"secret", b'{"access_token":7}', b"\xff", b"null"])
@@ -110,13 +110,13 @@ async def test_token_file_is_reread_before_expiry(
     clock = TrioClock()
     provider = IdentityProvider(lambda: clock.now_ms() / 1000)
     file = tmp_path / "token"
-    world = machine()
-    tokens = own_tokens(
+    world = real_world()
+    tokens = create_token_cache(
         listener({OWN: file.as_uri()}), type(world)(clock, world.files, world.network, world.threads)
     )
 
     async def first() -> str:
-        return (await tokens.client()).first().decode().split()[1].strip("\x01")
+        return (await tokens.client()).initial_response().decode().split()[1].strip("\x01")
 
     with pytest.raises(OSError, match="failed to get a token from"):
         await first()
@@ -149,13 +149,13 @@ async def test_token_file_is_reread_before_expiry(
 )
 def test_incomplete_client_settings_are_rejected(settings: dict[str, str], fix: str) -> None:
     with pytest.raises(ConfigError, match=fix):
-        own_tokens(listener(settings), machine())
+        create_token_cache(listener(settings), real_world())
 
 
 def test_secrets_are_hidden() -> None:
     jaas = f'{MODULE} clientId="b" clientSecret="planted" scope="s";'
-    tokens = own_tokens(
-        listener({OWN: "https://idp.example/token?x=planted", "sasl.jaas.config": jaas}), machine()
+    tokens = create_token_cache(
+        listener({OWN: "https://idp.example/token?x=planted", "sasl.jaas.config": jaas}), real_world()
     )
     assert "planted" not in repr(tokens._request)
     assert "cGxhbnRlZA" not in repr(tokens._request)
@@ -163,6 +163,6 @@ def test_secrets_are_hidden() -> None:
 
 def test_client_gets_the_reason_for_a_rejection() -> None:
     client = TokenClient("a.b.c")
-    assert client.first() == b"n,,\x01auth=Bearer a.b.c\x01\x01"
-    assert client.answer(b'{"status":"invalid_token"}') == b"\x01"
-    assert client.answer(b"") is None
+    assert client.initial_response() == b"n,,\x01auth=Bearer a.b.c\x01\x01"
+    assert client.evaluate_challenge(b'{"status":"invalid_token"}') == b"\x01"
+    assert client.evaluate_challenge(b"") is None

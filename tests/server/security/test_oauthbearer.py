@@ -16,20 +16,20 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from jwt.algorithms import ECAlgorithm, OKPAlgorithm, RSAAlgorithm
 
-from pykbroker.core.security.jwts import Rules
+from pykbroker.core.security.jwts import ClaimRules
 from pykbroker.core.security.principals import Principal
-from pykbroker.server.security.jwks import Key, parse_keys
-from pykbroker.server.security.mechanisms import LoginRefused, Success
+from pykbroker.server.security.jwks import VerificationKey, parse_keys
+from pykbroker.server.security.mechanisms import SaslAuthenticationError, SaslSuccess
 from pykbroker.server.security.oauthbearer import (
     ClientMessage,
-    SignatureCheck,
-    TokenExchange,
+    JwksVerifier,
+    OAuthBearerSaslServer,
     check_unsecured,
     parse_message,
 )
 
 NOW_S = 1_700_000_000
-RULES = Rules("https://idp", frozenset({"kafka", "other"}), 30, "sub", "scope")
+RULES = ClaimRules("https://idp", frozenset({"kafka", "other"}), 30, "sub", "scope")
 CLAIMS = {
     "iss": "https://idp",
     "aud": "kafka",
@@ -73,12 +73,12 @@ def key_set() -> bytes:
 class Provider:
     """The provider's keys; later: those that it has from the next reading on."""
 
-    def __init__(self, *later: Key) -> None:
+    def __init__(self, *later: VerificationKey) -> None:
         self.known = parse_keys(key_set())
         self.later = later
         self.readings = 0
 
-    def fitting(self, key_id: str | None, algorithm: str) -> list[Key]:
+    def matching_keys(self, key_id: str | None, algorithm: str) -> list[VerificationKey]:
         return [each for each in self.known if algorithm in each.algorithms and key_id in (None, each.id)]
 
     async def refresh(self) -> None:
@@ -105,24 +105,24 @@ def message(token: str, authzid: str = "", extensions: str = "") -> bytes:
     return f"n,{given},\x01auth=Bearer {token}\x01{extensions}\x01".encode()
 
 
-def exchange(provider: Provider | None = None, rules: Rules = RULES) -> TokenExchange:
+def exchange(provider: Provider | None = None, rules: ClaimRules = RULES) -> OAuthBearerSaslServer:
     provider = provider or Provider()
-    check = SignatureCheck(provider)
-    return TokenExchange(check, rules, lambda: NOW_S * 1000, provider.refresh)
+    check = JwksVerifier(provider)
+    return OAuthBearerSaslServer(check, rules, lambda: NOW_S * 1000, provider.refresh)
 
 
-async def outcome(login: TokenExchange, data: bytes) -> bytes | Success:
+async def outcome(login: OAuthBearerSaslServer, data: bytes) -> bytes | SaslSuccess:
     found = login.step(data)
     return await found if isinstance(found, Awaitable) else found
 
 
-async def refusal(data: bytes, login: TokenExchange | None = None) -> str:
+async def refusal(data: bytes, login: OAuthBearerSaslServer | None = None) -> str:
     """Why it is refused: the broker answers that the token is invalid, and says more when the client has heard that."""
     login = login or exchange()
     assert await outcome(login, data) == INVALID
-    with pytest.raises(LoginRefused) as refused:
+    with pytest.raises(SaslAuthenticationError) as refused:
         login.step(b"\x01")
-    with pytest.raises(LoginRefused):  # there is no second try
+    with pytest.raises(SaslAuthenticationError):  # there is no second try
         login.step(message(token()))
     return str(refused.value)
 
@@ -159,29 +159,29 @@ async def refusal(data: bytes, login: TokenExchange | None = None) -> str:
 )
 async def test_provider_token_authenticates(made: Callable[[], str]) -> None:
     success = await outcome(exchange(), message(made()))
-    assert isinstance(success, Success)
-    assert (success.principal, success.answer) == (Principal("User", "alice"), b"")
+    assert isinstance(success, SaslSuccess)
+    assert (success.principal, success.response) == (Principal("User", "alice"), b"")
 
 
 async def test_session_expires_with_its_token() -> None:
     success = await outcome(exchange(), message(token()))
-    assert isinstance(success, Success)
+    assert isinstance(success, SaslSuccess)
     assert success.expires_ms == (CLAIMS["exp"] + 30) * 1000  # type: ignore[operator]
 
 
 async def test_user_claim_is_configurable() -> None:
     rules = RULES._replace(user_claim="preferred_username")
     success = await outcome(exchange(rules=rules), message(token(preferred_username="bob"), "bob"))
-    assert isinstance(success, Success)
+    assert isinstance(success, SaslSuccess)
     assert success.principal.name == "bob"
 
 
 async def test_unknown_key_triggers_a_refresh() -> None:
     """Providers change their keys without notice, and Java clients do not try again after a refusal."""
-    new = Key("new", frozenset({"RS256"}), rsa_key("new").public_key())
+    new = VerificationKey("new", frozenset({"RS256"}), rsa_key("new").public_key())
     provider = Provider(new)
     success = await outcome(exchange(provider), message(token(rsa_key("new"), kid="new")))
-    assert isinstance(success, Success)
+    assert isinstance(success, SaslSuccess)
     assert provider.readings == 1
 
 
@@ -350,7 +350,7 @@ def test_message_with_extensions_is_parsed() -> None:
     ids=repr,
 )
 def test_malformed_message_fails_authentication(data: bytes) -> None:
-    with pytest.raises(LoginRefused):
+    with pytest.raises(SaslAuthenticationError):
         exchange().step(data)
 
 
@@ -358,11 +358,11 @@ def test_malformed_message_fails_authentication(data: bytes) -> None:
 
 
 async def test_unsigned_tokens_are_accepted_only_if_enabled() -> None:
-    def login() -> TokenExchange:
-        rules = Rules(None, None, 0, "sub", "scope")
-        return TokenExchange(check_unsecured, rules, lambda: NOW_S * 1000)
+    def login() -> OAuthBearerSaslServer:
+        rules = ClaimRules(None, None, 0, "sub", "scope")
+        return OAuthBearerSaslServer(check_unsecured, rules, lambda: NOW_S * 1000)
 
-    assert isinstance(await outcome(login(), message(unsigned("none"))), Success)
+    assert isinstance(await outcome(login(), message(unsigned("none"))), SaslSuccess)
     assert "only unsigned tokens" in await refusal(message(token()), login())
     assert "only unsigned tokens" in await refusal(message(unsigned("none") + "AAAA"), login())
 
@@ -405,6 +405,6 @@ def test_error_does_not_contain_the_token() -> None:
     made = token(rsa_key("other"))
     login = exchange()
     login.step(message(made))
-    with pytest.raises(LoginRefused) as refused:
+    with pytest.raises(SaslAuthenticationError) as refused:
         login.step(b"\x01")
     assert not any(part in str(refused.value) for part in made.split("."))

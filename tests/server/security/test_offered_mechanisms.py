@@ -10,8 +10,8 @@ import trio.testing
 
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.errors import ConfigError
-from pykbroker.server.security import offered_mechanisms
-from tests.api.login_visitor import SETTINGS, House
+from pykbroker.server.security import enabled_mechanisms
+from tests.api.sasl_client import SETTINGS, House
 
 
 def test_rejected_change_leaves_no_task_running(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -44,5 +44,5 @@ def test_rejected_change_leaves_no_task_running(monkeypatch: pytest.MonkeyPatch)
             assert await enable("PLAIN,SCRAM-SHA-256") == (["PLAIN", "SCRAM-SHA-256"], {"refresh"})
             nursery.cancel_scope.cancel()
 
-    monkeypatch.setattr(offered_mechanisms, "prepare", prepare)
+    monkeypatch.setattr(enabled_mechanisms, "prepare", prepare)
     trio.run(main)

@@ -12,27 +12,27 @@ import trio.testing
 
 from pykbroker.core.security import tokens as rules
 from pykbroker.core.security.principals import Principal
-from pykbroker.core.security.tokens import CHANGES, TOKENS, Lifetimes, token_path
+from pykbroker.core.security.tokens import CHANGES_PATH, TOKENS_PATH, TokenLifetimes, token_path
 from pykbroker.errors import ApiError
-from pykbroker.server.cluster.notifications import LIFE_MS, TIDIES_EACH_MS
+from pykbroker.server.cluster.notifications import PURGE_INTERVAL_MS, RETENTION_MS
 from pykbroker.server.security import tokens
-from pykbroker.server.security.tokens import DelegationTokens
+from pykbroker.server.security.tokens import DelegationTokenManager
 from tests.clocks import TrioClock
 from tests.server.cluster_fixture import store_at
 from wire.errors import ErrorCode
 from zk.store import Store
 
 ALICE, BOB = Principal("User", "alice"), Principal("User", "bob")
-LIFETIMES = Lifetimes(longest_ms=10_000, period_ms=2_000)
+LIFETIMES = TokenLifetimes(max_lifetime_ms=10_000, period_ms=2_000)
 
 
 class Brokers:
     """Each with a session of its own; the last is the controller."""
 
-    def __init__(self, store: Store, clock: TrioClock, tokens: list[DelegationTokens]) -> None:
+    def __init__(self, store: Store, clock: TrioClock, tokens: list[DelegationTokenManager]) -> None:
         self.store, self.clock, self.tokens = store, clock, tokens
 
-    def __getitem__(self, index: int) -> DelegationTokens:
+    def __getitem__(self, index: int) -> DelegationTokenManager:
         return self.tokens[index]
 
 
@@ -41,7 +41,8 @@ async def brokers(directory: Path, count: int = 2) -> AsyncIterator[Brokers]:
     clock = TrioClock()
     async with store_at(directory, clock) as store, trio.open_nursery() as nursery:
         made = [
-            DelegationTokens(store.database.connect(), clock, b"key", LIFETIMES, 60_000) for _ in range(count)
+            DelegationTokenManager(store.database.connect(), clock, b"key", LIFETIMES, 60_000)
+            for _ in range(count)
         ]
         for index, each in enumerate(made):
             nursery.start_soon(each.run, trio.lowlevel.checkpoint, lambda index=index: index == count - 1)
@@ -66,16 +67,16 @@ async def test_token_reaches_every_broker(tmp_path: Path) -> None:
         token = await both[0].create(ALICE, ALICE, (BOB,), -1)
         await settle()
         assert list(both[1]) == [token]
-        login = both[1].login(token.id)
-        assert login == both[0].login(token.id)
+        login = both[1].credential(token.id)
+        assert login == both[0].credential(token.id)
         assert login is not None
-        assert login.owner == ALICE._replace(by_token=True)
+        assert login.owner == ALICE._replace(token_authenticated=True)
         assert login.password == rules.password_of(both[0].secret(token))
         assert await both[1].expire(BOB, both[0].secret(token), -1)
         await settle()
         assert not list(both[0])
-        assert both[0].login(token.id) is None
-        assert await both.store.children(TOKENS) == ([], (await both.store.children(TOKENS))[1])
+        assert both[0].credential(token.id) is None
+        assert await both.store.children(TOKENS_PATH) == ([], (await both.store.children(TOKENS_PATH))[1])
 
 
 async def test_starting_broker_loads_existing_tokens(tmp_path: Path) -> None:
@@ -88,7 +89,7 @@ async def test_starting_broker_loads_existing_tokens(tmp_path: Path) -> None:
 async def test_token_is_found_before_its_notification(tmp_path: Path) -> None:
     """Whoever has made it at one broker may turn to another one at once."""
     async with brokers(tmp_path, 1) as one:
-        late = DelegationTokens(one.store, one.clock, b"key", LIFETIMES, 60_000)  # hears of nothing
+        late = DelegationTokenManager(one.store, one.clock, b"key", LIFETIMES, 60_000)  # hears of nothing
         token = await one[0].create(ALICE, ALICE, (), -1)
         assert await late.renew(ALICE, one[0].secret(token), 5_000) >= token.issued_ms + 5_000
         unknown = await refusal(lambda: late.renew(ALICE, b"nobody's", 1))
@@ -97,7 +98,7 @@ async def test_token_is_found_before_its_notification(tmp_path: Path) -> None:
 
 async def test_change_by_another_broker_is_respected(tmp_path: Path) -> None:
     async with brokers(tmp_path, 1) as one:
-        late = DelegationTokens(one.store, one.clock, b"key", LIFETIMES, 60_000)
+        late = DelegationTokenManager(one.store, one.clock, b"key", LIFETIMES, 60_000)
         token = await one[0].create(ALICE, ALICE, (), -1)
         secret = one[0].secret(token)
         await late.renew(ALICE, secret, 5_000)
@@ -125,9 +126,9 @@ async def test_token_is_valid_until_expiry_and_deleted_later(
         token = await both[0].create(ALICE, ALICE, (), -1)
         secret = both[0].secret(token)
         await trio.sleep(1.9)
-        assert both[1].login(token.id) is not None
+        assert both[1].credential(token.id) is not None
         await trio.sleep(0.2)
-        assert both[1].login(token.id) is None
+        assert both[1].credential(token.id) is None
         assert await refusal(lambda: both[1].renew(ALICE, secret, 1)) == ErrorCode.DELEGATION_TOKEN_EXPIRED
         await trio.sleep(60)
         assert not [*both[0], *both[1]]
@@ -138,11 +139,11 @@ async def test_old_notifications_are_deleted(tmp_path: Path, autojump_clock: tri
     async with brokers(tmp_path) as both:
         for _ in range(3):
             await both[0].create(ALICE, ALICE, (), -1)
-        await trio.sleep(LIFE_MS / 1000 + 100)  # those of their end are old, too
+        await trio.sleep(RETENTION_MS / 1000 + 100)  # those of their end are old, too
         for _ in range(2):  # the first one, and its end, tell how old the others are
             await both[1].create(ALICE, ALICE, (), -1)
-            await trio.sleep(TIDIES_EACH_MS / 1000)
-        assert len((await both.store.children(CHANGES))[0]) == 4
+            await trio.sleep(PURGE_INTERVAL_MS / 1000)
+        assert len((await both.store.children(CHANGES_PATH))[0]) == 4
 
 
 async def test_malformed_token_znode_is_skipped(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
@@ -163,7 +164,7 @@ async def test_tokens_per_requester_are_limited(tmp_path: Path, monkeypatch: pyt
         first = await one[0].create(BOB, ALICE, (), -1)
         await one[0].create(ALICE, ALICE, (), -1)
         assert await refusal(lambda: one[0].create(BOB, ALICE, (), -1)) == ErrorCode.POLICY_VIOLATION
-        many = [BOB] * (tokens.MOST_RENEWERS + 1)
+        many = [BOB] * (tokens.MAX_RENEWERS + 1)
         assert await refusal(lambda: one[0].create(BOB, BOB, many, -1)) == ErrorCode.INVALID_REQUEST
         await one[0].create(BOB, BOB, (), -1)
         await one[0].expire(BOB, one[0].secret(first), -1)

@@ -58,19 +58,19 @@ def elsewhere(broker: DataPath) -> str:
 async def test_log_moves_during_appends_truncations_and_reads(
     broker: DataPath, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(move_copy, "PIECE", 1000)
+    monkeypatch.setattr(move_copy, "CHUNK_BYTES", 1000)
     written: list[bytes | None] = []
     for number in range(200):
         written.append(b"%d" % number * 50)
         append(broker, written[-1])
     here, there = places(broker)[0], elsewhere(broker)
     before = broker.partition()
-    broker.upkeep.moves.order("t", 0, there)
+    broker.upkeep.moves.request_move("t", 0, there)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(broker.upkeep.moves.run)
         while not broker.log_dirs.moves:
             await trio.lowlevel.checkpoint()
-        while broker.log_dirs.moves["t", 0].copy.log_end_offset < 100:
+        while broker.log_dirs.moves["t", 0].future_log.log_end_offset < 100:
             await trio.lowlevel.checkpoint()
         before.log.truncate_to(90)
         del written[90:]
@@ -93,13 +93,13 @@ async def test_log_moves_during_appends_truncations_and_reads(
 async def test_large_batches_are_copied_in_a_worker_thread(
     broker: DataPath, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(move_copy, "PIECE", 500)
-    monkeypatch.setattr(move_copy, "LARGE", 1000)
+    monkeypatch.setattr(move_copy, "CHUNK_BYTES", 500)
+    monkeypatch.setattr(move_copy, "LARGE_BATCH_BYTES", 1000)
     written = [b"small", b"large" * 300, b"small", b"larger" * 300]
     for value in written:
         append(broker, value)
     there = elsewhere(broker)
-    broker.upkeep.moves.order("t", 0, there)
+    broker.upkeep.moves.request_move("t", 0, there)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(broker.upkeep.moves.run)
         await settle(broker, there)
@@ -120,7 +120,7 @@ async def test_move_does_not_fail_produce_waiting_for_replication(broker: DataPa
         async with trio.open_nursery() as waiting:
             waiting.start_soon(partition.wait_high_watermark, 1)
             await trio.testing.wait_all_tasks_blocked()
-            broker.upkeep.moves.order("t", 0, there)
+            broker.upkeep.moves.request_move("t", 0, there)
             await settle(broker, there)
             broker.change("t", isr=(0,), partition_epoch=2)
         moving.cancel_scope.cancel()
@@ -131,7 +131,7 @@ async def test_log_that_starts_within_a_batch_moves(broker: DataPath) -> None:
     append(broker, b"3")
     partition, there = broker.partition(), elsewhere(broker)
     delete_records(partition, 2)
-    broker.upkeep.moves.order("t", 0, there)
+    broker.upkeep.moves.request_move("t", 0, there)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(broker.upkeep.moves.run)
         await settle(broker, there)
@@ -146,7 +146,7 @@ async def test_log_that_starts_within_a_batch_moves(broker: DataPath) -> None:
 async def test_move_keeps_producer_state(broker: DataPath) -> None:
     assert append(broker, b"a", producer_id=7, producer_epoch=0, base_sequence=0) == 0
     there = elsewhere(broker)
-    broker.upkeep.moves.order("t", 0, there)
+    broker.upkeep.moves.request_move("t", 0, there)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(broker.upkeep.moves.run)
         await settle(broker, there)
@@ -161,7 +161,7 @@ async def test_move_to_missing_directory_is_rejected(broker: DataPath) -> None:
     there = elsewhere(broker)
     os.rename(there, f"{there}-away")
     os.mkdir(there)
-    broker.upkeep.moves.order("t", 0, there)
+    broker.upkeep.moves.request_move("t", 0, there)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(broker.upkeep.moves.run)
         await trio.testing.wait_all_tasks_blocked()
@@ -177,7 +177,7 @@ async def test_interrupted_move_resumes_at_next_startup(broker: DataPath, crash:
     to = next(each for each in broker.log_dirs.dirs if each.path == there)
     moving = move_switch.begin(broker.log_dirs, broker.partition().log, to, b"x" * 16, 0)
     assert moving.step(0) > 0
-    moving.copy.abandon()
+    moving.future_log.abandon()
     broker.restart(crash=crash)
     assert contents(broker) == [b"a"]
     async with trio.open_nursery() as nursery:
@@ -194,7 +194,7 @@ async def test_interrupted_move_resumes_at_next_startup(broker: DataPath, crash:
 def test_invalid_move_requests_are_rejected(broker: DataPath) -> None:
     def code(name: str, index: int, path: str) -> ErrorCode | None:
         try:
-            broker.upkeep.moves.order(name, index, path)
+            broker.upkeep.moves.request_move(name, index, path)
         except ApiError as error:
             return error.code
         return None
@@ -230,7 +230,7 @@ async def test_failed_switch_and_rollback_lose_no_records(
     broker = DataPath(tmp_path, dirs=2, threads=InlineThreads())
     broker.have(topic("t"))
     append(broker, b"a")
-    broker.upkeep.moves.order("t", 0, elsewhere(broker))
+    broker.upkeep.moves.request_move("t", 0, elsewhere(broker))
     refuse_the_name(broker, monkeypatch)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(broker.upkeep.moves.run)

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from pykbroker.machine.clock import FAR_MS
-from pykbroker.server.upkeep.retention_clock import PATIENCE_S, RetentionClock
+from pykbroker.machine.clock import MIN_JUMP_MS
+from pykbroker.server.upkeep.retention_clock import COMPARE_TIMEOUT_S, RetentionClock
 from tests.clocks import CountingClock
 from zk.errors import SessionExpired
 
@@ -21,11 +21,11 @@ async def test_a_session_that_is_over_does_not_hide_a_wrong_clock(autojump_clock
         asked += 1
         if asked < 3:
             raise SessionExpired
-        return clock.now_ms() - 2 * FAR_MS
+        return clock.now_ms() - 2 * MIN_JUMP_MS
 
     compared = RetentionClock(clock, server_ms)
     await compared.compare()
-    assert compared.now_ms() == clock.now_ms() - 2 * FAR_MS
+    assert compared.now_ms() == clock.now_ms() - 2 * MIN_JUMP_MS
 
 
 async def test_nobody_is_waited_for_without_end(autojump_clock: Any) -> None:
@@ -36,7 +36,7 @@ async def test_nobody_is_waited_for_without_end(autojump_clock: Any) -> None:
     compared = RetentionClock(clock, server_ms)
     begin = autojump_clock.current_time()
     await compared.compare()
-    assert autojump_clock.current_time() - begin <= PATIENCE_S
+    assert autojump_clock.current_time() - begin <= COMPARE_TIMEOUT_S
     assert compared.now_ms() == clock.now_ms()
 
 

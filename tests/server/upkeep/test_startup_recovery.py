@@ -13,7 +13,7 @@ import trio
 from pykbroker.log import recovery
 from pykbroker.log.validate import AppendOrigin
 from pykbroker.machine.threads import WorkerThreads
-from pykbroker.server.upkeep.startup_recovery import PROGRESS_S, StartupRecovery
+from pykbroker.server.upkeep.startup_recovery import PROGRESS_INTERVAL_S, StartupRecovery
 from tests.server.data_path import DataPath, batch, topic
 
 LARGE = b"x" * 100_000
@@ -35,21 +35,21 @@ def broker(tmp_path: Path) -> Iterator[DataPath]:
 
 def recovering(broker: DataPath, threads: Any = None) -> StartupRecovery:
     return StartupRecovery(
-        broker.log_dirs, broker.replicas.settings.of, broker.clock, threads or WorkerThreads(), 1
+        broker.log_dirs, broker.replicas.settings.for_topic, broker.clock, threads or WorkerThreads(), 1
     )
 
 
 def scanned(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     """Sizes of what is read with its checksums from now on."""
     found: list[int] = []
-    real = recovery.scan
+    real = recovery.scan_batches
 
     def scan(file: Any, position: int, end: int, *, verify: bool) -> Any:
         if verify:
             found.append(end - position)
         return real(file, position, end, verify=verify)
 
-    monkeypatch.setattr(recovery, "scan", scan)
+    monkeypatch.setattr(recovery, "scan_batches", scan)
     return found
 
 
@@ -126,7 +126,7 @@ async def test_long_recovery_logs_its_progress(
 
     class Slow(WorkerThreads):
         def pause(self, seconds: float) -> None:
-            super().pause(PROGRESS_S)
+            super().pause(PROGRESS_INTERVAL_S)
 
     await recovering(broker, Slow()).run()
     assert "Recovering logs after an unclean shutdown: 0 of 4 logs, " in caplog.text

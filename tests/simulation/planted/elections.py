@@ -12,7 +12,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/core/controller/leader_election.py",
-                "if partition.whole.get(each, LOST_LIFE) == incarnations[each] and each not in partition.lost",
+                "if partition.isr_incarnations.get(each, NO_INCARNATION) == incarnations[each]\n"
+                "        and each not in partition.lost",
                 "if each not in partition.lost",
             ),
         ),
@@ -77,7 +78,7 @@ BUGS = (
         "The controller tells a broker nothing again that it could not be told the first time.",
         (
             Edit(
-                "pykbroker/server/controller/order_sender.py",
+                "pykbroker/server/controller/channel_manager.py",
                 'updates to broker %d; retrying: %s", self.broker.id, error)\n                await trio.sleep(RETRY_S)\n',
                 'updates to broker %d; retrying: %s", self.broker.id, error)\n                return None\n',
             ),
@@ -89,7 +90,7 @@ BUGS = (
         "A broker that has registered anew is told the difference to what it knew before.",
         (
             Edit(
-                "pykbroker/server/controller/order_sender.py",
+                "pykbroker/server/controller/channel_manager.py",
                 "(known is not None and known.broker == broker)",
                 "known is not None",
             ),
@@ -101,8 +102,8 @@ BUGS = (
         "The preferred replica leads as soon as it lives.",
         (
             Edit(
-                "pykbroker/core/controller/broker_changes.py",
-                "if preferred not in whole_replicas(partition, incarnations):",
+                "pykbroker/core/controller/partition_changes.py",
+                "if preferred not in intact_replicas(partition, incarnations):",
                 "if preferred not in incarnations:",
             ),
         ),

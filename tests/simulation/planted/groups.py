@@ -96,8 +96,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/core/share_state/machine.py",
-                "batches=combined(state.batches, update.batches, start_offset),",
-                "batches=combined((), update.batches, start_offset),",
+                "batches=combine_batches(state.batches, update.batches, start_offset),",
+                "batches=combine_batches((), update.batches, start_offset),",
             ),
         ),
     ),
@@ -123,8 +123,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/core/sharing/partition.py",
-                "if batch.state == ACQUIRED and batch.pending is None and batch.until_ms <= now_ms",
-                "if batch.state == ACQUIRED and batch.until_ms <= now_ms",
+                "if batch.state == ACQUIRED and batch.pending is None and batch.lock_expiry_ms <= now_ms",
+                "if batch.state == ACQUIRED and batch.lock_expiry_ms <= now_ms",
             ),
         ),
     ),

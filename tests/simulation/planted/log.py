@@ -70,7 +70,7 @@ BUGS = (
         (
             Edit(
                 "pykbroker/log/flush.py",
-                "self.recovery_point = max(self.recovery_point, job.upto)",
+                "self.recovery_point = max(self.recovery_point, job.end_offset)",
                 "self.recovery_point = self.log_end_offset",
             ),
         ),
@@ -82,7 +82,7 @@ BUGS = (
         (
             Edit(
                 "pykbroker/log/compaction_pass.py",
-                "if header.is_control or self._transactions.aborted_with(header):",
+                "if header.is_control or self._transactions.aborted_transaction_of(header):",
                 "if header.is_control:",
             ),
         ),

@@ -12,7 +12,7 @@ BUGS = (
         (
             Edit(
                 "pykbroker/log/recovery.py",
-                "                recall(self.pool.files, loaded.segments, state)\n",
+                "                restore_last_batches(self.pool.files, loaded.segments, state)\n",
                 "",
             ),
         ),
@@ -57,11 +57,11 @@ BUGS = (
                 (
                     "        segment.append([prefix, *tail], size, last_offset, max_timestamp)\n"
                     "        if has_producer:\n"
-                    "            self.producers.take_in(header, base_offset, records, now_ms)\n"
+                    "            self.producers.update(header, base_offset, records, now_ms)\n"
                 ),
                 (
                     "        if has_producer:\n"
-                    "            self.producers.take_in(header, base_offset, records, now_ms)\n"
+                    "            self.producers.update(header, base_offset, records, now_ms)\n"
                     "        segment.append([prefix, *tail], size, last_offset, max_timestamp)\n"
                     "        if has_producer:\n"
                 ),

@@ -59,8 +59,10 @@ BUGS = (
         (
             Edit(
                 "pykbroker/log/epochs.py",
-                "return min(leaders.end_offset, own.end_offset) if own.epoch == leaders.epoch else max(own.end_offset, 0)",
-                "return leaders.end_offset",
+                "min(leader_end.end_offset, own.end_offset)\n"
+                "        if own.epoch == leader_end.epoch\n"
+                "        else max(own.end_offset, 0)",
+                "leader_end.end_offset",
             ),
         ),
     ),
@@ -121,7 +123,7 @@ BUGS = (
         "Where the controller says that the partition has changed, the leader counts on the ISR that it knew.",
         (
             Edit(
-                "pykbroker/server/replication/isr_keeper.py",
+                "pykbroker/server/replication/isr_manager.py",
                 "elif result in REJECTED_ERRORS:",
                 "elif result in REJECTED_ERRORS + STALE_ERRORS:",
             ),
@@ -133,7 +135,7 @@ BUGS = (
         "After a restart the high watermark begins at the log end.",
         (
             Edit(
-                "pykbroker/server/partitions/replicas.py",
+                "pykbroker/server/partitions/replica_manager.py",
                 "partition.set_high_watermark(self._log_dirs.high_watermark(key))",
                 "partition.set_high_watermark(log.log_end_offset)",
             ),

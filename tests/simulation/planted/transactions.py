@@ -13,7 +13,7 @@ BUGS = (
             Edit(
                 "pykbroker/core/transactions/machine.py",
                 ("if transaction.state in DECIDED:\n                ctx.out.effects"),
-                ("if transaction.state is State.PREPARE_COMMIT:\n                ctx.out.effects"),
+                ("if transaction.state is TxnState.PREPARE_COMMIT:\n                ctx.out.effects"),
             ),
         ),
     ),
@@ -25,8 +25,8 @@ BUGS = (
             Edit(
                 "pykbroker/core/transactions/machine.py",
                 (
-                    "            elif transaction.state is State.ONGOING:\n"
-                    "                ctx.out.timers.append(timeout_of(transaction, now_ms))\n"
+                    "            elif transaction.state is TxnState.ONGOING:\n"
+                    "                ctx.out.timers.append(timeout_timer(transaction, now_ms))\n"
                 ),
                 "",
             ),
@@ -74,8 +74,8 @@ BUGS = (
         "A batch is written after the end of its transaction, since the coordinator was asked before.",
         (
             Edit(
-                "pykbroker/server/coordinators/transaction_checks.py",
-                "return result if guard.holds else None",
+                "pykbroker/server/coordinators/transaction_verification.py",
+                "return result if guard.is_valid else None",
                 "return result",
             ),
         ),

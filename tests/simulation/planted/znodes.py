@@ -38,7 +38,7 @@ BUGS = (
         "After a lost connection a client sends writes once more that may have been done.",
         (
             Edit(
-                "zk/link.py",
+                "zk/client_session.py",
                 ("            if call.is_retriable:\n                resend.append(call)"),
                 ("            if call.is_awaited:\n                resend.append(call)"),
             ),
@@ -50,7 +50,7 @@ BUGS = (
         "A transaction is done although a znode has another version than it was to have.",
         (
             Edit(
-                "zk/decisions.py",
+                "zk/preparation.py",
                 "return CheckTxn(operation.path, _next_version(state.version, operation.version, operation.path))",
                 "return CheckTxn(operation.path, state.version)",
             ),
@@ -75,8 +75,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/server/cluster/ensemble_store.py",
-                "await self._told_zxid() < seen",
-                "await self._told_zxid() < self._client.last_zxid",
+                "await self._server_zxid() < seen",
+                "await self._server_zxid() < self._client.last_zxid",
             ),
         ),
     ),

@@ -265,6 +265,6 @@ def test_network_binds_to_loopback_and_reaches_no_other_host() -> None:
     listening = network.listen("0.0.0.0", 0)
     listening.close()
     assert listening.host == "127.0.0.1"
-    for connect in network.connect, network.reach:
+    for connect in network.connect, network.connect_transport:
         with pytest.raises(OSError, match="not among the services"):
             trio.run(connect, "127.0.0.2", listening.port)

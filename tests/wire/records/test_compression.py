@@ -152,7 +152,7 @@ def test_gzip_is_plain_gzip() -> None:
 def test_no_codec_library_is_imported_before_it_is_needed() -> None:
     """The start of the broker pays for none of them."""
     code = (
-        "import sys, wire.records.record, wire.records.compression, pykbroker.log.log_dirs\n"
+        "import sys, wire.records.record, wire.records.compression, pykbroker.log.log_manager\n"
         "heavy = {'zlib', 'cramjam', 'lz4', 'crc32c', 'backports.zstd', 'json', 'uuid'} & set(sys.modules)\n"
         "assert heavy <= {'zlib'}, heavy\n"
     )

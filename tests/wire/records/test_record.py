@@ -11,7 +11,14 @@ from hypothesis import strategies as st
 
 from wire.records.batch import Codec, CorruptBatch, InvalidRecord, read_header
 from wire.records.parsing import summarize_records, validate_records
-from wire.records.record import Record, build_batch, read_records, read_varint, unpack_records, write_varint
+from wire.records.record import (
+    Record,
+    build_batch,
+    decompress_records,
+    read_records,
+    read_varint,
+    write_varint,
+)
 
 optional_bytes = st.none() | st.binary(max_size=200)
 headers = st.lists(st.tuples(st.text(max_size=20), optional_bytes), max_size=3).map(tuple)
@@ -42,7 +49,7 @@ def test_records_round_trip_in_every_codec(listed: list[Record], codec: Codec, b
     assert read_records(batch) == expected
     assert read_records(memoryview(b"ab" + batch + b"cd"), pos=2) == expected
     header = read_header(batch)
-    walk = summarize_records(unpack_records(batch, header), header)
+    walk = summarize_records(decompress_records(batch, header), header)
     assert walk.has_consecutive_offsets
     assert walk.null_keys == sum(record.key is None for record in listed)
     assert walk.max_timestamp == max(record.timestamp for record in listed) == header.max_timestamp
@@ -85,7 +92,7 @@ def check_both(batch: bytes, **header_changes: int) -> None:
     with pytest.raises(InvalidRecord):
         read_records(batch, header)
     with pytest.raises(InvalidRecord):
-        summarize_records(unpack_records(batch, header), header)
+        summarize_records(decompress_records(batch, header), header)
 
 
 @pytest.mark.parametrize("count", [0, 1, 2, 4, 1000, -1, 2**31 - 1])
@@ -103,7 +110,7 @@ def test_a_garbage_length_is_found(at: int, byte: bytes) -> None:
     outcomes = []
     for attempt in (
         lambda: read_records(batch, header),
-        lambda: summarize_records(unpack_records(batch, header), header),
+        lambda: summarize_records(decompress_records(batch, header), header),
     ):
         try:
             attempt()
@@ -121,7 +128,7 @@ def test_garbage_raises_nothing_but_invalid_record(body: bytes, count: int) -> N
     batch = SAMPLE[:61] + body
     for attempt in (
         lambda: read_records(batch, header),
-        lambda: summarize_records(unpack_records(batch, header), header),
+        lambda: summarize_records(decompress_records(batch, header), header),
     ):
         try:
             attempt()
@@ -198,7 +205,7 @@ def test_offset_deltas_that_do_not_count_up_are_noticed() -> None:
 def test_a_count_that_the_records_cannot_hold_allocates_nothing(codec: Codec) -> None:
     batch = build_batch([Record(0, 1, None, b"x")], codec=codec)
     with pytest.raises(InvalidRecord, match="cannot hold"):
-        unpack_records(batch, read_header(batch)._replace(count=2**31 - 1))
+        decompress_records(batch, read_header(batch)._replace(count=2**31 - 1))
 
 
 def test_unknown_codecs_and_damaged_data_are_told_apart() -> None:

@@ -19,7 +19,7 @@ from wire.records.batch import (
     verify_crc,
 )
 from wire.records.parsing import RawRecord, RawRecords
-from wire.records.record import Record, build_batch, read_records, unpack_records
+from wire.records.record import Record, build_batch, decompress_records, read_records
 from wire.records.retain import MAX_TIMESTAMP, empty_batch, retain_records
 
 optional_bytes = st.none() | st.binary(max_size=200)
@@ -32,7 +32,7 @@ horizons = st.none() | st.integers(0, 2**44) | st.just(MAX_TIMESTAMP) | st.just(
 
 def opened(batch: bytes) -> tuple[BatchHeader, bytes, list[RawRecord]]:
     header = read_header(batch)
-    data = unpack_records(batch, header)
+    data = decompress_records(batch, header)
     return header, data, list(RawRecords(data, header))
 
 
@@ -116,7 +116,7 @@ def test_a_batch_without_records_keeps_its_reach() -> None:
 def test_damage_is_told() -> None:
     batch = build_batch([Record(0, 5, b"a", b"v"), Record(0, 9, b"b", b"v")])
     header = read_header(batch)
-    data = unpack_records(batch, header)
+    data = decompress_records(batch, header)
     for broken in (data[:-1], data + b"\0", b"\x7f" + data[1:], data[:4] + b"\x50" + data[5:]):
         with pytest.raises(InvalidRecord):
             list(RawRecords(broken, header))

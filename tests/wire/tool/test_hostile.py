@@ -13,10 +13,10 @@ from tests.wire.test_codegen import spoil
 from tests.wire.test_hostile import CLAIMS
 from wire.framing import frame
 from wire.headers import build_request_header, build_response_header
-from wire.tool.decoding import Decoded, decode_body, decode_request, decode_response, faults
-from wire.tool.jsonform import to_bytes, to_json
-from wire.tool.streams import Replies, exchanges, frames
-from wire.tool.table import error_lines, lines_of
+from wire.tool.decoding import Decoded, collect_errors, decode_body, decode_request, decode_response
+from wire.tool.json_format import to_bytes, to_json
+from wire.tool.streams import ResponseIndex, exchanges, frames
+from wire.tool.table import error_lines, message_table
 
 APIS = [message for message in MESSAGES if message.kind in ("request", "response")]
 many = settings(max_examples=150, database=None)
@@ -25,13 +25,13 @@ many = settings(max_examples=150, database=None)
 def check(decoded: Decoded, data: bytes) -> None:
     """All that the tool makes of a message can be made."""
     assert decoded.data == data
-    assert list(lines_of(decoded))
-    assert list(lines_of(decoded, paths=True))
+    assert list(message_table(decoded))
+    assert list(message_table(decoded, paths=True))
     if decoded.error:
         assert decoded.error.position is not None
         assert 0 <= decoded.error.start <= decoded.error.position <= len(data)
         assert sum("^" in line for line in error_lines(decoded.error, data, decoded.title)) > 0
-    for fault, inside in faults(decoded):
+    for fault, inside in collect_errors(decoded):
         assert list(error_lines(fault, inside))
     assert to_bytes(to_json(decoded)) == data
 
@@ -63,7 +63,7 @@ def test_any_bytes(data: bytes) -> None:
     check(decode_request(data), data)
     check(decode_request(data, True), data)
     assert b"".join(frame.data for frame in frames(data)) == data
-    for found in exchanges(data, Replies(data)):
+    for found in exchanges(data, ResponseIndex(data)):
         check(found.request, found.request.data)
 
 

@@ -16,10 +16,10 @@ from wire.messages.produce import PartitionProduceData, ProduceRequest, TopicPro
 from wire.records import legacy
 from wire.records.batch import CONTROL_BIT, TRANSACTIONAL_BIT, Codec
 from wire.records.record import Record, build_batch, read_records
-from wire.tool.decoding import Decoded, decode_body, faults
-from wire.tool.jsonform import to_bytes, to_json
-from wire.tool.trace import Piece
-from wire.tool.unfold import Unfolder
+from wire.tool.decoding import Decoded, collect_errors, decode_body
+from wire.tool.json_format import to_bytes, to_json
+from wire.tool.record_batches import RecordsExpander
+from wire.tool.trace import TraceNode
 
 RECORDS = [
     Record(0, 1_700_000_000_000, b"k", b"v", (("h", b"x"), ("n", None))),
@@ -43,20 +43,20 @@ def field(found: Decoded) -> dict[str, Any]:
     return value
 
 
-def batches_of(found: Decoded) -> list[Piece]:
+def batches_of(found: Decoded) -> list[TraceNode]:
     body = found.part("body")
     assert body
-    piece = next(p for p in body.inner if p.name == "topic_data")
+    piece = next(p for p in body.children if p.name == "topic_data")
     while piece.shape != "batches":
-        piece = next(p for p in piece.inner if p.inner)
-    return piece.inner
+        piece = next(p for p in piece.children if p.children)
+    return piece.children
 
 
 @codecs
 def test_batches_of_every_codec_are_expanded(codec: Codec) -> None:
     one = build_batch(RECORDS, base_offset=5, codec=codec, attributes=TRANSACTIONAL_BIT, producer_id=7)
     found = decoded(one + build_batch(RECORDS[:1], base_offset=8))
-    assert faults(found) == []
+    assert collect_errors(found) == []
     shown = field(found)["batches"]
     assert "raw" not in field(found)
     assert [batch["base_offset"] for batch in shown] == [5, 8]
@@ -70,8 +70,8 @@ def test_batches_of_every_codec_are_expanded(codec: Codec) -> None:
     }
     assert shown[0]["records"][1]["value"] == {"hex": "00ff" * 40}
     assert shown[0]["records"][2]["value"] is None
-    body = batches_of(found)[0].inner[-1]
-    notes = [p.note for p in body.inner[1].inner if p.note]
+    body = batches_of(found)[0].children[-1]
+    notes = [p.note for p in body.children[1].children if p.note]
     assert notes == ["timestamp 2023-11-14 22:13:20.007 UTC", "offset 6"]
 
 
@@ -93,36 +93,37 @@ def test_nodes_match_the_record_parser_and_are_contiguous(seed: int, codec: Code
         for index in range(random.randrange(1, 5))
     ]
     batch = build_batch(records, codec=codec)
-    piece = Piece("records", "records", "value", 10, 14, 14 + len(batch), batch)
-    Unfolder()(piece)
-    body = piece.inner[0].inner[-1]
+    piece = TraceNode("records", "records", "value", 10, 14, 14 + len(batch), batch)
+    RecordsExpander()(piece)
+    body = piece.children[0].children[-1]
     seen = []
     at = 0 if body.data is not None else 14 + 61
-    for record in body.inner:
-        values = {p.name: p for p in record.inner}
+    for record in body.children:
+        values = {p.name: p for p in record.children}
         for part in leaves(record):
             assert part.start == at
             at = part.head
         headers = tuple(
-            (header.inner[0].value.decode(), header.inner[1].value) for header in values["headers"].inner
+            (header.children[0].value.decode(), header.children[1].value)
+            for header in values["headers"].children
         )
-        time = piece.inner[0].inner[7].value + values["timestamp_delta"].value
+        time = piece.children[0].children[7].value + values["timestamp_delta"].value
         seen.append(
             Record(values["offset_delta"].value, time, values["key"].value, values["value"].value, headers)
         )
     assert seen == read_records(batch)
 
 
-def leaves(piece: Piece) -> list[Piece]:
+def leaves(piece: TraceNode) -> list[TraceNode]:
     own = [piece] if piece.head > piece.start else []
-    return own + [leaf for inner in piece.inner for leaf in leaves(inner)]
+    return own + [leaf for inner in piece.children for leaf in leaves(inner)]
 
 
 def test_truncated_batch_is_not_an_error() -> None:
     batch = build_batch(RECORDS)
     for cut in (1, 11, 30, len(batch) - 1):
         found = decoded(batch + batch[:cut])
-        assert faults(found) == []
+        assert collect_errors(found) == []
         assert [piece.name for piece in batches_of(found)] == ["[0]", "(incomplete)"]
         assert field(found)["raw"] == (batch + batch[:cut]).hex()
 
@@ -131,7 +132,7 @@ def test_wrong_checksum_is_marked_and_preserved() -> None:
     batch = bytearray(build_batch(RECORDS))
     batch[17] ^= 1
     found = decoded(bytes(batch))
-    ((error, data),) = faults(found)
+    ((error, data),) = collect_errors(found)
     assert error.path == "topic_data[0].partition_data[0].records[0].crc"
     assert error.position is not None
     assert data[error.position : error.position + 4] == bytes(batch[17:21])
@@ -150,7 +151,7 @@ def test_any_records_field_round_trips(codec: Codec, seed: int) -> None:
             (0, 1, 0x7F, 0x80, 0xFF, random.randrange(256))
         )
     found = decoded(bytes(batch[: random.randrange(len(batch) + 1)] if random.random() < 0.3 else batch))
-    for error, data in faults(found):
+    for error, data in collect_errors(found):
         assert error.position is not None
         assert 0 <= error.position <= len(data)
 
@@ -160,7 +161,7 @@ def test_any_records_field_round_trips(codec: Codec, seed: int) -> None:
 def test_legacy_messages_are_expanded(magic: int, codec: Codec) -> None:
     data = message_set(magic, codec)
     found = decoded(data, 2)
-    assert faults(found) == []
+    assert collect_errors(found) == []
     shown = field(found)
     assert "raw" not in shown
     if codec != Codec.NONE:
@@ -200,28 +201,28 @@ def test_any_message_set_round_trips(seed: int, magic: int, codec: Codec) -> Non
         data[random.randrange(12, len(data))] = random.choice((0, 1, 0x7F, 0x80, 0xFF, random.randrange(256)))
     if random.random() < 0.5:  # so that what stands inside is reached
         data[12:16] = zlib.crc32(data[16:]).to_bytes(4, "big")
-    for error, inside in faults(decoded(bytes(data), 2)):
+    for error, inside in collect_errors(decoded(bytes(data), 2)):
         assert error.position is not None
         assert 0 <= error.position <= len(inside)
 
 
 def test_garbage_is_one_node_with_an_error() -> None:
     found = decoded(bytes(8) + b"\x00\x00\x00\x20" + bytes(4) + b"\x03" + bytes(40))
-    assert [error.path.rpartition(".")[2] for error, _ in faults(found)] == ["(unreadable)"]
+    assert [error.path.rpartition(".")[2] for error, _ in collect_errors(found)] == ["(unreadable)"]
 
 
 def test_decompression_and_record_count_are_limited() -> None:
     zeros = build_batch([Record(0, 0, None, bytes(50_000_000))], codec=Codec.ZSTD)
     many = build_batch([Record(0, 0, None, None)] * 5_000, codec=Codec.ZSTD)
-    piece = Piece("records", "records", "value", 0, 4, 4, zeros * 3 + many)
+    piece = TraceNode("records", "records", "value", 0, 4, 4, zeros * 3 + many)
     tracemalloc.start()
-    Unfolder(unpacked_bytes=1_000_000, shown_records=100)(piece)
+    RecordsExpander(max_decompressed_bytes=1_000_000, max_records=100)(piece)
     _, peak = tracemalloc.get_traced_memory()
     tracemalloc.stop()
     assert peak < 8_000_000
-    bodies = [batch.inner[-1] for batch in piece.inner]
-    assert [bool(body.fault) for body in bodies] == [True, True, True, False]
-    assert (len(bodies[3].inner), bodies[3].value) == (100, 5_000)
+    bodies = [batch.children[-1] for batch in piece.children]
+    assert [bool(body.error) for body in bodies] == [True, True, True, False]
+    assert (len(bodies[3].children), bodies[3].value) == (100, 5_000)
     assert "the last 4900 are not shown" in bodies[3].note
 
 

@@ -14,24 +14,24 @@ from tests.wire.test_codegen import spoil
 from wire.errors import WireError
 from wire.schema import Message
 from wire.tool.decoding import decode_body
-from wire.tool.jsonform import made_of, of_piece, to_bytes, to_json
-from wire.tool.trace import Piece, TraceError, trace
+from wire.tool.json_format import node_to_json, struct_from_json, to_bytes, to_json
+from wire.tool.trace import TraceError, TraceNode, trace
 
 every_message = pytest.mark.parametrize("message", MESSAGES, ids=lambda message: message.name)
 
 
-def traced(message: Message, version: int, data: bytes, pos: int = 0) -> Piece:
-    root = Piece("body", message.name, "struct", pos, pos, pos, 1)
+def traced(message: Message, version: int, data: bytes, pos: int = 0) -> TraceNode:
+    root = TraceNode("body", message.name, "struct", pos, pos, pos, 1)
     assert trace(message, version, data, pos, root) == root.end
     return root
 
 
-def own_bytes(piece: Piece) -> list[tuple[int, int]]:
+def own_bytes(piece: TraceNode) -> list[tuple[int, int]]:
     """The spans of bytes that rows show, in order."""
     spans = [(piece.start, piece.head)] if piece.head > piece.start else []
     if piece.type.endswith("records") and piece.value is not None:
         spans.append((piece.head, piece.end))
-    return spans + [span for inner in piece.inner for span in own_bytes(inner)]
+    return spans + [span for inner in piece.children for span in own_bytes(inner)]
 
 
 @every_message
@@ -49,7 +49,7 @@ def test_every_byte_belongs_to_one_piece_and_the_pieces_are_what_the_parser_read
             assert start == at
             at = stop
         assert at == end
-        assert made_of(message, version, of_piece(root), "body") == parsed
+        assert struct_from_json(message, version, node_to_json(root), "body") == parsed
 
 
 @every_message
@@ -61,7 +61,7 @@ def test_malformed_input_fails_in_the_field_and_at_the_byte_where_the_reference_
         bad = spoil(b"".join(message.build(version, made)), random)
         expected = failure(message.reference_parse, version, bad)
         assert (expected is None) == (failure(message.parse, version, bad) is None)
-        root = Piece("body", message.name, "struct", 0, 0, 0, 1)
+        root = TraceNode("body", message.name, "struct", 0, 0, 0, 1)
         if expected is None:
             assert trace(message, version, bad, 0, root) == message.parse(version, bad)[1]
             continue
@@ -108,14 +108,14 @@ def test_json_goes_back_to_the_same_bytes_for_good_input_and_for_bad(
 def test_the_pieces_of_a_flexible_request() -> None:
     message = by_name("ApiVersionsRequest")
     root = traced(message, 3, b"\x05kcat\x041.7" + b"\x01\x90\x01\x02hi")
-    assert [(p.name, p.type, p.start, p.head, p.end, p.value) for p in root.inner] == [
+    assert [(p.name, p.type, p.start, p.head, p.end, p.value) for p in root.children] == [
         ("client_software_name", "compact string", 0, 5, 5, "kcat"),
         ("client_software_version", "compact string", 5, 9, 9, "1.7"),
         ("tagged fields", "uvarint", 9, 10, 15, 1),
     ]
-    label = root.inner[-1].inner[0]
+    label = root.children[-1].children[0]
     assert (label.name, label.start, label.head, label.end, label.value) == ("144", 10, 13, 15, (144, 2))
-    assert label.inner[0].value == b"hi"
+    assert label.children[0].value == b"hi"
 
 
 def test_a_bad_letter_is_pointed_at() -> None:
@@ -130,11 +130,11 @@ def test_what_was_read_before_the_error_stays() -> None:
     topics: Any = next(field for field in fetch if field.name == "topics").type.element
     made = message(max_wait_ms=500, topics=[topics(topic="a"), topics(topic="orders")])
     data = b"".join(message.build(4, made))
-    root = Piece("body", message.name, "struct", 0, 0, 0, 1)
+    root = TraceNode("body", message.name, "struct", 0, 0, 0, 1)
     with pytest.raises(TraceError) as caught:
         trace(message, 4, data[:-7], 0, root)
     assert caught.value.path == "topics[1].topic"
-    assert of_piece(root) == {
+    assert node_to_json(root) == {
         "replica_id": -1,
         "max_wait_ms": 500,
         "min_bytes": 0,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from pykbroker.server.sharing.dead_letters import unpacked
+from pykbroker.server.sharing.dead_letters import decode_contents
 from pykbroker.testing.client import Client
 from pykbroker.testing.contents import StoredRecord, create_topic, produce, records
 from tests.faults.serving import Served, serve
@@ -123,4 +123,4 @@ def test_nonadjacent_records_of_one_batch() -> None:
 def test_only_dead_letters_of_a_batch_are_kept() -> None:
     """It may have millions of records."""
     batch = build_batch([Record(0, 0, None, b"%d" % number, ()) for number in range(100)], codec=Codec.GZIP)
-    assert unpacked(batch, 7, 8) == {7: (None, b"7"), 8: (None, b"8")}
+    assert decode_contents(batch, 7, 8) == {7: (None, b"7"), 8: (None, b"8")}

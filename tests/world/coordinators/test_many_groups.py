@@ -48,7 +48,7 @@ async def test_many_groups_are_listed_beside_the_loop(world: MemoryWorld) -> Non
         row = OffsetCommitRequestPartition(partition_index=0, committed_offset=0)
         topics = [OffsetCommitRequestTopic(name="t", partitions=[row])]
         groups: set[str] = set()
-        for count in (1, list_groups.FEW + 1):
+        for count in (1, list_groups.MAX_INLINE_GROUPS + 1):
             while len(groups) < count:
                 group_id = f"g{len(groups)}"
                 groups.add(group_id)
@@ -57,7 +57,7 @@ async def test_many_groups_are_listed_beside_the_loop(world: MemoryWorld) -> Non
                 )
             listed = (await client.ask("ListGroups")).groups
             assert {each.group_id for each in listed} == groups
-            assert (list_groups.answer in threads.work) is (count > list_groups.FEW)
+            assert (list_groups.build_response in threads.work) is (count > list_groups.MAX_INLINE_GROUPS)
 
 
 @in_world()

@@ -86,7 +86,7 @@ class Rights:
 async def test_who_may_create_the_topics(cluster: Cluster) -> None:
     """The member hears why they are not made: for want of a right, or of brokers."""
     await cluster.create("t", replicas=1)
-    protection: Any = cluster.brokers[0].protection
+    protection: Any = cluster.brokers[0].security
 
     async def told(topics: list[TopicInfo]) -> str:
         parts = [Subtopology(subtopology_id="0", source_topics=["t"], state_changelog_topics=topics)]
@@ -104,13 +104,13 @@ async def test_who_may_create_the_topics(cluster: Cluster) -> None:
             await cluster.ask(0, "FindCoordinator", 6, key_type=0, coordinator_keys=["g"])
 
     kept = [TopicInfo(name="kept", replication_factor=1)]
-    protection.rights = Rights("other")
+    protection.client_authorizer = Rights("other")
     assert (await told(kept)).endswith("; Unauthorized to CREATE on topics kept.")
-    protection.rights = Rights("kept")
+    protection.client_authorizer = Rights("kept")
     assert (await told(kept)).endswith("missing: kept")
     await trio.sleep(1)
     assert await told(kept) == ""
-    protection.rights = None
+    protection.client_authorizer = None
     wide = [TopicInfo(name="wide", replication_factor=3)]
     assert (await told(wide)).endswith("missing: wide")
     await trio.sleep(1)

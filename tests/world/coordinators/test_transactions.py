@@ -11,7 +11,7 @@ import trio
 
 from pykbroker.core.cluster.topics import TRANSACTION_STATE_TOPIC
 from pykbroker.core.transactions.records import Transaction, decode
-from pykbroker.log.validate import MANY_RECORDS
+from pykbroker.log.validate import SLOW_RECORD_COUNT
 from pykbroker.testing.threads import InlineThreads
 from pykbroker.testing.world import MemoryWorld
 from tests.world.cluster import Cluster, cluster_in
@@ -53,7 +53,7 @@ async def test_nothing_gathers_for_transactions_that_are_over(cluster: Cluster) 
         await producer.send("t", 0, b"%d" % number)
         await producer.end(number % 2 == 0)
     for broker in cluster.brokers.values():
-        assert len(broker.replicas.partition("t", 0).log.producers.ended) <= 2
+        assert len(broker.replicas.partition("t", 0).log.producers.unreplicated) <= 2
 
 
 @pytest.mark.parametrize("version", [11, 12])
@@ -68,7 +68,7 @@ async def test_a_batch_that_comes_behind_the_end_opens_nothing(cluster: Cluster,
     # Batches are on their way when the transaction ends.
     late = [producer.batch("t", index, b"late") for index in range(3)]
     await producer.end(True)
-    await cluster.until(lambda: not any(each.log.producers.open for each in cluster.partitions()))
+    await cluster.until(lambda: not any(each.log.producers.ongoing for each in cluster.partitions()))
     # They come late, and are refused.
     for index in range(3):
         with pytest.raises(Refused) as refused:
@@ -110,7 +110,7 @@ async def test_a_batch_that_is_checked_while_its_transaction_ends_opens_nothing(
         # The transaction may have a record already.
         if not is_first:
             await producer.send("t", 0, b"a")
-        late = producer.batch("t", 0, *[b"late"] * (MANY_RECORDS + 1))
+        late = producer.batch("t", 0, *[b"late"] * (SLOW_RECORD_COUNT + 1))
         codes: list[ErrorCode] = []
 
         async def send() -> None:
@@ -130,7 +130,7 @@ async def test_a_batch_that_is_checked_while_its_transaction_ends_opens_nothing(
         assert codes == [ErrorCode.TRANSACTION_ABORTABLE]
         assert await producer.committed("t") == []
         partition = cluster.brokers[await cluster.leader("t")].replicas.partition("t", 0)
-        assert not partition.log.producers.open
+        assert not partition.log.producers.ongoing
 
 
 @on_cluster()

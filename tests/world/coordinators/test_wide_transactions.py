@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from pykbroker.core.cluster.topics import TRANSACTION_STATE_TOPIC
-from pykbroker.server.coordinators.markers import AT_ONCE
+from pykbroker.server.coordinators.markers import MAX_INLINE_MARKERS
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.testing.client import Client
 from pykbroker.testing.disk import MemoryDisk
@@ -23,7 +23,7 @@ from wire.messages.produce import PartitionProduceData, TopicProduceData
 from wire.records.batch import TRANSACTIONAL_BIT
 from wire.records.record import Record, build_batch
 
-WIDE = 2 * AT_ONCE + 20
+WIDE = 2 * MAX_INLINE_MARKERS + 20
 ONE_COORDINATOR = {"transaction.state.log.num.partitions": "1"}
 
 
@@ -112,18 +112,18 @@ def test_a_broker_killed_between_the_markers_writes_the_rest_when_it_is_back(
         ):
             who = await begin(client)
             logs = [broker.replicas.partition("t", index).log for index in range(WIDE)]
-            assert not any(log.producers.open for log in logs)
+            assert not any(log.producers.ongoing for log in logs)
             assert not any(log.producers.aborted for log in logs)
             assert {log.log_end_offset for log in logs} <= {2, 3}, "a record, its marker, and perhaps another"
             assert await add(client, who, 0, WIDE - 1) == {0}
             await send(client, who, 0, WIDE - 1)
             await trio.sleep(5)
-            assert [index for index, log in enumerate(logs) if log.producers.open] == [0, WIDE - 1]
+            assert [index for index, log in enumerate(logs) if log.producers.ongoing] == [0, WIDE - 1]
 
     world.run(main)
     assert len(found) == WIDE
     # A broker on such a disk writes the markers that are missing.
-    for disk in (found[0], found[AT_ONCE], found[-1]):
+    for disk in (found[0], found[MAX_INLINE_MARKERS], found[-1]):
         world = MemoryWorld()
         host = world.host("a")
         host.disk = disk

@@ -17,7 +17,7 @@ async def test_the_broker_goes_on_and_follows_when_there_is_room(cluster: Cluste
     disk = cluster.host(follower).disk
     disk.capacity = 0
     with pytest.raises(OSError, match="No space"):
-        cluster.brokers[follower].replicas.partition("t", 0).log.restart_at(0)
+        cluster.brokers[follower].replicas.partition("t", 0).log.truncate_fully_and_start_at(0)
     await trio.sleep(3)
     disk.capacity = None
     await cluster.produce("t", b"2")

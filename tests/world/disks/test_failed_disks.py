@@ -10,7 +10,7 @@ import trio
 
 from pykbroker.log.file_slice import FileSlice
 from pykbroker.testing.disk import failure
-from pykbroker.testing.failing_disk import FailingFiles, Trouble
+from pykbroker.testing.failing_disk import DiskFaults, FailingFiles
 from tests.world.cluster import KEEPS_ALL, Cluster
 from tests.world.in_memory import on_cluster
 from tests.world.transactional import Producer
@@ -60,7 +60,7 @@ async def test_a_full_disk_beside_others(cluster: Cluster, leads: bool, is_contr
 @on_cluster(SETTINGS, brokers=0)
 async def test_an_unreadable_disk_beside_others(cluster: Cluster) -> None:
     """Followers get nothing from such a leader. So others lead, and do not leave the ISR."""
-    troubles = [Trouble() for _ in range(3)]
+    troubles = [DiskFaults() for _ in range(3)]
     for number, trouble in enumerate(troubles):
         host = cluster.host(number)
         host.world = replace(host.world, files=FailingFiles(host.disk, trouble, cluster.paths.log_dirs))
@@ -93,9 +93,9 @@ async def test_a_disk_that_fails_while_an_answer_is_sent(cluster: Cluster) -> No
     await cluster.produce("t", b"one")
     await cluster.until_in_sync("t")
     leader = await cluster.leader("t")
-    records = cluster.brokers[leader].replicas.partition("t", 0).read(0, 1000, at_once=0).records
+    records = cluster.brokers[leader].replicas.partition("t", 0).read(0, 1000, max_in_memory=0).records
     assert isinstance(records, FileSlice)
-    records.after(1).tell_failure(failure(errno.EIO))
+    records.after(1).report_failure(failure(errno.EIO))
     await cluster.until(lambda: leader not in cluster.isr("t"))
     assert await cluster.leader("t") != leader
     await cluster.until_in_sync("t")  # since it can be read when that is tried again

@@ -7,8 +7,8 @@ import errno
 import pytest
 import trio
 
-from pykbroker.log.log_dirs import LogDirs
-from pykbroker.server.upkeep.missing_log_dirs import EACH_MS, MissingLogDirs
+from pykbroker.log.log_manager import LogManager
+from pykbroker.server.upkeep.missing_log_dirs import CHECK_INTERVAL_MS, MissingLogDirs
 from pykbroker.testing.world import MemoryWorld
 from tests.world.cluster import KEEPS_ALL, Cluster
 from tests.world.in_memory import in_world, on_cluster
@@ -17,7 +17,7 @@ from wire.messages.produce import PartitionProduceData, TopicProduceData
 from wire.records.record import Record, build_batch
 
 PLACE, ELSEWHERE = "/data/log", "/data/elsewhere"
-NOTICED_S = EACH_MS / 1000 + 1
+NOTICED_S = CHECK_INTERVAL_MS / 1000 + 1
 
 
 async def written(cluster: Cluster, broker_id: int, value: bytes) -> ErrorCode:
@@ -119,7 +119,7 @@ async def test_a_replica_is_in_sync_again_when_its_directory_is_back(cluster: Cl
 async def test_a_directory_that_was_away_from_the_beginning_comes_back(world: MemoryWorld) -> None:
     """A start that recovers logs may take long, and looks for directories only then."""
     host = world.host("a")
-    log_dirs = LogDirs.open(host.disk, [PLACE])
+    log_dirs = LogManager.open(host.disk, [PLACE])
     upkeep = MissingLogDirs(log_dirs, host.world.threads, lambda: None)
     host.disk.rename(PLACE, ELSEWHERE)
     async with trio.open_nursery() as nursery:

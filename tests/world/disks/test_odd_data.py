@@ -14,7 +14,7 @@ import pytest
 import trio
 
 from pykbroker.errors import StartError
-from pykbroker.process import first
+from pykbroker.process import first_error
 from pykbroker.testing.client import Client
 from pykbroker.testing.disk import MemoryDisk
 from pykbroker.testing.world import MemoryWorld
@@ -121,7 +121,7 @@ def ending() -> Iterator[list[str]]:
     try:
         yield why
     except* StartError as group:
-        why.append(str(first(group)))
+        why.append(str(first_error(group)))
 
 
 def whole_directory(path: str) -> bool:

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from pykbroker.core.security.acls import ALLOW, LITERAL
-from pykbroker.core.security.operations import AclOperation, Kind
+from pykbroker.core.security.operations import AclOperation, ResourceType
 from pykbroker.testing.client import Client
 from tests.api.test_client_quotas import entry
 from tests.world.cluster import Cluster
@@ -90,7 +90,7 @@ async def test_a_quota_for_changes_of_topics_is_not_got_round(cluster: Cluster) 
     limited = entry({"client-id": "test"}, controller_mutation_rate=1.0)
     answer = await cluster.ask(0, "AlterClientQuotas", entries=[limited], validate_only=False)
     assert answer.entries[0].error_code == 0
-    await cluster.until(lambda: all(each.protection.quotas is not None for each in cluster.brokers.values()))
+    await cluster.until(lambda: all(each.security.quotas is not None for each in cluster.brokers.values()))
     assert await at_another_broker(cluster) == ErrorCode.NOT_CONTROLLER
 
 
@@ -112,7 +112,7 @@ OPEN = {
 async def test_rights_are_those_of_the_client(cluster: Cluster, host: str, code: ErrorCode) -> None:
     """Only from that host the topic may be made: from everywhere; not by brokers; not by the client."""
     create, orders = AclOperation.CREATE, AclOperation.CLUSTER_ACTION
-    rights = [(Kind.TOPIC, "t", create, host), (Kind.CLUSTER, "kafka-cluster", create, host)]
+    rights = [(ResourceType.TOPIC, "t", create, host), (ResourceType.CLUSTER, "kafka-cluster", create, host)]
     acls = [
         AclCreation(
             resource_type=kind,
@@ -123,7 +123,7 @@ async def test_rights_are_those_of_the_client(cluster: Cluster, host: str, code:
             operation=operation,
             permission_type=ALLOW,
         )
-        for kind, name, operation, whence in [*rights, (Kind.CLUSTER, "kafka-cluster", orders, "*")]
+        for kind, name, operation, whence in [*rights, (ResourceType.CLUSTER, "kafka-cluster", orders, "*")]
     ]
     answer = await cluster.ask(0, "CreateAcls", creations=acls)
     assert not any(each.error_code for each in answer.results)

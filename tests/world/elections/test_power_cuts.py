@@ -128,7 +128,7 @@ async def test_a_replica_that_was_stopped_before_leads_if_it_has_more(cluster: C
 @on_cluster(SETTINGS)
 async def test_a_broker_that_has_caught_up_is_in_doubt_no_longer(cluster: Cluster) -> None:
     def life_of(broker_id: int) -> int:
-        return cluster.brokers[broker_id].metadata.image.brokers[broker_id].life
+        return cluster.brokers[broker_id].metadata.image.brokers[broker_id].incarnation
 
     await cluster.create("t")
     await cluster.until_in_sync("t")
@@ -143,7 +143,7 @@ async def test_a_broker_that_has_caught_up_is_in_doubt_no_longer(cluster: Cluste
     now = life_of(one)
     assert now > before
     # Its log counts as all others.
-    assert cluster.partition("t", known_by=cluster.controller).whole[one] == now
+    assert cluster.partition("t", known_by=cluster.controller).isr_incarnations[one] == now
     await cluster.stop(one)
     await cluster.start(one)
     assert life_of(one) == now

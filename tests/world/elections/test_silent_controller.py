@@ -7,7 +7,7 @@ from itertools import count
 import pytest
 import trio
 
-from pykbroker.server.controller import isr_in_znodes
+from pykbroker.server.controller import direct_isr_updates
 from pykbroker.testing.world import MemoryWorld
 from tests.world.cluster import Cluster, cluster_in
 from tests.world.in_memory import in_world, on_cluster
@@ -99,7 +99,7 @@ async def test_a_controller_that_does_not_look_for_notifications(
     async def hear_nothing(*_: object) -> None:
         await trio.sleep_forever()
 
-    monkeypatch.setattr(isr_in_znodes, "follow_written_isrs", hear_nothing)
+    monkeypatch.setattr(direct_isr_updates, "handle_isr_notifications", hear_nothing)
     async with cluster_in(world, **SETTINGS) as cluster:
         topic, leader, controller, third = await led_by_another(cluster)
         # The leader goes on without the controller's replica.

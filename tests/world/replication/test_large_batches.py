@@ -11,7 +11,7 @@ from tests.world.in_memory import on_cluster
 @on_cluster(delay_s=0.001)
 async def test_a_large_batch_is_replicated(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """It begins a segment on the followers. What comes before and behind it is in its place."""
-    monkeypatch.setattr("pykbroker.server.replication.fetcher.LARGE", 1000)
+    monkeypatch.setattr("pykbroker.server.replication.fetcher.LARGE_BATCH_BYTES", 1000)
     await cluster.create("t")
     for value in (b"one", b"two" * 1000, b"three"):
         await cluster.produce("t", value)

@@ -10,8 +10,8 @@ import trio
 from pykbroker.broker import Broker
 from pykbroker.core.security import acl_znodes
 from pykbroker.core.security.acl_znodes import parse_acls
-from pykbroker.core.security.acls import ALL, ALLOW, ANY, DENY, LITERAL, PREFIXED, Pattern, Rules
-from pykbroker.core.security.operations import AclOperation, Kind
+from pykbroker.core.security.acls import ALL, ALLOW, ANY, DENY, LITERAL, PREFIXED, AclRules, ResourcePattern
+from pykbroker.core.security.operations import AclOperation, ResourceType
 from pykbroker.core.security.principals import Principal
 from pykbroker.testing.client import Client
 from pykbroker.testing.disk import MemoryDisk
@@ -41,7 +41,7 @@ def acl(
     principal: str = "User:alice",
 ) -> AclCreation:
     return AclCreation(
-        resource_type=Kind.TOPIC,
+        resource_type=ResourceType.TOPIC,
         resource_name=name,
         resource_pattern_type=form,
         principal=principal,
@@ -59,7 +59,7 @@ async def create(cluster: Cluster, broker_id: int, *rows: AclCreation) -> None:
 def allowed(cluster: Cluster, broker_id: int, topic: str, operation: int = READ) -> bool:
     authorizer = cluster.brokers[broker_id].authorizer
     assert authorizer is not None
-    return authorizer.allows(ALICE, "192.0.2.1", operation, Kind.TOPIC, topic)
+    return authorizer.allows(ALICE, "192.0.2.1", operation, ResourceType.TOPIC, topic)
 
 
 def everywhere(cluster: Cluster, topic: str, operation: int = READ) -> set[bool]:
@@ -92,7 +92,7 @@ async def test_one_more_of_many_principals_is_read_once(world: MemoryWorld, monk
     """And by the other brokers alone: who has written an ACL knows all that stands beside it."""
     read: list[str] = []
 
-    def parse(path: str, data: bytes | None) -> Rules:
+    def parse(path: str, data: bytes | None) -> AclRules:
         read.append(path)
         return parse_acls(path, data)
 
@@ -239,7 +239,7 @@ async def test_acls_come_back_when_znodes_are_lost_or_older(world: MemoryWorld, 
         assert stored(broker) == acls
 
 
-def stored(broker: Broker) -> dict[Pattern, Rules]:
+def stored(broker: Broker) -> dict[ResourcePattern, AclRules]:
     assert broker.authorizer is not None
     return dict(broker.authorizer.acls.patterns())
 

@@ -10,18 +10,18 @@ import trio
 import trustme
 
 from pykbroker.config.broker import BrokerConfig
-from pykbroker.config.kraft_quorum import place_of
+from pykbroker.config.kraft_quorum import plan_quorum_role
 from pykbroker.config.loading import environ_layers
-from pykbroker.core.security.acls import ALLOW, Entry, Filter, Pattern
-from pykbroker.core.security.operations import AclOperation, Kind
+from pykbroker.core.security.acls import ALLOW, AclEntry, AclFilter, ResourcePattern
+from pykbroker.core.security.operations import AclOperation, ResourceType
 from pykbroker.errors import ConfigError
-from pykbroker.protection import controller_network_of
+from pykbroker.security import create_controller_network
 from pykbroker.server.security import controller_listener
 from tests.world.voters import VotingCluster, voters, with_nodes
 from zk.client import ClientStore
+from zk.client_session import Connect
 from zk.data import KeeperState
 from zk.ensemble import packets
-from zk.link import Connect
 
 AUTHORITY, STRANGER = (trustme.CA(key_type=trustme.KeyType.ECDSA) for _ in range(2))
 PREFIX = "listener.name.controller."
@@ -29,7 +29,7 @@ AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS;User:node",
 }
-CLUSTER = Pattern(Kind.CLUSTER, "kafka-cluster")
+CLUSTER = ResourcePattern(ResourceType.CLUSTER, "kafka-cluster")
 
 
 def certificate(name: str, authority: trustme.CA = AUTHORITY) -> dict[str, str]:
@@ -83,9 +83,9 @@ def connector(nodes: VotingCluster, settings: Mapping[str, str]) -> Connect:
         "listeners": "PLAINTEXT://:9092",
     }
     config = BrokerConfig(given)
-    plan = place_of(config)
+    plan = plan_quorum_role(config)
     assert plan is not None
-    return controller_network_of(config, plan, nodes.world.host("client").world).connect
+    return create_controller_network(config, plan, nodes.world.host("client").world).connect
 
 
 def client_of(nodes: VotingCluster, settings: Mapping[str, str]) -> ClientStore:
@@ -181,13 +181,13 @@ async def test_peer_with_wrong_credentials_is_rejected_and_logged(
 async def test_acl_grants_access_until_it_is_deleted(nodes: VotingCluster) -> None:
     """The nodes are no super users here: they share a certificate."""
     authorizer, settings = nodes.brokers[0].authorizer, MUTUAL_TLS | certificate("backup")
-    await authorizer.create([(CLUSTER, Entry("User:backup", "*", AclOperation.DESCRIBE, ALLOW))])
+    await authorizer.create([(CLUSTER, AclEntry("User:backup", "*", AclOperation.DESCRIBE, ALLOW))])
     assert not await can_read(nodes, settings)
-    await authorizer.create([(CLUSTER, Entry("User:backup", "*", AclOperation.CLUSTER_ACTION, ALLOW))])
+    await authorizer.create([(CLUSTER, AclEntry("User:backup", "*", AclOperation.CLUSTER_ACTION, ALLOW))])
     async with client_of(nodes, settings).running() as client:
         await client.get("/cluster/id")
-        filters = [Filter(principal="User:backup")]
-        await authorizer.delete(filters, authorizer.concerned(filters))
+        filters = [AclFilter(principal="User:backup")]
+        await authorizer.delete(filters, authorizer.deletion_candidates(filters))
         await nodes.until(lambda: client.state is KeeperState.DISCONNECTED, 5)
     assert not await can_read(nodes, settings)
 
@@ -256,7 +256,7 @@ async def test_dynamic_setting_of_a_controller_listener_is_rejected(nodes: Votin
     broker = nodes.brokers[0]
     changed = broker.config.with_dynamic({f"{PREFIX}ssl.client.auth": "none"}, {})
     with pytest.raises(ConfigError, match="only static settings"):
-        await broker.protection.check_change(broker.config, changed)
+        await broker.security.check_change(broker.config, changed)
 
 
 @with_nodes(listener("PLAINTEXT"))

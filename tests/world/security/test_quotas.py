@@ -235,11 +235,11 @@ def test_topics_that_are_made_by_asking_for_them_count() -> None:
 
 def test_without_quotas_nothing_stands_in_between() -> None:
     async def main(served: Served) -> None:
-        dispatcher = served.broker.protection._dispatcher
+        dispatcher = served.broker.security._dispatcher
         assert dispatcher is not None
 
         def is_bare() -> bool:
-            return dispatcher.serve == dispatcher.answer_to and len(dispatcher._around) == 1
+            return dispatcher.serve == dispatcher.dispatch and len(dispatcher._wrappers) == 1
 
         assert is_bare()
         async with await served.connect("busy") as busy:

@@ -8,14 +8,14 @@ import pytest
 import trio
 import trustme
 
-from pykbroker.config.between_brokers import BetweenBrokers, between_brokers
 from pykbroker.config.broker import BrokerConfig
+from pykbroker.config.inter_broker import InterBrokerListener, inter_broker_listener
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.errors import ConfigError
 from pykbroker.machine.files import DiskFiles
 from pykbroker.server.net.tls_settings import ListenerTls
 from pykbroker.server.peers.peer import Unreachable
-from pykbroker.server.peers.secured import Secured
+from pykbroker.server.peers.secure_network import SecureNetwork
 from pykbroker.testing.world import MemoryWorld
 from tests.world.cluster import cluster_in
 from tests.world.in_memory import in_world
@@ -105,24 +105,24 @@ async def test_another_brokers_certificate_has_to_name_its_host(world: MemoryWor
     ):
         config = BrokerConfig(certificates(*names) | {"ssl.endpoint.identification.algorithm": algorithm})
         settings = ListenerSettings(config, "SSL")
-        tls = ListenerTls(settings, DiskFiles(), by_login=False, is_between_brokers=True)
+        tls = ListenerTls(settings, DiskFiles(), uses_sasl=False, is_inter_broker=True)
         async with trio.open_nursery() as nursery:
             poller = client.network.new_poller(client.clock)
             nursery.start_soon(poller.run)
             port: Any = trio.SSLListener(broker.network.listen("", 0), tls.context)
             nursery.start_soon(trio.serve_listeners, greet, [port])
-            ways = Secured(client, tls.of_client, None, lambda poller=poller: poller)
+            ways = SecureNetwork(client, tls.client_context, None, lambda poller=poller: poller)
             number = port.transport_listener.port
             if reason:
                 with pytest.raises(Unreachable, match=reason):
                     await ways.connect("broker", number)
                 with pytest.raises(Unreachable, match=reason):
-                    await ways.reach("broker", number)
+                    await ways.connect_transport("broker", number)
             else:
                 stream = await ways.connect("broker", number)
                 assert await stream.receive_some(5) == b"hello"
                 await trio.aclose_forcefully(stream)
-                transport = await ways.reach("broker", number)
+                transport = await ways.connect_transport("broker", number)
                 await trio.sleep(1)
                 assert transport.receive(5) == b"hello"
                 transport.close()
@@ -154,7 +154,7 @@ async def test_another_brokers_certificate_has_to_name_its_host(world: MemoryWor
 def test_which_listener_is_between_brokers(settings: dict[str, str], listener: str, protocol: str) -> None:
     config = BrokerConfig({"listener.security.protocol.map": "A:PLAINTEXT,B:SSL"} | settings)
     if listener:
-        assert between_brokers(config) == BetweenBrokers(listener, protocol)
+        assert inter_broker_listener(config) == InterBrokerListener(listener, protocol)
     else:
         with pytest.raises(ConfigError, match=protocol):
-            between_brokers(config)
+            inter_broker_listener(config)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from pykbroker.server.peers.order_messages import update_metadata
+from pykbroker.server.peers.control_requests import update_metadata
 from tests.world.cluster import Cluster
 from tests.world.in_memory import on_cluster
 from wire.messages.create_topics import CreatableTopic, CreatableTopicConfig

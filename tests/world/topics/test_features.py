@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pykbroker.core.cluster.features import HIGHEST, finalized_level
+from pykbroker.core.cluster.features import MAX_LEVELS, finalized_level
 from pykbroker.core.cluster.image import BrokerImage
 from pykbroker.testing.client import Client
 from pykbroker.testing.world import MemoryWorld
@@ -58,6 +58,6 @@ async def test_a_level_is_changed_for_good(world: MemoryWorld) -> None:
 
 def test_a_broker_that_does_not_support_it_holds_all_back() -> None:
     ours, other = BrokerImage(0, 1, (), None, 2, 0, False, 1, 1, 2), BrokerImage(1, 2, ())
-    for feature, level in HIGHEST.items():
+    for feature, level in MAX_LEVELS.items():
         assert finalized_level(feature, level, [ours]) == level
         assert finalized_level(feature, level, [ours, other]) == 0

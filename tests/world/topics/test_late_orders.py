@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 import trio
 
-from pykbroker.core.replication.replica_orders import DURING_DELETE
+from pykbroker.core.replication.replica_commands import EPOCH_DURING_DELETE
 from pykbroker.testing.sockets import MemoryTransport
 from tests.world.cluster import KEEPS_ALL, Cluster
 from tests.world.in_memory import on_cluster
-from tests.world.security.test_from_controller import held
+from tests.world.security.test_forged_controller_requests import held
 from wire.errors import ErrorCode
 from wire.messages.create_topics import CreatableReplicaAssignment, CreatableTopic
 from wire.messages.stop_replica import StopReplicaPartitionState, StopReplicaTopicState
@@ -57,7 +57,7 @@ def holders(cluster: Cluster) -> set[int]:
 async def test_a_topic_that_is_to_stay_keeps_its_logs(cluster: Cluster) -> None:
     await write(cluster)
     for broker_id in cluster.brokers:
-        for epoch in (DURING_DELETE, -1, LATE):
+        for epoch in (EPOCH_DURING_DELETE, -1, LATE):
             answer = await order_deletion(cluster, broker_id, epoch)
             codes = [each.error_code for each in answer.partition_errors]
             assert (answer.error_code, codes) == (0, [ErrorCode.FENCED_LEADER_EPOCH])
@@ -71,7 +71,7 @@ async def test_nothing_is_deleted_while_the_store_cannot_be_asked(cluster: Clust
     answers = []
 
     async def order() -> None:
-        answers.append(await order_deletion(cluster, away, DURING_DELETE))
+        answers.append(await order_deletion(cluster, away, EPOCH_DURING_DELETE))
 
     # A broker is told to delete the log while it cannot ask whether the topic is gone.
     cluster.cut(away, "zk")
@@ -151,7 +151,7 @@ async def test_a_topic_that_came_and_went_meanwhile_does_not_stay(cluster: Clust
     await cluster.create("first")
     for each in connections(cluster, controller, hears):
         assert each.far is not None
-        (each if late == "order" else each.far).hold_up(45)
+        (each if late == "order" else each.far).stall(45)
     only_there = [CreatableReplicaAssignment(partition_index=0, broker_ids=[controller])]
     topic = CreatableTopic(name="brief", num_partitions=-1, replication_factor=-1, assignments=only_there)
     await cluster.ask(controller, "CreateTopics", topics=[topic], timeout_ms=1000)
@@ -167,7 +167,7 @@ async def test_what_comes_late_replaces_no_later_news(cluster: Cluster) -> None:
     topic = await led_by(cluster, controller)
     # What the controller says to one broker is held up, and after a while it says that again over another connection.
     for each in connections(cluster, controller, hears):
-        each.hold_up(45)
+        each.stall(45)
     cluster.cut(controller, away)
     await cluster.produce(topic, b"without it")
     cluster.heal()

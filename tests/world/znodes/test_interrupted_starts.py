@@ -10,8 +10,8 @@ import trio
 from pykbroker.broker import Broker
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.errors import ApiError, ExitCode, StartError
-from pykbroker.registration import failed
-from pykbroker.server.cluster.broker_stores import opening
+from pykbroker.registration import to_start_error
+from pykbroker.server.cluster.broker_stores import open_errors
 from tests.world.by_hand import by_hand, delete_all
 from tests.world.cluster import KEEPS_ALL, Cluster
 from tests.world.in_memory import on_cluster
@@ -106,8 +106,8 @@ async def test_waiting_startup_can_be_stopped(cluster: Cluster) -> None:
 
 
 def test_startup_reports_why_the_store_rejects_it() -> None:
-    assert "security-migration.sh --zookeeper.acl=unsecure" in str(failed(NoAuth("/brokers/ids")))
-    full = failed(ApiError(ErrorCode.KAFKA_STORAGE_ERROR, "the disk is full"))
+    assert "security-migration.sh --zookeeper.acl=unsecure" in str(to_start_error(NoAuth("/brokers/ids")))
+    full = to_start_error(ApiError(ErrorCode.KAFKA_STORAGE_ERROR, "the disk is full"))
     assert (str(full), full.exit_code) == ("the disk is full", ExitCode.IOERR)
 
 
@@ -115,6 +115,6 @@ def test_startup_names_the_unreadable_file() -> None:
     """Of a store that was put back by another user, one may be his."""
     with (
         pytest.raises(StartError, match="/zk/log: cannot open the metadata store: Permission denied"),
-        opening("/zk"),
+        open_errors("/zk"),
     ):
         raise PermissionError(errno.EACCES, "Permission denied", "/zk/log")

@@ -49,12 +49,12 @@ async def test_a_broker_registers_as_soon_as_its_former_session_ends(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It was given up, and the servers go on counting its time."""
-    store = cluster.brokers[0].znodes.store
+    store = cluster.brokers[0].metadata_store.store
     assert isinstance(store, ClientStore)
     former = store.session_id
     cluster.cut(0, ZNODES)
     await cluster.until(lambda: store.state is KeeperState.DISCONNECTED)
-    store.give_up()
+    store.abandon_session()
     cluster.heal()
     await cluster.until(lambda: store.session_id != former)
     begun = trio.current_time()
@@ -65,7 +65,7 @@ async def test_a_broker_registers_as_soon_as_its_former_session_ends(
 @on_cluster()
 async def test_a_start_outwaits_a_former_session_whose_note_a_power_cut_has_taken(cluster: Cluster) -> None:
     """The last word of that session was long under way, and the server counts its time from there."""
-    await cluster.brokers[0].znodes_check.note()
+    await cluster.brokers[0].metadata_recovery.update_local_copy()
     former = cluster.brokers[0].store.session_id
     cluster.kill(0)
     cluster.host(0).disk.unlink(f"{cluster.paths.store_dir}.session")
@@ -83,15 +83,15 @@ async def test_a_start_outwaits_a_former_session_that_it_has_failed_to_end(
     """The try has come as far as the server, which counts the time of that session anew."""
 
     async def end_in_vain(store: EnsembleStore) -> None:
-        assert store._former is not None
+        assert store._previous_session is not None
         await trio.sleep(4)
-        former = store._make_client(store._former.ticket)
+        former = store._make_client(store._previous_session.ticket)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(former.run)
             await former.exists("/")
             nursery.cancel_scope.cancel()
 
-    monkeypatch.setattr(EnsembleStore, "_end_former", end_in_vain)
+    monkeypatch.setattr(EnsembleStore, "_close_previous_session", end_in_vain)
     killed = cluster.others(cluster.controller)[0]
     cluster.kill(killed)
     await cluster.start(killed)

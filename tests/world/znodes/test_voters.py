@@ -67,7 +67,7 @@ async def test_a_connection_that_was_given_up_and_comes_late_costs_a_broker_one_
             timeout_ms=client.timeout_ms,
             random_bytes=nodes.world.clock.random_bytes,
             connect=nodes.network.connect,
-            ticket=client.ticket,
+            session_credentials=client.session_credentials,
         )
         async with trio.open_nursery() as nursery:
             nursery.start_soon(late.run)

@@ -29,7 +29,7 @@ from zk.ensemble import replica
 from zk.ensemble.digest import DigestedNodes
 from zk.ensemble.packets import PeerState
 from zk.errors import ConnectionLoss, NoAuth, SessionExpired, StorageError, ZkError
-from zk.storage import numbered
+from zk.storage import files_by_zxid
 from zk.txnlog import HEADER, scan
 
 DURATION_S = 40.0
@@ -195,7 +195,7 @@ class History:
             if isinstance(each, MemoryTransport) and each.owner.host_name == server.name
         ]
         if own:
-            self.rng.choice(own).break_off()  # The other end notices only when it sends.
+            self.rng.choice(own).reset()  # The other end notices only when it sends.
 
     def _mislead(self, server: Server) -> None:
         """Make the servers that are looking believe in one arbitrary leader. That may only cost time (election.py)."""
@@ -228,7 +228,7 @@ def damage_log(server: Server, rng: random.Random) -> None:
     server.free_disk()
     server.ensemble.invariants.forget_disk(server)
     names = [name for name, _ in server.disk.listdir(DATA)] if server.disk.exists(DATA) else []
-    for _, name in reversed(numbered(names, "log.")):
+    for _, name in reversed(files_by_zxid(names, "log.")):
         data = server.disk.inode(f"{DATA}/{name}").data
         records, end = scan(name, bytes(data))
         if records:

@@ -25,7 +25,7 @@ from zk.ensemble.packets import ALREADY_ACCEPTED, Packet, PacketReader, PacketTy
 from zk.ensemble.replica import ACCEPTED_EPOCH_FILE, CURRENT_EPOCH_FILE
 from zk.ensemble.servers import QuorumServer
 from zk.jute import INT
-from zk.storage import DATA_NAME, numbered
+from zk.storage import DATA_NAME, files_by_zxid
 
 if TYPE_CHECKING:
     from tests.zk.ensemble.simulated import Server
@@ -43,8 +43,8 @@ class Durable(NamedTuple):
 
 def durable_state(disk: MemoryDisk) -> Durable:
     files = {path.removeprefix(f"{DATA}/"): data for path, data in disk.after_crash().contents().items()}
-    last_zxid = max((zxid for zxid, _ in numbered(list(files), "snapshot.")), default=0)
-    for _, name in reversed(numbered(list(files), "log.")):
+    last_zxid = max((zxid for zxid, _ in files_by_zxid(list(files), "snapshot.")), default=0)
+    for _, name in reversed(files_by_zxid(list(files), "log.")):
         if records := txnlog.scan(name, files[name])[0]:
             last_zxid = max(last_zxid, records[-1][0])
             break
@@ -157,15 +157,15 @@ class Invariants(logging.Handler):
 
     def observe(self, server: Server, disk: MemoryDisk, database: Database) -> None:
         """Check every commit of a database, for as long as its process is alive."""
-        settle = database.settle
+        commit = database.commit
 
-        def checked_settle(zxid: int) -> None:
+        def checked_commit(zxid: int) -> None:
             if server.disk is disk:
                 self._check_commit(server, zxid)
-            settle(zxid)
+            commit(zxid)
 
         patched: Any = database
-        patched.settle = checked_settle
+        patched.commit = checked_commit
 
     def _check_commit(self, server: Server, zxid: int) -> None:
         replica = server.replica

@@ -84,7 +84,7 @@ MUTANTS = (
         "records-epoch-before-flushing-history",
         "After a power cut a server claims the current epoch without its history, and wins the election.",
         TERM,
-        "                await replica.database.come_to_rest()\n",
+        "                await replica.database.wait_flushed()\n",
         "",
     ),
     mutant(
@@ -161,7 +161,7 @@ MUTANTS = (
         "stays-a-member-with-a-damaged-log",
         "A server whose log has lost its tail votes as if it had what it acknowledged.",
         "zk/storage.py",
-        "                self.leave_ensemble()\n",
+        "                self.mark_provisional()\n",
         "",
     ),
     mutant(
@@ -310,7 +310,7 @@ MUTANTS = (
         "does-not-schedule-expiry-of-forwarded-sessions",
         "A session that was created through a follower never expires if the leader has no other expiry scheduled.",
         FORWARDED,
-        "            database.expiry.session_came()\n",
+        "            database.expiry.session_added()\n",
         "",
     ),
     mutant(

@@ -26,7 +26,7 @@ from zk.ensemble.shared_port import PeekedStream, SharedPort
 from zk.ensemble.term import PeerIo
 from zk.server import Limits
 from zk.storage import DATA_NAME, MEMBER_NAME
-from zk.transport import Polled
+from zk.transport import PolledTransport
 
 PORT = 2181
 TIMEOUTS = Timeouts(tick_s=0.5, init_s=4.0, sync_s=2.0, silence_s=1.0)
@@ -127,10 +127,10 @@ class Server:
         disk.before_rename = lambda path: invariants.check_rename(self, path) if disk is self.disk else None
         poller = world.network.new_poller(world.clock)
         port = SharedPort([world.network.listen("", PORT)])
-        detach = world.network.for_poller
+        detach = world.network.to_transport
 
-        def polled(stream: trio.abc.Stream) -> Polled:
-            return Polled(
+        def polled(stream: trio.abc.Stream) -> PolledTransport:
+            return PolledTransport(
                 stream.for_poller(detach) if isinstance(stream, PeekedStream) else detach(stream), poller
             )
 
@@ -245,7 +245,7 @@ class Ensemble:
 
         def agree() -> bool:
             databases = [each.replica.database for each in chosen]
-            zxids = {zxid for each in databases for zxid in (each.tree.zxid, each.settled_zxid)}
+            zxids = {zxid for each in databases for zxid in (each.tree.zxid, each.committed_zxid)}
             is_admitted = len(chosen) < self.size or not any(each.replica.is_provisional for each in chosen)
             return all(each.serving for each in chosen) and len(zxids) == 1 and is_admitted
 

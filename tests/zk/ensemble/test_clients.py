@@ -9,10 +9,10 @@ from tests.zk.ensemble.simulated import LIMITS, PORT, TIMEOUTS, Ensemble, Server
 from tests.zk.raw_client import Raw, create
 from zk import schemas
 from zk.access import MAX_CREDENTIAL_LENGTH, digest_id
+from zk.client_session import Credential
 from zk.data import Acl, KeeperState, Perms, WatchEvent
 from zk.errors import AuthFailed, BadArguments, BadVersion, MultiError, NoAuth, NodeExists
 from zk.fourletter import NOT_SERVING
-from zk.link import Credential
 from zk.operations import CloseSession, Create, SetData
 from zk.proto import Op
 

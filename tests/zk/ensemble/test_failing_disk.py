@@ -85,8 +85,8 @@ def test_log_is_not_replayed_without_the_snapshot_that_precedes_it() -> None:
 async def test_close_writes_no_snapshot_after_a_failed_installation() -> None:
     disk = MemoryDisk()
     replica = replica_on(disk, *(f"/{number}" for number in range(SNAPSHOT_ON_CLOSE)))
-    await replica.database.come_to_rest()
-    replica.database.settle(replica.last_zxid)
+    await replica.database.wait_flushed()
+    replica.database.commit(replica.last_zxid)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(disk, "sync_directory", Mock(side_effect=failure(errno.EMFILE)))
         with pytest.raises(OSError, match="Too many"):

@@ -9,9 +9,9 @@ import pytest
 import trio
 
 from tests.zk.ensemble.simulated import PORT, TIMEOUTS, Ensemble, Server, with_ensemble
+from zk.client_session import Credential
 from zk.ensemble import leader as leader_module
 from zk.ensemble import packets, peer_link, replica, servers
-from zk.link import Credential
 from zk.operations import Create
 
 

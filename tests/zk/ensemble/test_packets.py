@@ -38,7 +38,7 @@ async def written() -> Replica:
     """Znodes with all that a snapshot can hold."""
     replica = opened(MemoryDisk())
     database = replica.database
-    session_id = database.begin_network_session(1, 6000)
+    session_id = database.create_network_session(1, 6000)
     database.submit(Create("/ä", None), session_id)
     database.submit(
         Create("/b", b"x" * 300, acl=(Acl(1, "ip", "10.0.0.1"), Acl(31, "digest", "u:p"))), session_id

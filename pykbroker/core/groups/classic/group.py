@@ -17,16 +17,16 @@ import struct
 from collections.abc import Iterable, Iterator, Mapping
 
 from pykbroker.core.cluster.image import ClusterImage
-from pykbroker.core.coordinator_machine import Ticket, check_move
-from pykbroker.core.groups.classic.states import MOVES, ClassicGroupState
+from pykbroker.core.coordinator_machine import Ticket, check_transition
+from pykbroker.core.groups.classic.states import TRANSITIONS, ClassicGroupState
 from pykbroker.core.groups.commands import CommitOffsets, JoinProtocol, JoinResult, SyncResult
+from pykbroker.core.groups.decision_context import DecisionContext, session_timer
 from pykbroker.core.groups.group import Group
 from pykbroker.core.groups.group_types import CLASSIC
 from pykbroker.core.groups.records import GroupRecord, Record, StoredGroup, StoredMember
-from pykbroker.core.groups.turn import Turn, session_timer
 from wire.errors import ErrorCode
 
-CONSUMER = "consumer"
+CONSUMER_PROTOCOL_TYPE = "consumer"
 JOIN, SYNC = "join", "sync"  # Timer kinds.
 
 
@@ -89,7 +89,7 @@ class ClassicMember:
                 return protocol.metadata
         return b""
 
-    def stored(self, protocol_name: str | None, assignment: bytes) -> StoredMember:
+    def to_stored(self, protocol_name: str | None, assignment: bytes) -> StoredMember:
         return StoredMember(
             self.member_id,
             self.instance_id,
@@ -128,16 +128,16 @@ class ClassicGroup(Group):
         self.static_ids: dict[str, str] = {}
         self.pending_ids: set[str] = set()
         self.unsynced_ids: set[str] = set()
-        self.offers: dict[str, int] = {}
-        self.joining = 0  # The number of parked JoinGroup requests.
-        self.member_came = False  # During the current initial delay.
+        self.protocol_counts: dict[str, int] = {}
+        self.joining_count = 0  # The number of parked JoinGroup requests.
+        self.new_member_added = False  # During the current initial delay.
         self.subscribed_topics: frozenset[str] | None = None
         self.stored: StoredGroup | None = None
         self.join_key = (JOIN, group_id)
         self.sync_key = (SYNC, group_id)
 
     @classmethod
-    def restored(cls, group_id: str, stored: StoredGroup) -> ClassicGroup:
+    def from_stored(cls, group_id: str, stored: StoredGroup) -> ClassicGroup:
         group = cls(group_id, stored.state_timestamp_ms)
         for member in stored.members:
             group.add(
@@ -154,23 +154,23 @@ class ClassicGroup(Group):
                 stored.protocol_type,
             )
         group.state = ClassicGroupState.STABLE if stored.members else ClassicGroupState.EMPTY
-        group.settle(stored)
+        group.apply_stored(stored)
         return group
 
     # --- state -------------------------------------------------------------------------------------------------------
 
-    def move(self, state: ClassicGroupState, now_ms: int) -> None:
+    def transition_to(self, state: ClassicGroupState, now_ms: int) -> None:
         """Change the state. An invalid transition raises an exception and changes nothing."""
-        check_move(MOVES, f"group {self.group_id}", self.state, state)
+        check_transition(TRANSITIONS, f"group {self.group_id}", self.state, state)
         self.previous_state = self.state
         self.state = state
         self.state_timestamp_ms = now_ms
 
-    def settle(self, stored: StoredGroup) -> None:
+    def apply_stored(self, stored: StoredGroup) -> None:
         """Adopt a stored generation, which makes the group Stable or Empty."""
         target = ClassicGroupState.STABLE if stored.members else ClassicGroupState.EMPTY
         if self.state is not target:
-            self.move(target, stored.state_timestamp_ms)
+            self.transition_to(target, stored.state_timestamp_ms)
         self.state_timestamp_ms = stored.state_timestamp_ms
         self.protocol_type = stored.protocol_type or None
         self.protocol_name = stored.protocol_name
@@ -181,10 +181,10 @@ class ClassicGroup(Group):
         self.subscribed_topics = self.compute_subscribed_topics()
         self.stored = stored
 
-    def to_store(self, assignments: Mapping[str, bytes] | None = None) -> StoredGroup:
+    def to_stored(self, assignments: Mapping[str, bytes] | None = None) -> StoredGroup:
         """Return the generation to store. If `assignments` is given, members that it omits get an empty assignment."""
         members = tuple(
-            member.stored(
+            member.to_stored(
                 self.protocol_name,
                 member.assignment if assignments is None else assignments.get(member_id, b""),
             )
@@ -200,8 +200,8 @@ class ClassicGroup(Group):
         )
 
     @property
-    def is_hollow(self) -> bool:
-        return self.is_over and self.stored is None and not self.members
+    def is_discardable(self) -> bool:
+        return self.can_expire and self.stored is None and not self.members
 
     # --- members -----------------------------------------------------------------------------------------------------
 
@@ -215,7 +215,7 @@ class ClassicGroup(Group):
         if self.leader is None:
             self.leader = member.member_id
         self.members[member.member_id] = member
-        self.count_offers(member.protocols, 1)
+        self.count_protocols(member.protocols, 1)
         self.pending_ids.discard(member.member_id)
 
     def remove(self, member_id: str) -> ClassicMember | None:
@@ -225,16 +225,16 @@ class ClassicGroup(Group):
         member = self.members.pop(member_id, None)
         if member is None:
             return None
-        self.count_offers(member.protocols, -1)
+        self.count_protocols(member.protocols, -1)
         if member.join_ticket is not None:
-            self.joining -= 1
+            self.joining_count -= 1
         if member.instance_id is not None:
             self.static_ids.pop(member.instance_id, None)
         if self.leader == member_id:
             self.leader = next(iter(self.members), None)
         return member
 
-    def rename(self, member: ClassicMember, new_id: str) -> None:
+    def replace_member_id(self, member: ClassicMember, new_id: str) -> None:
         """Give a restarted static member its new ID. It keeps its position and its assignment (KIP-345)."""
         old_id = member.member_id
         assert member.instance_id is not None
@@ -252,19 +252,19 @@ class ClassicGroup(Group):
             self.unsynced_ids.remove(old_id)
             self.unsynced_ids.add(new_id)
 
-    def offer(self, member: ClassicMember, protocols: tuple[JoinProtocol, ...]) -> None:
-        self.count_offers(member.protocols, -1)
+    def update_protocols(self, member: ClassicMember, protocols: tuple[JoinProtocol, ...]) -> None:
+        self.count_protocols(member.protocols, -1)
         member.protocols = protocols
-        self.count_offers(protocols, 1)
+        self.count_protocols(protocols, 1)
 
-    def count_offers(self, protocols: Iterable[JoinProtocol], step: int) -> None:
+    def count_protocols(self, protocols: Iterable[JoinProtocol], step: int) -> None:
         for protocol in protocols:
-            self.offers[protocol.name] = self.offers.get(protocol.name, 0) + step
-            if not self.offers[protocol.name]:
-                del self.offers[protocol.name]
+            self.protocol_counts[protocol.name] = self.protocol_counts.get(protocol.name, 0) + step
+            if not self.protocol_counts[protocol.name]:
+                del self.protocol_counts[protocol.name]
 
     def park_join(self, member: ClassicMember, ticket: Ticket[JoinResult] | None) -> None:
-        self.joining += (ticket is not None) - (member.join_ticket is not None)
+        self.joining_count += (ticket is not None) - (member.join_ticket is not None)
         member.join_ticket = ticket
 
     def tickets(self) -> Iterator[Ticket]:
@@ -276,12 +276,14 @@ class ClassicGroup(Group):
 
     # --- offsets -----------------------------------------------------------------------------------------------------
 
-    def commit_error(self, ctx: Turn, command: CommitOffsets, _image: ClusterImage) -> ErrorCode:
+    def validate_offset_commit(
+        self, ctx: DecisionContext, command: CommitOffsets, _image: ClusterImage
+    ) -> ErrorCode:
         """Validate a commit. A valid one also restarts the member's session timer."""
         if command.generation < 0 and self.is_empty:
             return ErrorCode.NONE
         if command.generation >= 0 or command.member_id or command.instance_id is not None:
-            error = self.member_error(command.member_id, command.instance_id)
+            error = self.validate_member(command.member_id, command.instance_id)
             if error is not ErrorCode.NONE:
                 return error
             if command.generation != self.generation:
@@ -296,11 +298,11 @@ class ClassicGroup(Group):
         return ErrorCode.NONE
 
     @property
-    def hides_topics(self) -> bool:
+    def has_unknown_subscriptions(self) -> bool:
         return not self.is_empty and not self.uses_consumer_protocol
 
     @property
-    def unused_since_ms(self) -> int:
+    def retention_start_ms(self) -> int:
         """When the group became empty. In a simple group or one with members, retention counts from each commit."""
         return self.state_timestamp_ms if self.is_empty and self.protocol_type is not None else -1
 
@@ -321,13 +323,13 @@ class ClassicGroup(Group):
         return self.state is ClassicGroupState.EMPTY
 
     @property
-    def is_over(self) -> bool:
+    def can_expire(self) -> bool:
         return self.is_empty and not self.pending_ids
 
     def tombstones(self) -> Iterator[Record]:
         yield GroupRecord(self.group_id, None)
 
-    def member_error(self, member_id: str, instance_id: str | None) -> ErrorCode:
+    def validate_member(self, member_id: str, instance_id: str | None) -> ErrorCode:
         """Check that the member exists, and that a static member still owns its instance ID (KIP-345)."""
         if instance_id is not None:
             owner = self.static_ids.get(instance_id)
@@ -344,7 +346,7 @@ class ClassicGroup(Group):
 
     @property
     def all_joined(self) -> bool:
-        return self.joining == len(self.members) and not self.pending_ids
+        return self.joining_count == len(self.members) and not self.pending_ids
 
     @property
     def rebalance_timeout_ms(self) -> int:
@@ -352,15 +354,15 @@ class ClassicGroup(Group):
 
     @property
     def uses_consumer_protocol(self) -> bool:
-        return self.protocol_type == CONSUMER
+        return self.protocol_type == CONSUMER_PROTOCOL_TYPE
 
-    def supports(self, protocol_type: str, protocols: Iterable[JoinProtocol]) -> bool:
+    def supports_protocols(self, protocol_type: str, protocols: Iterable[JoinProtocol]) -> bool:
         """Return whether a joining member has the group's protocol type and a protocol that all members support."""
         if self.state is ClassicGroupState.EMPTY:
             return bool(protocol_type) and any(True for _ in protocols)
         count = len(self.members)
         return self.protocol_type == protocol_type and any(
-            self.offers.get(protocol.name, 0) == count for protocol in protocols
+            self.protocol_counts.get(protocol.name, 0) == count for protocol in protocols
         )
 
     def select_protocol(self) -> str:
@@ -371,7 +373,7 @@ class ClassicGroup(Group):
         votes: dict[str, int] = {}
         for member in self.members.values():
             for protocol in member.protocols:
-                if self.offers.get(protocol.name) == count:
+                if self.protocol_counts.get(protocol.name) == count:
                     votes[protocol.name] = votes.get(protocol.name, 0) + 1
                     break
         return max(votes, key=votes.__getitem__)

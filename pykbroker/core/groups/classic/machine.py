@@ -13,46 +13,46 @@ from typing import Any
 from pykbroker.core.coordinator_machine import Ticket
 from pykbroker.core.groups.classic import rebalance
 from pykbroker.core.groups.classic.group import ClassicGroup
-from pykbroker.core.groups.classic.join import join, refuse, request_error
+from pykbroker.core.groups.classic.join import join, reject_join, validate_join
 from pykbroker.core.groups.classic.member_sessions import leave, session_expired
 from pykbroker.core.groups.classic.states import ClassicGroupState
 from pykbroker.core.groups.commands import (
     DescribedMember,
     DescribeGroup,
-    GroupBecameClassic,
     GroupDescription,
-    InitialDelayOver,
+    GroupDowngraded,
+    InitialDelayExpired,
     Join,
     JoinExpired,
     JoinResult,
     Leave,
     LeaveResult,
-    LeftMember,
+    MemberLeaveResult,
     SessionExpired,
     Sync,
     SyncExpired,
     SyncResult,
 )
-from pykbroker.core.groups.group import Groups
+from pykbroker.core.groups.decision_context import DecisionContext
+from pykbroker.core.groups.group import GroupManager
 from pykbroker.core.groups.records import GroupRecord
-from pykbroker.core.groups.turn import Turn
 from wire.errors import ErrorCode
 
-TIMERS: Mapping[type, Callable[[Turn, ClassicGroup, Any], None]] = {
-    GroupBecameClassic: rebalance.became_classic,
+TIMERS: Mapping[type, Callable[[DecisionContext, ClassicGroup, Any], None]] = {
+    GroupDowngraded: rebalance.on_downgraded,
     SessionExpired: session_expired,
     JoinExpired: rebalance.join_expired,
-    InitialDelayOver: rebalance.initial_delay_over,
+    InitialDelayExpired: rebalance.initial_delay_expired,
     SyncExpired: rebalance.sync_expired,
 }
 
 
-class ClassicGroups(Groups):
+class ClassicGroupManager(GroupManager):
     def _find(self, group_id: str) -> ClassicGroup | None:
         group = self.directory.by_id.get(group_id)
         return group if isinstance(group, ClassicGroup) else None
 
-    def decide(self, ctx: Turn, command: Any, ticket: Ticket | None) -> None:
+    def decide(self, ctx: DecisionContext, command: Any, ticket: Ticket | None) -> None:
         group = self._find(command.group_id)
         if isinstance(command, DescribeGroup):
             ctx.out.reply(ticket, None if group is None else describe(group))
@@ -63,26 +63,26 @@ class ClassicGroups(Groups):
             if group is not None:  # The group may have been deleted since the timer started.
                 on_timer(ctx, group, command)
         elif group is None or not command.group_id:
-            ctx.out.reply(ticket, stranger(command))
+            ctx.out.reply(ticket, unknown_group_result(command))
         elif isinstance(command, Leave):
             ctx.out.reply(ticket, leave(ctx, group, command))
         elif isinstance(command, Sync):
             assert ticket is not None
             rebalance.sync(ctx, group, command, ticket)
 
-    def _join(self, ctx: Turn, command: Join, ticket: Ticket[JoinResult]) -> None:
+    def _join(self, ctx: DecisionContext, command: Join, ticket: Ticket[JoinResult]) -> None:
         group_id = command.group_id
         other = self.directory.by_id.get(group_id)
         group = self._find(group_id)
-        error = request_error(ctx.rules, command)
+        error = validate_join(ctx.rules, command)
         if error is ErrorCode.NONE and group is None:
             if other is not None and (other.members or not other.keeps_offsets):
-                refuse(ctx, ticket, ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
+                reject_join(ctx, ticket, ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
                 return
             if command.member_id:
                 error = ErrorCode.UNKNOWN_MEMBER_ID
         if error is not ErrorCode.NONE:
-            refuse(ctx, ticket, error, command.member_id)
+            reject_join(ctx, ticket, error, command.member_id)
         elif group is not None:
             join(ctx, group, command, ticket)
         else:
@@ -91,18 +91,18 @@ class ClassicGroups(Groups):
             group = self.directory.by_id[group_id] = ClassicGroup(group_id, ctx.now_ms)
             join(ctx, group, command, ticket)
 
-    def applied(self, group: ClassicGroup | None, record: GroupRecord) -> ClassicGroup | None:
+    def replay(self, group: ClassicGroup | None, record: GroupRecord) -> ClassicGroup | None:
         stored = record.stored
         if stored is None:
             if group is not None:
-                group.move(ClassicGroupState.DEAD, group.state_timestamp_ms)
+                group.transition_to(ClassicGroupState.DEAD, group.state_timestamp_ms)
             return None
         if self.directory.is_loaded and group is not None and (group.members or not stored.members):
-            group.settle(stored)
+            group.apply_stored(stored)
             return group
-        return ClassicGroup.restored(record.group_id, stored)
+        return ClassicGroup.from_stored(record.group_id, stored)
 
-    def begin(self, ctx: Turn, group: ClassicGroup) -> None:
+    def on_loaded(self, ctx: DecisionContext, group: ClassicGroup) -> None:
         """Start the session timers, and rebalance if `group.max.size` was lowered below the group's size."""
         ctx.out.timers.extend(member.session_timer for member in group.members.values())
         if len(group.members) > ctx.rules.max_size:
@@ -115,7 +115,7 @@ class ClassicGroups(Groups):
                 yield from group.tickets()
 
 
-def stranger(command: Any) -> ErrorCode | SyncResult | LeaveResult:
+def unknown_group_result(command: Any) -> ErrorCode | SyncResult | LeaveResult:
     error = ErrorCode.UNKNOWN_MEMBER_ID if command.group_id else ErrorCode.INVALID_GROUP_ID
     if isinstance(command, Sync):
         return SyncResult(error)
@@ -123,7 +123,7 @@ def stranger(command: Any) -> ErrorCode | SyncResult | LeaveResult:
         return error
     if not command.group_id:
         return LeaveResult(error)
-    results = tuple(LeftMember(each.member_id, each.instance_id, error) for each in command.members)
+    results = tuple(MemberLeaveResult(each.member_id, each.instance_id, error) for each in command.members)
     return LeaveResult(ErrorCode.NONE, results)
 
 
@@ -145,4 +145,4 @@ def describe(group: ClassicGroup) -> GroupDescription:
     return GroupDescription(group.group_id, group.state.value, group.protocol, name, members)
 
 
-GROUPS = ClassicGroups
+GROUPS = ClassicGroupManager

@@ -15,11 +15,11 @@ from pykbroker.core.groups.commands import (
     Leave,
     LeaveResult,
     LeavingMember,
-    LeftMember,
+    MemberLeaveResult,
     SessionExpired,
 )
+from pykbroker.core.groups.decision_context import SESSION, DecisionContext
 from pykbroker.core.groups.records import Record
-from pykbroker.core.groups.turn import SESSION, Turn
 from wire.errors import ErrorCode
 
 
@@ -27,7 +27,7 @@ def heartbeat(out: Decision[Record], group: ClassicGroup, command: Heartbeat) ->
     """Validate the member and restart its session timer."""
     member = group.members.get(command.member_id)
     if member is None or command.instance_id is not None:
-        error = group.member_error(command.member_id, command.instance_id)
+        error = group.validate_member(command.member_id, command.instance_id)
         if error is not ErrorCode.NONE:
             return error
         member = group.members[command.member_id]
@@ -39,10 +39,10 @@ def heartbeat(out: Decision[Record], group: ClassicGroup, command: Heartbeat) ->
     return ErrorCode.NONE
 
 
-def leave(ctx: Turn, group: ClassicGroup, command: Leave) -> LeaveResult:
+def leave(ctx: DecisionContext, group: ClassicGroup, command: Leave) -> LeaveResult:
     """Remove each listed member, then start one rebalance for all of them."""
     results = tuple(
-        LeftMember(member.member_id, member.instance_id, leave_one(ctx, group, member))
+        MemberLeaveResult(member.member_id, member.instance_id, leave_one(ctx, group, member))
         for member in command.members
     )
     reasons = [
@@ -55,7 +55,7 @@ def leave(ctx: Turn, group: ClassicGroup, command: Leave) -> LeaveResult:
     return LeaveResult(ErrorCode.NONE, results)
 
 
-def leave_one(ctx: Turn, group: ClassicGroup, leaving: LeavingMember) -> ErrorCode:
+def leave_one(ctx: DecisionContext, group: ClassicGroup, leaving: LeavingMember) -> ErrorCode:
     member_id = leaving.member_id
     if not member_id:
         # An admin client specifies only the instance ID.
@@ -66,14 +66,14 @@ def leave_one(ctx: Turn, group: ClassicGroup, leaving: LeavingMember) -> ErrorCo
     elif member_id in group.pending_ids:
         ctx.out.cancel((SESSION, group.group_id, member_id))
     else:
-        error = group.member_error(member_id, leaving.instance_id)
+        error = group.validate_member(member_id, leaving.instance_id)
         if error is not ErrorCode.NONE:
             return error
     remove_member(ctx, group, member_id)
     return ErrorCode.NONE
 
 
-def session_expired(ctx: Turn, group: ClassicGroup, command: SessionExpired) -> None:
+def session_expired(ctx: DecisionContext, group: ClassicGroup, command: SessionExpired) -> None:
     member = group.members.get(command.member_id)
     if member is None:
         if command.member_id in group.pending_ids:

@@ -18,8 +18,8 @@ from pykbroker.core.coordinator_machine import Ticket, Timer
 from pykbroker.core.groups.classic.group import ClassicGroup, ClassicMember
 from pykbroker.core.groups.classic.states import ClassicGroupState
 from pykbroker.core.groups.commands import (
-    GroupBecameClassic,
-    InitialDelayOver,
+    GroupDowngraded,
+    InitialDelayExpired,
     JoinedMember,
     JoinExpired,
     JoinResult,
@@ -27,14 +27,14 @@ from pykbroker.core.groups.commands import (
     SyncExpired,
     SyncResult,
 )
+from pykbroker.core.groups.decision_context import DecisionContext
 from pykbroker.core.groups.records import GroupRecord, StoredGroup
-from pykbroker.core.groups.turn import Turn
 from wire.errors import ErrorCode
 
 CAN_REBALANCE = (ClassicGroupState.EMPTY, ClassicGroupState.STABLE, ClassicGroupState.COMPLETING_REBALANCE)
 
 
-def prepare_or_complete(ctx: Turn, group: ClassicGroup, reason: str) -> None:
+def prepare_or_complete(ctx: DecisionContext, group: ClassicGroup, reason: str) -> None:
     """Start a rebalance, or complete the join phase of the current one if all members have joined."""
     if group.state in CAN_REBALANCE:
         prepare(ctx, group, reason)
@@ -42,23 +42,23 @@ def prepare_or_complete(ctx: Turn, group: ClassicGroup, reason: str) -> None:
         complete_join_if_ready(ctx, group)
 
 
-def prepare(ctx: Turn, group: ClassicGroup, reason: str) -> None:
+def prepare(ctx: DecisionContext, group: ClassicGroup, reason: str) -> None:
     out = ctx.out
     if group.state is ClassicGroupState.COMPLETING_REBALANCE:
-        send_back(ctx, group, ErrorCode.REBALANCE_IN_PROGRESS)
+        fail_sync_requests(ctx, group, ErrorCode.REBALANCE_IN_PROGRESS)
     group.unsynced_ids.clear()
     out.cancel(group.sync_key)
     initial = group.state is ClassicGroupState.EMPTY
-    group.move(ClassicGroupState.PREPARING_REBALANCE, ctx.now_ms)
-    out.notes.append(
+    group.transition_to(ClassicGroupState.PREPARING_REBALANCE, ctx.now_ms)
+    out.log_messages.append(
         f"Preparing to rebalance group {group.group_id} from generation {group.generation}: {reason}"
     )
     if initial:
         delay_ms = ctx.rules.initial_rebalance_delay_ms
         remaining_ms = max(group.rebalance_timeout_ms - delay_ms, 0)
-        group.member_came = False
+        group.new_member_added = False
         out.timers.append(
-            Timer(group.join_key, delay_ms, InitialDelayOver(group.group_id, delay_ms, remaining_ms))
+            Timer(group.join_key, delay_ms, InitialDelayExpired(group.group_id, delay_ms, remaining_ms))
         )
     elif group.all_joined:
         complete_join(ctx, group)
@@ -66,44 +66,44 @@ def prepare(ctx: Turn, group: ClassicGroup, reason: str) -> None:
         wait_for_joins(ctx, group)
 
 
-def became_classic(ctx: Turn, group: ClassicGroup, _command: GroupBecameClassic) -> None:
+def on_downgraded(ctx: DecisionContext, group: ClassicGroup, _command: GroupDowngraded) -> None:
     """Rebalance a downgraded group to redistribute the partitions of the member that left."""
     if group.state is ClassicGroupState.STABLE:
         prepare(ctx, group, "the last consumer protocol member left")
 
 
-def wait_for_joins(ctx: Turn, group: ClassicGroup) -> None:
+def wait_for_joins(ctx: DecisionContext, group: ClassicGroup) -> None:
     expired = JoinExpired(group.group_id)
     ctx.out.timers.append(Timer(group.join_key, group.rebalance_timeout_ms, expired))
 
 
-def send_back(ctx: Turn, group: ClassicGroup, error: ErrorCode) -> None:
+def fail_sync_requests(ctx: DecisionContext, group: ClassicGroup, error: ErrorCode) -> None:
     """Clear all assignments, and fail the parked SyncGroup requests."""
     for member in group.members.values():
         member.assignment = b""
-        answer_sync(ctx, member, SyncResult(error))
+        reply_to_sync(ctx, member, SyncResult(error))
 
 
-def initial_delay_over(ctx: Turn, group: ClassicGroup, command: InitialDelayOver) -> None:
+def initial_delay_expired(ctx: DecisionContext, group: ClassicGroup, command: InitialDelayExpired) -> None:
     """Extend the delay while new members keep joining, up to the rebalance timeout in total (KIP-134)."""
     if group.state is not ClassicGroupState.PREPARING_REBALANCE:
         return
-    if not group.member_came or command.remaining_ms == 0:
+    if not group.new_member_added or command.remaining_ms == 0:
         complete_join(ctx, group)
         return
-    group.member_came = False
+    group.new_member_added = False
     delay_ms = min(ctx.rules.initial_rebalance_delay_ms, command.remaining_ms)
     remaining_ms = max(command.remaining_ms - command.delay_ms, 0)
-    extended = InitialDelayOver(group.group_id, delay_ms, remaining_ms)
+    extended = InitialDelayExpired(group.group_id, delay_ms, remaining_ms)
     ctx.out.timers.append(Timer(group.join_key, delay_ms, extended))
 
 
-def join_expired(ctx: Turn, group: ClassicGroup, _command: JoinExpired) -> None:
+def join_expired(ctx: DecisionContext, group: ClassicGroup, _command: JoinExpired) -> None:
     if group.state is ClassicGroupState.PREPARING_REBALANCE:
         complete_join(ctx, group)
 
 
-def complete_join_if_ready(ctx: Turn, group: ClassicGroup) -> None:
+def complete_join_if_ready(ctx: DecisionContext, group: ClassicGroup) -> None:
     """Complete the join phase if all members have joined. A group that was empty waits for its initial delay."""
     if (
         group.state is ClassicGroupState.PREPARING_REBALANCE
@@ -113,7 +113,7 @@ def complete_join_if_ready(ctx: Turn, group: ClassicGroup) -> None:
         complete_join(ctx, group)
 
 
-def complete_join(ctx: Turn, group: ClassicGroup) -> None:
+def complete_join(ctx: DecisionContext, group: ClassicGroup) -> None:
     """End the join phase. The group must be in PreparingRebalance."""
     out = ctx.out
     out.cancel(group.join_key)
@@ -121,13 +121,13 @@ def complete_join(ctx: Turn, group: ClassicGroup) -> None:
     for member in late:
         remove_member(ctx, group, member.member_id)
     if late:
-        out.notes.append(
+        out.log_messages.append(
             f"Removed {len(late)} members from group {group.group_id}: they did not rejoin within the rebalance timeout"
         )
     if not group.members:
         become_empty(ctx, group)
     elif elect_leader(group):
-        next_generation(ctx, group)
+        start_next_generation(ctx, group)
     else:
         # Only static members remain, and none has rejoined. Keep waiting until their sessions expire.
         wait_for_joins(ctx, group)
@@ -145,32 +145,32 @@ def elect_leader(group: ClassicGroup) -> bool:
     return False
 
 
-def become_empty(ctx: Turn, group: ClassicGroup) -> None:
+def become_empty(ctx: DecisionContext, group: ClassicGroup) -> None:
     """Write the record that makes the group Empty."""
     stored = StoredGroup(group.protocol_type or "", group.next_generation, None, None, ctx.now_ms)
     ctx.out.records.append(GroupRecord(group.group_id, stored))
-    ctx.out.notes.append(f"Group {group.group_id} is empty at generation {stored.generation}")
+    ctx.out.log_messages.append(f"Group {group.group_id} is empty at generation {stored.generation}")
 
 
-def next_generation(ctx: Turn, group: ClassicGroup) -> None:
+def start_next_generation(ctx: DecisionContext, group: ClassicGroup) -> None:
     out = ctx.out
     group.generation = group.next_generation
     group.protocol_name = group.select_protocol()
     group.subscribed_topics = group.compute_subscribed_topics()
-    group.move(ClassicGroupState.COMPLETING_REBALANCE, ctx.now_ms)
+    group.transition_to(ClassicGroupState.COMPLETING_REBALANCE, ctx.now_ms)
     group.unsynced_ids = set(group.members)
-    out.notes.append(
+    out.log_messages.append(
         f"Group {group.group_id} started generation {group.generation} with {len(group.members)} members"
     )
     for member in group.members.values():
-        answer_join(ctx, group, member, generation_for(group, member))
+        reply_to_join(ctx, group, member, join_result(group, member))
         member.is_new = False
         out.timers.append(member.session_timer)
     expired = SyncExpired(group.group_id, group.generation)
     out.timers.append(Timer(group.sync_key, group.rebalance_timeout_ms, expired))
 
 
-def generation_for(group: ClassicGroup, member: ClassicMember) -> JoinResult:
+def join_result(group: ClassicGroup, member: ClassicMember) -> JoinResult:
     """Return the JoinGroup response for the current generation."""
     return JoinResult(
         member_id=member.member_id,
@@ -189,8 +189,8 @@ def joined_members(group: ClassicGroup) -> tuple[JoinedMember, ...]:
     )
 
 
-def sync(ctx: Turn, group: ClassicGroup, command: Sync, ticket: Ticket[SyncResult]) -> None:
-    error = sync_error(group, command)
+def sync(ctx: DecisionContext, group: ClassicGroup, command: Sync, ticket: Ticket[SyncResult]) -> None:
+    error = validate_sync(group, command)
     if error is not ErrorCode.NONE:
         ctx.out.reply(ticket, SyncResult(error))
         return
@@ -203,19 +203,19 @@ def sync(ctx: Turn, group: ClassicGroup, command: Sync, ticket: Ticket[SyncResul
         ctx.out.reply(ticket, result)
         return
     # An earlier SyncGroup that is still parked came from a connection that the client has abandoned.
-    answer_sync(ctx, member, SyncResult(ErrorCode.REBALANCE_IN_PROGRESS))
+    reply_to_sync(ctx, member, SyncResult(ErrorCode.REBALANCE_IN_PROGRESS))
     member.sync_ticket = ticket
     if group.leader == command.member_id:
         complete_sync(ctx, group, command.assignments)
 
 
-def sync_error(group: ClassicGroup, command: Sync) -> ErrorCode:
-    error = group.member_error(command.member_id, command.instance_id)
+def validate_sync(group: ClassicGroup, command: Sync) -> ErrorCode:
+    error = group.validate_member(command.member_id, command.instance_id)
     if error is not ErrorCode.NONE:
         return error
     if command.generation != group.generation:
         return ErrorCode.ILLEGAL_GENERATION
-    if differs(command.protocol_type, group.protocol_type) or differs(
+    if is_protocol_mismatch(command.protocol_type, group.protocol_type) or is_protocol_mismatch(
         command.protocol_name, group.protocol_name
     ):
         return ErrorCode.INCONSISTENT_GROUP_PROTOCOL
@@ -224,17 +224,17 @@ def sync_error(group: ClassicGroup, command: Sync) -> ErrorCode:
     return ErrorCode.NONE
 
 
-def differs(requested: str | None, actual: str | None) -> bool:
+def is_protocol_mismatch(requested: str | None, actual: str | None) -> bool:
     """Return whether the client names a protocol other than the group's (KIP-559)."""
     return requested is not None and actual is not None and requested != actual
 
 
-def complete_sync(ctx: Turn, group: ClassicGroup, assignments: Mapping[str, bytes]) -> None:
+def complete_sync(ctx: DecisionContext, group: ClassicGroup, assignments: Mapping[str, bytes]) -> None:
     """Store the leader's assignment and send the SyncGroup responses."""
-    stored = group.to_store(assignments)
-    record = ctx.written(GroupRecord(group.group_id, stored))
+    stored = group.to_stored(assignments)
+    record = ctx.encode_if_fits(GroupRecord(group.group_id, stored))
     if record is None:
-        send_back(ctx, group, ErrorCode.UNKNOWN_SERVER_ERROR)
+        fail_sync_requests(ctx, group, ErrorCode.UNKNOWN_SERVER_ERROR)
         prepare(ctx, group, "the leader's assignment is larger than max.message.bytes")
         return
     ctx.out.records.append(record)
@@ -243,10 +243,10 @@ def complete_sync(ctx: Turn, group: ClassicGroup, assignments: Mapping[str, byte
         result = SyncResult(
             ErrorCode.NONE, group.protocol_type, group.protocol_name, stored_member.assignment
         )
-        answer_sync(ctx, member, result)
+        reply_to_sync(ctx, member, result)
 
 
-def sync_expired(ctx: Turn, group: ClassicGroup, command: SyncExpired) -> None:
+def sync_expired(ctx: DecisionContext, group: ClassicGroup, command: SyncExpired) -> None:
     """Remove members that joined but never sent SyncGroup, so that they do not block the others (KAFKA-13435)."""
     if command.generation != group.generation or not group.unsynced_ids:
         return
@@ -261,13 +261,15 @@ def sync_expired(ctx: Turn, group: ClassicGroup, command: SyncExpired) -> None:
 # --- parked requests --------------------------------------------------------------------------------------------------
 
 
-def answer_join(ctx: Turn, group: ClassicGroup, member: ClassicMember, result: JoinResult) -> None:
+def reply_to_join(
+    ctx: DecisionContext, group: ClassicGroup, member: ClassicMember, result: JoinResult
+) -> None:
     if member.join_ticket is not None:
         ctx.out.reply(member.join_ticket, result)
         group.park_join(member, None)
 
 
-def answer_sync(ctx: Turn, member: ClassicMember, result: SyncResult) -> None:
+def reply_to_sync(ctx: DecisionContext, member: ClassicMember, result: SyncResult) -> None:
     """Reply to a parked SyncGroup and restart the session, because the member could not heartbeat while it waited."""
     if member.sync_ticket is not None:
         ctx.out.reply(member.sync_ticket, result)
@@ -275,14 +277,14 @@ def answer_sync(ctx: Turn, member: ClassicMember, result: SyncResult) -> None:
         ctx.out.timers.append(member.session_timer)
 
 
-def remove_member(ctx: Turn, group: ClassicGroup, member_id: str) -> None:
+def remove_member(ctx: DecisionContext, group: ClassicGroup, member_id: str) -> None:
     """Remove a member, and fail its parked requests with UNKNOWN_MEMBER_ID so that it rejoins as a new member.
 
     Kafka never responds to the SyncGroup of a removed member.
     """
     member = group.members.get(member_id)
     if member is not None:
-        answer_join(ctx, group, member, JoinResult(ErrorCode.UNKNOWN_MEMBER_ID))
-        answer_sync(ctx, member, SyncResult(ErrorCode.UNKNOWN_MEMBER_ID))
+        reply_to_join(ctx, group, member, JoinResult(ErrorCode.UNKNOWN_MEMBER_ID))
+        reply_to_sync(ctx, member, SyncResult(ErrorCode.UNKNOWN_MEMBER_ID))
         ctx.out.cancel(member.session_timer.key)
     group.remove(member_id)

@@ -36,7 +36,7 @@ class ClassicGroupState(Enum):
     DEAD = "Dead"
 
 
-MOVES: dict[ClassicGroupState, frozenset[ClassicGroupState]] = {
+TRANSITIONS: dict[ClassicGroupState, frozenset[ClassicGroupState]] = {
     # The first member joins, or the group is deleted or expires.
     ClassicGroupState.EMPTY: frozenset({ClassicGroupState.PREPARING_REBALANCE, ClassicGroupState.DEAD}),
     # The join phase ends, with or without members.
@@ -58,7 +58,9 @@ def diagram() -> str:
     lines = ["stateDiagram-v2", f"    [*] --> {ClassicGroupState.EMPTY.value}"]
     for state in ClassicGroupState:
         lines.extend(
-            f"    {state.value} --> {other.value}" for other in ClassicGroupState if other in MOVES[state]
+            f"    {state.value} --> {other.value}"
+            for other in ClassicGroupState
+            if other in TRANSITIONS[state]
         )
     lines.append(f"    {ClassicGroupState.DEAD.value} --> [*]")
     return "\n".join(lines)

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from pykbroker.core.groups.subscribers import Assignment
 
 
-class Reader(NamedTuple):
+class MemberSpec(NamedTuple):
     """A member's input to an assignor: the IDs of its existing subscribed topics, and its previous target."""
 
     topics: frozenset[bytes]
@@ -23,15 +23,15 @@ class Reader(NamedTuple):
     instance_id: str | None = None
 
 
-Members = Mapping[str, Reader]
+Members = Mapping[str, MemberSpec]
 """Keyed by member ID."""
-Sizes = Mapping[bytes, int]
+PartitionCounts = Mapping[bytes, int]
 """The partition count of each topic."""
-Readers = Mapping[bytes, Sequence[str]]
+SubscribersByTopic = Mapping[bytes, Sequence[str]]
 """The members that subscribe to each topic."""
 
 
-def assign_range(members: Members, sizes: Sizes) -> dict[str, Assignment]:
+def assign_range(members: Members, sizes: PartitionCounts) -> dict[str, Assignment]:
     """Assign ranges. Static members are ordered by instance ID, so they keep their range when their member ID changes."""
     order = sorted(
         members, key=lambda each: (members[each].instance_id is None, members[each].instance_id or each)
@@ -52,23 +52,23 @@ def assign_range(members: Members, sizes: Sizes) -> dict[str, Assignment]:
     return dict(assigned)
 
 
-def assign_uniform(members: Members, sizes: Sizes) -> dict[str, Assignment]:
+def assign_uniform(members: Members, sizes: PartitionCounts) -> dict[str, Assignment]:
     subscriptions = {member.topics for member in members.values()}
-    builder = Shares(members, sizes)
+    builder = UniformAssignmentBuilder(members, sizes)
     if len(subscriptions) == 1:
-        builder.share_out()
+        builder.assign_homogeneous()
     else:
-        readers = builder.readers()
+        readers = builder.subscribers_by_topic()
         builder.keep_all()
-        builder.fill_the_poorest(readers)
+        builder.assign_free(readers)
         builder.balance(readers)
     return builder.assignment()
 
 
-class Shares:
+class UniformAssignmentBuilder:
     """A uniform assignment in progress. `loads` counts each member's partitions, and `free` lists the unassigned ones."""
 
-    def __init__(self, members: Members, sizes: Sizes) -> None:
+    def __init__(self, members: Members, sizes: PartitionCounts) -> None:
         self.members = members
         self.sizes = sizes
         self.owned: dict[str, dict[bytes, set[int]]] = {member_id: {} for member_id in members}
@@ -102,7 +102,7 @@ class Shares:
 
     # --- homogeneous subscriptions
 
-    def share_out(self) -> None:
+    def assign_homogeneous(self) -> None:
         """Give every member the same number of partitions. The remainder goes to the members that had the most."""
         topics = self.topics()
         base, extra = divmod(sum(self.sizes[topic_id] for topic_id in topics), len(self.members))
@@ -117,21 +117,21 @@ class Shares:
         free = iter(self.free)
         for member_id, quota in quotas.items():
             for _ in range(quota - self.loads[member_id]):
-                self.give(member_id, *next(free))
+                self.assign(member_id, *next(free))
 
     # --- heterogeneous subscriptions
 
     def keep_all(self) -> None:
         self.keep(dict.fromkeys(self.members, sum(self.sizes.values())))
 
-    def readers(self) -> Readers:
+    def subscribers_by_topic(self) -> SubscribersByTopic:
         by_topic: dict[bytes, list[str]] = {topic_id: [] for topic_id in self.topics()}
         for member_id, member in self.members.items():
             for topic_id in member.topics:
                 by_topic[topic_id].append(member_id)
         return by_topic
 
-    def fill_the_poorest(self, readers: Readers) -> None:
+    def assign_free(self, readers: SubscribersByTopic) -> None:
         """Give each free partition to its least loaded subscriber, starting with the topics that have the fewest."""
         free: dict[bytes, list[int]] = {}
         for topic_id, partition in self.free:
@@ -144,10 +144,10 @@ class Shares:
             heapify(min_heap)
             for partition in free[topic_id]:
                 load, position, member_id = min_heap[0]
-                self.give(member_id, topic_id, partition)
+                self.assign(member_id, topic_id, partition)
                 heapreplace(min_heap, (load + 1, position, member_id))
 
-    def balance(self, readers: Readers) -> None:
+    def balance(self, readers: SubscribersByTopic) -> None:
         """Balance each topic in turn, and repeat while partitions move, because one move may enable others.
 
         Every move brings two loads closer together, so the loop terminates. The limit on rounds only bounds its time.
@@ -160,10 +160,10 @@ class Shares:
             for topic_id, member_ids in readers.items():
                 if max(self.loads.values()) - min(self.loads.values()) <= 1:
                     return
-                if len(member_ids) > 1 and self.level(topic_id, member_ids):
+                if len(member_ids) > 1 and self.balance_topic(topic_id, member_ids):
                     moved = True
 
-    def level(self, topic_id: bytes, member_ids: Iterable[str]) -> bool:
+    def balance_topic(self, topic_id: bytes, member_ids: Iterable[str]) -> bool:
         """Move partitions from the most to the least loaded subscriber until their loads differ by at most one.
 
         Return whether any moved. A changed load is pushed onto both heaps again, and stale entries are skipped.
@@ -195,7 +195,7 @@ class Shares:
             for partition in sorted(donor_partitions)[-(gap // 2) :]:
                 donor_partitions.remove(partition)
                 loads[donor] -= 1
-                self.give(receiver, topic_id, partition)
+                self.assign(receiver, topic_id, partition)
             if not donor_partitions:
                 del owned[donor][topic_id]
             moved = True
@@ -206,7 +206,7 @@ class Shares:
 
     # --- helpers
 
-    def give(self, member_id: str, topic_id: bytes, partition: int) -> None:
+    def assign(self, member_id: str, topic_id: bytes, partition: int) -> None:
         self.owned[member_id].setdefault(topic_id, set()).add(partition)
         self.loads[member_id] += 1
 
@@ -217,7 +217,7 @@ class Shares:
         }
 
 
-ASSIGNORS: Mapping[str, Callable[[Members, Sizes], dict[str, Assignment]]] = {
+ASSIGNORS: Mapping[str, Callable[[Members, PartitionCounts], dict[str, Assignment]]] = {
     "uniform": assign_uniform,
     "range": assign_range,
 }

@@ -7,27 +7,27 @@ or to receive. The subscription in its JoinGroup lists its topics and its owned 
 
 from __future__ import annotations
 
-from pykbroker.core.groups.classic.group import CONSUMER
-from pykbroker.core.groups.classic.join import new_member_id, unique
+from pykbroker.core.groups.classic.group import CONSUMER_PROTOCOL_TYPE
+from pykbroker.core.groups.classic.join import new_member_id, unique_protocols
 from pykbroker.core.groups.commands import (
     Heartbeat,
     Join,
     JoinResult,
     Leave,
     LeaveResult,
-    LeftMember,
+    MemberLeaveResult,
     Sync,
     SyncResult,
 )
-from pykbroker.core.groups.consumer.group import Consumer, ConsumerGroup, Draft, forget_patterns
+from pykbroker.core.groups.consumer.group import Consumer, ConsumerGroup, Draft, delete_unused_patterns
 from pykbroker.core.groups.consumer.heartbeat import reconcile
-from pykbroker.core.groups.consumer.migration import become_classic_if_all_are, fence
-from pykbroker.core.groups.consumer.records import Held
-from pykbroker.core.groups.consumer.subscriptions import assignment_bytes, read_subscription
-from pykbroker.core.groups.consumer.target_assignment import renew_target
+from pykbroker.core.groups.consumer.migration import fence_members, maybe_downgrade
+from pykbroker.core.groups.consumer.records import PartitionEpochs
+from pykbroker.core.groups.consumer.subscriptions import encode_assignment, read_subscription
+from pykbroker.core.groups.consumer.target_assignment import maybe_update_target
 from pykbroker.core.groups.membership import JOIN, SYNC, MemberState
 from pykbroker.core.groups.records import MEMBER
-from pykbroker.core.groups.subscribers import ClassicJoin, Subscriber, renew_epoch
+from pykbroker.core.groups.subscribers import ClassicMetadata, Subscriber, maybe_bump_epoch
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
@@ -37,10 +37,10 @@ def join(draft: Draft, command: Join) -> JoinResult:
     member_id = command.member_id or new_member_id(command)
     owner = group.static_ids.get(instance_id or "")
     if member_id not in group.members and owner is None:
-        draft.check_room()
-    protocols = unique(command.protocols)
-    if command.protocol_type != CONSUMER or not any(
-        group.offers.get(protocol.name, 0) == group.classic_count for protocol in protocols
+        draft.check_max_size()
+    protocols = unique_protocols(command.protocols)
+    if command.protocol_type != CONSUMER_PROTOCOL_TYPE or not any(
+        group.protocol_counts.get(protocol.name, 0) == group.classic_count for protocol in protocols
     ):
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     if command.requires_known_id and not command.member_id and instance_id is None:
@@ -49,10 +49,10 @@ def join(draft: Draft, command: Join) -> JoinResult:
     replaces_consumer_member = False  # This member may replace the last consumer protocol member.
     if instance_id is not None and owner != member_id:
         if command.member_id:
-            draft.identified(member_id, instance_id)  # This raises the appropriate error.
+            draft.get_member(member_id, instance_id)  # This raises the appropriate error.
         if owner is not None:
             replaces_consumer_member = group.members[owner].metadata.classic is None
-            draft.replace(owner, member_id)
+            draft.replace_static_member(owner, member_id)
     member = draft.group.members.get(member_id)
     old = Subscriber() if member is None else member.metadata
     new = Subscriber(
@@ -62,24 +62,24 @@ def join(draft: Draft, command: Join) -> JoinResult:
         command.client_host,
         subscription.topics,
         rebalance_timeout_ms=command.rebalance_timeout_ms,
-        classic=ClassicJoin(command.session_timeout_ms, protocols),
+        classic=ClassicMetadata(command.session_timeout_ms, protocols),
     )
     if new != old:
         draft.write(MEMBER, new, member_id)
-        forget_patterns(draft, (old.pattern,))
+        delete_unused_patterns(draft, (old.pattern,))
     has_new_subscription = new.topics != old.topics or new.pattern != old.pattern
-    renew_epoch(draft, has_new_subscription)
-    renew_target(draft)
+    maybe_bump_epoch(draft, has_new_subscription)
+    maybe_update_target(draft)
     current = reconcile(draft, member_id, subscription.owned, has_new_subscription)
-    draft.has_done(JOIN, member_id)
-    draft.note(called=draft.volatile.called - {member_id})
-    draft.begin_session(member_id, command.session_timeout_ms)
-    if not (replaces_consumer_member and become_classic_if_all_are(draft, rebalances=False)):
-        draft.expect(SYNC, member_id, command.rebalance_timeout_ms)
+    draft.cancel_timeout(JOIN, member_id)
+    draft.update_volatile(rejoining_ids=draft.volatile.rejoining_ids - {member_id})
+    draft.schedule_session_timeout(member_id, command.session_timeout_ms)
+    if not (replaces_consumer_member and maybe_downgrade(draft, rebalances=False)):
+        draft.schedule_timeout(SYNC, member_id, command.rebalance_timeout_ms)
     return JoinResult(
         member_id=member_id,
         generation=current.epoch,
-        protocol_type=CONSUMER,
+        protocol_type=CONSUMER_PROTOCOL_TYPE,
         protocol_name=protocols[0].name,
     )
 
@@ -88,34 +88,37 @@ def sync(draft: Draft, command: Sync) -> SyncResult:
     group = draft.group
     member, classic = classic_member(draft, command)
     name = classic.protocols[0].name
-    if command.protocol_type not in (None, CONSUMER) or command.protocol_name not in (None, name):
+    if command.protocol_type not in (None, CONSUMER_PROTOCOL_TYPE) or command.protocol_name not in (
+        None,
+        name,
+    ):
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     current = member.current
     if (
         current.epoch < group.target_epoch.epoch
         and current.state is not MemberState.UNREVOKED  # It must revoke first, and then rejoins anyway.
     ):
-        call(draft, command.member_id, member)
+        schedule_join_timeout(draft, command.member_id, member)
         return SyncResult(ErrorCode.REBALANCE_IN_PROGRESS)
-    draft.has_done(SYNC, command.member_id)
-    draft.begin_session(command.member_id, classic.session_timeout_ms)
-    assignment = assignment_bytes(current.assigned, classic.protocols[0].metadata, draft.image)
-    return SyncResult(ErrorCode.NONE, CONSUMER, name, assignment)
+    draft.cancel_timeout(SYNC, command.member_id)
+    draft.schedule_session_timeout(command.member_id, classic.session_timeout_ms)
+    assignment = encode_assignment(current.assigned, classic.protocols[0].metadata, draft.image)
+    return SyncResult(ErrorCode.NONE, CONSUMER_PROTOCOL_TYPE, name, assignment)
 
 
 def heartbeat(draft: Draft, command: Heartbeat) -> ErrorCode:
     group = draft.group
     member, classic = classic_member(draft, command)
-    draft.begin_session(command.member_id, classic.session_timeout_ms)
-    if not has_to_join(group, command.member_id, member):
+    draft.schedule_session_timeout(command.member_id, classic.session_timeout_ms)
+    if not must_rejoin(group, command.member_id, member):
         return ErrorCode.NONE
-    call(draft, command.member_id, member)
+    schedule_join_timeout(draft, command.member_id, member)
     return ErrorCode.REBALANCE_IN_PROGRESS
 
 
-def classic_member(draft: Draft, command: Sync | Heartbeat) -> tuple[Consumer, ClassicJoin]:
+def classic_member(draft: Draft, command: Sync | Heartbeat) -> tuple[Consumer, ClassicMetadata]:
     """Return the sender after checking its IDs, its protocol and its generation."""
-    member = draft.identified(command.member_id, command.instance_id)
+    member = draft.get_member(command.member_id, command.instance_id)
     classic = member.metadata.classic
     if classic is None:
         raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID)
@@ -124,15 +127,17 @@ def classic_member(draft: Draft, command: Sync | Heartbeat) -> tuple[Consumer, C
     return member, classic
 
 
-def has_to_join(group: ConsumerGroup, member_id: str, member: Consumer) -> bool:
+def must_rejoin(group: ConsumerGroup, member_id: str, member: Consumer) -> bool:
     """Return whether the member is in an old epoch, has partitions to revoke, or can now receive the missing ones."""
     current = member.current
     if current.epoch < group.epoch.epoch or current.state is MemberState.UNREVOKED:
         return True
-    return current.state is MemberState.UNRELEASED and not waits(group, member_id, current.assigned)
+    return current.state is MemberState.UNRELEASED and not has_unreleased_partitions(
+        group, member_id, current.assigned
+    )
 
 
-def waits(group: ConsumerGroup, member_id: str, assigned: Held) -> bool:
+def has_unreleased_partitions(group: ConsumerGroup, member_id: str, assigned: PartitionEpochs) -> bool:
     """Return whether another member still owns a partition of this member's target."""
     for topic_id, desired in group.target(member_id).items():
         owned = assigned.get(topic_id, ())
@@ -141,12 +146,12 @@ def waits(group: ConsumerGroup, member_id: str, assigned: Held) -> bool:
     return False
 
 
-def call(draft: Draft, member_id: str, member: Consumer) -> None:
+def schedule_join_timeout(draft: Draft, member_id: str, member: Consumer) -> None:
     """Start the member's rebalance timeout at the first response that asks it to rejoin."""
-    called = draft.volatile.called
-    if member_id not in called:
-        draft.note(called=called | {member_id})
-        draft.expect(JOIN, member_id, member.metadata.rebalance_timeout_ms)
+    rejoining_ids = draft.volatile.rejoining_ids
+    if member_id not in rejoining_ids:
+        draft.update_volatile(rejoining_ids=rejoining_ids | {member_id})
+        draft.schedule_timeout(JOIN, member_id, member.metadata.rebalance_timeout_ms)
 
 
 def leave(draft: Draft, command: Leave) -> LeaveResult:
@@ -160,11 +165,11 @@ def leave(draft: Draft, command: Leave) -> LeaveResult:
         known_id = member_id or draft.group.static_ids.get(instance_id or "", "")
         error = ErrorCode.NONE
         try:
-            draft.identified(known_id, instance_id)
+            draft.get_member(known_id, instance_id)
             leaving[known_id] = None
         except ApiError as failure:
             error = failure.code
-        results.append(LeftMember(member_id, instance_id, error))
+        results.append(MemberLeaveResult(member_id, instance_id, error))
     if leaving:
-        fence(draft, list(leaving))
+        fence_members(draft, list(leaving))
     return LeaveResult(ErrorCode.NONE, tuple(results))

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from pykbroker.core.cluster.image import ClusterImage
-from pykbroker.core.groups.commands import PartitionsResult, declare
+from pykbroker.core.groups.commands import GroupHeartbeatResult, register_commands
 from pykbroker.core.groups.group_types import CONSUMER
 
 
@@ -33,9 +33,9 @@ class ConsumerHeartbeat(NamedTuple):
     assignor: str | None = None
     owned: Mapping[bytes, frozenset[int]] | None = None
     fresh_id: str = ""
-    sees: Callable[[str], bool] | None = None
+    can_describe: Callable[[str], bool] | None = None
 
-    def answered_with(self) -> PartitionsResult: ...
+    def result_type(self) -> GroupHeartbeatResult: ...
 
 
 class DescribeConsumerGroup(NamedTuple):
@@ -43,7 +43,7 @@ class DescribeConsumerGroup(NamedTuple):
 
     group_id: str
 
-    def answered_with(self) -> ConsumerGroupDescription | None: ...
+    def result_type(self) -> ConsumerGroupDescription | None: ...
 
 
 class DescribedConsumer(NamedTuple):
@@ -76,7 +76,7 @@ class MatchTopics(NamedTuple):
     group_id: str
     patterns: tuple[str, ...]
     image: ClusterImage
-    sees: Callable[[str], bool] | None
+    can_describe: Callable[[str], bool] | None
 
 
 class TopicsMatched(NamedTuple):
@@ -87,4 +87,4 @@ class TopicsMatched(NamedTuple):
     image: ClusterImage
 
 
-declare(CONSUMER, (ConsumerHeartbeat, TopicsMatched), (DescribeConsumerGroup,))
+register_commands(CONSUMER, (ConsumerHeartbeat, TopicsMatched), (DescribeConsumerGroup,))

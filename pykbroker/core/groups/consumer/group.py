@@ -6,22 +6,22 @@ from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
 from pykbroker.core.cluster.image import ClusterImage
-from pykbroker.core.groups.commands import CheckMember, CommitOffsets, Heartbeat, Join, Leave, Sync
+from pykbroker.core.groups.commands import CommitOffsets, Heartbeat, Join, Leave, Sync, ValidateOffsetFetch
 from pykbroker.core.groups.consumer.records import (
     PARTITION_METADATA,
     PATTERN,
     CurrentAssignment,
     MatchedTopics,
 )
+from pykbroker.core.groups.decision_context import DecisionContext
 from pykbroker.core.groups.group_types import CONSUMER
-from pykbroker.core.groups.membership import NOTHING, GroupDraft, GroupReader, put
-from pykbroker.core.groups.subscribers import Assignment, SubscribedGroup, Subscriber, count
-from pykbroker.core.groups.turn import Turn
+from pykbroker.core.groups.membership import EMPTY_MAP, GroupDraft, GroupMember, set_or_delete
+from pykbroker.core.groups.subscribers import Assignment, SubscribedGroup, Subscriber, adjust_count
 from wire.errors import ErrorCode
 
-PART = 32  # The owner index is copied on write in chunks of this many partitions.
+OWNER_CHUNK_SIZE = 32  # The owner index is copied on write in chunks of this many partitions.
 
-Consumer = GroupReader[Subscriber, CurrentAssignment]
+Consumer = GroupMember[Subscriber, CurrentAssignment]
 
 
 class Volatile(NamedTuple):
@@ -35,16 +35,16 @@ class Volatile(NamedTuple):
     """
 
     image: ClusterImage | None = None
-    matched: ClusterImage | None = None
+    matched_image: ClusterImage | None = None
     is_matching: bool = False
-    called: frozenset[str] = frozenset()
+    rejoining_ids: frozenset[str] = frozenset()
 
 
 class ConsumerGroup(SubscribedGroup[Assignment, CurrentAssignment]):
     """A consumer group. `patterns`, `assignors` and `protocol_counts` count the members that use each value."""
 
     group_type = CONSUMER
-    no_target = NOTHING
+    no_target = EMPTY_MAP
     no_current = CurrentAssignment()
 
     def __init__(self, group_id: str, volatile: Volatile) -> None:
@@ -54,51 +54,51 @@ class ConsumerGroup(SubscribedGroup[Assignment, CurrentAssignment]):
         self._owners: dict[tuple[bytes, int], dict[int, str]] = {}  # Keyed by topic ID and chunk.
         self.patterns: dict[str, int] = {}
         self.assignors: dict[str, int] = {}
-        self.offers: dict[str, int] = {}
+        self.protocol_counts: dict[str, int] = {}
         self.classic_count = 0
 
     # --- records -----------------------------------------------------------------------------------------------------
 
-    def apply_other(self, part: str, name: str, stored: Any) -> None:
+    def apply_extra_part(self, part: str, name: str, stored: Any) -> None:
         if part == PATTERN:
-            put(self.matched, name, stored)
+            set_or_delete(self.matched, name, stored)
         else:
             self.has_partition_metadata = stored is not None
 
-    def other_parts(self) -> Iterator[tuple[str, Any]]:
+    def extra_parts(self) -> Iterator[tuple[str, Any]]:
         yield PATTERN, self.matched
         if self.has_partition_metadata:
             yield PARTITION_METADATA, ("",)
 
-    def count(self, metadata: Subscriber, step: int) -> None:
-        super().count(metadata, step)
+    def count_member(self, metadata: Subscriber, step: int) -> None:
+        super().count_member(metadata, step)
         if metadata.pattern:
-            count(self.patterns, metadata.pattern, step)
+            adjust_count(self.patterns, metadata.pattern, step)
         if metadata.assignor is not None:
-            count(self.assignors, metadata.assignor, step)
+            adjust_count(self.assignors, metadata.assignor, step)
         if metadata.classic is not None:
             self.classic_count += step
             for protocol in metadata.classic.protocols:
-                count(self.offers, protocol.name, step)
+                adjust_count(self.protocol_counts, protocol.name, step)
 
-    def member_changed(self, member_id: str, old: Consumer | None, new: Consumer | None) -> None:
+    def on_member_changed(self, member_id: str, old: Consumer | None, new: Consumer | None) -> None:
         """Update the owner index. If the records of two members claim a partition, the later one owns it."""
-        super().member_changed(member_id, old, new)
+        super().on_member_changed(member_id, old, new)
         before, after = (self.no_current if each is None else each.current for each in (old, new))
         if before.assigned is after.assigned and before.revoking is after.revoking:
             return
         owners = self._owners
-        owned_now = set(places(after))
+        owned_now = set(all_partitions(after))
         copied: set[tuple[bytes, int]] = set()  # The chunks that this call has copied.
 
         def writable_chunk(topic_id: bytes, partition: int) -> dict[int, str]:
-            chunk = topic_id, partition // PART
+            chunk = topic_id, partition // OWNER_CHUNK_SIZE
             if chunk not in copied:
                 copied.add(chunk)
-                owners[chunk] = dict(owners.get(chunk, NOTHING))
+                owners[chunk] = dict(owners.get(chunk, EMPTY_MAP))
             return owners[chunk]
 
-        for key in places(before):
+        for key in all_partitions(before):
             if key not in owned_now and self.owner(*key) == member_id:
                 del writable_chunk(*key)[key[1]]
         for key in owned_now:
@@ -112,15 +112,15 @@ class ConsumerGroup(SubscribedGroup[Assignment, CurrentAssignment]):
 
     def owner(self, topic_id: bytes, partition: int) -> str | None:
         """Return the member that has the partition assigned or pending revocation."""
-        return self._owners.get((topic_id, partition // PART), NOTHING).get(partition)
+        return self._owners.get((topic_id, partition // OWNER_CHUNK_SIZE), EMPTY_MAP).get(partition)
 
-    def takes(self, command: type) -> bool:
+    def handles(self, command: type) -> bool:
         """Handle classic protocol requests too, as long as the group has members."""
-        return super().takes(command) or (bool(self.members) and command in (Join, Sync, Heartbeat, Leave))
+        return super().handles(command) or (bool(self.members) and command in (Join, Sync, Heartbeat, Leave))
 
-    def has_all(self, current: CurrentAssignment, owned: Assignment | None) -> bool:
+    def owns_only_assigned(self, current: CurrentAssignment, owned: Assignment | None) -> bool:
         return owned is not None and all(
-            partitions <= current.assigned.get(topic_id, NOTHING).keys()
+            partitions <= current.assigned.get(topic_id, EMPTY_MAP).keys()
             for topic_id, partitions in owned.items()
         )
 
@@ -130,8 +130,8 @@ class ConsumerGroup(SubscribedGroup[Assignment, CurrentAssignment]):
     def subscribed_topics(self) -> set[str]:
         return super().subscribed_topics().union(*map(self.topics_of_pattern, self.patterns))
 
-    def wanted(self) -> tuple[Any, ...]:
-        return (*super().wanted(), self.patterns.keys(), self.matched)
+    def subscription_key(self) -> tuple[Any, ...]:
+        return (*super().subscription_key(), self.patterns.keys(), self.matched)
 
     def topics_of(self, metadata: Subscriber) -> Iterable[str]:
         if not metadata.pattern:
@@ -153,7 +153,9 @@ class ConsumerGroup(SubscribedGroup[Assignment, CurrentAssignment]):
 
     # --- offsets -----------------------------------------------------------------------------------------------------
 
-    def commit_error(self, _turn: Turn, command: CommitOffsets, image: ClusterImage) -> ErrorCode:
+    def validate_offset_commit(
+        self, _turn: DecisionContext, command: CommitOffsets, image: ClusterImage
+    ) -> ErrorCode:
         epoch = command.generation
         if epoch < 0 and not self.members:
             return ErrorCode.NONE
@@ -161,17 +163,17 @@ class ConsumerGroup(SubscribedGroup[Assignment, CurrentAssignment]):
         if member is None:
             return ErrorCode.UNKNOWN_MEMBER_ID
         (metadata, current) = member
-        if metadata.classic is None and not command.knows_epochs:
+        if metadata.classic is None and not command.supports_member_epochs:
             return ErrorCode.UNSUPPORTED_VERSION
         if epoch == current.epoch:
             return ErrorCode.NONE
         if metadata.classic is not None:
             return ErrorCode.ILLEGAL_GENERATION
-        if 0 <= epoch < current.epoch and has_had(current, command, image):
+        if 0 <= epoch < current.epoch and has_owned_since_epoch(current, command, image):
             return ErrorCode.NONE
         return ErrorCode.STALE_MEMBER_EPOCH
 
-    def fetch_error(self, command: CheckMember) -> ErrorCode:
+    def validate_offset_fetch(self, command: ValidateOffsetFetch) -> ErrorCode:
         member = self.members.get(command.member_id)
         if member is None:
             return ErrorCode.UNKNOWN_MEMBER_ID
@@ -181,14 +183,14 @@ class ConsumerGroup(SubscribedGroup[Assignment, CurrentAssignment]):
         return ErrorCode.ILLEGAL_GENERATION if is_classic else ErrorCode.STALE_MEMBER_EPOCH
 
 
-def has_had(current: CurrentAssignment, command: CommitOffsets, image: ClusterImage) -> bool:
+def has_owned_since_epoch(current: CurrentAssignment, command: CommitOffsets, image: ClusterImage) -> bool:
     """Return whether the member has owned all committed partitions since the stale epoch in its request (KIP-1251)."""
     for offset in command.offsets:
         topic = image.topics.get(offset.topic)
         if topic is None:
             return False
         for held in (current.assigned, current.revoking):
-            since = held.get(topic.topic_id, NOTHING).get(offset.partition)
+            since = held.get(topic.topic_id, EMPTY_MAP).get(offset.partition)
             if since is not None and since <= command.generation:
                 break
         else:
@@ -196,7 +198,7 @@ def has_had(current: CurrentAssignment, command: CommitOffsets, image: ClusterIm
     return True
 
 
-def places(current: CurrentAssignment) -> Iterator[tuple[bytes, int]]:
+def all_partitions(current: CurrentAssignment) -> Iterator[tuple[bytes, int]]:
     """Yield the partitions that are assigned or pending revocation."""
     for held in (current.assigned, current.revoking):
         for topic_id, partitions in held.items():
@@ -207,7 +209,7 @@ def places(current: CurrentAssignment) -> Iterator[tuple[bytes, int]]:
 Draft = GroupDraft[ConsumerGroup]
 
 
-def forget_patterns(draft: Draft, patterns: Iterable[str]) -> None:
+def delete_unused_patterns(draft: Draft, patterns: Iterable[str]) -> None:
     """Delete the resolved topics of those expressions that no member uses any more."""
     for pattern in patterns:
         if pattern in draft.group.matched and pattern not in draft.group.patterns:

@@ -5,17 +5,23 @@ Kafka counterparts: GroupMetadataManager.consumerGroupHeartbeat and consumerGrou
 
 from __future__ import annotations
 
-from pykbroker.core.groups.commands import PartitionsResult
+from pykbroker.core.groups.commands import GroupHeartbeatResult
 from pykbroker.core.groups.consumer.commands import ConsumerHeartbeat
-from pykbroker.core.groups.consumer.group import Draft, forget_patterns
-from pykbroker.core.groups.consumer.migration import fence
-from pykbroker.core.groups.consumer.patterns import renew_matches
+from pykbroker.core.groups.consumer.group import Draft, delete_unused_patterns
+from pykbroker.core.groups.consumer.migration import fence_members
+from pykbroker.core.groups.consumer.patterns import maybe_refresh_matches
 from pykbroker.core.groups.consumer.reconcile import Owned, next_assignment
 from pykbroker.core.groups.consumer.records import PARTITION_METADATA, CurrentAssignment
-from pykbroker.core.groups.consumer.target_assignment import renew_target
-from pykbroker.core.groups.membership import JOINS, LEFT_FOR_A_WHILE, REVOCATION, MemberState
+from pykbroker.core.groups.consumer.target_assignment import maybe_update_target
+from pykbroker.core.groups.membership import JOIN_EPOCH, REVOCATION, STATIC_LEAVE_EPOCH, MemberState
 from pykbroker.core.groups.records import CURRENT, MEMBER
-from pykbroker.core.groups.subscribers import ReadTopics, Subscriber, heard, renew_epoch, updated
+from pykbroker.core.groups.subscribers import (
+    SubscribedTopicIds,
+    Subscriber,
+    heartbeat_result,
+    maybe_bump_epoch,
+    updated_subscriber,
+)
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
@@ -32,17 +38,17 @@ def check_request(command: ConsumerHeartbeat, assignors: tuple[str, ...]) -> Non
             problem = f"the {name} is empty"
     if problem is not None:
         pass
-    elif command.epoch < LEFT_FOR_A_WHILE:
+    elif command.epoch < STATIC_LEAVE_EPOCH:
         problem = f"invalid member epoch {command.epoch}"
     elif not (command.member_id or command.fresh_id):
         problem = "the member ID is empty"
-    elif command.epoch == LEFT_FOR_A_WHILE and command.instance_id is None:
+    elif command.epoch == STATIC_LEAVE_EPOCH and command.instance_id is None:
         problem = "member epoch -2 is for static members and requires an instance ID"
-    elif command.epoch == JOINS and command.rebalance_timeout_ms == -1:
+    elif command.epoch == JOIN_EPOCH and command.rebalance_timeout_ms == -1:
         problem = "a joining member must provide its rebalance timeout"
-    elif command.epoch == JOINS and (command.owned is None or command.owned):
+    elif command.epoch == JOIN_EPOCH and (command.owned is None or command.owned):
         problem = "a joining member must provide an empty list of owned partitions"
-    elif command.epoch == JOINS and command.topics is None and command.pattern is None:
+    elif command.epoch == JOIN_EPOCH and command.topics is None and command.pattern is None:
         problem = "a joining member must subscribe to topic names or a regular expression"
     if problem is not None:
         raise ApiError(ErrorCode.INVALID_REQUEST, problem)
@@ -53,14 +59,14 @@ def check_request(command: ConsumerHeartbeat, assignors: tuple[str, ...]) -> Non
         )
 
 
-def heartbeat(draft: Draft, command: ConsumerHeartbeat) -> PartitionsResult:
+def heartbeat(draft: Draft, command: ConsumerHeartbeat) -> GroupHeartbeatResult:
     """Handle the heartbeat of a joining or existing member."""
     member_id = command.member_id or command.fresh_id
-    if says_nothing_new(draft, command):
-        draft.begin_session(member_id)
+    if is_keepalive(draft, command):
+        draft.schedule_session_timeout(member_id)
         current = draft.group.members[member_id].current
-        return heard(draft, member_id, current, current, False)
-    is_joining, instance_id = command.epoch == JOINS, command.instance_id
+        return heartbeat_result(draft, member_id, current, current, False)
+    is_joining, instance_id = command.epoch == JOIN_EPOCH, command.instance_id
     is_known = member_id in draft.group.members
     if is_joining and is_known and instance_id is not None and instance_id not in draft.group.static_ids:
         raise ApiError(
@@ -68,7 +74,7 @@ def heartbeat(draft: Draft, command: ConsumerHeartbeat) -> PartitionsResult:
         )
     member = draft.admit(member_id, command.epoch, instance_id, command.owned)
     old, before = member or (Subscriber(), CurrentAssignment())
-    new = updated(old, command)._replace(
+    new = updated_subscriber(old, command)._replace(
         instance_id=old.instance_id if instance_id is None else instance_id,
         pattern=old.pattern if command.pattern is None else command.pattern,
         rebalance_timeout_ms=old.rebalance_timeout_ms
@@ -83,22 +89,24 @@ def heartbeat(draft: Draft, command: ConsumerHeartbeat) -> PartitionsResult:
     has_other_assignor = draft.group.preferred_assignor(draft.rules.assignors[0]) != assignor
     has_other_pattern = new.pattern != old.pattern
     if has_other_pattern:
-        forget_patterns(draft, (old.pattern,))
+        delete_unused_patterns(draft, (old.pattern,))
     is_matched = not new.pattern or new.pattern in draft.group.matched
-    renew_epoch(draft, new.topics != old.topics or (has_other_pattern and is_matched) or has_other_assignor)
+    maybe_bump_epoch(
+        draft, new.topics != old.topics or (has_other_pattern and is_matched) or has_other_assignor
+    )
     if draft.group.has_partition_metadata:
         draft.write(PARTITION_METADATA, None)
-    draft.begin_session(member_id)
-    renew_target(draft)
+    draft.schedule_session_timeout(member_id)
+    maybe_update_target(draft)
     current = reconcile(draft, member_id, command.owned, new.topics != old.topics or has_other_pattern)
-    renew_matches(draft, command.sees)
+    maybe_refresh_matches(draft, command.can_describe)
     is_full_request = is_joining or (
         command.rebalance_timeout_ms != -1 and command.topics is not None and command.owned is not None
     )
-    return heard(draft, member_id, current, before, is_full_request)
+    return heartbeat_result(draft, member_id, current, before, is_full_request)
 
 
-def says_nothing_new(draft: Draft, command: ConsumerHeartbeat) -> bool:
+def is_keepalive(draft: Draft, command: ConsumerHeartbeat) -> bool:
     """Return whether the heartbeat only renews the session of a reconciled member. Nearly all take this fast path."""
     group = draft.group
     member = group.members.get(command.member_id)
@@ -128,27 +136,27 @@ def reconcile(draft: Draft, member_id: str, owned: Owned, has_new_subscription: 
     member = group.members[member_id]
     if group.is_reconciled(member) and not has_new_subscription:
         return member.current
-    draft.looks_at(sum(map(len, group.target(member_id).values())))
+    draft.offload_if_large(sum(map(len, group.target(member_id).values())))
     current = next_assignment(
-        group, member_id, ReadTopics(draft, member.metadata), owned, has_new_subscription
+        group, member_id, SubscribedTopicIds(draft, member.metadata), owned, has_new_subscription
     )
     if current is member.current:
         return current
     draft.write(CURRENT, current, member_id)
     if member.metadata.classic is None:  # Classic members have JoinGroup and SyncGroup timeouts instead.
         if current.state is MemberState.UNREVOKED:
-            draft.expect(REVOCATION, member_id, member.metadata.rebalance_timeout_ms, current.epoch)
+            draft.schedule_timeout(REVOCATION, member_id, member.metadata.rebalance_timeout_ms, current.epoch)
         else:
-            draft.has_done(REVOCATION, member_id)
+            draft.cancel_timeout(REVOCATION, member_id)
     return current
 
 
-def leave(draft: Draft, command: ConsumerHeartbeat) -> PartitionsResult:
+def leave(draft: Draft, command: ConsumerHeartbeat) -> GroupHeartbeatResult:
     member_id = command.member_id
-    member = draft.identified(member_id, command.instance_id)
-    if command.epoch == LEFT_FOR_A_WHILE:
+    member = draft.get_member(member_id, command.instance_id)
+    if command.epoch == STATIC_LEAVE_EPOCH:
         kept = {topic_id: dict.fromkeys(held, 0) for topic_id, held in member.current.assigned.items()}
-        draft.leave_for_a_while(member_id, kept)
+        draft.leave_static_member(member_id, kept)
     else:
-        fence(draft, [member_id])
-    return PartitionsResult(member_id=member_id, epoch=command.epoch)
+        fence_members(draft, [member_id])
+    return GroupHeartbeatResult(member_id=member_id, epoch=command.epoch)

@@ -12,14 +12,14 @@ from __future__ import annotations
 from typing import Any
 
 from pykbroker.core.groups.classic.group import ClassicGroup
-from pykbroker.core.groups.classic.join import request_error
+from pykbroker.core.groups.classic.join import validate_join
 from pykbroker.core.groups.commands import (
+    GroupHeartbeatResult,
     Heartbeat,
     Join,
     JoinResult,
     Leave,
     LeaveResult,
-    PartitionsResult,
     Sync,
     SyncResult,
 )
@@ -33,27 +33,27 @@ from pykbroker.core.groups.consumer.commands import (
 )
 from pykbroker.core.groups.consumer.group import ConsumerGroup, Draft, Volatile
 from pykbroker.core.groups.consumer.heartbeat import check_request, heartbeat, leave
-from pykbroker.core.groups.consumer.migration import fence, take_over
-from pykbroker.core.groups.consumer.patterns import take_matches
-from pykbroker.core.groups.consumer.reconcile import all_held
+from pykbroker.core.groups.consumer.migration import fence_members, upgrade
+from pykbroker.core.groups.consumer.patterns import apply_matches
+from pykbroker.core.groups.consumer.reconcile import owned_partitions
 from pykbroker.core.groups.consumer.rules import ConsumerRules
-from pykbroker.core.groups.decisions import DecidedGroups
+from pykbroker.core.groups.decision_context import DecisionContext
 from pykbroker.core.groups.group import Group
-from pykbroker.core.groups.membership import JOINS
-from pykbroker.core.groups.turn import Turn
+from pykbroker.core.groups.membership import JOIN_EPOCH
+from pykbroker.core.groups.modern_manager import ModernGroupManager
 from pykbroker.errors import ApiError
 
 
-class ConsumerGroups(DecidedGroups):
+class ConsumerGroupManager(ModernGroupManager):
     group_class = ConsumerGroup
     rules_class = ConsumerRules
-    new = Volatile()
-    reads = (DescribeConsumerGroup,)
+    initial_volatile = Volatile()
+    read_commands = (DescribeConsumerGroup,)
 
     @staticmethod
-    def change(draft: Draft, command: Any) -> Any:
+    def handle(draft: Draft, command: Any) -> Any:
         if isinstance(command, ConsumerHeartbeat):
-            return heartbeat(draft, command) if command.epoch >= JOINS else leave(draft, command)
+            return heartbeat(draft, command) if command.epoch >= JOIN_EPOCH else leave(draft, command)
         if isinstance(command, Heartbeat):
             return classic_members.heartbeat(draft, command)
         if isinstance(command, Join):
@@ -63,33 +63,33 @@ class ConsumerGroups(DecidedGroups):
         if isinstance(command, Leave):
             return classic_members.leave(draft, command)
         if isinstance(command, TopicsMatched):
-            take_matches(draft, command)
-        elif (expired_id := draft.late_member(command)) is not None:
-            fence(draft, [expired_id])
+            apply_matches(draft, command)
+        elif (expired_id := draft.expired_member(command)) is not None:
+            fence_members(draft, [expired_id])
         return None
 
-    def refused(self, command: Any, error: ApiError) -> Any:
+    def error_result(self, command: Any, error: ApiError) -> Any:
         if isinstance(command, ConsumerHeartbeat):
-            return PartitionsResult(error.code, error.message)
+            return GroupHeartbeatResult(error.code, error.message)
         if isinstance(command, Join):
             return JoinResult(error.code, command.member_id)
         if isinstance(command, Sync):
             return SyncResult(error.code)
         return LeaveResult(error.code) if isinstance(command, Leave) else error.code
 
-    def check(self, command: Any) -> None:
+    def validate(self, command: Any) -> None:
         if isinstance(command, ConsumerHeartbeat):
             check_request(command, self.rules.assignors)
-        elif isinstance(command, Join) and (error := request_error(self.directory.rules, command)):
+        elif isinstance(command, Join) and (error := validate_join(self.directory.rules, command)):
             raise ApiError(error)
 
-    def makes_group(self, command: Any) -> bool:
-        return isinstance(command, ConsumerHeartbeat) and command.epoch == JOINS
+    def creates_group(self, command: Any) -> bool:
+        return isinstance(command, ConsumerHeartbeat) and command.epoch == JOIN_EPOCH
 
-    def take_over(self, ctx: Turn, other: Group) -> ConsumerGroup:
+    def convert_group(self, ctx: DecisionContext, other: Group) -> ConsumerGroup:
         if isinstance(other, ClassicGroup) and not other.is_empty:
-            return take_over(self.draft(ctx, ConsumerGroup(other.group_id, self.new)), other)
-        group = super().take_over(ctx, other)
+            return upgrade(self.draft(ctx, ConsumerGroup(other.group_id, self.initial_volatile)), other)
+        group = super().convert_group(ctx, other)
         assert isinstance(group, ConsumerGroup)
         return group
 
@@ -106,7 +106,7 @@ class ConsumerGroups(DecidedGroups):
                 metadata.client_host,
                 metadata.topics,
                 metadata.pattern,
-                all_held(current),
+                owned_partitions(current),
                 group.target(member_id),
                 metadata.classic is not None,
             )
@@ -121,4 +121,4 @@ class ConsumerGroups(DecidedGroups):
         )
 
 
-GROUPS = ConsumerGroups
+GROUPS = ConsumerGroupManager

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.coordinator_machine import Timer
-from pykbroker.core.groups.classic.group import CONSUMER, ClassicGroup
-from pykbroker.core.groups.classic.rebalance import answer_join, answer_sync
-from pykbroker.core.groups.commands import GroupBecameClassic, JoinResult, SyncResult
-from pykbroker.core.groups.consumer.group import ConsumerGroup, Draft, forget_patterns
+from pykbroker.core.groups.classic.group import CONSUMER_PROTOCOL_TYPE, ClassicGroup
+from pykbroker.core.groups.classic.rebalance import reply_to_join, reply_to_sync
+from pykbroker.core.groups.commands import GroupDowngraded, JoinResult, SyncResult
+from pykbroker.core.groups.consumer.group import ConsumerGroup, Draft, delete_unused_patterns
 from pykbroker.core.groups.consumer.records import CurrentAssignment
-from pykbroker.core.groups.consumer.subscriptions import assignment_bytes, read_assignment, read_subscription
+from pykbroker.core.groups.consumer.subscriptions import encode_assignment, read_assignment, read_subscription
+from pykbroker.core.groups.decision_context import DecisionContext
 from pykbroker.core.groups.membership import GroupEpoch, TargetEpoch
 from pykbroker.core.groups.records import (
     CURRENT,
@@ -25,13 +26,18 @@ from pykbroker.core.groups.records import (
     StoredGroup,
     StoredMember,
 )
-from pykbroker.core.groups.subscribers import Assignment, ClassicJoin, Subscriber, hash_of, renew_epoch
-from pykbroker.core.groups.turn import Turn
+from pykbroker.core.groups.subscribers import (
+    Assignment,
+    ClassicMetadata,
+    Subscriber,
+    compute_metadata_hash,
+    maybe_bump_epoch,
+)
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
 
-def take_over(draft: Draft, group: ClassicGroup) -> ConsumerGroup:
+def upgrade(draft: Draft, group: ClassicGroup) -> ConsumerGroup:
     """Convert a classic group with members to a consumer group, or raise GROUP_ID_NOT_FOUND if that is not allowed."""
     rules = draft.rules
     if not (rules.upgrades and group.uses_consumer_protocol and len(group.members) <= rules.max_size):
@@ -42,7 +48,7 @@ def take_over(draft: Draft, group: ClassicGroup) -> ConsumerGroup:
         )
     # A malformed subscription raises here, before anything has changed.
     members = {member_id: metadata_of(group, member_id, draft.image) for member_id in group.members}
-    send_members_back(draft.turn, group)
+    fail_parked_requests(draft.ctx, group)
     draft.out.records.extend(group.tombstones())
     write_members(draft, group, members)
     return draft.group
@@ -58,15 +64,15 @@ def metadata_of(group: ClassicGroup, member_id: str, image: ClusterImage) -> Sub
         member.client_host,
         subscription.topics,
         rebalance_timeout_ms=member.rebalance_timeout_ms,
-        classic=ClassicJoin(member.session_timeout_ms, member.protocols),
+        classic=ClassicMetadata(member.session_timeout_ms, member.protocols),
     )
 
 
-def send_members_back(ctx: Turn, group: ClassicGroup) -> None:
+def fail_parked_requests(ctx: DecisionContext, group: ClassicGroup) -> None:
     """Fail the parked requests, so that the members rejoin the upgraded group."""
     for member in group.members.values():
-        answer_join(ctx, group, member, JoinResult(ErrorCode.REBALANCE_IN_PROGRESS, member.member_id))
-        answer_sync(ctx, member, SyncResult(ErrorCode.REBALANCE_IN_PROGRESS))
+        reply_to_join(ctx, group, member, JoinResult(ErrorCode.REBALANCE_IN_PROGRESS, member.member_id))
+        reply_to_sync(ctx, member, SyncResult(ErrorCode.REBALANCE_IN_PROGRESS))
     ctx.out.cancel(group.join_key)
     ctx.out.cancel(group.sync_key)
 
@@ -76,8 +82,8 @@ def write_members(draft: Draft, group: ClassicGroup, members: dict[str, Subscrib
     assigned = last_assignment(group, draft.image)
     for member_id, metadata in members.items():
         draft.write(MEMBER, metadata, member_id)
-        draft.begin_session(member_id, group.members[member_id].session_timeout_ms)
-    draft.write(EPOCH, GroupEpoch(epoch, hash_of(draft.image, draft.group.subscribed_topics())))
+        draft.schedule_session_timeout(member_id, group.members[member_id].session_timeout_ms)
+    draft.write(EPOCH, GroupEpoch(epoch, compute_metadata_hash(draft.image, draft.group.subscribed_topics())))
     draft.write(TARGET_EPOCH, TargetEpoch(epoch))
     for member_id in members:
         assignment = assigned.get(member_id, {})
@@ -111,45 +117,45 @@ def last_assignment(group: ClassicGroup, image: ClusterImage) -> dict[str, Assig
 # --- downgrade --------------------------------------------------------------------------------------------------------
 
 
-def fence(draft: Draft, member_ids: list[str]) -> None:
+def fence_members(draft: Draft, member_ids: list[str]) -> None:
     """Remove the members, and then downgrade the group or bump its epoch so that their partitions are redistributed."""
     removed = [draft.group.members[member_id].metadata for member_id in member_ids]
     for member_id in member_ids:
         draft.remove(member_id)
-    draft.note(called=draft.volatile.called.difference(member_ids))
-    forget_patterns(draft, {metadata.pattern for metadata in removed})
+    draft.update_volatile(rejoining_ids=draft.volatile.rejoining_ids.difference(member_ids))
+    delete_unused_patterns(draft, {metadata.pattern for metadata in removed})
     had_consumer_member = any(metadata.classic is None for metadata in removed)
-    if not (
-        had_consumer_member and draft.group.members and become_classic_if_all_are(draft, rebalances=True)
-    ):
-        renew_epoch(draft, has_changed=True)
+    if not (had_consumer_member and draft.group.members and maybe_downgrade(draft, rebalances=True)):
+        maybe_bump_epoch(draft, has_changed=True)
 
 
-def become_classic_if_all_are(draft: Draft, rebalances: bool) -> bool:
+def maybe_downgrade(draft: Draft, rebalances: bool) -> bool:
     """Downgrade the group if only classic members remain and the settings allow it. Return whether it was downgraded."""
     group, out = draft.group, draft.out
     if (
         group.classic_count < len(group.members)
         or not draft.rules.downgrades
-        or len(group.members) > draft.turn.rules.max_size
+        or len(group.members) > draft.ctx.rules.max_size
     ):
         return False
-    stored = classic_form(draft)
-    classic = stored and draft.turn.written(GroupRecord(group.group_id, stored))
+    stored = to_classic_group(draft)
+    classic = stored and draft.ctx.encode_if_fits(GroupRecord(group.group_id, stored))
     if classic is None:
         return False
     out.records += [*group.tombstones(), classic]
     if rebalances:
-        downgraded = GroupBecameClassic(group.group_id)
+        downgraded = GroupDowngraded(group.group_id)
         out.timers.append(Timer(("became classic", group.group_id), 0, downgraded))
-    out.notes.append(f"Downgraded group {group.group_id} to a classic group: only classic members remain")
+    out.log_messages.append(
+        f"Downgraded group {group.group_id} to a classic group: only classic members remain"
+    )
     return True
 
 
-def classic_form(draft: Draft) -> StoredGroup | None:
+def to_classic_group(draft: Draft) -> StoredGroup | None:
     """Return the equivalent classic group, or None if the members have no protocol in common."""
     group = draft.group
-    common = [name for name, count in group.offers.items() if count == len(group.members)]
+    common = [name for name, count in group.protocol_counts.items() if count == len(group.members)]
     if not common:
         return None
     members = []
@@ -166,9 +172,14 @@ def classic_form(draft: Draft) -> StoredGroup | None:
                 metadata.rebalance_timeout_ms,
                 classic.session_timeout_ms,
                 subscription,
-                assignment_bytes(member.current.assigned, subscription, draft.image),
+                encode_assignment(member.current.assigned, subscription, draft.image),
             )
         )
     return StoredGroup(
-        CONSUMER, group.epoch.epoch, common[0], members[0].member_id, draft.now_ms, tuple(members)
+        CONSUMER_PROTOCOL_TYPE,
+        group.epoch.epoch,
+        common[0],
+        members[0].member_id,
+        draft.now_ms,
+        tuple(members),
     )

@@ -12,20 +12,20 @@ from collections.abc import Callable
 from pykbroker.core.groups.consumer.commands import MatchTopics, TopicsMatched
 from pykbroker.core.groups.consumer.group import Draft
 from pykbroker.core.groups.consumer.records import PATTERN, MatchedTopics
-from pykbroker.core.groups.subscribers import renew_epoch
+from pykbroker.core.groups.subscribers import maybe_bump_epoch
 
 
-def renew_matches(draft: Draft, can_describe: Callable[[str], bool] | None) -> None:
+def maybe_refresh_matches(draft: Draft, can_describe: Callable[[str], bool] | None) -> None:
     """Start a resolution if one is due and none is in flight for the group."""
     group = draft.group
-    if group.patterns and not draft.volatile.is_matching and is_due(draft):
-        draft.note(is_matching=True)
+    if group.patterns and not draft.volatile.is_matching and is_refresh_due(draft):
+        draft.update_volatile(is_matching=True)
         draft.out.effects.append(
             MatchTopics(group.group_id, tuple(group.patterns), draft.image, can_describe)
         )
 
 
-def is_due(draft: Draft) -> bool:
+def is_refresh_due(draft: Draft) -> bool:
     group = draft.group
     if any(pattern not in group.matched for pattern in group.patterns):
         return True
@@ -33,22 +33,22 @@ def is_due(draft: Draft) -> bool:
     if not 0 <= draft.now_ms - oldest_ms < draft.rules.pattern_refresh_ms:
         return True
     volatile, image = draft.volatile, draft.image
-    if volatile.matched is image:
+    if volatile.matched_image is image:
         return False
-    if volatile.matched is None or volatile.matched.topics.keys() != image.topics.keys():
+    if volatile.matched_image is None or volatile.matched_image.topics.keys() != image.topics.keys():
         return True
-    draft.note(matched=image)  # The set of topics has not changed.
+    draft.update_volatile(matched_image=image)  # The set of topics has not changed.
     return False
 
 
-def take_matches(draft: Draft, result: TopicsMatched) -> None:
+def apply_matches(draft: Draft, result: TopicsMatched) -> None:
     """Store the resolved topics. Members receive the new partitions with later heartbeats."""
-    draft.looks_at(sum(map(len, result.matches.values())))
+    draft.offload_if_large(sum(map(len, result.matches.values())))
     group = draft.group
-    draft.note(is_matching=False, matched=result.image)
+    draft.update_volatile(is_matching=False, matched_image=result.image)
     has_changed = False
     for pattern, topics in result.matches.items():
         if pattern in group.patterns:
             has_changed = has_changed or topics != group.topics_of_pattern(pattern)
             draft.write(PATTERN, MatchedTopics(topics, draft.now_ms), pattern)
-    renew_epoch(draft, has_changed)
+    maybe_bump_epoch(draft, has_changed)

@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Container, Mapping
 
 from pykbroker.core.groups.consumer.group import ConsumerGroup
-from pykbroker.core.groups.consumer.records import CurrentAssignment, Held
-from pykbroker.core.groups.membership import NOTHING, MemberState
+from pykbroker.core.groups.consumer.records import CurrentAssignment, PartitionEpochs
+from pykbroker.core.groups.membership import EMPTY_MAP, MemberState
 from pykbroker.core.groups.subscribers import Assignment
 
 Owned = Assignment | None
@@ -29,14 +29,18 @@ def next_assignment(
     """
     current = group.members[member_id].current
     target_epoch = group.target_epoch.epoch
-    if current.state is MemberState.UNREVOKED and owns(owned, current.revoking) and not has_new_subscription:
+    if (
+        current.state is MemberState.UNREVOKED
+        and may_own_any(owned, current.revoking)
+        and not has_new_subscription
+    ):
         return current
     if current.state is MemberState.STABLE and current.epoch == target_epoch and not has_new_subscription:
         return current
     target = group.target(member_id)
     kept: dict[bytes, Mapping[int, int]] = {}
     revoking: dict[bytes, Mapping[int, int]] = {}
-    for topic_id, held in all_held(current, owned).items():
+    for topic_id, held in owned_partitions(current, owned).items():
         desired = target.get(topic_id, frozenset()) if topic_id in topics else frozenset()
         if desired.issuperset(held):
             kept[topic_id] = held
@@ -46,11 +50,11 @@ def next_assignment(
         revoking[topic_id] = {
             partition: since for partition, since in held.items() if partition not in desired
         }
-    if revoking and owns(owned, revoking):
-        return changed(current, current.epoch, MemberState.UNREVOKED, kept, revoking)
+    if revoking and may_own_any(owned, revoking):
+        return updated_assignment(current, current.epoch, MemberState.UNREVOKED, kept, revoking)
     state = MemberState.STABLE
     for topic_id, desired in target.items():
-        assigned = kept.get(topic_id, NOTHING)
+        assigned = kept.get(topic_id, EMPTY_MAP)
         if topic_id not in topics or len(desired) == len(assigned):
             continue
         free = {
@@ -62,10 +66,10 @@ def next_assignment(
             state = MemberState.UNRELEASED
         if free:
             kept[topic_id] = {**assigned, **free}
-    return changed(current, target_epoch, state, kept, NOTHING)
+    return updated_assignment(current, target_epoch, state, kept, EMPTY_MAP)
 
 
-def all_held(current: CurrentAssignment, owned: Owned = None) -> Held:
+def owned_partitions(current: CurrentAssignment, owned: Owned = None) -> PartitionEpochs:
     """Return the assigned partitions and those that are still pending revocation, which a new target may restore."""
     if not current.revoking:
         return current.assigned
@@ -75,11 +79,14 @@ def all_held(current: CurrentAssignment, owned: Owned = None) -> Held:
             partitions.keys() if owned is None else partitions.keys() & owned.get(topic_id, frozenset())
         )
         if unrevoked:
-            held[topic_id] = {**held.get(topic_id, NOTHING), **{each: partitions[each] for each in unrevoked}}
+            held[topic_id] = {
+                **held.get(topic_id, EMPTY_MAP),
+                **{each: partitions[each] for each in unrevoked},
+            }
     return held
 
 
-def owns(owned: Owned, held: Held) -> bool:
+def may_own_any(owned: Owned, held: PartitionEpochs) -> bool:
     """Return whether the member may still own any of the partitions."""
     if owned is None:
         return True
@@ -90,8 +97,12 @@ def owns(owned: Owned, held: Held) -> bool:
     )
 
 
-def changed(
-    current: CurrentAssignment, epoch: int, state: MemberState, assigned: Held, revoking: Held
+def updated_assignment(
+    current: CurrentAssignment,
+    epoch: int,
+    state: MemberState,
+    assigned: PartitionEpochs,
+    revoking: PartitionEpochs,
 ) -> CurrentAssignment:
     """Return the new assignment, or `current` itself if they are equal."""
     previous = current.previous_epoch if epoch == current.epoch else current.epoch

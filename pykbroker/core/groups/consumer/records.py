@@ -9,10 +9,10 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from pykbroker.core.groups.commands import JoinProtocol
-from pykbroker.core.groups.membership import NOTHING, MemberState
-from pykbroker.core.groups.records import CURRENT, EPOCH, MEMBER, TARGET, TARGET_EPOCH, Form
-from pykbroker.core.groups.stored_parts import group_epoch_form, target_epoch_form, target_form
-from pykbroker.core.groups.subscribers import ClassicJoin, Subscriber
+from pykbroker.core.groups.membership import EMPTY_MAP, MemberState
+from pykbroker.core.groups.part_formats import group_epoch_format, target_epoch_format, target_format
+from pykbroker.core.groups.records import CURRENT, EPOCH, MEMBER, TARGET, TARGET_EPOCH, PartFormat
+from pykbroker.core.groups.subscribers import ClassicMetadata, Subscriber
 from wire.stored.consumer_groups import (
     ClassicMemberMetadata,
     ClassicProtocol,
@@ -36,7 +36,7 @@ from wire.stored.consumer_groups import (
 PATTERN, PARTITION_METADATA = "pattern", "partition metadata"
 """Kafka up to 4.0 wrote the partition metadata instead of a metadata hash. It is read only so that it can be deleted."""
 
-Held = Mapping[bytes, Mapping[int, int]]
+PartitionEpochs = Mapping[bytes, Mapping[int, int]]
 """Topic ID -> partition -> the member epoch in which the partition was assigned (KIP-1251)."""
 
 
@@ -46,8 +46,8 @@ class CurrentAssignment(NamedTuple):
     epoch: int = 0
     previous_epoch: int = 0
     state: MemberState = MemberState.STABLE
-    assigned: Held = NOTHING
-    revoking: Held = NOTHING
+    assigned: PartitionEpochs = EMPTY_MAP
+    revoking: PartitionEpochs = EMPTY_MAP
 
 
 class MatchedTopics(NamedTuple):
@@ -95,7 +95,7 @@ def metadata_from_wire(value: ConsumerGroupMemberMetadataValue) -> Subscriber:
         value.server_assignor,
         None
         if classic is None
-        else ClassicJoin(
+        else ClassicMetadata(
             classic.session_timeout_ms,
             tuple(JoinProtocol(each.name, bytes(each.metadata)) for each in classic.supported_protocols),
         ),
@@ -107,12 +107,12 @@ def current_to_wire(stored: CurrentAssignment) -> ConsumerGroupCurrentMemberAssi
         member_epoch=stored.epoch,
         previous_member_epoch=stored.previous_epoch,
         state=stored.state,
-        assigned_partitions=held_rows(stored.assigned),
-        partitions_pending_revocation=held_rows(stored.revoking),
+        assigned_partitions=partition_epoch_rows(stored.assigned),
+        partitions_pending_revocation=partition_epoch_rows(stored.revoking),
     )
 
 
-def held_rows(partitions: Held) -> list[TopicPartitions]:
+def partition_epoch_rows(partitions: PartitionEpochs) -> list[TopicPartitions]:
     return [
         TopicPartitions(
             topic_id=topic_id, partitions=list(epochs.keys()), assignment_epochs=list(epochs.values())
@@ -129,12 +129,12 @@ def current_from_wire(value: ConsumerGroupCurrentMemberAssignmentValue) -> Curre
         value.member_epoch,
         value.previous_member_epoch,
         states.get(value.state, MemberState.UNREVOKED),
-        read_held(value.assigned_partitions, default_epoch),
-        read_held(value.partitions_pending_revocation, default_epoch),
+        read_partition_epochs(value.assigned_partitions, default_epoch),
+        read_partition_epochs(value.partitions_pending_revocation, default_epoch),
     )
 
 
-def read_held(rows: Iterable[TopicPartitions], default_epoch: int) -> Held:
+def read_partition_epochs(rows: Iterable[TopicPartitions], default_epoch: int) -> PartitionEpochs:
     """Decode partitions with their assignment epochs, using `default_epoch` for rows that lack them."""
     partitions = {}
     for row in rows:
@@ -158,29 +158,29 @@ def pattern_from_wire(value: ConsumerGroupRegularExpressionValue) -> MatchedTopi
 
 
 FORMS = {
-    EPOCH: group_epoch_form(3, ConsumerGroupMetadataKey, ConsumerGroupMetadataValue),
-    PARTITION_METADATA: Form(4, ConsumerGroupPartitionMetadataKey),
-    MEMBER: Form(
+    EPOCH: group_epoch_format(3, ConsumerGroupMetadataKey, ConsumerGroupMetadataValue),
+    PARTITION_METADATA: PartFormat(4, ConsumerGroupPartitionMetadataKey),
+    MEMBER: PartFormat(
         5,
         ConsumerGroupMemberMetadataKey,
         ConsumerGroupMemberMetadataValue,
         metadata_to_wire,
         metadata_from_wire,
     ),
-    TARGET_EPOCH: target_epoch_form(
+    TARGET_EPOCH: target_epoch_format(
         6, ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataValue
     ),
-    TARGET: target_form(
+    TARGET: target_format(
         7, ConsumerGroupTargetAssignmentMemberKey, ConsumerGroupTargetAssignmentMemberValue, TopicPartition
     ),
-    CURRENT: Form(
+    CURRENT: PartFormat(
         8,
         ConsumerGroupCurrentMemberAssignmentKey,
         ConsumerGroupCurrentMemberAssignmentValue,
         current_to_wire,
         current_from_wire,
     ),
-    PATTERN: Form(
+    PATTERN: PartFormat(
         16,
         ConsumerGroupRegularExpressionKey,
         ConsumerGroupRegularExpressionValue,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from pykbroker.core.cluster.image import ClusterImage
-from pykbroker.core.groups.rules import Settings, settings_of
+from pykbroker.core.groups.rules import Settings, effective_settings
 
 
 class ConsumerSettings(NamedTuple):
@@ -16,7 +16,7 @@ class ConsumerSettings(NamedTuple):
     assignment_interval_ms: int = 1_000
 
 
-INTEGERS = {
+INTEGER_SETTINGS = {
     "session_timeout_ms": "group.consumer.session.timeout.ms",
     "heartbeat_interval_ms": "group.consumer.heartbeat.interval.ms",
     "assignment_interval_ms": "group.consumer.assignment.interval.ms",
@@ -37,7 +37,7 @@ class ConsumerRules(NamedTuple):
     def resolve(cls, config: Settings) -> ConsumerRules:
         policy = (config.text("group.consumer.migration.policy") or "").lower()
         return cls(
-            ConsumerSettings(**{field: config.integer(name) for field, name in INTEGERS.items()}),
+            ConsumerSettings(**{field: config.integer(name) for field, name in INTEGER_SETTINGS.items()}),
             max_size=config.integer("group.consumer.max.size"),
             assignors=tuple(config.listing("group.consumer.assignors")),
             upgrades=policy in ("upgrade", "bidirectional"),
@@ -45,5 +45,5 @@ class ConsumerRules(NamedTuple):
             pattern_refresh_ms=config.integer("group.consumer.regex.refresh.interval.ms"),
         )
 
-    def of(self, image: ClusterImage, group_id: str) -> ConsumerSettings:
-        return settings_of(image, group_id, self.settings, INTEGERS)[0]
+    def for_group(self, image: ClusterImage, group_id: str) -> ConsumerSettings:
+        return effective_settings(image, group_id, self.settings, INTEGER_SETTINGS)[0]

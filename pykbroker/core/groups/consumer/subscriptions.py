@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from pykbroker.core.cluster.image import ClusterImage
-from pykbroker.core.groups.consumer.records import Held
+from pykbroker.core.groups.consumer.records import PartitionEpochs
 from pykbroker.core.groups.subscribers import Assignment
-from pykbroker.core.version_prefix import INT16, prefix
+from pykbroker.core.version_prefix import INT16, read_prefix
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode, WireError
 from wire.stored.consumer_protocol import (
@@ -17,7 +17,7 @@ from wire.stored.consumer_protocol import (
     TopicPartition,
 )
 
-NEWEST = 3  # Later versions are parsed as this one.
+MAX_VERSION = 3  # Later versions are parsed as this one.
 
 
 class Subscription(NamedTuple):
@@ -36,7 +36,7 @@ def read_subscription(metadata: bytes, image: ClusterImage) -> Subscription:
         raise ApiError(
             ErrorCode.INCONSISTENT_GROUP_PROTOCOL, f"malformed consumer protocol subscription: {error}"
         ) from error
-    owned = ids_of(fields.owned_partitions, image)
+    owned = partitions_by_topic_id(fields.owned_partitions, image)
     return Subscription(tuple(sorted(set(fields.topics))), owned, fields.rack_id)
 
 
@@ -46,10 +46,10 @@ def read_assignment(data: bytes, image: ClusterImage) -> Assignment:
         fields, _ = ConsumerProtocolAssignment.parse(version_of(data), data, INT16.size)
     except WireError:
         return {}
-    return ids_of(fields.assigned_partitions, image)
+    return partitions_by_topic_id(fields.assigned_partitions, image)
 
 
-def assignment_bytes(assigned: Held, subscription: bytes, image: ClusterImage) -> bytes:
+def encode_assignment(assigned: PartitionEpochs, subscription: bytes, image: ClusterImage) -> bytes:
     """Encode an assignment in the version of the member's subscription."""
     version = version_of(subscription)
     names = image.topic_names
@@ -63,10 +63,10 @@ def assignment_bytes(assigned: Held, subscription: bytes, image: ClusterImage) -
 
 
 def version_of(data: bytes) -> int:
-    return min(prefix(data), NEWEST)
+    return min(read_prefix(data), MAX_VERSION)
 
 
-def ids_of(rows: Sequence[TopicPartition], image: ClusterImage) -> Assignment:
+def partitions_by_topic_id(rows: Sequence[TopicPartition], image: ClusterImage) -> Assignment:
     """Return the partitions by topic ID, omitting unknown topics."""
     topics = image.topics
     by_id: dict[bytes, frozenset[int]] = {}

@@ -2,21 +2,23 @@
 
 from __future__ import annotations
 
-from pykbroker.core.groups.consumer.assignors import ASSIGNORS, Reader
+from pykbroker.core.groups.consumer.assignors import ASSIGNORS, MemberSpec
 from pykbroker.core.groups.consumer.group import Draft
-from pykbroker.core.groups.subscribers import TopicIds
+from pykbroker.core.groups.subscribers import SubscriptionResolver
 
 
-def renew_target(draft: Draft) -> None:
+def maybe_update_target(draft: Draft) -> None:
     """Compute the target assignment if it is outdated and the assignment interval has elapsed."""
-    if not draft.needs_target or draft.has_to_wait:
+    if not draft.needs_target or draft.is_in_assignment_interval:
         return
-    group, topics = draft.group, TopicIds(draft)
+    group, topics = draft.group, SubscriptionResolver(draft)
     members = {
-        member_id: Reader(topics.of(member_id), group.target(member_id), member.metadata.instance_id)
+        member_id: MemberSpec(
+            topics.topic_ids_of(member_id), group.target(member_id), member.metadata.instance_id
+        )
         for member_id, member in group.members.items()
     }
-    draft.looks_at(topics.readers() + sum(topics.sizes.values()))
+    draft.offload_if_large(topics.assignor_cost() + sum(topics.sizes.values()))
     default = draft.rules.assignors[0]
     assignor = group.preferred_assignor(default)
     if assignor not in ASSIGNORS:  # A Kafka broker with a custom assignor stored this name.

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 
-from pykbroker.core.groups.membership import NOTHING
+from pykbroker.core.groups.membership import EMPTY_MAP
 from pykbroker.core.groups.subscribers import Assignment
 from pykbroker.partition_ids import TopicIdPartition
 
@@ -24,9 +24,9 @@ def assign(
 ) -> dict[str, Assignment]:
     """Return each member's target, given its topic IDs, the assignable partitions of each topic, and the old targets."""
     assignment: dict[str, dict[bytes, set[int]]] = {member_id: {} for member_id in subscriptions}
-    for members, topics in parts_of(subscriptions):
+    for members, topics in assignment_units(subscriptions):
         partitions = [(topic, each) for topic in topics for each in sorted(assignable.get(topic, ()))]
-        for member_id, own in share_out(members, partitions, previous).items():
+        for member_id, own in distribute(members, partitions, previous).items():
             for topic, partition in own:
                 assignment[member_id].setdefault(topic, set()).add(partition)
     return {
@@ -35,7 +35,7 @@ def assign(
     }
 
 
-def share_of_one(
+def interim_assignment(
     partitions: Sequence[TopicIdPartition], members: int, number: int
 ) -> dict[bytes, frozenset[int]]:
     """Return a new member's assignment until the next target is computed, with the size that it will have then.
@@ -51,7 +51,9 @@ def share_of_one(
     return assignment
 
 
-def parts_of(subscriptions: Mapping[str, frozenset[bytes]]) -> Iterable[tuple[list[str], list[bytes]]]:
+def assignment_units(
+    subscriptions: Mapping[str, frozenset[bytes]],
+) -> Iterable[tuple[list[str], list[bytes]]]:
     """Yield the members and topics to assign together: all if subscriptions are equal, otherwise one topic at a time."""
     if len(set(subscriptions.values())) <= 1:
         topics = next(iter(subscriptions.values()), frozenset())
@@ -65,7 +67,7 @@ def parts_of(subscriptions: Mapping[str, frozenset[bytes]]) -> Iterable[tuple[li
         yield subscribers[topic], [topic]
 
 
-def share_out(
+def distribute(
     members: Sequence[str], partitions: Sequence[TopicIdPartition], previous: Mapping[str, Assignment]
 ) -> dict[str, set[TopicIdPartition]]:
     """Assign each partition to enough members that every member gets one."""
@@ -78,7 +80,7 @@ def share_out(
     assignment: dict[str, set[TopicIdPartition]] = {}
     for member_id, quota in zip(members, member_quotas, strict=True):
         own = assignment[member_id] = set()
-        old_target = previous.get(member_id, NOTHING)
+        old_target = previous.get(member_id, EMPTY_MAP)
         # Iterate over the shorter collection. Otherwise assigning topic by topic would take quadratic time.
         for topic in old_target if len(old_target) <= len(topics) else topics:
             for partition in sorted(old_target.get(topic, ())):

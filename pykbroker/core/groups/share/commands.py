@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from pykbroker.core.coordinator_machine import Ticket
-from pykbroker.core.groups.commands import DeleteGroup, PartitionsResult, declare
+from pykbroker.core.groups.commands import DeleteGroup, GroupHeartbeatResult, register_commands
 from pykbroker.core.groups.group_types import SHARE
 from pykbroker.partition_ids import TopicIdPartition
 from wire.errors import ErrorCode
@@ -31,9 +31,9 @@ class ShareHeartbeat(NamedTuple):
     client_host: str = ""
     rack_id: str | None = None
     topics: Sequence[str] | None = None
-    waits: bool = True
+    may_wait: bool = True
 
-    def answered_with(self) -> PartitionsResult: ...
+    def result_type(self) -> GroupHeartbeatResult: ...
 
 
 class DescribeShareGroup(NamedTuple):
@@ -41,10 +41,10 @@ class DescribeShareGroup(NamedTuple):
 
     group_id: str
 
-    def answered_with(self) -> ShareGroupDescription | None: ...
+    def result_type(self) -> ShareGroupDescription | None: ...
 
 
-class DescribedSharer(NamedTuple):
+class DescribedShareMember(NamedTuple):
     member_id: str
     rack_id: str | None
     epoch: int
@@ -58,33 +58,33 @@ class ShareGroupDescription(NamedTuple):
     state: str
     epoch: int
     target_epoch: int
-    members: tuple[DescribedSharer, ...]
+    members: tuple[DescribedShareMember, ...]
 
 
-class SharedPartitions(NamedTuple):
+class ListInitializedPartitions(NamedTuple):
     """A query for the group's initialized partitions, for a DescribeShareGroupOffsets request that lists none."""
 
     group_id: str
 
-    def answered_with(self) -> Mapping[bytes, Collection[int]]: ...
+    def result_type(self) -> Mapping[bytes, Collection[int]]: ...
 
 
-class MoveShareGroup(NamedTuple):
+class AlterShareOffsets(NamedTuple):
     """An AlterShareGroupOffsets request for existing partitions, by topic ID. It creates a missing group."""
 
     group_id: str
     offsets: Mapping[bytes, Mapping[int, int]]
 
-    def answered_with(self) -> PartitionErrors | ErrorCode: ...
+    def result_type(self) -> PartitionErrors | ErrorCode: ...
 
 
-class ForgetShareOffsets(NamedTuple):
+class DeleteShareOffsets(NamedTuple):
     """A DeleteShareGroupOffsets request for existing topics."""
 
     group_id: str
     topic_ids: tuple[bytes, ...]
 
-    def answered_with(self) -> Mapping[bytes, ErrorCode] | ErrorCode: ...
+    def result_type(self) -> Mapping[bytes, ErrorCode] | ErrorCode: ...
 
 
 PartitionErrors = Mapping[TopicIdPartition, ErrorCode]
@@ -94,7 +94,7 @@ PartitionErrors = Mapping[TopicIdPartition, ErrorCode]
 # --- effects and their results ----------------------------------------------------------------------------------------
 
 
-class MakeState(NamedTuple):
+class InitializePartitions(NamedTuple):
     """An effect that initializes partitions at the given start offsets. With -1, `share.auto.offset.reset` applies.
 
     `ticket` is the admin request that waits for the result, if any.
@@ -106,43 +106,50 @@ class MakeState(NamedTuple):
     ticket: Ticket | None = None
 
 
-class StateMade(NamedTuple):
-    made: MakeState
+class PartitionsInitialized(NamedTuple):
+    effect: InitializePartitions
     errors: PartitionErrors
 
     @property
     def group_id(self) -> str:
-        return self.made.group_id
+        return self.effect.group_id
 
 
-class DropState(NamedTuple):
+class DeletePartitionState(NamedTuple):
     """An effect that deletes the state of partitions. `cause` and `ticket` identify the request that waits for it."""
 
     group_id: str
     partitions: Mapping[bytes, Collection[int]]
-    why: ForgetShareOffsets | DeleteGroup
+    cause: DeleteShareOffsets | DeleteGroup
     ticket: Ticket | None = None
 
 
-class StateDropped(NamedTuple):
-    dropped: DropState
+class PartitionStateDeleted(NamedTuple):
+    effect: DeletePartitionState
     errors: PartitionErrors
 
     @property
     def group_id(self) -> str:
-        return self.dropped.group_id
+        return self.effect.group_id
 
 
-class StateIsLate(NamedTuple):
+class InitializationTimedOut(NamedTuple):
     """A timer command that completes the heartbeats that still wait for an initialization."""
 
     group_id: str
 
 
-Effect = MakeState | DropState
+Effect = InitializePartitions | DeletePartitionState
 
-declare(
+register_commands(
     SHARE,
-    (ShareHeartbeat, MoveShareGroup, ForgetShareOffsets, StateMade, StateDropped, StateIsLate),
-    (DescribeShareGroup, SharedPartitions),
+    (
+        ShareHeartbeat,
+        AlterShareOffsets,
+        DeleteShareOffsets,
+        PartitionsInitialized,
+        PartitionStateDeleted,
+        InitializationTimedOut,
+    ),
+    (DescribeShareGroup, ListInitializedPartitions),
 )

@@ -10,22 +10,22 @@ from typing import Any, NamedTuple
 
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.groups.commands import CommitOffsets, DeleteGroup
+from pykbroker.core.groups.decision_context import DecisionContext
 from pykbroker.core.groups.group_types import SHARE
-from pykbroker.core.groups.membership import NOTHING, GroupDraft, GroupEpoch, GroupReader, GroupState
+from pykbroker.core.groups.membership import EMPTY_MAP, GroupDraft, GroupEpoch, GroupMember, GroupState
 from pykbroker.core.groups.records import PartRecord
-from pykbroker.core.groups.share.records import STATES, Share, StateMap
+from pykbroker.core.groups.share.records import STATES, ShareAssignment, StatePartitionMetadata
 from pykbroker.core.groups.subscribers import Assignment, SubscribedGroup, Subscriber
-from pykbroker.core.groups.turn import Turn
 from pykbroker.partition_ids import TopicIdPartition
 from wire.errors import ErrorCode
 
 
-class Places(NamedTuple):
+class AssignablePartitions(NamedTuple):
     """The sorted assignable partitions of a subscription. `states` and `topics` are the cache key."""
 
-    states: StateMap | None = None
+    states: StatePartitionMetadata | None = None
     topics: tuple[str, ...] = ()
-    all: Sequence[TopicIdPartition] = ()
+    partitions: Sequence[TopicIdPartition] = ()
 
 
 class Volatile(NamedTuple):
@@ -38,26 +38,26 @@ class Volatile(NamedTuple):
     """
 
     image: ClusterImage | None = None
-    asked_ms: Mapping[bytes, int] = NOTHING
-    checked: StateMap | None = None
-    places: Places = Places()
+    requested_ms: Mapping[bytes, int] = EMPTY_MAP
+    checked_states: StatePartitionMetadata | None = None
+    assignable: AssignablePartitions = AssignablePartitions()
 
 
-class ShareGroup(SubscribedGroup[Assignment, Share]):
+class ShareGroup(SubscribedGroup[Assignment, ShareAssignment]):
     group_type = SHARE
     keeps_offsets = False
     first_epoch = GroupEpoch(0)
-    no_target = NOTHING
-    no_current = Share()
+    no_target = EMPTY_MAP
+    no_current = ShareAssignment()
 
     def __init__(self, group_id: str, volatile: Volatile) -> None:
         super().__init__(group_id, volatile)
-        self.states = StateMap()
+        self.states = StatePartitionMetadata()
 
-    def apply_other(self, _part: str, _name: str, stored: Any) -> None:
-        self.states = stored or StateMap()
+    def apply_extra_part(self, _part: str, _name: str, stored: Any) -> None:
+        self.states = stored or StatePartitionMetadata()
 
-    def other_parts(self) -> Iterator[tuple[str, Any]]:
+    def extra_parts(self) -> Iterator[tuple[str, Any]]:
         yield STATES, ("",)
 
     @property
@@ -65,22 +65,24 @@ class ShareGroup(SubscribedGroup[Assignment, Share]):
         """The state is Stable or Empty, because members never revoke partitions."""
         return GroupState.STABLE if self.members else GroupState.EMPTY
 
-    def takes(self, command: type) -> bool:
+    def handles(self, command: type) -> bool:
         """Handle DeleteGroups too, because it must first delete the state of the partitions (states.py)."""
-        return super().takes(command) or command is DeleteGroup
+        return super().handles(command) or command is DeleteGroup
 
-    def commit_error(self, _turn: Turn, _command: CommitOffsets, _image: ClusterImage) -> ErrorCode:
+    def validate_offset_commit(
+        self, _turn: DecisionContext, _command: CommitOffsets, _image: ClusterImage
+    ) -> ErrorCode:
         return ErrorCode.GROUP_ID_NOT_FOUND
 
-    def forget_topics(self, topic_ids: Collection[bytes]) -> Iterator[PartRecord]:
+    def on_topics_deleted(self, topic_ids: Collection[bytes]) -> Iterator[PartRecord]:
         """Drop the topics from `states`. The share coordinator deletes their state by itself."""
         remaining: Any = [
             {topic_id: each for topic_id, each in rows.items() if topic_id not in topic_ids}
             for rows in self.states
         ]
         if remaining != list(self.states):
-            yield PartRecord(SHARE, STATES, self.group_id, "", StateMap(*remaining))
+            yield PartRecord(SHARE, STATES, self.group_id, "", StatePartitionMetadata(*remaining))
 
 
 Draft = GroupDraft[ShareGroup]
-Sharer = GroupReader[Subscriber, Share]
+ShareGroupMember = GroupMember[Subscriber, ShareAssignment]

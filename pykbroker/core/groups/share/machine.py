@@ -11,78 +11,87 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
 from pykbroker.core.coordinator_machine import Ticket, Timer
-from pykbroker.core.groups.commands import DeleteGroup, PartitionsResult
-from pykbroker.core.groups.decisions import DecidedGroups, Waiting
-from pykbroker.core.groups.group import Directory, Group
-from pykbroker.core.groups.membership import JOINS
+from pykbroker.core.groups.commands import DeleteGroup, GroupHeartbeatResult
+from pykbroker.core.groups.decision_context import DecisionContext
+from pykbroker.core.groups.group import Group, GroupTable
+from pykbroker.core.groups.membership import JOIN_EPOCH
+from pykbroker.core.groups.modern_manager import ModernGroupManager, QueuedCommand
 from pykbroker.core.groups.share.commands import (
-    DescribedSharer,
+    AlterShareOffsets,
+    DeleteShareOffsets,
+    DescribedShareMember,
     DescribeShareGroup,
-    ForgetShareOffsets,
-    MoveShareGroup,
-    SharedPartitions,
+    InitializationTimedOut,
+    ListInitializedPartitions,
+    PartitionsInitialized,
+    PartitionStateDeleted,
     ShareGroupDescription,
     ShareHeartbeat,
-    StateDropped,
-    StateIsLate,
-    StateMade,
 )
 from pykbroker.core.groups.share.group import Draft, ShareGroup, Volatile
 from pykbroker.core.groups.share.heartbeat import check_request, heartbeat
 from pykbroker.core.groups.share.rules import ShareRules
-from pykbroker.core.groups.share.states import delete, forget, move, take_dropped, take_made
-from pykbroker.core.groups.subscribers import fence
-from pykbroker.core.groups.turn import Turn
+from pykbroker.core.groups.share.states import (
+    alter_offsets,
+    delete_group,
+    delete_offsets,
+    on_deleted,
+    on_initialized,
+)
+from pykbroker.core.groups.subscribers import fence_member
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
-LONGEST_WAIT_MS = 1_000  # How long a joining member waits for its partitions to be initialized.
+INITIALIZATION_TIMEOUT_MS = 1_000  # How long a joining member waits for its partitions to be initialized.
 
 
-class ShareGroups(DecidedGroups):
+class ShareGroupManager(ModernGroupManager):
     group_class = ShareGroup
     rules_class = ShareRules
-    new = Volatile()
-    reads = (DescribeShareGroup, SharedPartitions)
+    initial_volatile = Volatile()
+    read_commands = (DescribeShareGroup, ListInitializedPartitions)
 
-    def __init__(self, directory: Directory) -> None:
+    def __init__(self, directory: GroupTable) -> None:
         super().__init__(directory)
-        self._joining: dict[str, list[Waiting]] = {}  # The parked heartbeats of each group.
+        self._joining: dict[str, list[QueuedCommand]] = {}  # The parked heartbeats of each group.
 
     @staticmethod
-    def change(draft: Draft, command: Any) -> Any:
+    def handle(draft: Draft, command: Any) -> Any:
         if isinstance(command, ShareHeartbeat):
-            if command.epoch >= JOINS:
+            if command.epoch >= JOIN_EPOCH:
                 return heartbeat(draft, command)
-            draft.identified(command.member_id, None)
-            fence(draft, command.member_id)
-            return PartitionsResult(member_id=command.member_id, epoch=command.epoch)
-        if isinstance(command, StateMade):
-            return take_made(draft, command)
-        if isinstance(command, StateDropped):
-            return take_dropped(draft, command)
-        if isinstance(command, MoveShareGroup):
-            return move(draft, command)
-        if isinstance(command, ForgetShareOffsets):
-            return forget(draft, command)
+            draft.get_member(command.member_id, None)
+            fence_member(draft, command.member_id)
+            return GroupHeartbeatResult(member_id=command.member_id, epoch=command.epoch)
+        if isinstance(command, PartitionsInitialized):
+            return on_initialized(draft, command)
+        if isinstance(command, PartitionStateDeleted):
+            return on_deleted(draft, command)
+        if isinstance(command, AlterShareOffsets):
+            return alter_offsets(draft, command)
+        if isinstance(command, DeleteShareOffsets):
+            return delete_offsets(draft, command)
         if isinstance(command, DeleteGroup):
-            return delete(draft, command)
-        if not isinstance(command, StateIsLate) and (expired_id := draft.late_member(command)) is not None:
-            fence(draft, expired_id)
+            return delete_group(draft, command)
+        if (
+            not isinstance(command, InitializationTimedOut)
+            and (expired_id := draft.expired_member(command)) is not None
+        ):
+            fence_member(draft, expired_id)
         return None
 
-    def refused(self, command: Any, error: ApiError) -> PartitionsResult | ErrorCode:
+    def error_result(self, command: Any, error: ApiError) -> GroupHeartbeatResult | ErrorCode:
         is_heartbeat = isinstance(command, ShareHeartbeat)
-        return PartitionsResult(error.code, error.message) if is_heartbeat else error.code
+        return GroupHeartbeatResult(error.code, error.message) if is_heartbeat else error.code
 
-    def check(self, command: Any) -> None:
+    def validate(self, command: Any) -> None:
         if isinstance(command, ShareHeartbeat):
             check_request(command)
 
-    def makes_group(self, command: Any) -> bool:
-        return isinstance(command, MoveShareGroup) or getattr(command, "epoch", None) == JOINS
+    def creates_group(self, command: Any) -> bool:
+        return isinstance(command, AlterShareOffsets) or getattr(command, "epoch", None) == JOIN_EPOCH
 
-    def take_over(self, _turn: Turn, other: Group) -> ShareGroup:
+    def convert_group(self, _turn: DecisionContext, other: Group) -> ShareGroup:
         """Refuse the conversion, because a share group cannot use committed offsets."""
         raise ApiError(
             ErrorCode.GROUP_ID_NOT_FOUND,
@@ -91,18 +100,20 @@ class ShareGroups(DecidedGroups):
 
     # --- requests that wait for the share coordinator ----------------------------------------------------------------
 
-    def put_off(self, ctx: Turn, command: Any, ticket: Ticket) -> None:
+    def park(self, ctx: DecisionContext, command: Any, ticket: Ticket) -> None:
         """Park a heartbeat. The ticket of an admin request travels with its effect instead."""
         if isinstance(command, ShareHeartbeat):
             group_id = command.group_id
-            self._joining.setdefault(group_id, []).append((command._replace(waits=False), ticket))
-            ctx.out.timers.append(Timer(("share", group_id), LONGEST_WAIT_MS, StateIsLate(group_id)))
+            self._joining.setdefault(group_id, []).append((command._replace(may_wait=False), ticket))
+            ctx.out.timers.append(
+                Timer(("share", group_id), INITIALIZATION_TIMEOUT_MS, InitializationTimedOut(group_id))
+            )
 
-    def follow(self, command: Any, ticket: Ticket | None) -> list[Waiting]:
-        if isinstance(command, StateDropped):
-            return [(command, command.dropped.ticket)]
-        if isinstance(command, StateMade | StateIsLate):
-            admin_ticket = command.made.ticket if isinstance(command, StateMade) else None
+    def queue_entries(self, command: Any, ticket: Ticket | None) -> list[QueuedCommand]:
+        if isinstance(command, PartitionStateDeleted):
+            return [(command, command.effect.ticket)]
+        if isinstance(command, PartitionsInitialized | InitializationTimedOut):
+            admin_ticket = command.effect.ticket if isinstance(command, PartitionsInitialized) else None
             return [(command, admin_ticket), *self._joining.pop(command.group_id, ())]
         return [(command, ticket)]
 
@@ -116,13 +127,13 @@ class ShareGroups(DecidedGroups):
     def read(
         self, group: ShareGroup | None, command: Any
     ) -> ShareGroupDescription | Mapping[bytes, Collection[int]] | None:
-        if isinstance(command, SharedPartitions):
-            initialized = {} if group is None else group.states.made
+        if isinstance(command, ListInitializedPartitions):
+            initialized = {} if group is None else group.states.initialized
             return {topic_id: each.partitions for topic_id, each in initialized.items()}
         if group is None:
             return None
         members = tuple(
-            DescribedSharer(
+            DescribedShareMember(
                 member_id,
                 metadata.rack_id,
                 current.epoch,
@@ -136,4 +147,4 @@ class ShareGroups(DecidedGroups):
         return ShareGroupDescription(group.state.value, group.epoch.epoch, group.target_epoch.epoch, members)
 
 
-GROUPS = ShareGroups
+GROUPS = ShareGroupManager

@@ -8,15 +8,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from pykbroker.core.groups.membership import NOTHING
-from pykbroker.core.groups.records import CURRENT, EPOCH, MEMBER, TARGET, TARGET_EPOCH, Form
-from pykbroker.core.groups.stored_parts import (
-    group_epoch_form,
+from pykbroker.core.groups.membership import EMPTY_MAP
+from pykbroker.core.groups.part_formats import (
+    group_epoch_format,
     partition_rows,
     read_partitions,
-    target_epoch_form,
-    target_form,
+    target_epoch_format,
+    target_format,
 )
+from pykbroker.core.groups.records import CURRENT, EPOCH, MEMBER, TARGET, TARGET_EPOCH, PartFormat
 from pykbroker.core.groups.subscribers import Assignment, Subscriber
 from wire.stored.share_groups import (
     ShareGroupCurrentMemberAssignmentKey,
@@ -41,12 +41,12 @@ STATES = "states"
 STABLE = 0  # The only member state, because share group members never revoke partitions.
 
 
-class Share(NamedTuple):
+class ShareAssignment(NamedTuple):
     """A member's epoch and partitions."""
 
     epoch: int = 0
     previous_epoch: int = -1
-    assigned: Assignment = NOTHING
+    assigned: Assignment = EMPTY_MAP
 
 
 class NamedPartitions(NamedTuple):
@@ -56,18 +56,18 @@ class NamedPartitions(NamedTuple):
     partitions: frozenset[int]
 
 
-class StateMap(NamedTuple):
+class StatePartitionMetadata(NamedTuple):
     """The partitions in each phase, by topic ID. `deleting` has only topic names."""
 
-    making: Mapping[bytes, NamedPartitions] = NOTHING
-    made: Mapping[bytes, NamedPartitions] = NOTHING
-    dropping: Mapping[bytes, str] = NOTHING
+    initializing: Mapping[bytes, NamedPartitions] = EMPTY_MAP
+    initialized: Mapping[bytes, NamedPartitions] = EMPTY_MAP
+    deleting: Mapping[bytes, str] = EMPTY_MAP
 
 
 # --- conversions ------------------------------------------------------------------------------------------------------
 
 
-def sharer_to_wire(stored: Subscriber) -> ShareGroupMemberMetadataValue:
+def metadata_to_wire(stored: Subscriber) -> ShareGroupMemberMetadataValue:
     return ShareGroupMemberMetadataValue(
         rack_id=stored.rack_id,
         client_id=stored.client_id,
@@ -76,12 +76,12 @@ def sharer_to_wire(stored: Subscriber) -> ShareGroupMemberMetadataValue:
     )
 
 
-def sharer_from_wire(value: ShareGroupMemberMetadataValue) -> Subscriber:
+def metadata_from_wire(value: ShareGroupMemberMetadataValue) -> Subscriber:
     topics = tuple(sorted(set(value.subscribed_topic_names)))
     return Subscriber(None, value.rack_id, value.client_id, value.client_host, topics)
 
 
-def share_to_wire(stored: Share) -> ShareGroupCurrentMemberAssignmentValue:
+def current_to_wire(stored: ShareAssignment) -> ShareGroupCurrentMemberAssignmentValue:
     return ShareGroupCurrentMemberAssignmentValue(
         member_epoch=stored.epoch,
         previous_member_epoch=stored.previous_epoch,
@@ -90,16 +90,18 @@ def share_to_wire(stored: Share) -> ShareGroupCurrentMemberAssignmentValue:
     )
 
 
-def share_from_wire(value: ShareGroupCurrentMemberAssignmentValue) -> Share:
-    return Share(value.member_epoch, value.previous_member_epoch, read_partitions(value.assigned_partitions))
+def current_from_wire(value: ShareGroupCurrentMemberAssignmentValue) -> ShareAssignment:
+    return ShareAssignment(
+        value.member_epoch, value.previous_member_epoch, read_partitions(value.assigned_partitions)
+    )
 
 
-def states_to_wire(stored: StateMap) -> ShareGroupStatePartitionMetadataValue:
+def states_to_wire(stored: StatePartitionMetadata) -> ShareGroupStatePartitionMetadataValue:
     return ShareGroupStatePartitionMetadataValue(
-        initializing_topics=named_rows(stored.making),
-        initialized_topics=named_rows(stored.made),
+        initializing_topics=named_rows(stored.initializing),
+        initialized_topics=named_rows(stored.initialized),
         deleting_topics=[
-            TopicInfo(topic_id=topic_id, topic_name=name) for topic_id, name in stored.dropping.items()
+            TopicInfo(topic_id=topic_id, topic_name=name) for topic_id, name in stored.deleting.items()
         ],
     )
 
@@ -111,35 +113,35 @@ def named_rows(topics: Mapping[bytes, NamedPartitions]) -> list[TopicPartitionsI
     ]
 
 
-def states_from_wire(value: ShareGroupStatePartitionMetadataValue) -> StateMap:
+def states_from_wire(value: ShareGroupStatePartitionMetadataValue) -> StatePartitionMetadata:
     initializing, initialized = (
         {bytes(row.topic_id): NamedPartitions(row.topic_name, frozenset(row.partitions)) for row in rows}
         for rows in (value.initializing_topics, value.initialized_topics)
     )
-    return StateMap(
+    return StatePartitionMetadata(
         initializing, initialized, {bytes(row.topic_id): row.topic_name for row in value.deleting_topics}
     )
 
 
 FORMS = {
-    MEMBER: Form(
-        10, ShareGroupMemberMetadataKey, ShareGroupMemberMetadataValue, sharer_to_wire, sharer_from_wire
+    MEMBER: PartFormat(
+        10, ShareGroupMemberMetadataKey, ShareGroupMemberMetadataValue, metadata_to_wire, metadata_from_wire
     ),
-    EPOCH: group_epoch_form(11, ShareGroupMetadataKey, ShareGroupMetadataValue),
-    TARGET_EPOCH: target_epoch_form(
+    EPOCH: group_epoch_format(11, ShareGroupMetadataKey, ShareGroupMetadataValue),
+    TARGET_EPOCH: target_epoch_format(
         12, ShareGroupTargetAssignmentMetadataKey, ShareGroupTargetAssignmentMetadataValue
     ),
-    TARGET: target_form(
+    TARGET: target_format(
         13, ShareGroupTargetAssignmentMemberKey, ShareGroupTargetAssignmentMemberValue, TopicPartition
     ),
-    CURRENT: Form(
+    CURRENT: PartFormat(
         14,
         ShareGroupCurrentMemberAssignmentKey,
         ShareGroupCurrentMemberAssignmentValue,
-        share_to_wire,
-        share_from_wire,
+        current_to_wire,
+        current_from_wire,
     ),
-    STATES: Form(
+    STATES: PartFormat(
         15,
         ShareGroupStatePartitionMetadataKey,
         ShareGroupStatePartitionMetadataValue,

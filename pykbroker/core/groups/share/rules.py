@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 from pykbroker.core.cluster.image import ClusterImage
-from pykbroker.core.groups.rules import Settings, settings_of
+from pykbroker.core.groups.rules import Settings, effective_settings
 from pykbroker.core.share_state.records import ARCHIVED, ARCHIVING
 
 READ_COMMITTED = "read_committed"
@@ -26,27 +26,27 @@ class ShareSettings(NamedTuple):
     heartbeat_interval_ms: int = 5_000
     assignment_interval_ms: int = 1_000
     lock_ms: int = 30_000
-    most_deliveries: int = 5
-    most_locks: int = 2_000
+    delivery_count_limit: int = 5
+    max_record_locks: int = 2_000
     offset_reset: str = "latest"
     isolation_level: str = "read_uncommitted"
-    renews: bool = True
-    dead_letters: str = ""
-    copies: bool = False
+    allows_renew: bool = True
+    dead_letter_topic: str = ""
+    copies_dead_letters: bool = False
 
     @property
-    def given_up(self) -> int:
+    def archive_state(self) -> int:
         """The state of records that were rejected or have reached the delivery count limit."""
-        return ARCHIVING if self.dead_letters else ARCHIVED
+        return ARCHIVING if self.dead_letter_topic else ARCHIVED
 
 
-INTEGERS = {
+INTEGER_SETTINGS = {
     "session_timeout_ms": "group.share.session.timeout.ms",
     "heartbeat_interval_ms": "group.share.heartbeat.interval.ms",
     "assignment_interval_ms": "group.share.assignment.interval.ms",
     "lock_ms": "group.share.record.lock.duration.ms",
-    "most_deliveries": "group.share.delivery.count.limit",
-    "most_locks": "group.share.partition.max.record.locks",
+    "delivery_count_limit": "group.share.delivery.count.limit",
+    "max_record_locks": "group.share.partition.max.record.locks",
 }
 
 
@@ -59,21 +59,22 @@ class ShareRules(NamedTuple):
 
     @classmethod
     def resolve(cls, config: Settings) -> ShareRules:
-        values: dict[str, Any] = {field: config.integer(name) for field, name in INTEGERS.items()}
+        values: dict[str, Any] = {field: config.integer(name) for field, name in INTEGER_SETTINGS.items()}
         return cls(
             ShareSettings(**values),
             config.integer("group.share.max.size"),
             config.integer("group.share.initialize.retry.interval.ms"),
         )
 
-    def of(self, image: ClusterImage, group_id: str) -> ShareSettings:
-        settings, overrides = settings_of(image, group_id, self.settings, INTEGERS)
+    def for_group(self, image: ClusterImage, group_id: str) -> ShareSettings:
+        settings, overrides = effective_settings(image, group_id, self.settings, INTEGER_SETTINGS)
         if not overrides:
             return settings
         return settings._replace(
             offset_reset=overrides.get("share.auto.offset.reset", settings.offset_reset),
             isolation_level=overrides.get("share.isolation.level", settings.isolation_level).lower(),
-            renews=overrides.get("share.renew.acknowledge.enable", "true").lower() == "true",
-            dead_letters=overrides.get("errors.deadletterqueue.topic.name", ""),
-            copies=overrides.get("errors.deadletterqueue.copy.record.enable", "").lower() == "true",
+            allows_renew=overrides.get("share.renew.acknowledge.enable", "true").lower() == "true",
+            dead_letter_topic=overrides.get("errors.deadletterqueue.topic.name", ""),
+            copies_dead_letters=overrides.get("errors.deadletterqueue.copy.record.enable", "").lower()
+            == "true",
         )

@@ -14,32 +14,32 @@ from collections.abc import Collection, Mapping
 
 from pykbroker.core.groups.commands import DeleteGroup
 from pykbroker.core.groups.share.commands import (
-    DropState,
-    ForgetShareOffsets,
-    MakeState,
-    MoveShareGroup,
+    AlterShareOffsets,
+    DeletePartitionState,
+    DeleteShareOffsets,
+    InitializePartitions,
     PartitionErrors,
-    StateDropped,
-    StateMade,
+    PartitionsInitialized,
+    PartitionStateDeleted,
 )
 from pykbroker.core.groups.share.group import Draft
-from pykbroker.core.groups.share.records import STATES, NamedPartitions, StateMap
+from pykbroker.core.groups.share.records import STATES, NamedPartitions, StatePartitionMetadata
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
-FROM_SETTINGS = -1  # The partition leader resolves the start offset from share.auto.offset.reset.
+UNINITIALIZED_OFFSET = -1  # The partition leader resolves the start offset from share.auto.offset.reset.
 
 
-def ask_for_states(draft: Draft) -> None:
+def maybe_initialize_partitions(draft: Draft) -> None:
     """Request state for the subscribed partitions that have none, which belong to new or expanded topics."""
     group, topics = draft.group, draft.image.topics
-    states, requested_ms = group.states, draft.volatile.asked_ms
+    states, requested_ms = group.states, draft.volatile.requested_ms
     missing: dict[bytes, NamedPartitions] = {}
     for name in group.subscribed_topics():
         topic = topics.get(name)
         if topic is None:
             continue
-        initialized = states.made.get(topic.topic_id)
+        initialized = states.initialized.get(topic.topic_id)
         if initialized is not None and len(initialized.partitions) >= len(topic.partitions):
             continue
         if draft.now_ms - requested_ms.get(topic.topic_id, -draft.rules.retry_ms) < draft.rules.retry_ms:
@@ -49,36 +49,39 @@ def ask_for_states(draft: Draft) -> None:
         )
         missing[topic.topic_id] = NamedPartitions(name, requested)
     if missing:
-        begin_making(draft, missing)
+        mark_initializing(draft, missing)
         offsets = {
-            topic_id: dict.fromkeys(each.partitions, FROM_SETTINGS) for topic_id, each in missing.items()
+            topic_id: dict.fromkeys(each.partitions, UNINITIALIZED_OFFSET)
+            for topic_id, each in missing.items()
         }
-        draft.out.effects.append(MakeState(group.group_id, group.epoch.epoch, offsets))
+        draft.out.effects.append(InitializePartitions(group.group_id, group.epoch.epoch, offsets))
 
 
-def begin_making(draft: Draft, requested: Mapping[bytes, NamedPartitions]) -> None:
+def mark_initializing(draft: Draft, requested: Mapping[bytes, NamedPartitions]) -> None:
     initializing, initialized, deleting = draft.group.states
-    initializing = joined(initializing, requested)
+    initializing = merge_partitions(initializing, requested)
     deleting = {topic_id: name for topic_id, name in deleting.items() if topic_id not in requested}
-    draft.write(STATES, StateMap(initializing, initialized, deleting))
-    draft.note(asked_ms={**draft.volatile.asked_ms, **dict.fromkeys(requested, draft.now_ms)})
-
-
-def is_making(draft: Draft) -> bool:
-    """Return whether an initialization is in flight and not yet due for a retry."""
-    requested_ms, retry_ms = draft.volatile.asked_ms, draft.rules.retry_ms
-    return any(
-        draft.now_ms - requested_ms.get(topic_id, -retry_ms) < retry_ms
-        for topic_id in draft.group.states.making
+    draft.write(STATES, StatePartitionMetadata(initializing, initialized, deleting))
+    draft.update_volatile(
+        requested_ms={**draft.volatile.requested_ms, **dict.fromkeys(requested, draft.now_ms)}
     )
 
 
-def take_made(draft: Draft, result: StateMade) -> PartitionErrors:
+def is_initializing(draft: Draft) -> bool:
+    """Return whether an initialization is in flight and not yet due for a retry."""
+    requested_ms, retry_ms = draft.volatile.requested_ms, draft.rules.retry_ms
+    return any(
+        draft.now_ms - requested_ms.get(topic_id, -retry_ms) < retry_ms
+        for topic_id in draft.group.states.initializing
+    )
+
+
+def on_initialized(draft: Draft, result: PartitionsInitialized) -> PartitionErrors:
     """Mark the successful partitions as initialized. The next heartbeat retries the others."""
     initializing, initialized, deleting = draft.group.states
     new: dict[bytes, NamedPartitions] = {}
     remaining = dict(initializing)
-    requested = result.made.offsets
+    requested = result.effect.offsets
     for topic_id, offsets in requested.items():
         row = initializing.get(topic_id)
         if row is None:  # The topic or its offsets were deleted meanwhile.
@@ -91,15 +94,17 @@ def take_made(draft: Draft, result: StateMade) -> PartitionErrors:
             remaining[topic_id] = NamedPartitions(row.topic, rest)
         else:
             del remaining[topic_id]
-    draft.write(STATES, StateMap(remaining, joined(initialized, new), deleting))
-    requested_ms = draft.volatile.asked_ms
-    draft.note(
-        asked_ms={topic_id: requested_ms[topic_id] for topic_id in requested_ms if topic_id not in requested}
+    draft.write(STATES, StatePartitionMetadata(remaining, merge_partitions(initialized, new), deleting))
+    requested_ms = draft.volatile.requested_ms
+    draft.update_volatile(
+        requested_ms={
+            topic_id: requested_ms[topic_id] for topic_id in requested_ms if topic_id not in requested
+        }
     )
     return result.errors
 
 
-def joined(
+def merge_partitions(
     some: Mapping[bytes, NamedPartitions], more: Mapping[bytes, NamedPartitions]
 ) -> dict[bytes, NamedPartitions]:
     merged = dict(some)
@@ -112,14 +117,14 @@ def joined(
 # --- admin operations, which require an empty group -------------------------------------------------------------------
 
 
-def check_idle(draft: Draft) -> None:
+def check_empty(draft: Draft) -> None:
     if draft.group.members:
         raise ApiError(ErrorCode.NON_EMPTY_GROUP)
 
 
-def move(draft: Draft, command: MoveShareGroup) -> PartitionErrors | None:
+def alter_offsets(draft: Draft, command: AlterShareOffsets) -> PartitionErrors | None:
     """Start AlterShareGroupOffsets. Return None if the response waits for the share coordinator."""
-    check_idle(draft)
+    check_empty(draft)
     names = draft.image.topic_names
     offsets = {topic_id: each for topic_id, each in command.offsets.items() if topic_id in names}
     if not offsets:
@@ -127,40 +132,42 @@ def move(draft: Draft, command: MoveShareGroup) -> PartitionErrors | None:
     requested = {
         topic_id: NamedPartitions(names[topic_id], frozenset(each)) for topic_id, each in offsets.items()
     }
-    begin_making(draft, requested)
-    draft.out.effects.append(MakeState(command.group_id, draft.group.epoch.epoch, offsets, draft.ticket))
+    mark_initializing(draft, requested)
+    draft.out.effects.append(
+        InitializePartitions(command.group_id, draft.group.epoch.epoch, offsets, draft.ticket)
+    )
     return None
 
 
-def forget(draft: Draft, command: ForgetShareOffsets) -> dict[bytes, ErrorCode] | None:
+def delete_offsets(draft: Draft, command: DeleteShareOffsets) -> dict[bytes, ErrorCode] | None:
     """Start DeleteShareGroupOffsets. Return None if the response waits for the share coordinator."""
-    check_idle(draft)
+    check_empty(draft)
     states = draft.group.states
-    known = [each for each in command.topic_ids if each in states.made or each in states.dropping]
+    known = [each for each in command.topic_ids if each in states.initialized or each in states.deleting]
     if known:
-        begin_dropping(draft, known, command)
+        start_deletion(draft, known, command)
         return None
     return dict.fromkeys(command.topic_ids, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
 
 
-def delete(draft: Draft, command: DeleteGroup) -> ErrorCode | None:
+def delete_group(draft: Draft, command: DeleteGroup) -> ErrorCode | None:
     """Delete the group, or return None and first delete the state of its partitions."""
-    check_idle(draft)
+    check_empty(draft)
     states = draft.group.states
-    known = {*states.making, *states.made, *states.dropping}
+    known = {*states.initializing, *states.initialized, *states.deleting}
     if known:
-        begin_dropping(draft, known, command)
+        start_deletion(draft, known, command)
         return None
     draft.out.records.extend(draft.group.tombstones())
     return ErrorCode.NONE
 
 
-def begin_dropping(
-    draft: Draft, topic_ids: Collection[bytes], cause: ForgetShareOffsets | DeleteGroup
+def start_deletion(
+    draft: Draft, topic_ids: Collection[bytes], cause: DeleteShareOffsets | DeleteGroup
 ) -> None:
     """Request the deletion of the topics' state, including topics whose earlier deletion did not finish."""
     initializing, initialized, deleting = draft.group.states
-    known = joined(initializing, initialized)
+    known = merge_partitions(initializing, initialized)
     to_delete: dict[bytes, Collection[int]] = {}
     names = dict(deleting)
     for topic_id in topic_ids:
@@ -172,13 +179,13 @@ def begin_dropping(
         {key: each for key, each in rows.items() if key not in to_delete}
         for rows in (initializing, initialized)
     )
-    draft.write(STATES, StateMap(initializing, initialized, names))
-    draft.out.effects.append(DropState(cause.group_id, to_delete, cause, draft.ticket))
+    draft.write(STATES, StatePartitionMetadata(initializing, initialized, names))
+    draft.out.effects.append(DeletePartitionState(cause.group_id, to_delete, cause, draft.ticket))
 
 
-def take_dropped(draft: Draft, result: StateDropped) -> dict[bytes, ErrorCode] | ErrorCode:
+def on_deleted(draft: Draft, result: PartitionStateDeleted) -> dict[bytes, ErrorCode] | ErrorCode:
     """Complete the DeleteGroups or DeleteShareGroupOffsets request that deleted the state."""
-    partitions, cause = result.dropped.partitions, result.dropped.why
+    partitions, cause = result.effect.partitions, result.effect.cause
     # A partition that no longer exists counts as deleted.
     errors = {
         topic_id: error
@@ -188,7 +195,7 @@ def take_dropped(draft: Draft, result: StateDropped) -> dict[bytes, ErrorCode] |
     if isinstance(cause, DeleteGroup):
         if errors:
             return next(iter(errors.values()))
-        check_idle(draft)
+        check_empty(draft)
         draft.out.records.extend(draft.group.tombstones())
         return ErrorCode.NONE
     initializing, initialized, deleting = draft.group.states
@@ -197,6 +204,6 @@ def take_dropped(draft: Draft, result: StateDropped) -> dict[bytes, ErrorCode] |
         for topic_id, name in deleting.items()
         if topic_id not in partitions or topic_id in errors
     }
-    draft.write(STATES, StateMap(initializing, initialized, remaining))
+    draft.write(STATES, StatePartitionMetadata(initializing, initialized, remaining))
     codes = dict.fromkeys(cause.topic_ids, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
     return codes | dict.fromkeys(partitions, ErrorCode.NONE) | errors

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
-from pykbroker.core.groups.commands import declare
+from pykbroker.core.groups.commands import register_commands
 from pykbroker.core.groups.group_types import STREAMS
-from pykbroker.core.groups.streams.records import Endpoint, HeldTasks, Instance, Task, Tasks
+from pykbroker.core.groups.streams.records import AssignedTasks, Endpoint, StreamsMemberMetadata, Task, Tasks
 from pykbroker.core.groups.streams.topology import InternalTopic, Status, Topology
 from wire.errors import ErrorCode
 
@@ -43,10 +43,10 @@ class StreamsHeartbeat(NamedTuple):
     offsets: TaskOffsets | None = None
     end_offsets: TaskOffsets | None = None
     endpoint_epoch: int = 0
-    shuts_down: bool = False
+    shutdown_application: bool = False
     is_v1: bool = True
 
-    def answered_with(self) -> StreamsHeartbeatResult: ...
+    def result_type(self) -> StreamsHeartbeatResult: ...
 
 
 class EndpointPartitions(NamedTuple):
@@ -73,14 +73,14 @@ class StreamsHeartbeatResult(NamedTuple):
     task_offset_interval_ms: int = 0
     acceptable_recovery_lag: int = -1
     statuses: tuple[Status, ...] = ()
-    tasks: HeldTasks | None = None
+    tasks: AssignedTasks | None = None
     endpoint_epoch: int = 0
     endpoints: tuple[EndpointPartitions, ...] | None = None
     missing: tuple[InternalTopic, ...] = ()
-    is_to_describe: bool = False
+    needs_description: bool = False
 
 
-class TopologyDescribed(NamedTuple):
+class UpdateTopologyDescription(NamedTuple):
     """A StreamsGroupTopologyDescriptionUpdate request for a topology epoch. The response uses only the result's error."""
 
     group_id: str
@@ -88,7 +88,7 @@ class TopologyDescribed(NamedTuple):
     epoch: int
     description: TopologyDescription
 
-    def answered_with(self) -> StreamsHeartbeatResult: ...
+    def result_type(self) -> StreamsHeartbeatResult: ...
 
 
 class DescribeStreamsGroup(NamedTuple):
@@ -96,14 +96,14 @@ class DescribeStreamsGroup(NamedTuple):
 
     group_id: str
 
-    def answered_with(self) -> StreamsGroupDescription | None: ...
+    def result_type(self) -> StreamsGroupDescription | None: ...
 
 
-class DescribedInstance(NamedTuple):
+class DescribedStreamsMember(NamedTuple):
     member_id: str
     epoch: int
-    instance: Instance
-    assigned: HeldTasks
+    instance: StreamsMemberMetadata
+    assigned: AssignedTasks
     target: Tasks
     offsets: TaskOffsets
     end_offsets: TaskOffsets
@@ -122,13 +122,13 @@ class StreamsGroupDescription(NamedTuple):
     assignor: str
     topology: Topology | None
     partitions: Mapping[str, int]
-    members: tuple[DescribedInstance, ...]
+    members: tuple[DescribedStreamsMember, ...]
     description: TopologyDescription | None
 
     def topics(self) -> Iterable[str]:
         """Yield every topic that the topology reads or writes."""
         for each in () if self.topology is None else self.topology.subtopologies:
-            yield from each.read_topics()
+            yield from each.input_topics()
             yield from each.repartition_sinks
             yield from (topic.name for topic in each.changelogs)
 
@@ -142,4 +142,6 @@ class FirstAssignmentDue(NamedTuple):
     group_id: str
 
 
-declare(STREAMS, (StreamsHeartbeat, TopologyDescribed, FirstAssignmentDue), (DescribeStreamsGroup,))
+register_commands(
+    STREAMS, (StreamsHeartbeat, UpdateTopologyDescription, FirstAssignmentDue), (DescribeStreamsGroup,)
+)

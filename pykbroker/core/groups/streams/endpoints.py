@@ -13,7 +13,9 @@ from pykbroker.core.groups.streams.records import Task, by_subtopology
 def endpoint_partitions(group: StreamsGroup, image: ClusterImage) -> tuple[EndpointPartitions, ...]:
     """Return the active and standby partitions of each member that has an endpoint."""
     topology = group.topology
-    topics = {} if topology is None else {each.id: set(each.read_topics()) for each in topology.subtopologies}
+    topics = (
+        {} if topology is None else {each.id: set(each.input_topics()) for each in topology.subtopologies}
+    )
     result = []
     for instance, current in group.members.values():
         if instance.endpoint is not None:

@@ -7,27 +7,27 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pykbroker.core.cluster.image import ClusterImage
-from pykbroker.core.groups.commands import CheckMember, CommitOffsets
+from pykbroker.core.groups.commands import CommitOffsets, ValidateOffsetFetch
+from pykbroker.core.groups.decision_context import DecisionContext
 from pykbroker.core.groups.group_types import STREAMS
-from pykbroker.core.groups.membership import NOTHING, GroupDraft, GroupReader, GroupState, MemberGroup
+from pykbroker.core.groups.membership import EMPTY_MAP, GroupDraft, GroupMember, GroupState, ModernGroup
 from pykbroker.core.groups.records import PartRecord
 from pykbroker.core.groups.streams.commands import TaskOffsets
 from pykbroker.core.groups.streams.records import (
     TOPOLOGY,
     CurrentTasks,
-    Instance,
     StreamsGroupEpoch,
+    StreamsMemberMetadata,
     Task,
     Tasks,
 )
-from pykbroker.core.groups.streams.topology import Configured, Topology
-from pykbroker.core.groups.turn import Turn
+from pykbroker.core.groups.streams.topology import ConfiguredTopology, Topology
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
     from wire.messages.streams_group_topology_description_update import TopologyDescription
 
-StreamsThread = GroupReader[Instance, CurrentTasks]
+StreamsThread = GroupMember[StreamsMemberMetadata, CurrentTasks]
 
 
 class Volatile(NamedTuple):
@@ -44,52 +44,54 @@ class Volatile(NamedTuple):
     """
 
     image: ClusterImage | None = None
-    configured: Configured | None = None
+    configured: ConfiguredTopology | None = None
     topics_hash: int = 0
     shut_down_by: str | None = None
     endpoint_epoch: int = 0
-    offsets: Mapping[str, TaskOffsets] = NOTHING
-    end_offsets: Mapping[str, TaskOffsets] = NOTHING
+    offsets: Mapping[str, TaskOffsets] = EMPTY_MAP
+    end_offsets: Mapping[str, TaskOffsets] = EMPTY_MAP
     is_delayed: bool = False
     description: TopologyDescription | None = None
-    ask_again_ms: int = 0
+    next_description_request_ms: int = 0
 
 
-class StreamsGroup(MemberGroup[Instance, Tasks, CurrentTasks]):
+class StreamsGroup(ModernGroup[StreamsMemberMetadata, Tasks, CurrentTasks]):
     """A streams group. `task_owners` has the members with a task in any role, including pending revocation."""
 
     group_type = STREAMS
     first_epoch = StreamsGroupEpoch(1)
-    no_metadata = Instance()
+    no_metadata = StreamsMemberMetadata()
     no_target = Tasks()
     no_current = CurrentTasks()
 
     def __init__(self, group_id: str, volatile: Volatile) -> None:
         super().__init__(group_id, volatile)
         self.topology: Topology | None = None
-        self.readers: Mapping[str, str] = {}
-        self.holders: dict[Task, frozenset[str]] = {}
+        self.subtopology_by_topic: Mapping[str, str] = {}
+        self.task_owners: dict[Task, frozenset[str]] = {}
 
     # --- records -----------------------------------------------------------------------------------------------------
 
-    def apply_other(self, _part: str, _name: str, stored: Any) -> None:
+    def apply_extra_part(self, _part: str, _name: str, stored: Any) -> None:
         self.topology = stored
-        self.readers = MappingProxyType({} if self.topology is None else self.topology.readers())
+        self.subtopology_by_topic = MappingProxyType(
+            {} if self.topology is None else self.topology.subtopology_by_topic()
+        )
 
     def tombstones(self) -> Iterator[PartRecord]:
         yield from super().tombstones()
         yield PartRecord(STREAMS, TOPOLOGY, self.group_id, "", None)
 
-    def member_changed(self, member_id: str, old: StreamsThread | None, new: StreamsThread | None) -> None:
-        before, after = (set() if each is None else held_tasks(each.current) for each in (old, new))
+    def on_member_changed(self, member_id: str, old: StreamsThread | None, new: StreamsThread | None) -> None:
+        before, after = (set() if each is None else all_tasks(each.current) for each in (old, new))
         for task in before - after:
-            others = self.holders[task] - {member_id}
+            others = self.task_owners[task] - {member_id}
             if others:
-                self.holders[task] = others
+                self.task_owners[task] = others
             else:
-                del self.holders[task]
+                del self.task_owners[task]
         for task in after - before:
-            self.holders[task] = self.holders.get(task, frozenset()) | {member_id}
+            self.task_owners[task] = self.task_owners.get(task, frozenset()) | {member_id}
 
     # --- queries -----------------------------------------------------------------------------------------------------
 
@@ -99,7 +101,7 @@ class StreamsGroup(MemberGroup[Instance, Tasks, CurrentTasks]):
             return GroupState.NOT_READY
         return super().state
 
-    def has_all(self, current: CurrentTasks, owned: Tasks | None) -> bool:
+    def owns_only_assigned(self, current: CurrentTasks, owned: Tasks | None) -> bool:
         assigned = current.assigned
         return (
             owned is not None
@@ -109,11 +111,13 @@ class StreamsGroup(MemberGroup[Instance, Tasks, CurrentTasks]):
         )
 
     def is_subscribed_to(self, topic: str) -> bool:
-        return bool(self.members) and topic in self.readers
+        return bool(self.members) and topic in self.subtopology_by_topic
 
     # --- offsets -----------------------------------------------------------------------------------------------------
 
-    def commit_error(self, _turn: Turn, command: CommitOffsets, _image: ClusterImage) -> ErrorCode:
+    def validate_offset_commit(
+        self, _turn: DecisionContext, command: CommitOffsets, _image: ClusterImage
+    ) -> ErrorCode:
         epoch, member_id = command.generation, command.member_id
         if epoch < 0 and not self.members:
             return ErrorCode.NONE
@@ -122,7 +126,7 @@ class StreamsGroup(MemberGroup[Instance, Tasks, CurrentTasks]):
         member = self.members.get(member_id)
         if member is None:
             return ErrorCode.UNKNOWN_MEMBER_ID
-        if command.producer is None and not command.knows_epochs:
+        if command.producer is None and not command.supports_member_epochs:
             return ErrorCode.UNSUPPORTED_VERSION
         current = member.current
         if epoch == current.epoch or (
@@ -134,20 +138,20 @@ class StreamsGroup(MemberGroup[Instance, Tasks, CurrentTasks]):
     def _has_owned_since_epoch(self, current: CurrentTasks, command: CommitOffsets) -> bool:
         """Return whether the member has run the tasks of all committed partitions since its stale epoch (KIP-1251)."""
         for offset in command.offsets:
-            task = self.readers.get(offset.topic, ""), offset.partition
+            task = self.subtopology_by_topic.get(offset.topic, ""), offset.partition
             since = current.assigned.active.get(task, current.revoking.active.get(task))
             if since is None or since > command.generation:
                 return False
         return True
 
-    def fetch_error(self, command: CheckMember) -> ErrorCode:
+    def validate_offset_fetch(self, command: ValidateOffsetFetch) -> ErrorCode:
         member = self.members.get(command.member_id)
         if member is None:
             return ErrorCode.UNKNOWN_MEMBER_ID
         return ErrorCode.NONE if command.epoch == member.current.epoch else ErrorCode.STALE_MEMBER_EPOCH
 
 
-def held_tasks(current: CurrentTasks) -> set[Task]:
+def all_tasks(current: CurrentTasks) -> set[Task]:
     """Return the tasks that are assigned or pending revocation, in any role."""
     return set().union(*current.assigned, *current.revoking)
 

@@ -7,19 +7,24 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pykbroker.core.groups.membership import JOINS, LEFT_FOR_A_WHILE, REVOCATION, MemberState
+from pykbroker.core.groups.membership import JOIN_EPOCH, REVOCATION, STATIC_LEAVE_EPOCH, MemberState
 from pykbroker.core.groups.records import CURRENT, MEMBER
 from pykbroker.core.groups.streams.commands import StreamsHeartbeat, StreamsHeartbeatResult, TaskOffsets
 from pykbroker.core.groups.streams.endpoints import endpoint_partitions
 from pykbroker.core.groups.streams.group import Draft
 from pykbroker.core.groups.streams.reconcile import next_tasks
-from pykbroker.core.groups.streams.records import CurrentTasks, HeldTasks, Instance, Tasks
-from pykbroker.core.groups.streams.target import renew_configured, renew_epoch, renew_target, renew_topology
-from pykbroker.core.groups.streams.topology import Configured, Status, StatusCode
+from pykbroker.core.groups.streams.records import AssignedTasks, CurrentTasks, StreamsMemberMetadata, Tasks
+from pykbroker.core.groups.streams.target import (
+    get_or_set_topology,
+    maybe_bump_epoch,
+    maybe_configure_topology,
+    maybe_update_target,
+)
+from pykbroker.core.groups.streams.topology import ConfiguredTopology, Status, StatusCode
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
-TIME_TO_DESCRIBE_MS = 30_000
+DESCRIPTION_TIMEOUT_MS = 30_000
 
 
 def check_request(command: StreamsHeartbeat) -> None:
@@ -38,11 +43,11 @@ def check_request(command: StreamsHeartbeat) -> None:
             problem = f"the {name} is empty"
     if problem is not None:
         pass
-    elif command.epoch < LEFT_FOR_A_WHILE:
+    elif command.epoch < STATIC_LEAVE_EPOCH:
         problem = f"invalid member epoch {command.epoch}"
-    elif command.epoch == LEFT_FOR_A_WHILE and command.instance_id is None:
+    elif command.epoch == STATIC_LEAVE_EPOCH and command.instance_id is None:
         problem = "member epoch -2 is for static members and requires an instance ID"
-    elif command.epoch != JOINS:
+    elif command.epoch != JOIN_EPOCH:
         if topology is not None:
             problem = "only a joining member may provide a topology"
     elif command.rebalance_timeout_ms == -1:
@@ -68,17 +73,17 @@ def heartbeat(draft: Draft, command: StreamsHeartbeat) -> StreamsHeartbeatResult
     request_size = (0 if command.topology is None else command.topology.size) + sum(
         map(len, command.owned or ())
     )
-    draft.looks_at(request_size)
-    member_id, is_joining = command.member_id, command.epoch == JOINS
+    draft.offload_if_large(request_size)
+    member_id, is_joining = command.member_id, command.epoch == JOIN_EPOCH
     was_empty = not draft.group.members
     member = draft.admit(member_id, command.epoch, command.instance_id, command.owned)
-    old, before = member or (Instance(), CurrentTasks())
-    new = updated(old, command)
+    old, before = member or (StreamsMemberMetadata(), CurrentTasks())
+    new = updated_metadata(old, command)
     if member is None or new != old:
         draft.write(MEMBER, new, member_id)
-    has_changed = member is None or changes_tasks(old, new)
+    has_changed = member is None or affects_assignment(old, new)
     statuses: list[Status] = []
-    topology = renew_topology(draft, command.topology)
+    topology = get_or_set_topology(draft, command.topology)
     if new.topology_epoch < topology.epoch:
         statuses.append(
             Status(
@@ -86,23 +91,25 @@ def heartbeat(draft: Draft, command: StreamsHeartbeat) -> StreamsHeartbeatResult
                 f"The member's topology epoch {new.topology_epoch} is behind the group's topology epoch {topology.epoch}.",
             )
         )
-    configured = renew_configured(draft, topology)
+    configured = maybe_configure_topology(draft, topology)
     if configured.problem is None:
         check_tasks(configured, command.owned)
-    renew_epoch(draft, has_changed, configured)
-    renew_target(draft, configured, was_empty, statuses)
+    maybe_bump_epoch(draft, has_changed, configured)
+    maybe_update_target(draft, configured, was_empty, statuses)
     current = reconcile(draft, member_id, command.owned)
-    draft.begin_session(member_id)
+    draft.schedule_session_timeout(member_id)
     has_other_tasks = current.assigned != before.assigned
     settings = draft.settings
-    remember(draft, command, configured)
+    record_reported_state(draft, command, configured)
     if new.endpoint != old.endpoint or (has_other_tasks and new.endpoint is not None):
-        draft.note(endpoint_epoch=draft.volatile.endpoint_epoch + 1)
-    needs_description = command.is_v1 and new.topology_epoch == topology.epoch and asks_for_description(draft)
+        draft.update_volatile(endpoint_epoch=draft.volatile.endpoint_epoch + 1)
+    needs_description = (
+        command.is_v1 and new.topology_epoch == topology.epoch and maybe_request_description(draft)
+    )
     volatile = draft.volatile
     endpoints = None
     if volatile.endpoint_epoch != command.endpoint_epoch:
-        draft.looks_at(len(draft.group.holders))
+        draft.offload_if_large(len(draft.group.task_owners))
         endpoints = endpoint_partitions(draft.group, draft.image)
     if configured.problem is not None:
         statuses.append(configured.problem)
@@ -133,28 +140,28 @@ def heartbeat(draft: Draft, command: StreamsHeartbeat) -> StreamsHeartbeatResult
         endpoint_epoch=volatile.endpoint_epoch,
         endpoints=endpoints,
         missing=configured.missing,
-        is_to_describe=needs_description,
+        needs_description=needs_description,
     )
 
 
-def asks_for_description(draft: Draft) -> bool:
+def maybe_request_description(draft: Draft) -> bool:
     """Return whether to request the topology description from this member. Only one member is asked at a time."""
     volatile, now_ms = draft.volatile, draft.now_ms
     if (
         not draft.rules.keeps_descriptions
         or volatile.description is not None
-        or now_ms < volatile.ask_again_ms
+        or now_ms < volatile.next_description_request_ms
     ):
         return False
-    draft.note(ask_again_ms=now_ms + TIME_TO_DESCRIBE_MS)
+    draft.update_volatile(next_description_request_ms=now_ms + DESCRIPTION_TIMEOUT_MS)
     return True
 
 
-def updated(old: Instance, command: StreamsHeartbeat) -> Instance:
+def updated_metadata(old: StreamsMemberMetadata, command: StreamsHeartbeat) -> StreamsMemberMetadata:
     """Merge the fields of a heartbeat into the member's metadata."""
     topology = command.topology
-    keeps_endpoint = command.endpoint is None and command.epoch != JOINS
-    return Instance(
+    keeps_endpoint = command.endpoint is None and command.epoch != JOIN_EPOCH
+    return StreamsMemberMetadata(
         old.instance_id if command.instance_id is None else command.instance_id,
         old.rack_id if command.rack_id is None else command.rack_id,
         command.client_id,
@@ -167,7 +174,7 @@ def updated(old: Instance, command: StreamsHeartbeat) -> Instance:
     )
 
 
-def changes_tasks(old: Instance, new: Instance) -> bool:
+def affects_assignment(old: StreamsMemberMetadata, new: StreamsMemberMetadata) -> bool:
     """Return whether a metadata change requires a new assignment.
 
     A static member may restart on another host, so only some of its fields count.
@@ -182,11 +189,11 @@ def changes_tasks(old: Instance, new: Instance) -> bool:
     )
 
 
-def remember(draft: Draft, command: StreamsHeartbeat, configured: Configured) -> None:
+def record_reported_state(draft: Draft, command: StreamsHeartbeat, configured: ConfiguredTopology) -> None:
     """Record the shutdown request and the task offsets, which are not stored. Unknown tasks are ignored."""
     member_id = command.member_id
-    if command.shuts_down:
-        shut_down(draft, member_id)
+    if command.shutdown_application:
+        request_shutdown(draft, member_id)
     for field in ("offsets", "end_offsets"):
         reported: TaskOffsets | None = getattr(command, field)
         if reported is not None:
@@ -195,18 +202,18 @@ def remember(draft: Draft, command: StreamsHeartbeat, configured: Configured) ->
                 for task, offset in reported.items()
                 if 0 <= task[1] < configured.tasks.get(task[0], 0)
             }
-            draft.note(**{field: {**getattr(draft.volatile, field), member_id: known}})
+            draft.update_volatile(**{field: {**getattr(draft.volatile, field), member_id: known}})
 
 
-def shut_down(draft: Draft, member_id: str) -> None:
+def request_shutdown(draft: Draft, member_id: str) -> None:
     """Tell all members to shut down. The status names the first member that requested it."""
-    draft.note(shut_down_by=draft.volatile.shut_down_by or member_id)
+    draft.update_volatile(shut_down_by=draft.volatile.shut_down_by or member_id)
 
 
 # --- tasks ------------------------------------------------------------------------------------------------------------
 
 
-def check_tasks(configured: Configured, owned: Tasks | None) -> None:
+def check_tasks(configured: ConfiguredTopology, owned: Tasks | None) -> None:
     """Raise INVALID_REQUEST if the member reports a task that is not in the topology."""
     for tasks in owned or ():
         for subtopology, partition in tasks:
@@ -221,15 +228,15 @@ def reconcile(draft: Draft, member_id: str, owned: Tasks | None) -> CurrentTasks
     group = draft.group
     before = group.members[member_id].current
     if before.epoch != group.target_epoch.epoch:
-        draft.looks_at(len(before.assigned.active) + sum(map(len, group.target(member_id))))
+        draft.offload_if_large(len(before.assigned.active) + sum(map(len, group.target(member_id))))
     current = next_tasks(group, member_id, owned)
     if current != before:
         draft.write(CURRENT, current, member_id)
         if current.state is MemberState.UNREVOKED:
             timeout_ms = group.members[member_id].metadata.rebalance_timeout_ms
-            draft.expect(REVOCATION, member_id, timeout_ms, current.epoch)
+            draft.schedule_timeout(REVOCATION, member_id, timeout_ms, current.epoch)
         else:
-            draft.has_done(REVOCATION, member_id)
+            draft.cancel_timeout(REVOCATION, member_id)
     return current
 
 
@@ -238,24 +245,26 @@ def reconcile(draft: Draft, member_id: str, owned: Tasks | None) -> CurrentTasks
 
 def leave(draft: Draft, command: StreamsHeartbeat) -> StreamsHeartbeatResult:
     member_id = command.member_id
-    member = draft.identified(member_id, command.instance_id)
-    if command.shuts_down:
-        shut_down(draft, member_id)
-    if command.epoch == LEFT_FOR_A_WHILE:
+    member = draft.get_member(member_id, command.instance_id)
+    if command.shutdown_application:
+        request_shutdown(draft, member_id)
+    if command.epoch == STATIC_LEAVE_EPOCH:
         active, standby, warmup = member.current.assigned
-        draft.leave_for_a_while(member_id, HeldTasks(dict.fromkeys(active, 0), standby, warmup))
+        draft.leave_static_member(member_id, AssignedTasks(dict.fromkeys(active, 0), standby, warmup))
     else:
-        fence(draft, member_id)
+        fence_member(draft, member_id)
     return StreamsHeartbeatResult(member_id=member_id, epoch=command.epoch)
 
 
-def fence(draft: Draft, member_id: str) -> None:
+def fence_member(draft: Draft, member_id: str) -> None:
     """Remove the member. The next target assignment redistributes its tasks."""
     draft.remove(member_id)
     for field in ("offsets", "end_offsets"):
         known: Mapping[str, TaskOffsets] = getattr(draft.volatile, field)
         if member_id in known:
-            draft.note(**{field: {other: each for other, each in known.items() if other != member_id}})
-    draft.begin_epoch()
+            draft.update_volatile(
+                **{field: {other: each for other, each in known.items() if other != member_id}}
+            )
+    draft.bump_epoch()
     if not draft.group.members:
-        draft.note(shut_down_by=None)
+        draft.update_volatile(shut_down_by=None)

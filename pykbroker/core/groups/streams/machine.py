@@ -10,51 +10,51 @@ from __future__ import annotations
 
 from typing import Any
 
-from pykbroker.core.groups.decisions import DecidedGroups
-from pykbroker.core.groups.membership import JOINS
+from pykbroker.core.groups.membership import JOIN_EPOCH
+from pykbroker.core.groups.modern_manager import ModernGroupManager
 from pykbroker.core.groups.streams.assignor import STICKY
 from pykbroker.core.groups.streams.commands import (
-    DescribedInstance,
+    DescribedStreamsMember,
     DescribeStreamsGroup,
     FirstAssignmentDue,
     StreamsGroupDescription,
     StreamsHeartbeat,
     StreamsHeartbeatResult,
-    TopologyDescribed,
+    UpdateTopologyDescription,
 )
 from pykbroker.core.groups.streams.group import Draft, StreamsGroup, Volatile
-from pykbroker.core.groups.streams.heartbeat import fence, heartbeat, leave
+from pykbroker.core.groups.streams.heartbeat import fence_member, heartbeat, leave
 from pykbroker.core.groups.streams.rules import StreamsRules
-from pykbroker.core.groups.streams.target import renew_target
+from pykbroker.core.groups.streams.target import maybe_update_target
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
 
-class StreamsGroups(DecidedGroups):
+class StreamsGroupManager(ModernGroupManager):
     group_class = StreamsGroup
     rules_class = StreamsRules
-    new = Volatile()
-    reads = (DescribeStreamsGroup,)
+    initial_volatile = Volatile()
+    read_commands = (DescribeStreamsGroup,)
 
     @staticmethod
-    def change(draft: Draft, command: Any) -> StreamsHeartbeatResult | None:
+    def handle(draft: Draft, command: Any) -> StreamsHeartbeatResult | None:
         if isinstance(command, StreamsHeartbeat):
-            return heartbeat(draft, command) if command.epoch >= JOINS else leave(draft, command)
-        if isinstance(command, TopologyDescribed):
-            return take_description(draft, command)
+            return heartbeat(draft, command) if command.epoch >= JOIN_EPOCH else leave(draft, command)
+        if isinstance(command, UpdateTopologyDescription):
+            return update_description(draft, command)
         if isinstance(command, FirstAssignmentDue):
-            draft.note(is_delayed=False)
+            draft.update_volatile(is_delayed=False)
             if draft.group.members and draft.volatile.configured is not None:
-                renew_target(draft, draft.volatile.configured, was_empty=False)
-        elif (expired_id := draft.late_member(command)) is not None:
-            fence(draft, expired_id)
+                maybe_update_target(draft, draft.volatile.configured, was_empty=False)
+        elif (expired_id := draft.expired_member(command)) is not None:
+            fence_member(draft, expired_id)
         return None
 
-    def refused(self, _command: Any, error: ApiError) -> StreamsHeartbeatResult:
+    def error_result(self, _command: Any, error: ApiError) -> StreamsHeartbeatResult:
         return StreamsHeartbeatResult(error.code, error.message)
 
-    def makes_group(self, command: Any) -> bool:
-        return isinstance(command, StreamsHeartbeat) and command.epoch == JOINS
+    def creates_group(self, command: Any) -> bool:
+        return isinstance(command, StreamsHeartbeat) and command.epoch == JOIN_EPOCH
 
     def read(self, group: StreamsGroup | None, _command: Any) -> StreamsGroupDescription | None:
         if group is None:
@@ -62,7 +62,7 @@ class StreamsGroups(DecidedGroups):
         volatile = group.volatile
         configured = volatile.configured
         members = tuple(
-            DescribedInstance(
+            DescribedStreamsMember(
                 member_id,
                 current.epoch,
                 instance,
@@ -85,14 +85,14 @@ class StreamsGroups(DecidedGroups):
         )
 
 
-def take_description(draft: Draft, command: TopologyDescribed) -> StreamsHeartbeatResult:
+def update_description(draft: Draft, command: UpdateTopologyDescription) -> StreamsHeartbeatResult:
     """Keep a member's topology description in memory (KIP-1331)."""
-    draft.identified(command.member_id, None)
+    draft.get_member(command.member_id, None)
     topology = draft.group.topology
     if topology is None or command.epoch != topology.epoch:
         raise ApiError(ErrorCode.INVALID_REQUEST, f"{command.epoch} is not the group's topology epoch")
-    draft.note(description=command.description)
+    draft.update_volatile(description=command.description)
     return StreamsHeartbeatResult()
 
 
-GROUPS = StreamsGroups
+GROUPS = StreamsGroupManager

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from pykbroker.core.groups.membership import MemberState
 from pykbroker.core.groups.streams.group import StreamsGroup
-from pykbroker.core.groups.streams.records import CurrentTasks, HeldTasks, Task, Tasks
+from pykbroker.core.groups.streams.records import AssignedTasks, CurrentTasks, Task, Tasks
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
@@ -32,7 +32,7 @@ def next_tasks(group: StreamsGroup, member_id: str, owned: Owned) -> CurrentTask
     if current.state is MemberState.STABLE and epoch == target_epoch:
         return current
     if current.state is MemberState.UNREVOKED:
-        if still_has(owned, current.revoking):
+        if may_own_any(owned, current.revoking):
             return current
         epoch += 1
     elif current.state is MemberState.UNKNOWN:
@@ -43,20 +43,20 @@ def next_tasks(group: StreamsGroup, member_id: str, owned: Owned) -> CurrentTask
             )
         epoch = target_epoch
     target = group.target(member_id)
-    step = first_step(Holders(group, member_id), current.assigned, target)
-    if not step.revoking.are_none and still_has(owned, step.revoking):
+    step = diff_tasks(TaskOwners(group, member_id), current.assigned, target)
+    if not step.revoking.is_empty and may_own_any(owned, step.revoking):
         return CurrentTasks(epoch, current.epoch, MemberState.UNREVOKED, step.kept, step.revoking)
     kept, free = step.kept, step.free
-    assigned = HeldTasks(
+    assigned = AssignedTasks(
         {**kept.active, **dict.fromkeys(sorted(free.active), target_epoch)},
         (kept.standby | free.standby) - free.active,
         (kept.warmup | free.warmup) - free.active,
     )
-    state = MemberState.UNRELEASED if step.has_to_wait else MemberState.STABLE
+    state = MemberState.UNRELEASED if step.has_unreleased else MemberState.STABLE
     return CurrentTasks(target_epoch, current.epoch, state, assigned)
 
 
-class Step(NamedTuple):
+class TaskDiff(NamedTuple):
     """The difference between a member's tasks and its target.
 
     Attributes:
@@ -65,59 +65,59 @@ class Step(NamedTuple):
         has_unreleased: Other members still block some of its target.
     """
 
-    kept: HeldTasks
-    revoking: HeldTasks
+    kept: AssignedTasks
+    revoking: AssignedTasks
     free: Tasks
-    has_to_wait: bool
+    has_unreleased: bool
 
 
-def first_step(holders: Holders, assigned_now: HeldTasks, target: Tasks) -> Step:
+def diff_tasks(holders: TaskOwners, assigned_now: AssignedTasks, target: Tasks) -> TaskDiff:
     active = target.active - assigned_now.active.keys()
     standby = target.standby - assigned_now.standby
     warmup = target.warmup - assigned_now.warmup
     free = Tasks(
-        frozenset(task for task in active if not holders.keep_from_running(task, assigned_now)),
-        frozenset(task for task in standby if not holders.keep_from_standby(task, assigned_now)),
-        frozenset(task for task in warmup if not holders.keep_from_warmup(task, assigned_now)),
+        frozenset(task for task in active if not holders.block_active(task, assigned_now)),
+        frozenset(task for task in standby if not holders.block_standby(task, assigned_now)),
+        frozenset(task for task in warmup if not holders.block_warmup(task, assigned_now)),
     )
     # A task whose role changes keeps its local state, so it is not revoked.
     to_standby = free.standby & (assigned_now.warmup | assigned_now.active.keys())
     to_warmup = free.warmup & assigned_now.standby
-    kept = HeldTasks(
+    kept = AssignedTasks(
         {task: since for task, since in assigned_now.active.items() if task in target.active},
         assigned_now.standby & (target.standby | target.active) | to_standby,
         assigned_now.warmup & (target.warmup | target.active) | to_warmup,
     )
-    revoking = HeldTasks(
+    revoking = AssignedTasks(
         {task: since for task, since in assigned_now.active.items() if task not in target.active},
         assigned_now.standby - kept.standby - to_warmup,
         assigned_now.warmup - kept.warmup - to_standby,
     )
-    return Step(kept, revoking, free, sum(map(len, free)) < len(active) + len(standby) + len(warmup))
+    return TaskDiff(kept, revoking, free, sum(map(len, free)) < len(active) + len(standby) + len(warmup))
 
 
-class Holders:
+class TaskOwners:
     """Checks whether the current owners of a task block its assignment to one member."""
 
     def __init__(self, group: StreamsGroup, member_id: str) -> None:
         self._group = group
         self._process_id = group.members[member_id].metadata.process_id
 
-    def keep_from_running(self, task: Task, assigned_now: HeldTasks) -> bool:
+    def block_active(self, task: Task, assigned_now: AssignedTasks) -> bool:
         return (
             self._is_owned(task, 0, same_process=False)
             or (task not in assigned_now.standby and self._is_owned(task, 1))
             or (task not in assigned_now.warmup and self._is_owned(task, 2))
         )
 
-    def keep_from_standby(self, task: Task, assigned_now: HeldTasks) -> bool:
+    def block_standby(self, task: Task, assigned_now: AssignedTasks) -> bool:
         return (
             (task not in assigned_now.active and self._is_owned(task, 0))
             or self._is_owned(task, 1)
             or (task not in assigned_now.warmup and self._is_owned(task, 2))
         )
 
-    def keep_from_warmup(self, task: Task, assigned_now: HeldTasks) -> bool:
+    def block_warmup(self, task: Task, assigned_now: AssignedTasks) -> bool:
         return (
             self._is_owned(task, 0)
             or (task not in assigned_now.standby and self._is_owned(task, 1))
@@ -126,7 +126,7 @@ class Holders:
 
     def _is_owned(self, task: Task, role: int, same_process: bool = True) -> bool:
         """Return whether a member has the task in `role`, an index into `AssignedTasks`, by default in the same process."""
-        for member_id in self._group.holders.get(task, ()):
+        for member_id in self._group.task_owners.get(task, ()):
             member = self._group.members[member_id]
             if same_process and member.metadata.process_id != self._process_id:
                 continue
@@ -135,7 +135,7 @@ class Holders:
         return False
 
 
-def still_has(owned: Owned, revoking: HeldTasks) -> bool:
+def may_own_any(owned: Owned, revoking: AssignedTasks) -> bool:
     """Return whether the member may still own any of the tasks."""
     if owned is None:
         return True

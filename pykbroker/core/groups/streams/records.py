@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
-from pykbroker.core.groups.membership import NOTHING, MemberState
-from pykbroker.core.groups.records import CURRENT, EPOCH, MEMBER, TARGET, TARGET_EPOCH, Form
-from pykbroker.core.groups.stored_parts import target_epoch_form
+from pykbroker.core.groups.membership import EMPTY_MAP, MemberState
+from pykbroker.core.groups.part_formats import target_epoch_format
+from pykbroker.core.groups.records import CURRENT, EPOCH, MEMBER, TARGET, TARGET_EPOCH, PartFormat
 from pykbroker.core.groups.streams.topology import CopartitionGroup, InternalTopic, Subtopology, Topology
 from wire.stored import streams_groups as wire
 
@@ -43,12 +43,12 @@ class StreamsGroupEpoch(NamedTuple):
     epoch: int
     metadata_hash: int = 0
     valid_topology: int = NO_EPOCH
-    settings: Mapping[str, str] = NOTHING
+    settings: Mapping[str, str] = EMPTY_MAP
     stored_description: int = NO_EPOCH
     failed_description: int = NO_EPOCH
 
 
-class Instance(NamedTuple):
+class StreamsMemberMetadata(NamedTuple):
     """The metadata of a member, which is one stream thread of an application process. `tags` is sorted."""
 
     instance_id: str | None = None
@@ -70,15 +70,15 @@ class Tasks(NamedTuple):
     warmup: frozenset[Task] = NO_TASKS
 
 
-class HeldTasks(NamedTuple):
+class AssignedTasks(NamedTuple):
     """Like `Tasks`, but with the member epoch in which each active task was assigned."""
 
-    active: Mapping[Task, int] = NOTHING
+    active: Mapping[Task, int] = EMPTY_MAP
     standby: frozenset[Task] = NO_TASKS
     warmup: frozenset[Task] = NO_TASKS
 
     @property
-    def are_none(self) -> bool:
+    def is_empty(self) -> bool:
         return not (self.active or self.standby or self.warmup)
 
 
@@ -88,8 +88,8 @@ class CurrentTasks(NamedTuple):
     epoch: int = 0
     previous_epoch: int = 0
     state: MemberState = MemberState.STABLE
-    assigned: HeldTasks = HeldTasks()
-    revoking: HeldTasks = HeldTasks()
+    assigned: AssignedTasks = AssignedTasks()
+    revoking: AssignedTasks = AssignedTasks()
 
 
 # --- conversions ------------------------------------------------------------------------------------------------------
@@ -194,7 +194,7 @@ def read_topics(rows: Iterable[Any]) -> tuple[InternalTopic, ...]:
     )
 
 
-def instance_to_wire(stored: Instance) -> wire.StreamsGroupMemberMetadataValue:
+def metadata_to_wire(stored: StreamsMemberMetadata) -> wire.StreamsGroupMemberMetadataValue:
     return wire.StreamsGroupMemberMetadataValue(
         instance_id=stored.instance_id,
         rack_id=stored.rack_id,
@@ -208,9 +208,9 @@ def instance_to_wire(stored: Instance) -> wire.StreamsGroupMemberMetadataValue:
     )
 
 
-def instance_from_wire(value: wire.StreamsGroupMemberMetadataValue) -> Instance:
+def metadata_from_wire(value: wire.StreamsGroupMemberMetadataValue) -> StreamsMemberMetadata:
     endpoint = value.user_endpoint
-    return Instance(
+    return StreamsMemberMetadata(
         value.instance_id,
         value.rack_id,
         value.client_id,
@@ -251,7 +251,7 @@ def read_tasks(rows: Iterable[Any]) -> frozenset[Task]:
 
 
 def current_to_wire(stored: CurrentTasks) -> wire.StreamsGroupCurrentMemberAssignmentValue:
-    assigned, revoking = map(held_rows, (stored.assigned, stored.revoking))
+    assigned, revoking = map(assigned_task_rows, (stored.assigned, stored.revoking))
     return wire.StreamsGroupCurrentMemberAssignmentValue(
         member_epoch=stored.epoch,
         previous_member_epoch=stored.previous_epoch,
@@ -265,7 +265,7 @@ def current_to_wire(stored: CurrentTasks) -> wire.StreamsGroupCurrentMemberAssig
     )
 
 
-def held_rows(held: HeldTasks) -> list[list[wire.StreamsGroupCurrentMemberAssignmentTaskIds]]:
+def assigned_task_rows(held: AssignedTasks) -> list[list[wire.StreamsGroupCurrentMemberAssignmentTaskIds]]:
     row = wire.StreamsGroupCurrentMemberAssignmentTaskIds
     active = [
         row(
@@ -288,12 +288,12 @@ def current_from_wire(value: wire.StreamsGroupCurrentMemberAssignmentValue) -> C
         value.member_epoch,
         value.previous_member_epoch,
         states.get(value.state, MemberState.UNKNOWN),
-        HeldTasks(
+        AssignedTasks(
             read_active(value.active_tasks, value.member_epoch),
             read_tasks(value.standby_tasks),
             read_tasks(value.warmup_tasks),
         ),
-        HeldTasks(
+        AssignedTasks(
             read_active(value.active_tasks_pending_revocation, value.member_epoch),
             read_tasks(value.standby_tasks_pending_revocation),
             read_tasks(value.warmup_tasks_pending_revocation),
@@ -316,38 +316,38 @@ def read_active(
 
 
 FORMS = {
-    EPOCH: Form(
+    EPOCH: PartFormat(
         17,
         wire.StreamsGroupMetadataKey,
         wire.StreamsGroupMetadataValue,
         epoch_to_wire,
         epoch_from_wire,
     ),
-    MEMBER: Form(
+    MEMBER: PartFormat(
         19,
         wire.StreamsGroupMemberMetadataKey,
         wire.StreamsGroupMemberMetadataValue,
-        instance_to_wire,
-        instance_from_wire,
+        metadata_to_wire,
+        metadata_from_wire,
     ),
-    TARGET_EPOCH: target_epoch_form(
+    TARGET_EPOCH: target_epoch_format(
         20, wire.StreamsGroupTargetAssignmentMetadataKey, wire.StreamsGroupTargetAssignmentMetadataValue
     ),
-    TARGET: Form(
+    TARGET: PartFormat(
         21,
         wire.StreamsGroupTargetAssignmentMemberKey,
         wire.StreamsGroupTargetAssignmentMemberValue,
         target_to_wire,
         target_from_wire,
     ),
-    CURRENT: Form(
+    CURRENT: PartFormat(
         22,
         wire.StreamsGroupCurrentMemberAssignmentKey,
         wire.StreamsGroupCurrentMemberAssignmentValue,
         current_to_wire,
         current_from_wire,
     ),
-    TOPOLOGY: Form(
+    TOPOLOGY: PartFormat(
         23,
         wire.StreamsGroupTopologyKey,
         wire.StreamsGroupTopologyValue,

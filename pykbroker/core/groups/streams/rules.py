@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from pykbroker.core.cluster.image import ClusterImage
-from pykbroker.core.groups.rules import Settings, settings_of
+from pykbroker.core.groups.rules import Settings, effective_settings
 
 
 class StreamsSettings(NamedTuple):
@@ -27,7 +27,7 @@ class StreamsSettings(NamedTuple):
     offset_interval_ms: int = 60_000
     rack_tags: tuple[str, ...] = ()
 
-    def of_assignments(self) -> Mapping[str, str]:
+    def assignment_configs(self) -> Mapping[str, str]:
         """Return the settings that affect the assignment, in the form that is stored with the group epoch."""
         configs = {"num.standby.replicas": str(self.standbys)}
         if self.rack_tags:
@@ -35,7 +35,7 @@ class StreamsSettings(NamedTuple):
         return configs
 
 
-INTEGERS = {
+INTEGER_SETTINGS = {
     "session_timeout_ms": "group.streams.session.timeout.ms",
     "heartbeat_interval_ms": "group.streams.heartbeat.interval.ms",
     "assignment_interval_ms": "group.streams.assignment.interval.ms",
@@ -56,7 +56,7 @@ class StreamsRules(NamedTuple):
 
     @classmethod
     def resolve(cls, config: Settings) -> StreamsRules:
-        values: dict[str, Any] = {field: config.integer(name) for field, name in INTEGERS.items()}
+        values: dict[str, Any] = {field: config.integer(name) for field, name in INTEGER_SETTINGS.items()}
         values["rack_tags"] = tuple(config.listing(RACK_TAGS))
         return cls(
             StreamsSettings(**values),
@@ -64,8 +64,8 @@ class StreamsRules(NamedTuple):
             bool(config.text("group.streams.topology.description.plugin.class")),
         )
 
-    def of(self, image: ClusterImage, group_id: str) -> StreamsSettings:
-        settings, overrides = settings_of(image, group_id, self.settings, INTEGERS)
+    def for_group(self, image: ClusterImage, group_id: str) -> StreamsSettings:
+        settings, overrides = effective_settings(image, group_id, self.settings, INTEGER_SETTINGS)
         tags = overrides.get(RACK_TAGS.removeprefix("group."))
         if tags is None:
             return settings

@@ -17,7 +17,7 @@ from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
-SHOWN = 3
+MAX_LISTED_TOPICS = 3
 
 
 class StatusCode(IntEnum):
@@ -65,7 +65,7 @@ class Subtopology(NamedTuple):
     repartition_sources: tuple[InternalTopic, ...] = ()
     copartition_groups: tuple[CopartitionGroup, ...] = ()
 
-    def read_topics(self) -> Iterator[str]:
+    def input_topics(self) -> Iterator[str]:
         yield from self.sources
         yield from (topic.name for topic in self.repartition_sources)
 
@@ -91,19 +91,19 @@ class Topology(NamedTuple):
             for each in self.subtopologies
         )
 
-    def readers(self) -> dict[str, str]:
-        return {topic: each.id for each in self.subtopologies for topic in each.read_topics()}
+    def subtopology_by_topic(self) -> dict[str, str]:
+        return {topic: each.id for each in self.subtopologies for topic in each.input_topics()}
 
     def required_topics(self) -> set[str]:
         """Return the topics that must exist before tasks are assigned."""
         return {
             topic
             for each in self.subtopologies
-            for topic in (*each.read_topics(), *(changelog.name for changelog in each.changelogs))
+            for topic in (*each.input_topics(), *(changelog.name for changelog in each.changelogs))
         }
 
 
-class Configured(NamedTuple):
+class ConfiguredTopology(NamedTuple):
     """A topology resolved against the existing topics.
 
     Attributes:
@@ -122,7 +122,7 @@ class Configured(NamedTuple):
     problem: Status | None = None
 
 
-class Problem(Exception):
+class TopicsNotReady(Exception):
     """Topics are missing or incorrectly partitioned. The heartbeat succeeds and reports this as a status."""
 
     def __init__(self, code: StatusCode, detail: str) -> None:
@@ -130,50 +130,51 @@ class Problem(Exception):
         self.status = Status(code, detail)
 
 
-def configure(topology: Topology, image: ClusterImage) -> Configured:
+def configure(topology: Topology, image: ClusterImage) -> ConfiguredTopology:
     """Resolve a topology. Raise STREAMS_INVALID_TOPOLOGY or UNKNOWN_SERVER_ERROR if it is inconsistent."""
     try:
-        return configured(topology, image)
-    except Problem as problem:
-        return Configured({}, frozenset(), {}, problem=problem.status)
+        return configure_or_raise(topology, image)
+    except TopicsNotReady as problem:
+        return ConfiguredTopology({}, frozenset(), {}, problem=problem.status)
 
 
-def configured(topology: Topology, image: ClusterImage) -> Configured:
+def configure_or_raise(topology: Topology, image: ClusterImage) -> ConfiguredTopology:
     subtopologies = topology.subtopologies
     missing_sources = {topic for each in subtopologies for topic in each.sources if topic not in image.topics}
     if missing_sources:
-        raise Problem(
-            StatusCode.MISSING_SOURCE_TOPICS, f"Source topics {summary(missing_sources)} are missing."
+        raise TopicsNotReady(
+            StatusCode.MISSING_SOURCE_TOPICS,
+            f"Source topics {summarize_topics(missing_sources)} are missing.",
         )
-    sizes = Sizes(image)
-    sizes.decided.update(repartition_sizes(subtopologies, sizes))
+    sizes = PartitionCounts(image)
+    sizes.derived.update(repartition_sizes(subtopologies, sizes))
     copartition(subtopologies, sizes)
     tasks: dict[str, int] = {}
     for each in subtopologies:
-        tasks[each.id] = max(map(sizes.of, each.read_topics()), default=0)
+        tasks[each.id] = max(map(sizes.of, each.input_topics()), default=0)
         if not tasks[each.id]:
-            raise invalid(f"subtopology {each.id} has no source topics")
-        sizes.decided.update((topic.name, tasks[each.id]) for topic in each.changelogs)
-    topics = internal_topics(subtopologies, sizes.decided)
+            raise invalid_topology(f"subtopology {each.id} has no source topics")
+        sizes.derived.update((topic.name, tasks[each.id]) for topic in each.changelogs)
+    topics = internal_topics(subtopologies, sizes.derived)
     missing = []
     for topic in topics.values():
         found = image.topics.get(topic.name)
         if found is None:
             missing.append(topic)
         elif len(found.partitions) != topic.partitions:
-            raise Problem(
+            raise TopicsNotReady(
                 StatusCode.INCORRECTLY_PARTITIONED_TOPICS,
                 f"Existing topic {topic.name} has different number of partitions: expected {topic.partitions}, found"
                 f" {len(found.partitions)}",
             )
-    return Configured(
+    return ConfiguredTopology(
         tasks,
         frozenset(each.id for each in subtopologies if each.changelogs),
         {topic.name: topic.partitions for topic in topics.values()},
         tuple(missing),
         Status(
             StatusCode.MISSING_INTERNAL_TOPICS,
-            f"Internal topics are missing: {summary(topic.name for topic in missing)}",
+            f"Internal topics are missing: {summarize_topics(topic.name for topic in missing)}",
         )
         if missing
         else None,
@@ -197,16 +198,16 @@ def internal_topics(
     return topics
 
 
-class Sizes:
+class PartitionCounts:
     """The actual partition count of each existing topic, and the derived count of the others."""
 
     def __init__(self, image: ClusterImage) -> None:
         self._topics = image.topics
-        self.decided: dict[str, int] = {}
+        self.derived: dict[str, int] = {}
 
     def of(self, topic: str) -> int:
         found = self._topics.get(topic)
-        size = self.decided.get(topic) if found is None else len(found.partitions)
+        size = self.derived.get(topic) if found is None else len(found.partitions)
         if size is None:
             raise ApiError(
                 ErrorCode.UNKNOWN_SERVER_ERROR, f"cannot determine the partition count of topic {topic}"
@@ -214,7 +215,7 @@ class Sizes:
         return size
 
 
-def repartition_sizes(subtopologies: Collection[Subtopology], sizes: Sizes) -> dict[str, int]:
+def repartition_sizes(subtopologies: Collection[Subtopology], sizes: PartitionCounts) -> dict[str, int]:
     """Derive each repartition topic's partition count from its writer's largest input, which may be another such topic."""
     counts = {
         topic.name: topic.partitions
@@ -241,13 +242,15 @@ def repartition_sizes(subtopologies: Collection[Subtopology], sizes: Sizes) -> d
                 counts[sink] = max(input_sizes)
                 undecided.extend(waiting.pop(sink, ()))
     if any(sink not in counts for each in subtopologies for sink in each.repartition_sinks):
-        raise invalid("cannot derive the partition counts of the repartition topics, which may form a cycle")
+        raise invalid_topology(
+            "cannot derive the partition counts of the repartition topics, which may form a cycle"
+        )
     if any(topic.name not in counts for each in subtopologies for topic in each.repartition_sources):
-        raise invalid("a repartition source topic is not the sink of any subtopology")
+        raise invalid_topology("a repartition source topic is not the sink of any subtopology")
     return counts
 
 
-def copartition(subtopologies: Collection[Subtopology], sizes: Sizes) -> None:
+def copartition(subtopologies: Collection[Subtopology], sizes: PartitionCounts) -> None:
     """Give the repartition topics of each copartition group the same partition count as its other topics."""
     flexible: set[str] = set()
     fixed: set[str] = set()
@@ -264,19 +267,19 @@ def copartition(subtopologies: Collection[Subtopology], sizes: Sizes) -> None:
             if not names:
                 continue
             if external:
-                size = the_same(external.values(), external)
+                size = common_partition_count(external.values(), external)
             elif fixed_sizes:
-                size = the_same(fixed_sizes, internal)
+                size = common_partition_count(fixed_sizes, internal)
             else:
                 size = max(internal.values(), default=0)
             for name, topic_size in internal.items():
                 if name in fixed and topic_size != size:
-                    raise Problem(
+                    raise TopicsNotReady(
                         StatusCode.INCORRECTLY_PARTITIONED_TOPICS,
                         f"Number of partitions [{topic_size}] of repartition topic [{name}] doesn't match number of"
                         f" partitions [{size}] of the source topic.",
                     )
-                sizes.decided[name] = size
+                sizes.derived[name] = size
 
 
 def copartitioned(
@@ -297,23 +300,25 @@ def copartitioned(
     return names
 
 
-def the_same(sizes: Collection[int], topics: Mapping[str, int]) -> int:
+def common_partition_count(sizes: Collection[int], topics: Mapping[str, int]) -> int:
     """Return the partition count that all topics share, or raise `TopicsNotReady`."""
     if len(set(sizes)) > 1:
-        listed = ", ".join(f"{topic}={topics[topic]}" for topic in sorted(topics)[: 2 * SHOWN])
-        raise Problem(
+        listed = ", ".join(f"{topic}={topics[topic]}" for topic in sorted(topics)[: 2 * MAX_LISTED_TOPICS])
+        raise TopicsNotReady(
             StatusCode.INCORRECTLY_PARTITIONED_TOPICS,
             f"Following topics do not have the same number of partitions: [{{{listed}}}]",
         )
     return next(iter(sizes))
 
 
-def summary(topics: Iterable[str]) -> str:
+def summarize_topics(topics: Iterable[str]) -> str:
     """List the first few topics for a status message."""
     names = list(topics)
-    more = f" and {len(names) - SHOWN} additional topics" if len(names) > SHOWN else ""
-    return ", ".join(nsmallest(SHOWN, names)) + more  # A full sort would block other threads.
+    more = (
+        f" and {len(names) - MAX_LISTED_TOPICS} additional topics" if len(names) > MAX_LISTED_TOPICS else ""
+    )
+    return ", ".join(nsmallest(MAX_LISTED_TOPICS, names)) + more  # A full sort would block other threads.
 
 
-def invalid(reason: str) -> ApiError:
+def invalid_topology(reason: str) -> ApiError:
     return ApiError(ErrorCode.STREAMS_INVALID_TOPOLOGY, f"Invalid topology: {reason}.")

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from collections import defaultdict
 
-from pykbroker.errors import shortened
+from pykbroker.errors import shorten
 from pykbroker.registry.schemas.avro.types import (
     NO_DEFAULT,
     AvroType,
+    Container,
     Enum,
     Field,
     Fixed,
-    Items,
     Name,
     Named,
     Record,
@@ -90,7 +90,7 @@ class Comparison:
                 f"reader type: {reader.kind.upper()} not compatible with writer type: {writer.kind.upper()}"
             )
             return [incompatibility("TYPE_MISMATCH", path, detail)]
-        if isinstance(reader, Items) and isinstance(writer, Items):
+        if isinstance(reader, Container) and isinstance(writer, Container):
             attribute = "items" if reader.kind == "array" else "values"
             return self.compare(reader.items, writer.items, (*path, attribute))
         if not isinstance(reader, Named) or not isinstance(writer, Named):
@@ -158,6 +158,4 @@ def missing_branch(writer: AvroType, path: Path) -> Incompatibility:
 
 
 def incompatibility(kind: str, path: Path, detail: str) -> Incompatibility:
-    return Incompatibility(
-        kind, DESCRIPTIONS[kind], "/" + "/".join(path), shortened(detail, MAX_DETAIL_LENGTH)
-    )
+    return Incompatibility(kind, DESCRIPTIONS[kind], "/" + "/".join(path), shorten(detail, MAX_DETAIL_LENGTH))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pykbroker.registry.schemas.avro.types import NO_DEFAULT, AvroType, Items, Record, Union
+from pykbroker.registry.schemas.avro.types import NO_DEFAULT, AvroType, Container, Record, Union
 from pykbroker.registry.schemas.budget import Budget
 
 MAX_INT, MAX_LONG = 2**31 - 1, 2**63 - 1
@@ -40,7 +40,7 @@ class DefaultValidator:
             return all(
                 item is not NO_DEFAULT and self.is_valid(item_type, item) for item_type, item in fields
             )
-        if isinstance(avro_type, Items):
+        if isinstance(avro_type, Container):
             if not isinstance(value, list if avro_type.kind == "array" else dict):
                 return False
             items = value.values() if isinstance(value, dict) else value

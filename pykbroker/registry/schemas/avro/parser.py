@@ -10,23 +10,23 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from pykbroker.errors import shortened
+from pykbroker.errors import shorten
 from pykbroker.registry.schemas import java_json
 from pykbroker.registry.schemas.avro.defaults import MAX_INT, DefaultValidator
 from pykbroker.registry.schemas.avro.types import (
     NO_DEFAULT,
     PRIMITIVES,
     AvroType,
+    Container,
     Enum,
     Field,
     Fixed,
-    Items,
     Name,
     Named,
     Record,
     Union,
 )
-from pykbroker.registry.schemas.avro.writing import SchemaWriter
+from pykbroker.registry.schemas.avro.writer import SchemaWriter
 from pykbroker.registry.schemas.budget import BudgetExceeded
 from pykbroker.registry.schemas.schema import InvalidSchema
 
@@ -63,7 +63,7 @@ class SchemaParser:
     def __init__(self, known: Mapping[str, Named], is_stored: bool) -> None:
         self.named = dict(known)
         self._is_stored = is_stored
-        self._containers: list[tuple[Field | Items | Union, str]] = []
+        self._containers: list[tuple[Field | Container | Union, str]] = []
         """Everything that holds another type, with its `where`."""
         self._redeclared: list[tuple[Named, Named]] = []
         """The first and a later declaration of the same name."""
@@ -76,7 +76,7 @@ class SchemaParser:
             match container:
                 case Field():
                     container.type = self._resolve(container.type)
-                case Items():
+                case Container():
                     container.items = self._resolve(container.items)
                 case Union():
                     container.branches = [self._resolve(branch) for branch in container.branches]
@@ -104,7 +104,7 @@ class SchemaParser:
         return named
 
     def _type(self, declaration: Any, namespace: str, where: str) -> AvroType:
-        where = shortened(where, MAX_WHERE_LENGTH)
+        where = shorten(where, MAX_WHERE_LENGTH)
         if isinstance(declaration, str):
             return self._type_by_name(declaration, namespace, where)
         if isinstance(declaration, list):
@@ -127,7 +127,7 @@ class SchemaParser:
                         f'{where} is {with_article(kind)} without "{attribute}": {quoted(declaration)}'
                     )
                 items = self._type(declaration[attribute], namespace, f"{attribute} of {where}")
-                container = Items(kind, properties_of(declaration, TYPE_ATTRIBUTES), items=items)
+                container = Container(kind, properties_of(declaration, TYPE_ATTRIBUTES), items=items)
                 self._containers.append((container, where))
                 return container
             case "record" | "error" | "enum" | "fixed":
@@ -168,14 +168,14 @@ class SchemaParser:
         if declared_name is None:
             raise InvalidSchema(f"{where} is {with_article(kind)} without a name: {quoted(declaration)}")
         name = self._qualify(declared_name, namespace if own_namespace is None else own_namespace)
-        label = shortened(name.full, MAX_WHERE_LENGTH)
+        label = shorten(name.full, MAX_WHERE_LENGTH)
         for part in [name.simple] if self._is_stored else dict.fromkeys(name.full.split(".")):
             self._check_name(part, f'the name "{label}"')
         if name.full in PRIMITIVES:
             raise InvalidSchema(f"{where} is {with_article(kind)} named {label}, which is a primitive type")
         doc = optional_string(declaration, "doc")
         aliases = [
-            *dict.fromkeys(self._qualify(alias, name.space) for alias in aliases_of(declaration, label))
+            *dict.fromkeys(self._qualify(alias, name.namespace) for alias in aliases_of(declaration, label))
         ]
         for alias in () if self._is_stored else aliases:
             self._check_name(alias.simple, f"an alias of {label}")
@@ -197,7 +197,7 @@ class SchemaParser:
                 named = Record(
                     "record", properties, name=name, doc=doc, aliases=aliases, is_error=kind == "error"
                 )
-                named.fields = self._fields(declaration.get("fields"), name.space, label)
+                named.fields = self._fields(declaration.get("fields"), name.namespace, label)
         first = self.named.setdefault(name.full, named)
         if first is not named:
             self._redeclared.append((first, named))
@@ -277,7 +277,7 @@ def with_article(kind: str) -> str:
 
 
 def quoted(value: Any) -> str:
-    return shortened(java_json.dumps(value), MAX_QUOTED_LENGTH)
+    return shorten(java_json.dumps(value), MAX_QUOTED_LENGTH)
 
 
 def properties_of(declaration: dict[str, Any], reserved: frozenset[str]) -> dict[str, Any]:

@@ -8,8 +8,14 @@ from pykbroker.registry.schemas import java_json
 from pykbroker.registry.schemas.avro.compatibility import incompatibilities
 from pykbroker.registry.schemas.avro.parser import SchemaParser, quoted
 from pykbroker.registry.schemas.avro.types import AvroType, Named, Record
-from pykbroker.registry.schemas.avro.writing import SchemaWriter
-from pykbroker.registry.schemas.schema import Incompatibility, InvalidSchema, Reference, Schema, with_inner
+from pykbroker.registry.schemas.avro.writer import SchemaWriter
+from pykbroker.registry.schemas.schema import (
+    Incompatibility,
+    InvalidSchema,
+    Reference,
+    Schema,
+    transitive_references,
+)
 
 
 class AvroSchema(Schema):
@@ -25,7 +31,7 @@ class AvroSchema(Schema):
         self.named = named
 
     @classmethod
-    def of(cls, text: str, references: Sequence[Reference], is_stored: bool) -> AvroSchema:
+    def parse(cls, text: str, references: Sequence[Reference], is_stored: bool) -> AvroSchema:
         known: dict[str, Named] = {}
         for schema, name in {schema: name for name, schema in references}.items():
             if not isinstance(schema, AvroSchema):
@@ -48,7 +54,7 @@ class AvroSchema(Schema):
         return java_json.dumps(writer.to_json(self.root))
 
     @property
-    def whole(self) -> str:
+    def resolved_text(self) -> str:
         return java_json.dumps(SchemaWriter((), is_normalized=False).to_json(self.root))
 
     @property
@@ -71,7 +77,7 @@ class AvroSchema(Schema):
 
 def referenced_roots(references: Iterable[Reference]) -> set[str]:
     """Return the full names of the referenced schemas' root types. Confluent writes their nested types out again."""
-    schemas = (reference.schema for reference in with_inner(references))
+    schemas = (reference.schema for reference in transitive_references(references))
     return {
         schema.root.name.full
         for schema in schemas

@@ -22,7 +22,7 @@ class AvroType:
 
 
 @dataclass(eq=False, slots=True)
-class Items(AvroType):
+class Container(AvroType):
     """An array or a map. `items` is the type of its elements or values."""
 
     items: AvroType = field(kw_only=True)
@@ -36,12 +36,12 @@ class Union(AvroType):
 class Name(NamedTuple):
     """The name of a type. `space` is its namespace, which can be empty."""
 
-    space: str
+    namespace: str
     simple: str
 
     @property
     def full(self) -> str:
-        return f"{self.space}.{self.simple}" if self.space else self.simple
+        return f"{self.namespace}.{self.simple}" if self.namespace else self.simple
 
     @classmethod
     def of(cls, name: str, enclosing_namespace: str) -> Name:

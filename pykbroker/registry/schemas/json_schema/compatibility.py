@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Mapping
 from itertools import chain, islice
 
-from pykbroker.errors import shortened
+from pykbroker.errors import shorten
 from pykbroker.registry.schemas.budget import Budget, BudgetExceeded
 from pykbroker.registry.schemas.json_schema.constraints import ANY, COMBINATORS, NONE, Constraint
 from pykbroker.registry.schemas.json_schema.keywords import Json, is_number
@@ -93,7 +93,7 @@ def incompatibilities(reader: Constraint, writer: Constraint, is_lenient: bool) 
         differences = [("PATTERN_NOT_SUPPORTED", ("patternProperties", str(error)))]
     return [
         Incompatibility(
-            kind, describe(kind), "#/" + "/".join(shortened(step, MAX_STEP_LENGTH) for step in path)
+            kind, describe(kind), "#/" + "/".join(shorten(step, MAX_STEP_LENGTH) for step in path)
         )
         for kind, path in differences
     ]

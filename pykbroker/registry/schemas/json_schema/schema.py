@@ -10,7 +10,13 @@ from pykbroker.registry.schemas.json_schema.constraints import ConstraintBuilder
 from pykbroker.registry.schemas.json_schema.keywords import Json, is_schema
 from pykbroker.registry.schemas.json_schema.resolver import Resolver
 from pykbroker.registry.schemas.json_schema.validation import quoted, validate
-from pykbroker.registry.schemas.schema import Incompatibility, InvalidSchema, Reference, Schema, with_inner
+from pykbroker.registry.schemas.schema import (
+    Incompatibility,
+    InvalidSchema,
+    Reference,
+    Schema,
+    transitive_references,
+)
 
 
 class JsonSchema(Schema):
@@ -22,7 +28,7 @@ class JsonSchema(Schema):
         super().__init__(text, references)
         self.node = node
         self.documents: list[tuple[str, Json]] = []
-        for name, schema in with_inner(references):
+        for name, schema in transitive_references(references):
             if not isinstance(schema, JsonSchema):
                 raise InvalidSchema(f"the reference {quoted(name)} is not a JSON Schema")
             self.documents.append((name, schema.node))
@@ -30,7 +36,7 @@ class JsonSchema(Schema):
         self._resolver: Resolver | None = None
 
     @classmethod
-    def of(cls, text: str, references: Sequence[Reference], is_stored: bool) -> JsonSchema:
+    def parse(cls, text: str, references: Sequence[Reference], is_stored: bool) -> JsonSchema:
         node = java_json.loads(text, is_json_schema=True)
         schema = cls(java_json.dumps(node), references, node)
         if not is_stored:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from pykbroker.errors import shortened
+from pykbroker.errors import shorten
 from pykbroker.registry.schemas import java_json
 from pykbroker.registry.schemas.json_schema import java_regex
 from pykbroker.registry.schemas.json_schema.keywords import (
@@ -36,9 +36,9 @@ class Location(NamedTuple):
     def __str__(self) -> str:
         steps, location = [], self
         while location.parent is not None:
-            steps.append(shortened(str(location.step), MAX_QUOTED_LENGTH))
+            steps.append(shorten(str(location.step), MAX_QUOTED_LENGTH))
             location = location.parent
-        return "/".join([shortened(str(location.step), MAX_QUOTED_LENGTH), *reversed(steps)])
+        return "/".join([shorten(str(location.step), MAX_QUOTED_LENGTH), *reversed(steps)])
 
 
 def validate(resolver: Resolver) -> None:
@@ -80,4 +80,4 @@ def validate_pattern(pattern: str, location: Location) -> None:
 
 
 def quoted(value: Json) -> str:
-    return shortened(java_json.dumps(value), MAX_QUOTED_LENGTH)
+    return shorten(java_json.dumps(value), MAX_QUOTED_LENGTH)

@@ -35,7 +35,7 @@ MAX_MATCHED_LENGTH = 1000
 BUNDLE_URI = "urn:pykbroker:bundle"
 
 
-def refusal(schema: JsonSchema, value: Json) -> str:
+def validation_error(schema: JsonSchema, value: Json) -> str:
     """Return why a value does not conform to the schema, or an empty string if it does."""
     try:
         validator = validator_for(schema)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
-from pykbroker.errors import shortened
+from pykbroker.errors import shorten
 from pykbroker.registry.schemas.schema import InvalidSchema
 
 MAX_FIELD_NUMBER = 2**29 - 1
@@ -193,7 +193,7 @@ def qualify(scope: str, name: str) -> str:
     """
     full_name = f"{scope}.{name}" if scope else name
     if len(full_name) > MAX_FULL_NAME:
-        raise InvalidSchema(f"the name {shortened(full_name, 80)} is longer than {MAX_FULL_NAME} characters")
+        raise InvalidSchema(f"the name {shorten(full_name, 80)} is longer than {MAX_FULL_NAME} characters")
     return full_name
 
 

@@ -19,7 +19,7 @@ from google.protobuf.descriptor_pb2 import (
     UninterpretedOption,
 )
 
-from pykbroker.errors import shortened
+from pykbroker.errors import shorten
 from pykbroker.registry.schemas.protobuf.elements import (
     MAX_MESSAGES,
     MAX_NESTING,
@@ -112,7 +112,7 @@ class DescriptorConverter:
         converted = {}
         for message in messages:
             if message.name in converted:
-                raise InvalidSchema(f"the descriptor defines {shortened(message.name, 80)} twice")
+                raise InvalidSchema(f"the descriptor defines {shorten(message.name, 80)} twice")
             converted[message.name] = self._message(message, depth)
         return converted
 
@@ -135,7 +135,7 @@ class DescriptorConverter:
                 field.label = ""
                 oneofs[descriptor.oneof_index].fields.append(field)
             else:
-                raise InvalidSchema(f"the field {shortened(field.name, 80)} belongs to an undefined oneof")
+                raise InvalidSchema(f"the field {shorten(field.name, 80)} belongs to an undefined oneof")
         element.oneofs = [each for each in oneofs if each.fields]
         element.extends = self._extends(message.extension, nested)
         element.messages = [*nested.values()]
@@ -204,7 +204,7 @@ def as_text(value: str | bytes) -> str:
 
 def identifier(name: str | bytes) -> str:
     if not (isinstance(name, str) and IDENTIFIER.fullmatch(name)):
-        raise InvalidSchema(f"the descriptor has the invalid name {shortened(repr(name), 80)}")
+        raise InvalidSchema(f"the descriptor has the invalid name {shorten(repr(name), 80)}")
     return name
 
 
@@ -234,7 +234,7 @@ def default_value(field: FieldDescriptorProto) -> str:
         return unescape(text)
     except ValueError:
         raise InvalidSchema(
-            f"the default of the field {shortened(field.name, 80)} has an invalid escape"
+            f"the default of the field {shorten(field.name, 80)} has an invalid escape"
         ) from None
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from pykbroker.errors import shortened
+from pykbroker.errors import shorten
 from pykbroker.registry.schemas.protobuf.elements import (
     MAP_KEY_TYPES,
     MAX_FIELD_NUMBER,
@@ -115,7 +115,7 @@ class ProtoParser:
     def _read_declared_name(self) -> str:
         if self._depth == 0:
             if self._tokens.current in self._top_level_names:
-                self._tokens.fail(f"{shortened(self._tokens.current, 80)} is already defined")
+                self._tokens.fail(f"{shorten(self._tokens.current, 80)} is already defined")
             self._top_level_names.add(self._tokens.current)
         return self._tokens.read_identifier()
 

@@ -10,7 +10,7 @@ from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message import DecodeError
 
-from pykbroker.errors import shortened
+from pykbroker.errors import shorten
 from pykbroker.registry.schemas.protobuf import equivalents, normalizer, well_known
 from pykbroker.registry.schemas.protobuf.compatibility import ComparedSchema, find_incompatibilities
 from pykbroker.registry.schemas.protobuf.elements import FileElement
@@ -20,7 +20,13 @@ from pykbroker.registry.schemas.protobuf.parser import parse_file
 from pykbroker.registry.schemas.protobuf.printer import print_file
 from pykbroker.registry.schemas.protobuf.symbols import SymbolTable
 from pykbroker.registry.schemas.protobuf.to_descriptor import compile_file
-from pykbroker.registry.schemas.schema import Incompatibility, InvalidSchema, Reference, Schema, with_inner
+from pykbroker.registry.schemas.schema import (
+    Incompatibility,
+    InvalidSchema,
+    Reference,
+    Schema,
+    transitive_references,
+)
 
 FILE_NAME = "default"
 """A registered schema has no file name. Confluent gives its descriptor this one."""
@@ -52,7 +58,7 @@ class ProtobufSchema(Schema):
             self._symbols.check_types(self._file)
 
     @classmethod
-    def of(cls, text: str, references: Sequence[Reference], is_stored: bool) -> ProtobufSchema:
+    def parse(cls, text: str, references: Sequence[Reference], is_stored: bool) -> ProtobufSchema:
         return cls(text, references, is_stored)
 
     def _convert_descriptor(self, *, keep_groups: bool = True) -> FileElement:
@@ -123,9 +129,7 @@ class ProtobufSchema(Schema):
             add(renamed(self.resolved, f"_{FILE_NAME}") if FILE_NAME in self._referenced else self.resolved)
         except (TypeError, KeyError) as error:
             reason = str(error).removeprefix("Couldn't build proto file into descriptor pool: ")
-            raise CompileError(
-                f"Protobuf cannot compile the schema: {shortened(reason, MAX_REASON)}"
-            ) from None
+            raise CompileError(f"Protobuf cannot compile the schema: {shorten(reason, MAX_REASON)}") from None
         return pool
 
     def _imported_descriptor(self, path: str) -> FileDescriptorProto:
@@ -181,9 +185,9 @@ class ProtobufSchema(Schema):
 def referenced_schemas(references: Sequence[Reference]) -> dict[str, ProtobufSchema]:
     """Return the direct and indirect references by import path. Of two with the same path, the nearer one wins."""
     schemas: dict[str, ProtobufSchema] = {}
-    for path, schema in with_inner(references):
+    for path, schema in transitive_references(references):
         if not isinstance(schema, ProtobufSchema):
-            raise InvalidSchema(f"the reference {shortened(repr(path), MAX_REASON)} is not a Protobuf schema")
+            raise InvalidSchema(f"the reference {shorten(repr(path), MAX_REASON)} is not a Protobuf schema")
         schemas.setdefault(path, schema)
     return schemas
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
-from pykbroker.errors import shortened
+from pykbroker.errors import shorten
 from pykbroker.registry.schemas.protobuf.elements import (
     MAX_FULL_NAME,
     SCALAR_TYPES,
@@ -159,7 +159,7 @@ class SymbolTable:
             return found
         where = f" in {scope}" if scope else ""
         raise InvalidSchema(
-            f"cannot resolve the type {shortened(name, 200)}{where}: "
+            f"cannot resolve the type {shorten(name, 200)}{where}: "
             "define it, or add the file that defines it to the schema's references"
         )
 

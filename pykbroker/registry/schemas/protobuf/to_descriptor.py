@@ -22,7 +22,7 @@ from google.protobuf.descriptor_pb2 import (
 )
 from google.protobuf.message import DecodeError
 
-from pykbroker.errors import shortened
+from pykbroker.errors import shorten
 from pykbroker.registry.schemas.protobuf import well_known
 from pykbroker.registry.schemas.protobuf.elements import (
     MAP_KEY_TYPES,
@@ -269,7 +269,7 @@ def format_default(field: FieldElement, value: Word | str) -> str:
             return format_float(parse_float(value.text), is_float32=field.type == "float")
         except ValueError:
             raise InvalidSchema(
-                f"the default of the field {shortened(field.name, 80)} is not a number"
+                f"the default of the field {shorten(field.name, 80)} is not a number"
             ) from None
     integer = parse_integer(value.text) if field.type in MAP_KEY_TYPES else None
     return value.text if integer is None else str(integer)

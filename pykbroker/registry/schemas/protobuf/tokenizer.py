@@ -12,7 +12,7 @@ from __future__ import annotations
 import re
 from typing import NoReturn
 
-from pykbroker.errors import shortened
+from pykbroker.errors import shorten
 from pykbroker.registry.schemas.protobuf.elements import MAX_FULL_NAME
 from pykbroker.registry.schemas.protobuf.literals import parse_integer, unescape
 from pykbroker.registry.schemas.schema import InvalidSchema
@@ -60,7 +60,7 @@ class Tokenizer:
         raise InvalidSchema(f"line {line}: {reason}")
 
     def fail_expecting(self, expected: str) -> NoReturn:
-        found = UNTERMINATED.get(self.current) or repr(shortened(self.current, MAX_QUOTED_TOKEN))
+        found = UNTERMINATED.get(self.current) or repr(shorten(self.current, MAX_QUOTED_TOKEN))
         self.fail(f"expected {expected} but found {'the end of the file' if self.kind == 'end' else found}")
 
     def accept(self, token: str) -> bool:

@@ -88,7 +88,7 @@ def test_text_for_go_clients_compiles_with_the_same_message_indexes(tmp_path: Pa
         "message A {} map<bool, A> a = 1; message B { map<bool, B> b = 1; } map<int32, bool> c = 2; A d = 3;"
     )
     descriptor = compile_to_base64(tmp_path, f"{PROTO3} message M {{ {members} }}")
-    text = ProtobufSchema.of(descriptor, (), is_stored=False).with_map_syntax
+    text = ProtobufSchema.parse(descriptor, (), is_stored=False).with_map_syntax
     original, recompiled = (
         FileDescriptorProto.FromString(base64.b64decode(each)).message_type[0]
         for each in (descriptor, compile_to_base64(tmp_path, text))
@@ -114,7 +114,9 @@ def test_descriptor_of_an_edition_keeps_its_features(tmp_path: Path) -> None:
         stored
         == "\nmessage M {\n  optional .M inner = 1 [features = {\n    message_encoding: DELIMITED\n  }];\n}\n"
     )
-    message = GetMessageClass(ProtobufSchema.of(stored, (), is_stored=True).pool.FindMessageTypeByName("M"))
+    message = GetMessageClass(
+        ProtobufSchema.parse(stored, (), is_stored=True).pool.FindMessageTypeByName("M")
+    )
     assert message(inner={}).SerializeToString() == b"\x0b\x0c"
 
 
@@ -140,11 +142,11 @@ def test_malformed_descriptor_is_rejected(message: dict[str, Any], reason: str) 
 
 def test_every_well_known_file_can_be_imported() -> None:
     paths = [*well_known.GOOGLE, *well_known.CONFLUENT]
-    pool = ProtobufSchema.of("".join(f'import "{path}";' for path in paths), (), is_stored=False).pool
+    pool = ProtobufSchema.parse("".join(f'import "{path}";' for path in paths), (), is_stored=False).pool
     assert [pool.FindFileByName(path).name for path in paths] == paths
 
 
 def test_schema_that_the_library_rejects_cannot_decode_records() -> None:
-    schema = ProtobufSchema.of(PROTO3 + "message A { int32 a = 1; int32 b = 1; }", (), is_stored=False)
+    schema = ProtobufSchema.parse(PROTO3 + "message A { int32 a = 1; int32 b = 1; }", (), is_stored=False)
     with pytest.raises(ValueError, match="cannot compile the schema"):
         _ = schema.pool

@@ -124,12 +124,16 @@ BUGS = (
         edits=(
             Edit(
                 CONFIGS,
-                "            async with self._writer.change_for_client(anywhere=True) as image:\n"
-                "                planned = plan_alteration(image, ",
-                "            async with self._writer.change_for_client(anywhere=True) as seen:\n"
-                "                pass\n"
-                "            async with self._writer.change_for_client(anywhere=True) as image:\n"
-                "                planned = plan_alteration(seen, ",
+                (
+                    "            async with self._writer.change_for_client(any_broker=True) as image:\n"
+                    "                planned = plan_alteration(image, "
+                ),
+                (
+                    "            async with self._writer.change_for_client(any_broker=True) as seen:\n"
+                    "                pass\n"
+                    "            async with self._writer.change_for_client(any_broker=True) as image:\n"
+                    "                planned = plan_alteration(seen, "
+                ),
             ),
             Edit(CONFIGS, "if stored != image.config(planned.entity):", "if False:"),
         ),

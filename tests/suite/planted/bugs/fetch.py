@@ -7,7 +7,7 @@ from tests.suite.planted.bug import Bug, Edit
 FETCH = "pykbroker/api/handlers/fetch.py"
 READING = "pykbroker/api/fetch_reading.py"
 SESSIONS = "pykbroker/core/fetch_sessions.py"
-WAITERS = "pykbroker/server/partitions/fetch_waiters.py"
+WAITERS = "pykbroker/server/partitions/waiters.py"
 
 BUGS = (
     Bug(
@@ -48,8 +48,8 @@ BUGS = (
         edits=(
             Edit(
                 FETCH,
-                "Reading())\n    if can_complete(ctx, request, fetch_pass)",
-                "Reading())\n    if plan.session or can_complete(ctx, request, fetch_pass)",
+                "FetchPass())\n    if can_complete(ctx, request, fetch_pass)",
+                "FetchPass())\n    if plan.session or can_complete(ctx, request, fetch_pass)",
             ),
         ),
     ),
@@ -83,8 +83,8 @@ BUGS = (
         edits=(
             Edit(
                 "pykbroker/log/epochs.py",
-                "return found.epoch < last_fetched_epoch or found.end_offset < offset",
-                "return found.epoch < last_fetched_epoch",
+                "return leader_end.epoch < last_fetched_epoch or leader_end.end_offset < offset",
+                "return leader_end.epoch < last_fetched_epoch",
             ),
         ),
     ),

@@ -85,7 +85,7 @@ BUGS = (
         edits=(
             Edit(
                 OFFSETS,
-                "results.append(fetched(topic, partition, stored))",
+                "results.append(to_fetched_offset(topic, partition, stored))",
                 "results.append(FetchedOffset(topic, partition, stored.offset, metadata=stored.metadata))",
             ),
         ),
@@ -96,7 +96,7 @@ BUGS = (
         says="Committed offsets lose their leader epoch on restart.",
         stands_for="redpanda-data/redpanda#1181",
         blind=True,
-        edits=(Edit(f"{GROUPS}/records.py", "OFFSET_VALUE = 3", "OFFSET_VALUE = 2"),),
+        edits=(Edit(f"{GROUPS}/records.py", "OFFSET_VALUE_VERSION = 3", "OFFSET_VALUE_VERSION = 2"),),
     ),
     Bug(
         "static-member-comes-back-unstored",
@@ -107,8 +107,8 @@ BUGS = (
         edits=(
             Edit(
                 JOIN,
-                "            ctx.out.records.append(record)\n            keep_generation(",
-                "            keep_generation(",
+                "            ctx.out.records.append(record)\n            reply_without_rebalance(",
+                "            reply_without_rebalance(",
             ),
         ),
     ),
@@ -118,7 +118,7 @@ BUGS = (
         says="A rejoining static leader is not reported as the leader, so no member watches for new partitions.",
         stands_for="KAFKA-13435",
         blind=True,
-        edits=(Edit(JOIN, "can_skip = command.skips_assignment", "can_skip = False"),),
+        edits=(Edit(JOIN, "can_skip = command.supports_skip_assignment", "can_skip = False"),),
     ),
     Bug(
         "stale-static-member-is-unknown",
@@ -129,8 +129,8 @@ BUGS = (
         edits=(
             Edit(
                 SESSIONS,
-                "group.member_error(member_id, leaving.instance_id)",
-                "group.member_error(member_id, None)",
+                "group.validate_member(member_id, leaving.instance_id)",
+                "group.validate_member(member_id, None)",
             ),
         ),
     ),

@@ -48,8 +48,8 @@ BUGS = (
         edits=(
             Edit(
                 READING,
-                "partition.readable_upto(isolation), partition.leader_epoch)",
-                "partition.readable_upto(isolation), NO_EPOCH)",
+                "partition.readable_end_offset(isolation), partition.leader_epoch)",
+                "partition.readable_end_offset(isolation), NO_EPOCH)",
             ),
         ),
     ),

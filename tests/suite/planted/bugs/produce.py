@@ -16,7 +16,7 @@ BUGS = (
         says="With five requests in flight, a retry of the oldest is rejected with OUT_OF_ORDER_SEQUENCE_NUMBER.",
         stands_for="redpanda-data/redpanda#3038",
         blind=True,
-        edits=(Edit(PRODUCERS, "REMEMBERED_BATCHES = 5", "REMEMBERED_BATCHES = 4"),),
+        edits=(Edit(PRODUCERS, "RETAINED_BATCHES = 5", "RETAINED_BATCHES = 4"),),
     ),
     Bug(
         "duplicate-gets-the-last-offset",

@@ -40,7 +40,7 @@ BUGS = (
         edits=(
             Edit(
                 "pykbroker/server/cluster/producer_ids.py",
-                "return max(_after(data), least)",
+                "return max(_parse_block_end(data), least)",
                 "return self._end",
             ),
         ),

@@ -38,8 +38,8 @@ BUGS = (
         edits=(
             Edit(
                 FENCING,
-                "if old.state is State.EMPTY or was_committed != committed:",
-                "if old.state is State.EMPTY or was_committed < committed:",
+                "if old.state is TxnState.EMPTY or was_committed != committed:",
+                "if old.state is TxnState.EMPTY or was_committed < committed:",
             ),
         ),
     ),
@@ -141,8 +141,8 @@ BUGS = (
         edits=(
             Edit(
                 FENCING,
-                "old.client_version >= RAISES_EPOCH and current.epoch == requested.epoch + 1",
-                "old.client_version > RAISES_EPOCH and current.epoch == requested.epoch + 1",
+                "old.client_version >= EPOCH_BUMP_VERSION and current.epoch == requested.epoch + 1",
+                "old.client_version > EPOCH_BUMP_VERSION and current.epoch == requested.epoch + 1",
             ),
         ),
     ),

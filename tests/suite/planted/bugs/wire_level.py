@@ -23,7 +23,7 @@ BUGS = (
         edits=(
             Edit(
                 DISPATCH,
-                "return skip_tagged_fields(buffer, at, min(end, at + LARGE))",
+                "return skip_tagged_fields(buffer, at, min(end, at + LARGE_REQUEST_BYTES))",
                 'raise WireError("there are tagged fields in the header")',
             ),
         ),

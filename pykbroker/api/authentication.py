@@ -1,0 +1,301 @@
+"""SASL authentication and re-authentication of client connections.
+
+An unauthenticated connection may send only this sequence:
+
+    ApiVersions            optional, at most once
+    SaslHandshake          selects a mechanism; after version 0 the tokens follow raw, with only a length prefix
+    SaslAuthenticate ...   the mechanism's tokens, until it succeeds or fails (server/security/mechanisms.py)
+
+Any other request closes the connection.
+
+A new connection's service is the listener's `SaslServerAuthenticator`, which has its own dispatcher. After
+authentication the broker's dispatcher takes over, so later requests have no overhead. If the session expires (KIP-368:
+connections.max.reauth.ms, or a token's lifetime), an `ExpiringSession` checks the time of each request instead, and
+closes the connection after the expiry. The client may re-authenticate before or after the expiry, with the same
+principal and mechanism.
+
+The response to a failed authentication is delayed by connection.failed.authentication.delay.ms to slow down password
+guessing, and nothing is read from the connection meanwhile. The listener closes connections that take too long to
+authenticate.
+
+Kafka counterpart: SaslServerAuthenticator.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, NoReturn
+
+import trio
+
+from pykbroker.api.bound_apis import BoundApi
+from pykbroker.api.context import Context
+from pykbroker.api.dispatch import Dispatcher
+from pykbroker.api.dispatchers import new_dispatcher
+from pykbroker.config.loading import listener_protocol
+from pykbroker.errors import ApiError, shorten
+from pykbroker.machine.transport import Buffer
+from pykbroker.server.net.connection import Answer, Connection, ProtocolError
+from pykbroker.server.security.enabled_mechanisms import EnabledMechanisms
+from pykbroker.server.security.mechanisms import SaslAuthenticationError, SaslServer, SaslSuccess, run_step
+from wire.errors import ErrorCode
+from wire.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
+from wire.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
+
+if TYPE_CHECKING:
+    from pykbroker.api.services import Services
+
+SASL_HANDSHAKE, API_VERSIONS, SASL_AUTHENTICATE = 17, 18, 36
+HANDSHAKE_PREFIX = struct.pack(">h", SASL_HANDSHAKE)  # a request begins with its API key
+LENGTH = struct.Struct(">i")
+MAX_LOGGED_USER_LENGTH = 100  # for user names in log lines
+MIN_REAUTH_INTERVAL_MS = 1000  # on one connection
+
+
+class AuthenticationState:
+    """The progress of one connection's authentication.
+
+    Attributes:
+        exchange: The server side of the selected mechanism.
+        is_raw: The tokens arrive without a request header (SaslHandshake v0).
+        failure: The reason for closing the connection once the response is sent.
+        previous_session: The session that is being re-authenticated.
+    """
+
+    __slots__ = ("exchange", "failure", "has_sent_api_versions", "is_raw", "mechanism", "previous_session")
+
+    def __init__(self, previous_session: ExpiringSession | None = None) -> None:
+        self.exchange: SaslServer | None = None
+        self.mechanism = ""
+        self.is_raw = False
+        self.has_sent_api_versions = False
+        self.failure: str | None = None
+        self.previous_session = previous_session
+
+
+class SaslServerAuthenticator:
+    """The service of a SASL listener's connections while they authenticate."""
+
+    def __init__(self, broker: Services, dispatcher: Dispatcher, mechanisms: EnabledMechanisms) -> None:
+        """`dispatcher` takes over each connection once it has authenticated."""
+        self._broker = broker
+        self._inner = dispatcher
+        self._mechanisms = mechanisms
+        self._dispatcher = new_dispatcher(broker, self._wrap_handler)
+        self._states: dict[Connection, AuthenticationState] = {}
+
+    # Requests.
+
+    def serve(self, connection: Connection, buffer: Buffer, start: int, end: int) -> Any:
+        """Process a request (see `server.net.connection.Service`). `ExpiringSession` calls this to re-authenticate."""
+        state = self._states.get(connection)
+        if state is None:
+            state = self._states[connection] = AuthenticationState()
+        if state.is_raw:
+            response: Any = self._handle_raw_token(connection, state, bytes(buffer[start:end]))
+        else:
+            response = self._dispatcher.serve(connection, buffer, start, end)
+        return (
+            response
+            if type(response) is list and state.failure is None
+            else self._finish(connection, state, response)
+        )
+
+    async def _handle_raw_token(
+        self, connection: Connection, state: AuthenticationState, data: bytes
+    ) -> Answer | None:
+        try:
+            message, _ = await self._evaluate(connection, state, data)
+        except SaslAuthenticationError:
+            return None  # this protocol reports a failure only by closing the connection
+        return [LENGTH.pack(len(message)), message]
+
+    async def _finish(
+        self, connection: Connection, state: AuthenticationState, response: Any
+    ) -> Answer | None:
+        """Return the response. After a failure, send it with a delay and raise ProtocolError to close the connection."""
+        frame: Answer | None = response if response is None or type(response) is list else await response
+        if state.failure is None:
+            return frame
+        delay_ms = self._mechanisms.settings().integer("connection.failed.authentication.delay.ms")
+        await trio.sleep(delay_ms / 1000)
+        connection.reply(frame)
+        raise ProtocolError(state.failure)
+
+    def start_reauthentication(self, connection: Connection, session: ExpiringSession) -> None:
+        self._states[connection] = AuthenticationState(session)
+
+    def is_authenticating(self, connection: Connection) -> bool:
+        return connection in self._states
+
+    def closed(self, connection: Connection, reason: str | None) -> None:
+        self._states.pop(connection, None)
+        self._inner.closed(connection, reason)
+
+    # Handlers.
+
+    def _wrap_handler(self, bound: BoundApi) -> Callable[..., Any]:
+        """Return the handler that replaces the API's own during authentication (a `HandlerWrapper`)."""
+        if bound.api.key == SASL_HANDSHAKE:
+            return self._handshake
+        if bound.api.key == SASL_AUTHENTICATE:
+            return self._authenticate
+        if bound.api.key == API_VERSIONS:
+            handle = bound.handle
+            return lambda ctx, request: self._api_versions(ctx, request, handle)
+        name = bound.api.name
+        return lambda ctx, request: self._reject(ctx, name)
+
+    def _state_of(self, ctx: Context) -> AuthenticationState:
+        """Return the connection's state. Raise ProtocolError if the connection closed before its request was handled."""
+        state = self._states.get(ctx.connection)
+        if state is None:
+            raise ProtocolError("it disconnected during SASL authentication")
+        return state
+
+    def _reject(self, ctx: Context, api: str) -> NoReturn:
+        """Reject an unexpected request: with ILLEGAL_SASL_STATE after the handshake, by disconnecting before it."""
+        state = self._state_of(ctx)
+        state.failure = f"it sent {api} before SASL authentication"
+        if state.exchange is None:
+            listener = self._mechanisms.listener
+            protocol = listener_protocol(self._broker.config, listener)
+            raise ProtocolError(
+                f"{state.failure}; a client of listener {listener} needs security.protocol={protocol}"
+            )
+        raise ApiError(ErrorCode.ILLEGAL_SASL_STATE)
+
+    def _api_versions(self, ctx: Context, request: Any, handle: Callable[..., Any]) -> Any:
+        """Handle ApiVersions, which is allowed once before the handshake."""
+        state = self._state_of(ctx)
+        if state.exchange is not None:
+            self._reject(ctx, "ApiVersions")
+        if state.has_sent_api_versions:
+            raise ProtocolError("it sent ApiVersions twice before SASL authentication")
+        response = handle(ctx, request)
+        state.has_sent_api_versions = response.error_code == ErrorCode.NONE
+        return response
+
+    def _handshake(self, ctx: Context, request: SaslHandshakeRequest) -> SaslHandshakeResponse:
+        state = self._state_of(ctx)
+        if state.exchange is not None:
+            state.failure = "it sent SaslHandshake twice"
+            return SaslHandshakeResponse(error_code=ErrorCode.ILLEGAL_SASL_STATE)
+        enabled = self._mechanisms.names
+        mechanism = request.mechanism
+        if mechanism not in enabled:
+            state.failure = (
+                f"it requested the SASL mechanism {mechanism[:40]!r}, which is not enabled on listener"
+                f" {self._mechanisms.listener}; a client needs sasl.mechanism={' or '.join(enabled)} there"
+            )
+            code = ErrorCode.UNSUPPORTED_SASL_MECHANISM
+            return SaslHandshakeResponse(error_code=code, mechanisms=enabled)
+        state.mechanism = mechanism
+        state.is_raw = ctx.version == 0
+        state.exchange = self._mechanisms.create_server(mechanism)
+        ctx.connection.max_frame_bytes = self._broker.config.integer("sasl.server.max.receive.size")
+        return SaslHandshakeResponse(mechanisms=enabled)
+
+    async def _authenticate(self, ctx: Context, request: SaslAuthenticateRequest) -> SaslAuthenticateResponse:
+        state = self._state_of(ctx)
+        if state.exchange is None:
+            self._reject(ctx, "SaslAuthenticate")
+        try:
+            message, lifetime_ms = await self._evaluate(ctx.connection, state, bytes(request.auth_bytes))
+        except SaslAuthenticationError as error:
+            # Send only the reason, because clients prefix it with "Authentication failed".
+            code = ErrorCode.SASL_AUTHENTICATION_FAILED
+            return SaslAuthenticateResponse(error_code=code, error_message=str(error))
+        return SaslAuthenticateResponse(auth_bytes=message, session_lifetime_ms=lifetime_ms)
+
+    # The SASL exchange.
+
+    async def _evaluate(
+        self, connection: Connection, state: AuthenticationState, data: bytes
+    ) -> tuple[bytes, int]:
+        """Evaluate the client's token. Return the server's token and the session lifetime in milliseconds.
+
+        The lifetime is 0 until the last step, and also for a session that never expires. Any exception, even from a
+        bug, ends the exchange. Wrong credentials raise `SaslAuthenticationError`.
+        """
+        assert state.exchange is not None
+        state.failure = f"{state.mechanism} authentication failed"
+        try:
+            outcome = await run_step(state.exchange, data, self._broker.world.threads)
+            lifetime_ms = (
+                self._start_session(connection, state, outcome) if isinstance(outcome, SaslSuccess) else 0
+            )
+        except SaslAuthenticationError as error:
+            as_user = f" as {shorten(error.user, MAX_LOGGED_USER_LENGTH)!r}" if error.user else ""
+            state.failure = f"{state.mechanism} authentication{as_user} failed: {error}"
+            raise
+        state.failure = None
+        return (outcome.response if isinstance(outcome, SaslSuccess) else outcome), lifetime_ms
+
+    def _start_session(self, connection: Connection, state: AuthenticationState, success: SaslSuccess) -> int:
+        """Hand the connection to the broker. Return the session lifetime in milliseconds, or 0 for no limit."""
+        session = state.previous_session
+        identity = state.mechanism, success.principal
+        if session is not None and identity != (session.mechanism, connection.principal):
+            raise SaslAuthenticationError(
+                "re-authentication cannot change the principal or the SASL mechanism"
+            )
+        max_reauth_ms = self._mechanisms.settings(state.mechanism).integer("connections.max.reauth.ms")
+        lifetimes_ms = [max_reauth_ms] if max_reauth_ms > 0 else []
+        if success.expires_ms is not None:
+            lifetimes_ms.append(success.expires_ms - self._broker.clock.now_ms())
+            if lifetimes_ms[-1] <= 0:
+                raise SaslAuthenticationError("the credentials have expired")
+        self._states.pop(connection, None)  # the connection may have closed meanwhile
+        connection.principal = success.principal
+        connection.max_frame_bytes = self._broker.config.integer("socket.request.max.bytes")
+        connection.context = None  # the next dispatcher creates its own
+        if not lifetimes_ms:
+            connection.service = self._inner
+            return 0
+        lifetime_ms = min(lifetimes_ms)
+        connection.service = ExpiringSession(
+            self, self._inner, state.mechanism, self._broker.clock.monotonic_ms, lifetime_ms
+        )
+        return lifetime_ms
+
+
+class ExpiringSession:
+    """The service of an authenticated connection whose SASL session expires (KIP-368)."""
+
+    def __init__(
+        self,
+        authenticator: SaslServerAuthenticator,
+        dispatcher: Dispatcher,
+        mechanism: str,
+        monotonic_ms: Callable[[], int],
+        lifetime_ms: int,
+    ) -> None:
+        self.mechanism = mechanism
+        self._authenticator = authenticator
+        self._inner = dispatcher
+        self._now_ms = monotonic_ms
+        self._started_ms = monotonic_ms()
+        self._expires_ms = self._started_ms + lifetime_ms
+
+    def serve(self, connection: Connection, buffer: Buffer, start: int, end: int) -> Any:
+        """Process a request, as `server.net.connection.Service` specifies."""
+        if self._authenticator.is_authenticating(connection):
+            return self._authenticator.serve(connection, buffer, start, end)
+        now_ms = self._now_ms()
+        is_handshake = buffer[start : min(start + 2, end)] == HANDSHAKE_PREFIX
+        if is_handshake and now_ms - self._started_ms >= MIN_REAUTH_INTERVAL_MS:
+            self._authenticator.start_reauthentication(connection, self)
+            return self._authenticator.serve(connection, buffer, start, end)
+        if now_ms > self._expires_ms:
+            raise ProtocolError("its SASL session expired, and it did not re-authenticate")
+        return self._inner.serve(connection, buffer, start, end)
+
+    def postpone(self, milliseconds: int) -> None:
+        """Delay the expiry. Tests call this when they advance the clock."""
+        self._started_ms += milliseconds
+        self._expires_ms += milliseconds
+
+    def closed(self, connection: Connection, reason: str | None) -> None:
+        self._authenticator.closed(connection, reason)

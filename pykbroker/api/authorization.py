@@ -1,0 +1,228 @@
+"""Authorization of requests before they reach their handlers.
+
+The API table (api_table.py) lists the permissions that each API requires. Denied resources are removed from the
+request, and their errors are merged into the response:
+
+    Produce(orders, salaries) --> WRITE on orders: allowed, on salaries: denied --> the handler appends to orders
+                              <-- an entry for each topic, one with TOPIC_AUTHORIZATION_FAILED
+
+If the cluster, or the request's only group or transactional ID, is denied, the whole request fails. A response that
+lists resources which the request did not name, such as all topics, omits those that the client may not see.
+
+Handlers authorize only the resources that cannot be found in their request, with `Context.allows`. A broker without an
+authorizer does not install this wrapper.
+
+Kafka counterpart: the AuthHelper calls in each handler of KafkaApis.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from pykbroker.api.bound_apis import BoundApi, HandlerWrapper, build_error_response
+from pykbroker.api.context import Context
+from pykbroker.api.handlers.metadata import NO_TOPICS
+from pykbroker.api.named_resources import (
+    CLUSTER_NAME,
+    RESOURCE_FIELDS,
+    filter_visible,
+    first_resource_name,
+    merge,
+    split_by_resource,
+    with_field,
+)
+from pykbroker.api.operations import (
+    OPERATIONS_OMITTED,
+    AclOperation,
+    RequiredPermission,
+    ResourceType,
+    is_from_follower,
+)
+from pykbroker.api.redaction import REDACTORS
+from pykbroker.errors import ApiError
+from pykbroker.program_log import get_logger
+from wire.errors import ErrorCode
+
+if TYPE_CHECKING:
+    from pykbroker.api.client_authorizer import ClientAuthorizer
+
+logger = get_logger(__name__)
+
+AUTHORIZATION_ERRORS = {
+    ResourceType.TOPIC: ErrorCode.TOPIC_AUTHORIZATION_FAILED,
+    ResourceType.GROUP: ErrorCode.GROUP_AUTHORIZATION_FAILED,
+    ResourceType.CLUSTER: ErrorCode.CLUSTER_AUTHORIZATION_FAILED,
+    ResourceType.TRANSACTIONAL_ID: ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+    ResourceType.DELEGATION_TOKEN: ErrorCode.DELEGATION_TOKEN_AUTHORIZATION_FAILED,
+    ResourceType.USER: ErrorCode.DELEGATION_TOKEN_AUTHORIZATION_FAILED,  # user resources exist only for tokens
+}
+OPERATIONS_FIELDS = {
+    ResourceType.TOPIC: "topic_authorized_operations",
+    ResourceType.GROUP: "authorized_operations",
+    ResourceType.CLUSTER: "cluster_authorized_operations",
+}
+FETCH, METADATA = 1, 3
+
+
+def authorization_wrapper(authorizer: ClientAuthorizer) -> HandlerWrapper:
+    return partial(AuthorizingHandler, authorizer)
+
+
+class Denial(NamedTuple):
+    """A denied part of a request. `need` is the missing permission, or None if it fails because another part did."""
+
+    request: Any
+    code: ErrorCode
+    need: RequiredPermission | None = None
+
+
+Denials = list[Denial]
+
+
+class AuthorizingHandler:
+    """A wrapper that authorizes the requests of one API version and is called like its handler."""
+
+    def __init__(self, authorizer: ClientAuthorizer, bound: BoundApi) -> None:
+        self._authorizer = authorizer
+        self._bound = bound
+        self._handle: Callable[[Context, Any], Any] = bound.handle
+        self._permissions = bound.api.permissions
+        self._redact = REDACTORS.get(bound.api.key)
+        request, response = bound.api.messages()
+        self._request_fields, self._response_fields = (
+            [
+                each.name
+                for each in message.fields
+                if each.name in RESOURCE_FIELDS and bound.version in each.versions
+            ]
+            for message in (request, response)
+        )
+
+    def __call__(self, ctx: Context, request: Any) -> Any:
+        if ctx.is_large:
+            return self._handle_large(ctx, request)
+        authorized, denials = self._authorize(ctx, request)
+        if denials:
+            self._log_denials(ctx, denials)
+        response = None if authorized is None else self._handle(ctx, authorized)
+        if response is not None and response.__class__ is not self._bound.cls:
+            return self._await_response(ctx, response, denials)
+        return self._complete(ctx, response, denials)
+
+    async def _handle_large(self, ctx: Context, request: Any) -> Any:
+        authorized, denials = await ctx.maybe_offload(self._authorize, ctx, request)
+        self._log_denials(ctx, denials)
+        response = None if authorized is None else self._handle(ctx, authorized)
+        return await self._await_response(ctx, response, denials)
+
+    async def _await_response(self, ctx: Context, response: Any, denials: Denials) -> Any:
+        if isinstance(response, Awaitable):
+            response = await response
+        return await ctx.maybe_offload(self._complete, ctx, response, denials)
+
+    def _authorize(self, ctx: Context, request: Any) -> tuple[Any | None, Denials]:
+        """Split the request into the authorized part (None if there is none) and the denied parts."""
+        authorized = request
+        denials: Denials = []
+        if not self._permissions:
+            return authorized, denials
+        if self._bound.api.key == FETCH and not is_from_follower(ctx, request, ""):
+            # The handler authorizes consumers, because a fetch session has topics that the request omits.
+            return authorized, denials
+        names = ctx.broker.metadata.image.topic_names
+        for need in self._permissions:
+            authorized, denied = split_by_resource(
+                authorized,
+                self._request_fields,
+                need.resource_type,
+                names,
+                self._permission_check(ctx, request, need),
+            )
+            if denied is None:
+                continue
+            denials.append(Denial(denied, AUTHORIZATION_ERRORS[need.reported_as or need.resource_type], need))
+            if authorized is not None and need.all_or_nothing:
+                denials.append(Denial(authorized, ErrorCode.OPERATION_NOT_ATTEMPTED))
+                authorized = None
+            if authorized is None:
+                break
+        if authorized is None and self._bound.api.key == METADATA:
+            # The response must list the brokers even if every topic is denied.
+            authorized = with_field(request, "topics", NO_TOPICS)
+        return authorized, denials
+
+    def _log_denials(self, ctx: Context, denials: Denials) -> None:
+        names = ctx.broker.metadata.image.topic_names
+        for request, _, need in denials:
+            if need is not None:
+                first = first_resource_name(request, need.resource_type, names)
+                self._authorizer.log_denial(
+                    ctx.connection, self._bound.api.name, need.operation, need.resource_type, first
+                )
+
+    def _permission_check(
+        self, ctx: Context, request: Any, need: RequiredPermission
+    ) -> Callable[[str], bool]:
+        """Return a predicate that checks the permission for a resource name."""
+        operation, kind, when, allows = need.operation, need.resource_type, need.when, self._authorizer.allows
+        client = ctx.connection
+        if need.or_cluster is not None and allows(
+            client, need.or_cluster, ResourceType.CLUSTER, CLUSTER_NAME
+        ):
+            return lambda name: True
+        if need.or_any is not None and self._authorizer.allows_on_any(client, *need.or_any):
+            return lambda name: True
+        if when is None:
+            return lambda name: allows(client, operation, kind, name)
+        return lambda name: not when(ctx, request, name) or allows(client, operation, kind, name)
+
+    def _complete(self, ctx: Context, response: Any, denials: Denials) -> Any:
+        """Add the errors of the denied parts to the response, and remove what the client may not see."""
+        if response is not None:
+            names = ctx.broker.metadata.image.topic_names
+            for need in self._permissions:
+                if need.filters_response:
+                    is_visible = self._permission_check(ctx, None, need)
+                    response = filter_visible(
+                        response, self._response_fields, need.resource_type, names, is_visible
+                    )
+            response = self._restrict_operations(ctx, response)
+        for request, code, _ in denials:
+            error_response = build_error_response(self._bound, ctx, request, ApiError(code))
+            response = error_response if response is None else merge(response, error_response)
+        if self._redact is not None and response is not None:
+            names = ctx.broker.metadata.image.topic_names
+            response = self._redact(
+                response,
+                names,
+                lambda operation, name: self._authorizer.allows(
+                    ctx.connection, operation, ResourceType.TOPIC, name
+                ),
+            )
+        return response
+
+    def _restrict_operations(self, ctx: Context, response: Any) -> Any:
+        """Restrict the response's authorized operations (KIP-430) to those of this client."""
+        if hasattr(response, OPERATIONS_FIELDS[ResourceType.CLUSTER]):
+            response = self._restrict_row_operations(ctx, response, ResourceType.CLUSTER, CLUSTER_NAME)
+        for field, kind in (("topics", ResourceType.TOPIC), ("groups", ResourceType.GROUP)):
+            rows = getattr(response, field, None)
+            if rows and hasattr(rows[0], OPERATIONS_FIELDS[kind]):
+                names = (row.name if kind is ResourceType.TOPIC else row.group_id for row in rows)
+                restricted = [
+                    self._restrict_row_operations(ctx, row, kind, name)
+                    for row, name in zip(rows, names, strict=True)
+                ]
+                response = with_field(response, field, restricted)
+        return response
+
+    def _restrict_row_operations(self, ctx: Context, row: Any, kind: ResourceType, name: str) -> Any:
+        supported = getattr(row, OPERATIONS_FIELDS[kind])
+        if supported == OPERATIONS_OMITTED:
+            return row
+        allowed = self._authorizer.authorized_operations(ctx.connection, kind, name)
+        if kind is ResourceType.CLUSTER and not allowed >> AclOperation.DESCRIBE & 1:
+            allowed = 0  # Kafka requires DESCRIBE here only for the cluster
+        return with_field(row, OPERATIONS_FIELDS[kind], supported & allowed)

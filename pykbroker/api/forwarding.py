@@ -1,0 +1,129 @@
+"""Forwarding of admin requests to the controller.
+
+Clients keep their connection to the broker that used to be the controller. After an election, librdkafka admin clients
+keep sending requests there for minutes, and pass NOT_CONTROLLER on to the application. So a broker forwards these
+requests, as Kafka does in KRaft mode (KIP-590). While there is no controller, the request waits.
+
+The forwarding broker authorizes the client, and the controller sees only the broker's principal. The client receives
+NOT_CONTROLLER, as from Kafka in ZooKeeper mode, in three cases:
+
+- It has a controller mutation quota, which the controller could not apply to a forwarded request.
+- The controller denies the request to the forwarding broker's principal.
+- No controller is found in time.
+
+Kafka counterpart: ForwardingManager.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+import trio
+
+from pykbroker.errors import ApiError
+from pykbroker.server.peers.control_requests import API_VERSIONS
+from pykbroker.server.peers.peer import PeerRequest
+from wire.errors import ErrorCode
+from wire.messages.api_versions import ApiVersionsRequest
+from wire.schema import has_error
+
+if TYPE_CHECKING:
+    from pykbroker.api.bound_apis import BoundApi
+    from pykbroker.api.context import Context
+
+FORWARD_TIMEOUT_S = 25.0  # to find a controller; clients wait at least 30 s for a response
+PROBE_TIMEOUT_S = 2.0  # for the liveness probe
+RETRY_S = 0.2
+PURPOSE = "forwarding"
+AUTHORIZATION_ERRORS = (ErrorCode.CLUSTER_AUTHORIZATION_FAILED, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
+
+
+class RawMessage:
+    """A message declaration that passes bytes through, so that a worker thread can encode and parse a large message."""
+
+    def __init__(self, key: int) -> None:
+        self.key = key
+
+    def build(self, _version: int, body: Any) -> Any:
+        return body
+
+    def parser(self, _version: int) -> Callable[[Any, int, int], tuple[Any, int]]:
+        return lambda data, start, end: (data[start:end], end)
+
+
+async def handle_or_forward(bound: BoundApi, handle: Callable[..., Any], ctx: Context, request: Any) -> Any:
+    """Return the controller's response: from `handle` if this broker is the controller, and by forwarding otherwise."""
+    deadline = trio.current_time() + FORWARD_TIMEOUT_S
+    if is_forwarded(ctx) or has_mutation_quota(ctx):
+        deadline = 0.0
+    while trio.current_time() < deadline:
+        if ctx.broker.controller.active:
+            response = await handle_locally(bound, handle, ctx, request)
+        else:
+            response = await forward(bound, ctx, request)
+        if response is not None:
+            return response
+        await trio.sleep(RETRY_S)
+    response = handle(ctx, request)
+    return response if response.__class__ is bound.cls else await response
+
+
+def is_forwarded(ctx: Context) -> bool:
+    """Return whether another broker forwarded the request. Forwarding it again could create a loop."""
+    return ctx.client_id is not None and ctx.client_id.endswith(f"-{PURPOSE}")
+
+
+def has_mutation_quota(ctx: Context) -> bool:
+    return ctx.quota_usage is not None and ctx.quota_usage.has_mutation_quota
+
+
+async def handle_locally(
+    bound: BoundApi, handle: Callable[..., Any], ctx: Context, request: Any
+) -> Any | None:
+    """Handle the request locally. Return None if it turns out that this broker is no longer the controller."""
+    try:
+        response = handle(ctx, request)
+        if response.__class__ is not bound.cls:
+            response = await response
+    except ApiError as error:
+        if error.code is ErrorCode.NOT_CONTROLLER:
+            return None
+        raise
+    return None if await ctx.maybe_offload(has_error, response, ErrorCode.NOT_CONTROLLER) else response
+
+
+async def forward(bound: BoundApi, ctx: Context, request: Any) -> Any | None:
+    """Forward the request, and return the response or None if no other controller is available.
+
+    Raises:
+        ApiError: NOT_CONTROLLER, if the client must send the request to the controller itself.
+    """
+    broker, raw = ctx.broker, RawMessage(bound.api.key)
+    controller = broker.metadata.image.brokers.get(broker.controller_id)
+    if controller is None:
+        return None
+    request_type, response_type = bound.api.messages()
+    body = await ctx.run_in_thread(request_type.build, bound.version, request)
+    async with broker.peers.new_peer(controller, PURPOSE) as peer:
+        try:
+            await peer.request(API_VERSIONS, ApiVersionsRequest(), PROBE_TIMEOUT_S)
+        except OSError:
+            return None
+        try:
+            data = await peer.request(PeerRequest[Any, Any](raw, raw, bound.version), body)  # type: ignore[arg-type]
+        except OSError as error:  # the controller may have executed the request
+            raise ApiError(
+                ErrorCode.NOT_CONTROLLER, f"The controller did not respond to the forwarded request: {error}"
+            ) from error
+
+    def parse_response() -> Any | None:
+        response, _ = response_type.parse(bound.version, data)
+        if any(has_error(response, code) for code in AUTHORIZATION_ERRORS):
+            raise ApiError(
+                ErrorCode.NOT_CONTROLLER,
+                "This broker is not authorized to forward the request. Send it to the controller.",
+            )
+        return None if has_error(response, ErrorCode.NOT_CONTROLLER) else response
+
+    return await ctx.run_in_thread(parse_response)

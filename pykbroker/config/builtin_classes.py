@@ -1,0 +1,53 @@
+"""Kafka's built-in classes whose behavior pykbroker implements, so that settings may name them.
+
+Each is listed under every name that it has had, because configuration files outlive releases. Server callback handlers
+depend on the mechanism, so each mechanism checks them itself (server/security).
+"""
+
+from __future__ import annotations
+
+_COMMON = "org.apache.kafka.common.security."
+OAUTH = f"{_COMMON}oauthbearer."
+JWT_VALIDATOR_HANDLERS = (
+    f"{OAUTH}OAuthBearerValidatorCallbackHandler",
+    f"{OAUTH}secured.OAuthBearerValidatorCallbackHandler",
+)
+UNSECURED_VALIDATOR_HANDLER = f"{OAUTH}internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler"
+
+PASSWORD_HANDLERS = (
+    f"{_COMMON}plain.internals.PlainServerCallbackHandler",
+    f"{_COMMON}scram.internals.ScramServerCallbackHandler",
+)
+
+SUPPORTED_CLASSES = {
+    "sasl.login.callback.handler.class": (
+        f"{OAUTH}OAuthBearerLoginCallbackHandler",
+        f"{OAUTH}secured.OAuthBearerLoginCallbackHandler",
+        f"{OAUTH}internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler",
+        f"{_COMMON}authenticator.AbstractLogin$DefaultLoginCallbackHandler",
+    ),
+    "sasl.login.class": (
+        f"{_COMMON}authenticator.DefaultLogin",
+        f"{OAUTH}internals.OAuthBearerRefreshingLogin",
+    ),
+    "sasl.client.callback.handler.class": (
+        f"{_COMMON}authenticator.SaslClientCallbackHandler",
+        f"{OAUTH}internals.OAuthBearerSaslClientCallbackHandler",
+    ),
+    "sasl.oauthbearer.jwt.retriever.class": (
+        f"{OAUTH}DefaultJwtRetriever",
+        f"{OAUTH}ClientCredentialsJwtRetriever",
+        f"{OAUTH}FileJwtRetriever",
+    ),
+    "sasl.oauthbearer.jwt.validator.class": (
+        f"{OAUTH}DefaultJwtValidator",
+        f"{OAUTH}BrokerJwtValidator",
+        f"{OAUTH}ClientJwtValidator",
+    ),
+    "ssl.engine.factory.class": (
+        f"{_COMMON}ssl.DefaultSslEngineFactory",
+        f"{_COMMON}ssl.CommonNameLoggingSslEngineFactory",
+    ),
+    "ssl.provider": ("SunJSSE",),
+}
+"""The accepted classes of each setting."""

@@ -1,0 +1,142 @@
+"""Partition changes for a controlled shutdown and for elections that an administrator requests.
+
+leader_election.py has the rules and terms. Kafka counterparts: PartitionStateMachine,
+KafkaController.doControlledShutdown.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from operator import is_not
+
+from pykbroker.core.cluster.image import EMPTY_MAP, NO_LEADER, ClusterImage, PartitionImage, TopicImage
+from pykbroker.core.controller.leader_election import (
+    Incarnations,
+    elect_leader,
+    intact_replicas,
+    with_new_epoch,
+)
+from pykbroker.errors import ApiError
+from pykbroker.partition_ids import TopicPartition
+from wire.errors import ErrorCode
+
+ChangedPartitions = dict[str, list[PartitionImage]]
+"""The partitions whose state has changed, by topic."""
+
+
+def without_departing_broker(
+    partition: PartitionImage, departing: int, incarnations: Incarnations, responsive: frozenset[int]
+) -> PartitionImage:
+    """Return the partition with a broker that is shutting down removed from its ISR and its leadership.
+
+    Nothing changes if no other member is intact and responsive. A partition without a leader does not change either,
+    because the departing broker may have the most complete log.
+    """
+    if departing not in partition.isr or partition.leader == NO_LEADER:
+        return partition
+    intact = (intact_replicas(partition, incarnations) & responsive) - {departing}
+    if not intact:
+        return partition
+    leader = partition.leader
+    if leader == departing:
+        leader = next(each for each in partition.replicas if each in intact)
+    return with_new_epoch(
+        partition, leader, tuple(each for each in partition.isr if each != departing), incarnations
+    )
+
+
+def elect_on_request(
+    partition: PartitionImage, incarnations: Incarnations, unclean: bool, eligible: Collection[int] = ()
+) -> PartitionImage:
+    """Return the partition after a preferred or an unclean election (ElectLeaders, KIP-460).
+
+    An unclean election gives a leaderless partition to any registered replica. Records that only other replicas have
+    are lost.
+
+    Raises:
+        ApiError: ELECTION_NOT_NEEDED, PREFERRED_LEADER_NOT_AVAILABLE or ELIGIBLE_LEADERS_NOT_AVAILABLE.
+    """
+    preferred = partition.replicas[0]
+    if partition.leader in incarnations if unclean else partition.leader == preferred:
+        raise ApiError(ErrorCode.ELECTION_NOT_NEEDED, "Leader election not needed for topic partition.")
+    if unclean:
+        result = elect_leader(partition, incarnations, unclean=True, eligible=eligible)
+        # The administrator has given up on the replicas that still have data.
+        if result.leader == NO_LEADER and partition.lost:
+            result = elect_leader(partition._replace(lost=EMPTY_MAP), incarnations, unclean=True)
+        if result.leader == NO_LEADER:
+            raise ApiError(ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE, "No replica is alive.")
+        return result
+    if preferred not in intact_replicas(partition, incarnations):
+        reason = f"is not in the ISR {list(partition.isr)}"
+        if preferred in partition.isr:
+            reason = (
+                "is offline"
+                if preferred not in incarnations
+                else "may have lost records; the replica with the most complete log will be elected"
+            )
+        raise ApiError(
+            ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE, f"The preferred replica {preferred} {reason}."
+        )
+    return with_new_epoch(partition, preferred, partition.isr, incarnations)
+
+
+def imbalanced_partitions(image: ClusterImage, percentage: int) -> list[tuple[str, int]]:
+    """Return the partitions that need a preferred leader election.
+
+    A broker's partitions are included if other brokers lead more than `percentage` of those that it is preferred for
+    (`leader.imbalance.per.broker.percentage`). Partitions that are being reassigned are skipped.
+    """
+    preferred_counts: dict[int, int] = {}
+    misplaced: dict[int, list[tuple[str, int]]] = {}
+    for topic in image.topics.values():
+        for each in topic.partitions:
+            preferred = each.replicas[0]
+            preferred_counts[preferred] = preferred_counts.get(preferred, 0) + 1
+            if (
+                each.leader not in (preferred, NO_LEADER)
+                and preferred in each.isr
+                and not each.adding
+                and not each.removing
+            ):
+                misplaced.setdefault(preferred, []).append((topic.name, each.index))
+    return [
+        key
+        for broker, keys in misplaced.items()
+        if broker in image.brokers and 100 * len(keys) > percentage * preferred_counts[broker]
+        for key in keys
+    ]
+
+
+def map_partitions(
+    image: ClusterImage,
+    change: Callable[[TopicImage, PartitionImage], PartitionImage],
+    topics: Iterable[str] | None = None,
+) -> ClusterImage:
+    """Apply `change` to every partition, or to those of `topics`. Return the same image if nothing changes."""
+    changed: list[TopicImage] = []
+    for name in image.topics if topics is None else topics:
+        topic = image.topics[name]
+        partitions = tuple(change(topic, each) for each in topic.partitions)
+        if any(map(is_not, partitions, topic.partitions)):
+            changed.append(topic._replace(partitions=partitions))
+    return image.with_topics(changed) if changed else image
+
+
+def with_newer_states(image: ClusterImage, states: Mapping[TopicPartition, PartitionImage]) -> ClusterImage:
+    """Return the image with those `states` that have a later partition epoch, or the same image if none has."""
+
+    def change(topic: TopicImage, current: PartitionImage) -> PartitionImage:
+        state = states.get((topic.name, current.index), current)
+        return state if state.partition_epoch > current.partition_epoch else current
+
+    return map_partitions(image, change, {topic for topic, _ in states} & image.topics.keys())
+
+
+def diff_partitions(before: ClusterImage, after: ClusterImage) -> ChangedPartitions:
+    """Return the partitions that `map_partitions` has replaced in `before`."""
+    return {
+        name: [new for old, new in zip(current.partitions, topic.partitions, strict=True) if new is not old]
+        for name, topic in after.topics.items()
+        if topic is not (current := before.topics[name])
+    }

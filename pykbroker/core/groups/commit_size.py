@@ -1,0 +1,40 @@
+"""Computes the batch size of an offset commit without encoding it.
+
+A commit may have thousands of offsets, and their records differ in size only by their strings.
+"""
+
+from __future__ import annotations
+
+from functools import cache
+
+from pykbroker.core.groups.records import OffsetRecord, StoredOffset, encode_offset
+from wire.records.batch import HEADER_SIZE
+from wire.records.record import record_size
+
+
+class CommitSize:
+    """The running size in bytes of the batch for one commit."""
+
+    def __init__(self, group_id: str, has_expiry: bool) -> None:
+        self._key, self._value = fixed_sizes(has_expiry)
+        self._key += utf8_length(group_id)
+        self._count = 0
+        self.total = HEADER_SIZE
+
+    def add(self, topic: str, metadata: str) -> None:
+        self.total += record_size(
+            self._count, self._key + utf8_length(topic), self._value + utf8_length(metadata)
+        )
+        self._count += 1
+
+
+@cache
+def fixed_sizes(has_expiry: bool) -> tuple[int, int]:
+    """Return the key and value sizes of an offset record whose strings are empty."""
+    stored = StoredOffset(0, 0, "", 0, 0 if has_expiry else -1)
+    key, value = encode_offset(OffsetRecord("", "", 0, stored))
+    return len(key), len(value or b"")
+
+
+def utf8_length(text: str) -> int:
+    return len(text) if text.isascii() else len(text.encode())

@@ -1,0 +1,125 @@
+"""The controller's commands to a broker about its replicas, and how they follow from a change of the metadata image.
+
+A broker opens and deletes logs only on such commands, and never because a topic is missing from an image, which may be
+stale or partly loaded. A set of commands carries the controller epoch, so that the broker can reject a former
+controller's. Each command carries the partition's leader epoch. A controller passes them directly to its own broker,
+and sends them to other brokers as LeaderAndIsr and StopReplica requests.
+
+A broker that was down while a topic was deleted learns of the deletion when it returns (`ClusterImage.deleted`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
+
+from pykbroker.core.cluster.image import NO_LEADER, BrokerImage, ClusterImage, PartitionImage, TopicImage
+from pykbroker.core.controller.leader_election import intact_replicas
+
+# The leader epoch of a command that belongs to a topic deletion (Kafka: LeaderAndIsr.EpochDuringDelete).
+EPOCH_DURING_DELETE = -2
+
+
+class HostReplica(NamedTuple):
+    """Open a log for this partition, and lead or follow as its state says. This is one entry of a LeaderAndIsr request."""
+
+    topic: str
+    topic_id: bytes
+    partition: PartitionImage
+
+
+class StopReplica(NamedTuple):
+    """Stop serving this partition, and delete its log if `deletes` is set."""
+
+    topic: str
+    index: int  # type: ignore[assignment]  # This hides tuple.index.
+    leader_epoch: int
+    deletes: bool
+
+
+class ReplicaCommands(NamedTuple):
+    """The commands for one broker. `configs` has the new or changed configurations of the topics that it hosts."""
+
+    controller_epoch: int
+    configs: Mapping[str, Mapping[str, str]]
+    stop: tuple[StopReplica, ...]
+    host: tuple[HostReplica, ...]
+
+
+def commands_for(broker_id: int, old: ClusterImage, new: ClusterImage) -> ReplicaCommands:
+    """Return the commands for one broker when the metadata changes from `old` to `new`."""
+    configs: dict[str, Mapping[str, str]] = {}
+    stop: list[StopReplica] = []
+    hold: list[HostReplica] = []
+    is_same = old.topics is new.topics  # This avoids a scan of thousands of topics.
+    for name, topic in () if is_same else old.topics.items():
+        after = new.topics.get(name)
+        if after is None or after.topic_id != topic.topic_id:
+            # If the topic's znodes vanished without a deletion, the logs are kept.
+            deletes = topic.topic_id in new.deleted
+            stop += [
+                StopReplica(name, each.index, EPOCH_DURING_DELETE, deletes)
+                for each in topic.partitions
+                if broker_id in each.replicas
+            ]
+    for each in new.deleted.values():
+        if each.topic_id not in old.deleted and each.topic_id not in old.topic_names:
+            stop += [
+                StopReplica(each.name, index, EPOCH_DURING_DELETE, True)
+                for index in each.holders.get(broker_id, ())
+                if not is_in_sync(broker_id, new.partition(each.name, index))
+            ]
+    for name, topic in () if is_same else new.topics.items():
+        before = old.topics.get(name)
+        if before is topic:
+            continue
+        if before is not None and before.topic_id != topic.topic_id:
+            before = None
+        if hosts_any_replica(broker_id, topic) and (
+            before is None or before.config != topic.config or not hosts_any_replica(broker_id, before)
+        ):
+            configs[name] = topic.config
+        for old_state, new_state in changed_states(before, topic):
+            if broker_id in new_state.replicas:
+                hold.append(HostReplica(name, topic.topic_id, new_state))
+            elif old_state is not None and broker_id in old_state.replicas:
+                stop.append(StopReplica(name, new_state.index, new_state.leader_epoch, True))
+    return ReplicaCommands(new.controller_epoch, configs, tuple(stop), tuple(hold))
+
+
+def is_safe_to_send(command: HostReplica, broker: BrokerImage) -> bool:
+    """Return False if the command would make a broker the leader although it has restarted and may have lost records.
+
+    An image can show the broker's new registration before the resulting election has been written.
+    """
+    partition = command.partition
+    if partition.leader != broker.id or broker.id not in partition.isr_incarnations:
+        return True
+    return broker.id in intact_replicas(partition, {broker.id: broker.log_incarnation})
+
+
+def hosts_any_replica(broker_id: int, topic: TopicImage) -> bool:
+    return any(broker_id in each.replicas for each in topic.partitions)
+
+
+def is_in_sync(broker_id: int, partition: PartitionImage | None) -> bool:
+    """Return whether the broker is in the ISR. Its log then belongs to this topic and not to a deleted one of that name."""
+    return partition is not None and broker_id in partition.isr
+
+
+def changed_states(
+    before: TopicImage | None, after: TopicImage
+) -> Iterator[tuple[PartitionImage | None, PartitionImage]]:
+    """Yield the old and the new state of each new or changed partition."""
+    old = () if before is None else before.partitions
+    for new_state in after.partitions:
+        old_state = old[new_state.index] if new_state.index < len(old) else None
+        if old_state != new_state:
+            yield old_state, new_state
+
+
+def without_own_leadership(partition: PartitionImage, broker_id: int) -> PartitionImage:
+    """Return the state that a broker may assume until the controller confirms it as the leader."""
+    if partition.leader != broker_id:
+        return partition
+    return partition._replace(leader=NO_LEADER, leader_epoch=partition.leader_epoch - 1)

@@ -1,0 +1,338 @@
+"""A broker's log directories from startup to shutdown. Kafka counterpart: LogManager.
+
+    .lock                             locked with fcntl while a broker runs, as in Kafka
+    meta.properties                   the broker and cluster that own the directory (version 0)
+    .kafka_cleanshutdown              the last shutdown was clean; removed while a broker runs
+    recovery-point-offset-checkpoint  the offset up to which each log is flushed
+    log-start-offset-checkpoint       log start offsets that are above the base offset of the first segment
+    replication-offset-checkpoint     high watermarks
+    cleaner-offset-checkpoint         the offset up to which each log is compacted
+    recovered-offset-checkpoint       end offsets of logs that need no recovery despite an unclean shutdown (pykbroker only)
+    pykbroker.run                     the last run that used the directory (pykbroker only; log_incarnation.py)
+    <topic>-<partition>/              a log; log_names.py lists the other subdirectories
+
+The layout is that of Kafka 3.9 in ZooKeeper mode, and either broker can start from the other's files. The lifecycle is
+`LogManager.open` (lock, read the owner), `identify` (check broker and cluster), `load`, and finally `close`.
+
+Invariants:
+
+1. A directory that cannot be this broker's raises StartError before its data is changed. That is one of another cluster
+   or broker, one in KRaft format, or a new one with unknown subdirectories.
+2. Startup opens no logs (broker_logs.py), and a deferred log keeps its checkpoint entries.
+3. A directory gets the clean shutdown file only if none of its deferred logs still needs recovery.
+"""
+
+from __future__ import annotations
+
+import os
+import os.path
+from collections.abc import Container, Iterable, Iterator, Sequence
+
+from pykbroker.errors import ExitCode, StartError
+from pykbroker.log.broker_logs import BrokerLogs
+from pykbroker.log.checkpoints import (
+    CLEAN_SHUTDOWN,
+    META_PROPERTIES,
+    format_clean_shutdown,
+    format_meta_properties,
+)
+from pykbroker.log.file_pool import FilePool
+from pykbroker.log.flush import RunAll, close_logs, run_sequentially
+from pykbroker.log.log_dir import (
+    FailedLogDir,
+    LogDir,
+    check_owner,
+    log_path,
+    open_log_dir,
+    read_meta_properties,
+    start_errors,
+)
+from pykbroker.log.log_names import DELETE, FUTURE, is_known, parse_log_name
+from pykbroker.log.offset_checkpoints import CheckpointJob, OffsetCheckpointFile
+from pykbroker.log.recovery_job import MIN_JOB_BYTES, RecoveryJob, bytes_to_scan
+from pykbroker.machine.files import Files
+from pykbroker.partition_ids import TopicPartition
+from pykbroker.program_log import get_logger
+
+logger = get_logger(__name__)
+
+
+class LogManager(BrokerLogs):
+    """All log directories and the logs in them."""
+
+    def __init__(self, files: Files, pool: FilePool, dirs: list[LogDir]) -> None:
+        """Use `LogManager.open` to create an instance."""
+        super().__init__(files, pool, dirs)
+        self._loaded = False
+        self.failed: Sequence[FailedLogDir] = ()  # directories that were unusable at startup
+
+    # Startup
+
+    @classmethod
+    def open(
+        cls, files: Files, paths: Iterable[str], max_open_files: int = 4096, tolerate_failed: bool = False
+    ) -> LogManager:
+        """Create missing directories, lock all of them, and read their owners. Raise StartError on failure.
+
+        Args:
+            max_open_files: The process's limit on open files.
+            tolerate_failed: Other brokers have replicas of the logs on a failed disk, so one working directory is
+                enough.
+        """
+        opened: list[LogDir] = []
+        failed: list[FailedLogDir] = []
+        seen: set[str] = set()
+        try:
+            for path in paths:
+                real = os.path.realpath(path)
+                if real in seen:
+                    raise StartError(f"log.dirs lists {path} twice", ExitCode.CONFIG)
+                seen.add(real)
+                try:
+                    opened.append(open_log_dir(files, path))
+                except FailedLogDir as error:
+                    failed.append(error)
+            if failed and not (opened and tolerate_failed):
+                raise failed[0]
+        except BaseException:
+            for directory in opened:
+                directory.lock.release()
+            raise
+        manager = cls(files, FilePool.of_process(files, max_open_files), opened)
+        manager.failed = failed
+        for each in failed:
+            logger.error("Starting without a failed log directory: %s", each)
+        return manager
+
+    @property
+    def cluster_id(self) -> str | None:
+        """The cluster ID in meta.properties, or None if all directories are new."""
+        for directory in self.dirs:
+            if directory.properties is not None and "cluster.id" in directory.properties:
+                return directory.properties["cluster.id"]
+        return None
+
+    @property
+    def formatted_for(self) -> str | None:
+        """The cluster ID that `kafka-storage format` gave to new directories, if any."""
+        return next((each.formatted_for for each in self.dirs if each.formatted_for), None)
+
+    @property
+    def paths(self) -> tuple[str, ...]:
+        return tuple(each.path for each in self.dirs)
+
+    @property
+    def owned_paths(self) -> list[str]:
+        """The paths of the directories whose meta.properties names `cluster_id`. `identify` rejects any other cluster."""
+        cluster_id = self.cluster_id
+        owners = ((each.path, (each.properties or {}).get("cluster.id")) for each in self.dirs)
+        return [path for path, stored_id in owners if stored_id is not None and stored_id == cluster_id]
+
+    @property
+    def had_clean_shutdown(self) -> bool:
+        """Whether the last shutdown was clean, or this is the first startup. Valid only before `load`."""
+        return all(
+            directory.properties is None or self.files.exists(f"{directory.path}/{CLEAN_SHUTDOWN}")
+            for directory in self.dirs
+        )
+
+    @property
+    def has_new_directory(self) -> bool:
+        """Whether any directory had no owner at startup."""
+        return any(directory.is_new for directory in self.dirs)
+
+    def identify(self, broker_id: int, cluster_id: str) -> None:
+        """Check that every directory belongs to this broker and cluster, then write meta.properties to the new ones.
+
+        Raises:
+            StartError: A directory has another owner, or cannot be used.
+        """
+        for directory in self.dirs:
+            check_owner(directory.path, directory.properties, broker_id, cluster_id)
+            with start_errors(directory.path):
+                self._check_entries(directory)
+        for directory in self.dirs:
+            if directory.properties is None:
+                data = format_meta_properties(broker_id, cluster_id)
+                with start_errors(directory.path):
+                    self.files.atomic_write(f"{directory.path}/{META_PROPERTIES}", data)
+                    directory.properties = read_meta_properties(self.files, directory.path)
+
+    def _check_entries(self, directory: LogDir) -> None:
+        """Reject unknown subdirectories in a new log directory, whose path is probably a mistake. In our own, only warn."""
+        path = directory.path
+        for name, is_directory in self.files.listdir(path):
+            if not is_directory or is_known(name):
+                continue
+            if directory.properties is None:
+                raise StartError(
+                    f"log.dirs={path}: contains the directory {name}, which is not a log; use a dedicated directory",
+                    ExitCode.CONFIG,
+                )
+            logger.warning("Ignoring %s/%s: it is not a partition's log directory", path, name)
+
+    def load(self) -> None:
+        """Find all logs and register them as deferred. Raise StartError if an entire directory is unusable."""
+        for directory in self.dirs:
+            with start_errors(directory.path):
+                for key in self._load_directory(directory):
+                    self.deferred.setdefault(key, []).append(directory)
+        self._loaded = True
+
+    def recovery_jobs(self) -> list[RecoveryJob]:
+        """Return a job for each deferred log that needs a long recovery scan.
+
+        This only reads, so it may run in a worker thread as long as nothing else uses the logs yet.
+        """
+        jobs: list[RecoveryJob] = []
+        for key, (directory, *others) in list(self.deferred.items()):
+            checkpoints, path = directory.checkpoints, log_path(directory, key)
+            recovered_end = checkpoints.recovered.offsets.get(key, 0)
+            point = checkpoints.recovery_points.offsets.get(key, 0)
+            if directory.clean or others:
+                continue
+            try:
+                size = bytes_to_scan(self.files, path, point)
+            except OSError:
+                continue  # the first use of the log reports the error
+            if size >= MIN_JOB_BYTES:
+                start = checkpoints.log_starts.offsets.get(key, 0)
+                was_recovered = recovered_end > 0 and recovered_end >= point  # by an interrupted startup
+                jobs.append(
+                    RecoveryJob(self.files, key, path, max(point, recovered_end), start, was_recovered, size)
+                )
+        return jobs
+
+    def mark_recovered(self, key: TopicPartition, end_offset: int) -> None:
+        """Record that a job has recovered a deferred log, which is now in the same state as after a clean shutdown."""
+        if key in self.deferred:
+            self.deferred[key][0].recovered[key] = end_offset
+
+    def _load_directory(self, directory: LogDir) -> list[TopicPartition]:
+        """Read the directory's checkpoints, remove its clean shutdown file, and return the partitions in it."""
+        path = directory.path
+        directory.clean = self.files.exists(f"{path}/{CLEAN_SHUTDOWN}")
+        if directory.clean:
+            # Remove it before any log is opened, so that a crash during loading counts as unclean.
+            self.files.unlink(f"{path}/{CLEAN_SHUTDOWN}")
+            self.files.sync_directory(path)
+        checkpoints = directory.checkpoints
+        if not checkpoints.recovery_points.load():
+            directory.clean = False  # no record counts as flushed
+        for file in (checkpoints.log_starts, checkpoints.high_watermarks, checkpoints.cleaned_upto):
+            file.load()
+        checkpoints.recovered.load()
+        names = [name for name, is_directory in self.files.listdir(path) if is_directory]
+        self.pending_deletion += [f"{path}/{name}" for name in names if name.endswith(DELETE)]
+        directory.future_logs = [name for name in names if name.endswith(FUTURE)]
+        return [key for key in map(parse_log_name, names) if key is not None]
+
+    def sync_names(self) -> None:
+        """Sync the log directories, so that the names of their logs are durable. This may run in a worker thread."""
+        for directory in self.dirs:
+            self.files.sync_directory(directory.path)
+
+    # Checkpoints
+
+    def begin_checkpoint(self, high_watermarks: dict[TopicPartition, int] | None = None) -> CheckpointJob:
+        """Return a job that writes the checkpoints of all directories that are not missing.
+
+        If `high_watermarks` is None, their checkpoint stays unchanged.
+        """
+        present = [each for each in self.dirs if not each.is_missing]
+        return CheckpointJob(
+            content
+            for directory in present
+            for content in self._checkpoint_contents(directory, high_watermarks)
+        )
+
+    def _checkpoint_contents(
+        self, directory: LogDir, high_watermarks: dict[TopicPartition, int] | None
+    ) -> Iterator[tuple[OffsetCheckpointFile, dict[TopicPartition, int]]]:
+        logs, checkpoints = directory.logs, directory.checkpoints
+        points = {key: log.recovery_point for key, log in logs.items()}
+        resting = self._entries_for(checkpoints.recovery_points, self.deferred) | directory.recovered
+        yield checkpoints.recovery_points, resting | points
+        yield (
+            checkpoints.recovered,
+            self._entries_for(checkpoints.recovered, self.deferred) | directory.recovered,
+        )
+        starts = {
+            key: log.log_start_offset
+            for key, log in logs.items()
+            if log.log_start_offset > log.segments[0].base_offset
+        }
+        closed = {**self.deferred, **self.offline}
+        yield checkpoints.log_starts, self._entries_for(checkpoints.log_starts, closed) | starts
+        cleaned = {key: log.cleaned_upto for key, log in logs.items() if log.cleaned_upto}
+        yield checkpoints.cleaned_upto, self._entries_for(checkpoints.cleaned_upto, closed) | cleaned
+        if high_watermarks is not None:
+            current = {key: offset for key, offset in high_watermarks.items() if key in logs}
+            # A log without an active replica keeps its last high watermark.
+            yield (
+                checkpoints.high_watermarks,
+                self._entries_for(checkpoints.high_watermarks, {**closed, **logs}) | current,
+            )
+
+    @staticmethod
+    def _entries_for(
+        file: OffsetCheckpointFile, keys: Container[TopicPartition]
+    ) -> dict[TopicPartition, int]:
+        """Return the checkpoint's current entries for `keys`."""
+        return {key: offset for key, offset in file.offsets.items() if key in keys}
+
+    def checkpoint(self, high_watermarks: dict[TopicPartition, int] | None = None) -> None:
+        """Write the checkpoints in the calling thread."""
+        job = self.begin_checkpoint(high_watermarks)
+        job.run()
+        job.end()
+
+    # Shutdown
+
+    def close(
+        self,
+        broker_epoch: int = -1,
+        high_watermarks: dict[TopicPartition, int] | None = None,
+        run_all: RunAll = run_sequentially,
+    ) -> list[OSError]:
+        """Flush and close all logs, and return the errors. Directories without errors get the clean shutdown file."""
+        failures: list[OSError] = []
+        clean: list[LogDir] = []
+        for directory in self.dirs:
+            failed = close_logs([*directory.logs.values()], run_all)
+            failures += failed
+            is_clean = not failed and not directory.is_missing and not self._needs_recovery(directory)
+            if is_clean and self._loaded:
+                clean.append(directory)
+            else:  # logs that closed cleanly need no recovery just because others do
+                directory.recovered |= {
+                    key: log.log_end_offset for key, log in directory.logs.items() if log.failure is None
+                }
+        try:
+            if self._loaded:
+                self.checkpoint(high_watermarks)
+            for directory in clean:
+                mark = f"{directory.path}/{CLEAN_SHUTDOWN}"
+                self.files.atomic_write(mark, format_clean_shutdown(broker_epoch))
+        except OSError as error:
+            failures.append(error)
+        self.abandon()
+        return failures
+
+    def _needs_recovery(self, directory: LogDir) -> bool:
+        return not directory.clean and any(
+            directory in locations and key not in directory.recovered
+            for key, locations in self.deferred.items()
+        )
+
+    @property
+    def needs_recovery(self) -> bool:
+        """Whether any deferred log still needs recovery."""
+        return any(map(self._needs_recovery, self.dirs))
+
+    def abandon(self) -> None:
+        """Close the files and release the locks without writing anything, as a crash would."""
+        for log in self.logs.values():
+            log.abandon()
+        for directory in self.dirs:
+            directory.lock.release()

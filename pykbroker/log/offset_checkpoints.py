@@ -1,0 +1,126 @@
+"""The checkpoint files of a log directory, which store one offset per log. Kafka counterpart: OffsetCheckpointFile.
+
+The logs must not wait for the disk, so a checkpoint is replaced in three steps: `begin` captures the offsets,
+`CheckpointJob.run` writes and syncs a temporary file in a worker thread, and `end` renames it.
+
+An entry has only a topic name and a partition, so it could outlive the records that it describes. The next startup
+would then treat new records as flushed, or apply the old log start offset to them. These rules prevent that:
+
+1. Before a log is recreated, or appended to after a truncation, `cap` lowers its entries to the new end offset.
+2. `cap` writes immediately, without a sync. A journaling file system persists directory changes in order, so a startup
+   that finds the new log's files also finds the new checkpoint. It may be incomplete, and then counts as missing.
+3. If a write in progress has a higher entry, `cap` cancels its rename.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from pykbroker.log.checkpoints import (
+    CLEANED_UPTO,
+    HIGH_WATERMARKS,
+    LOG_STARTS,
+    RECOVERED,
+    RECOVERY_POINTS,
+    format_offsets,
+    read_offsets,
+)
+from pykbroker.machine.files import Files
+from pykbroker.partition_ids import TopicPartition
+
+NEW_SUFFIX = ".new"
+
+
+class OffsetCheckpointFile:
+    """One checkpoint file. `offsets` mirrors its content, and an entry of 0 is equivalent to none."""
+
+    __slots__ = ("_directory", "_files", "_name", "_next", "offsets")
+
+    def __init__(self, files: Files, directory: str, name: str) -> None:
+        self._files = files
+        self._directory = directory
+        self._name = name
+        self._next: dict[TopicPartition, int] | None = None  # being written, and still valid
+        self.offsets: dict[TopicPartition, int] = {}
+
+    @property
+    def path(self) -> str:
+        return f"{self._directory}/{self._name}"
+
+    def load(self) -> bool:
+        """Read the file. If it is corrupt, return False and treat it as empty."""
+        try:
+            self.offsets = read_offsets(self._files, self._directory, self._name)
+        except ValueError:
+            self.offsets = {}
+            return False
+        return True
+
+    def begin(self, offsets: dict[TopicPartition, int]) -> bool:
+        """Return whether `offsets` differ from the file. If so, `write` and `end` must follow."""
+        self._next = None if offsets == self.offsets else offsets
+        return self._next is not None
+
+    def write(self, data: bytes) -> None:
+        """Write and sync the temporary file, in a worker thread."""
+        file = self._files.open(self.path + NEW_SUFFIX, create=True)
+        try:
+            file.truncate(0)
+            file.pwritev([data], len(data), 0)
+            file.fsync()
+        finally:
+            file.close()
+
+    def end(self) -> None:
+        """Rename the temporary file into place, unless `cap` has made it obsolete."""
+        if self._next is not None:
+            self._files.rename(self.path + NEW_SUFFIX, self.path)
+            self.offsets, self._next = self._next, None
+
+    def cap(self, key: TopicPartition, max_offset: int) -> None:
+        """Lower the log's entry to at most `max_offset`."""
+        if self._next is not None and self._next.get(key, 0) > max_offset:
+            self._next = None
+        if self.offsets.get(key, 0) > max_offset:
+            offsets = self.offsets | {key: max_offset}
+            self._files.atomic_write(self.path, format_offsets(offsets), durable=False)
+            self.offsets = offsets
+
+
+class Checkpoints:
+    """The checkpoint files of one log directory."""
+
+    def __init__(self, files: Files, directory: str) -> None:
+        self.recovery_points = OffsetCheckpointFile(files, directory, RECOVERY_POINTS)
+        self.log_starts = OffsetCheckpointFile(files, directory, LOG_STARTS)
+        self.high_watermarks = OffsetCheckpointFile(files, directory, HIGH_WATERMARKS)
+        self.cleaned_upto = OffsetCheckpointFile(files, directory, CLEANED_UPTO)
+        # The end offsets of deferred logs that need no recovery.
+        self.recovered = OffsetCheckpointFile(files, directory, RECOVERED)
+
+    def cap(self, key: TopicPartition, max_offset: int) -> None:
+        """Lower the log's entries to at most `max_offset`, and mark it as not recovered."""
+        for file in (self.recovery_points, self.log_starts, self.high_watermarks, self.cleaned_upto):
+            file.cap(key, max_offset)
+        self.recovered.cap(key, 0)
+
+
+class CheckpointJob:
+    """New content for several checkpoint files. `run` may be called in another thread, and `end` must follow its success."""
+
+    def __init__(self, content: Iterable[tuple[OffsetCheckpointFile, dict[TopicPartition, int]]]) -> None:
+        self._content: Sequence[tuple[OffsetCheckpointFile, dict[TopicPartition, int]]] = [
+            (file, offsets) for file, offsets in content if file.begin(offsets)
+        ]
+
+    def __bool__(self) -> bool:
+        """Return whether there is anything to write."""
+        return bool(self._content)
+
+    def run(self) -> None:
+        for file, offsets in self._content:
+            file.write(format_offsets(offsets))
+
+    def end(self) -> None:
+        for file, _ in self._content:
+            file.end()

@@ -1,0 +1,113 @@
+"""The quarantine for data that recovery removes from a log: files with the suffix .cut in the log's directory.
+
+A log must be a prefix of what was written to it, so one corrupt batch takes all later batches with it, even valid ones.
+Only the operator can judge their value, so they are kept and reported. A tail of zeros is not kept: it is preallocated
+space, or the file system's filler for writes that never reached the disk. recovery.py reports that case.
+"""
+
+from __future__ import annotations
+
+from itertools import count
+
+from pykbroker.log.file_pool import FilePool
+from pykbroker.log.segment import LOG_SUFFIX, LogSegment, offset_name
+from pykbroker.machine.files import File
+from pykbroker.program_log import get_logger
+
+QUARANTINE_SUFFIX = ".cut"
+CHUNK_BYTES = 1024 * 1024
+
+logger = get_logger(__name__)
+
+
+class Quarantine:
+    """The data that one recovery removes from the log in `directory`."""
+
+    def __init__(self, pool: FilePool, directory: str) -> None:
+        self._pool = pool
+        self._directory = directory
+        self._reason = ""
+        self._kept: list[str] = []
+        self.bytes = 0
+        self.next_offset = 0  # the offset after the last removed record, as far as it is known
+
+    def set_reason(self, reason: str) -> None:
+        """Record why the log is truncated. The first reason wins."""
+        self._reason = self._reason or reason
+
+    def add_tail(self, segment: LogSegment, end: int, from_offset: int) -> None:
+        """Copy the bytes from the segment's last valid batch to `end` into a file that is named after `from_offset`."""
+        file = segment.handle.open()
+        path = self._free_path(offset_name(from_offset))
+        try:
+            copy_to = self._pool.files.open(path, create=True)
+            try:
+                copy_range(file, copy_to, segment.size, end)
+            finally:
+                copy_to.close()
+        except OSError as error:
+            self._pool.files.unlink(path)
+            name = f"not written ({error.strerror})"
+        else:
+            name = path.rpartition("/")[2]
+        self._add(name, end - segment.size)
+
+    def add_segment(self, segment: LogSegment) -> None:
+        """Move an entire segment into quarantine."""
+        if segment.size:
+            try:
+                self.next_offset = max(self.next_offset, segment.next_offset())
+            except OSError:
+                self.next_offset = max(self.next_offset, segment.base_offset)
+            path = self._free_path(offset_name(segment.base_offset))
+            self._pool.files.rename(segment.handle.path, path)
+            self._add(path.rpartition("/")[2], segment.size)
+        segment.delete()
+
+    def _add(self, name: str, size: int) -> None:
+        self._kept.append(name)
+        self.bytes += size
+
+    def _free_path(self, name: str) -> str:
+        """Return a path that no earlier recovery has used."""
+        for number in count(1):
+            path = f"{self._directory}/{name}{LOG_SUFFIX}{'' if number == 1 else f'-{number}'}{QUARANTINE_SUFFIX}"
+            if not self._pool.files.exists(path):
+                return path
+        raise AssertionError("unreachable: count() is infinite")
+
+    def report(self, log_end_offset: int) -> None:
+        """Log a warning if anything was removed."""
+        if self._kept:
+            records = max(self.next_offset - log_end_offset, 0)
+            logger.warning(
+                "Truncated log %s to offset %d: %s. Removed %d bytes (up to %d records). Quarantine files: %s",
+                self._directory,
+                log_end_offset,
+                self._reason,
+                self.bytes,
+                records,
+                ", ".join(self._kept[:5]) + (f" and {len(self._kept) - 5} more" if self._kept[5:] else ""),
+            )
+
+
+def copy_range(source: File, target: File, position: int, end: int) -> None:
+    start = position
+    while position < end:
+        data = source.pread(min(CHUNK_BYTES, end - position), position)
+        if not data:
+            return
+        target.pwritev([data], len(data), position - start)
+        position += len(data)
+
+
+def is_all_zeros(file: File, position: int, end: int) -> bool:
+    """Return whether the bytes from `position` to `end` are all zero."""
+    while position < end:
+        data = file.pread(min(CHUNK_BYTES, end - position), position)
+        if not data:
+            break
+        if data.count(0) != len(data):
+            return False
+        position += len(data)
+    return True

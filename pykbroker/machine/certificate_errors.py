@@ -1,0 +1,29 @@
+"""Explains why a certificate was rejected and how to fix that, by OpenSSL's error number (X509_V_ERR_...)."""
+
+from __future__ import annotations
+
+import ssl
+
+UNTRUSTED = "add its issuer to the trust store (ssl.truststore.location)"
+HOST_MISMATCH = "its subject alternative names must include the host name that was used to connect"
+WEAK = "its key or its CA's key is too short, or it is signed with SHA-1; use at least 2,048 bits and SHA-256"
+ADVICE = {
+    9: "check the clocks of both hosts",
+    10: "renew it",
+    18: UNTRUSTED,
+    19: UNTRUSTED,
+    20: UNTRUSTED,
+    21: UNTRUSTED,
+    26: "its extended key usage must include clientAuth, and also serverAuth for a broker",
+    62: HOST_MISMATCH,
+    64: HOST_MISMATCH,
+    66: WEAK,
+    67: WEAK,
+    68: WEAK,
+}
+
+
+def describe_rejection(error: ssl.SSLCertVerificationError) -> str:
+    """Return a clause about the peer that presented the certificate."""
+    advice = ADVICE.get(error.verify_code)
+    return f"its certificate was rejected: {error.verify_message}{f'; {advice}' if advice else ''}"

@@ -1,0 +1,337 @@
+"""The security components of a broker: TLS, SASL, the authorizer, quotas and inter-broker credentials.
+
+Each component is imported and built only when a setting or a quota needs it. A broker without security therefore pays
+nothing for it, at startup or per request.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING
+
+from pykbroker.config.authorizer import authorizer_settings
+from pykbroker.config.broker import LISTENER_PREFIX
+from pykbroker.config.inter_broker import InterBrokerListener, inter_broker_listener
+from pykbroker.config.listener_settings import ListenerSettings
+from pykbroker.config.loading import broker_listeners, controller_names
+from pykbroker.core.cluster.image import EMPTY_MAP, ClusterImage
+from pykbroker.core.cluster.znodes import sanitize
+from pykbroker.errors import ConfigError
+from pykbroker.machine.files import DiskFiles
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable
+
+    import trio
+
+    from pykbroker.api.bound_apis import HandlerWrapper
+    from pykbroker.api.client_authorizer import ClientAuthorizer
+    from pykbroker.api.dispatch import Dispatcher
+    from pykbroker.api.request_quotas import QuotaMeter
+    from pykbroker.api.services import Services
+    from pykbroker.config.broker import BrokerConfig
+    from pykbroker.config.kraft_quorum import QuorumPlan
+    from pykbroker.machine.poller import Poller
+    from pykbroker.machine.world import World
+    from pykbroker.server.cluster.controller_network import ControllerNetwork
+    from pykbroker.server.cluster.metadata_cache import MetadataCache
+    from pykbroker.server.controller.config_admin import ConfigAdmin
+    from pykbroker.server.net.certificate_reloader import CertificateReloader
+    from pykbroker.server.net.connection import Service
+    from pykbroker.server.net.listener import Listener
+    from pykbroker.server.net.tls_settings import ListenerTls
+    from pykbroker.server.peers.connections import PeerNetwork
+    from pykbroker.server.security.authorizer import Authorizer
+    from pykbroker.server.security.connection_rates import ConnectionRateQuotas
+    from pykbroker.server.security.enabled_mechanisms import EnabledMechanisms
+    from pykbroker.server.security.quotas import ClientQuotas
+    from pykbroker.server.security.tokens import DelegationTokenManager
+    from zk.store import Store
+
+Configs = Mapping[str, Mapping[str, str]]
+"""Entity configs, by path below /config."""
+
+CREATION_RATE, UNLIMITED = "max.connection.creation.rate", (1 << 31) - 1
+
+
+class BrokerSecurity:
+    """The security components of one broker. An attribute is None while its component is not needed."""
+
+    authorizer: Authorizer | None = None
+    quotas: QuotaMeter | None = None
+    client_authorizer: ClientAuthorizer | None = None
+    """Checks requests against the authorizer. It is set by `start`."""
+    tokens: DelegationTokenManager | None = None
+    _certificates: CertificateReloader | None = None
+    _dispatcher: Dispatcher | None = None  # Set by `start`.
+    _client_quotas: ClientQuotas | None = None  # Built for the first user or client ID config.
+    _connection_rates: ConnectionRateQuotas | None = None  # Built for the first connection rate limit.
+
+    def __init__(
+        self,
+        static_config: BrokerConfig,
+        config: Callable[[], BrokerConfig],
+        metadata: MetadataCache,
+        world: World,
+        wrappers: Sequence[HandlerWrapper],
+        quorum: QuorumPlan | None = None,
+    ) -> None:
+        """Load the TLS and SASL settings, or raise ConfigError.
+
+        Args:
+            config: Returns the current config, including dynamic settings.
+            wrappers: The request wrappers that apply with or without an authorizer, as in `Dispatcher`.
+        """
+        self._static_config = static_config
+        self._config = config
+        self._metadata = metadata
+        self._world = world
+        self._wrappers = wrappers
+        self.inter_broker = inter_broker_listener(static_config)
+        self.tls = load_listener_tls(static_config, self.inter_broker)
+        self._sasl_mechanisms = {
+            each.name: self._enabled_mechanisms(each.name)
+            for each in broker_listeners(static_config)
+            if each.protocol.startswith("SASL_")
+        }
+        self.controller_network = (
+            None if quorum is None else create_controller_network(static_config, quorum, world)
+        )
+        self._listeners: Sequence[Listener] = ()
+        self._initial_users: Mapping[str, str] = {}
+        if first_users := static_config.text("pykbroker.create.users"):
+            from pykbroker.server.security.initial_users import parse_users
+
+            self._initial_users = parse_users(first_users)
+
+    def inter_broker_network(self, broker_id: int, poller: Callable[[], Poller]) -> PeerNetwork:
+        """Return the network for inter-broker connections, with TLS and SASL if configured, or raise ConfigError."""
+        if self.inter_broker.protocol == "PLAINTEXT":
+            return self._world.network
+        from pykbroker.server.peers.secure_network import SecureNetwork, inter_broker_authenticator
+
+        tls = self.tls.get(self.inter_broker.listener)
+        authenticate = inter_broker_authenticator(
+            self._static_config, self.inter_broker, self._world, f"broker-{broker_id}"
+        )
+        return SecureNetwork(self._world, None if tls is None else tls.client_context, authenticate, poller)
+
+    # Startup.
+
+    def open(self, store: Store, registered: Callable[[], Awaitable[None]]) -> None:
+        """Build the components whose state is in the metadata store: delegation tokens and the authorizer.
+
+        Args:
+            registered: Waits until this broker is registered in its current session.
+        """
+        config, clock = self._static_config, self._world.clock
+        # The second name is the one before Kafka 3.0.
+        key = config.text("delegation.token.secret.key") or config.text("delegation.token.master.key")
+        if key:
+            from pykbroker.server.security.tokens import create_token_manager
+
+            self.tokens = create_token_manager(key, config, store, clock)
+        authorization = authorizer_settings(config)
+        if authorization is not None:
+            from pykbroker.server.security.authorizer import Authorizer
+
+            self.authorizer = Authorizer(
+                authorization, store, registered, self._world, self._metadata.wake_waiters
+            )
+
+    async def load(self) -> None:
+        """Read the delegation tokens and ACLs from the metadata store."""
+        if self.tokens is not None:
+            await self.tokens.load()
+        if self.authorizer is not None:
+            await self.authorizer.load()
+
+    def start(
+        self,
+        nursery: trio.Nursery,
+        dispatcher: Dispatcher,
+        registered: Callable[[], Awaitable[None]],
+        is_controller: Callable[[], bool],
+    ) -> None:
+        self._dispatcher = dispatcher
+        self._install_wrappers()
+        if self.tls:
+            from pykbroker.server.net.certificate_reloader import CertificateReloader
+
+            self._certificates = CertificateReloader(self.tls, self._config, self._world.threads)
+            nursery.start_soon(self._certificates.run)
+        if (
+            self.controller_network is not None and not self.controller_network.listeners
+        ):  # A voter's loop does this itself.
+            nursery.start_soon(self.controller_network.renew_certificates)
+        for mechanisms in self._sasl_mechanisms.values():
+            nursery.start_soon(mechanisms.run)
+        if self.tokens is not None:
+            nursery.start_soon(self.tokens.run, registered, is_controller)
+        if self.authorizer is not None:
+            nursery.start_soon(self.authorizer.run)
+
+    def sasl_service(self, listener: str, broker: Services, dispatcher: Dispatcher) -> Service | None:
+        """Return the service that handles a connection until it has authenticated, or None if the listener has no SASL."""
+        mechanisms = self._sasl_mechanisms.get(listener)
+        if mechanisms is None:
+            return None
+        from pykbroker.api.authentication import SaslServerAuthenticator
+
+        return SaslServerAuthenticator(broker, dispatcher, mechanisms)
+
+    def _enabled_mechanisms(self, listener: str) -> EnabledMechanisms:
+        from pykbroker.server.security.enabled_mechanisms import CredentialSources, EnabledMechanisms
+
+        accounts = CredentialSources(
+            user=lambda name: self._metadata.image.config(f"users/{sanitize(name)}"),
+            secret=lambda: self._metadata.image.cluster_id.encode(),
+            token=lambda token_id: None if self.tokens is None else self.tokens.credential(token_id),
+        )
+        return EnabledMechanisms(listener, self._config, accounts, self._world)
+
+    async def create_initial_users(self, configs: ConfigAdmin) -> None:
+        """Create the users of `pykbroker.create.users`, and wait until they can authenticate."""
+        if self._initial_users:
+            from pykbroker.server.security.initial_users import create_initial_users
+
+            await create_initial_users(
+                self._initial_users,
+                lambda: self._metadata.image,
+                configs,
+                self._world.clock,
+                self._world.threads,
+            )
+
+    # Changes while the broker runs.
+
+    async def check_change(self, before: BrokerConfig, after: BrokerConfig) -> None:
+        """Raise ConfigError if a listener cannot use the new TLS or SASL settings.
+
+        If the old settings were unusable too, the change is accepted, so that an operator can fix them one at a time.
+        """
+        if self.controller_network is not None:
+            reject_dynamic_controller_settings(before, after)
+        if dynamic_settings(before, "sasl.") != dynamic_settings(after, "sasl."):
+            for mechanisms in self._sasl_mechanisms.values():
+                if (error := mechanisms.validate(after)) and not mechanisms.validate(before):
+                    raise error
+        if dynamic_settings(before, "ssl.") == dynamic_settings(after, "ssl."):
+            return
+        for name, tls in self.tls.items():
+            problem = await self._world.threads.run(tls.validate, ListenerSettings(after, name))
+            if problem and not await self._world.threads.run(tls.validate, ListenerSettings(before, name)):
+                raise problem
+
+    def settings_changed(self) -> None:
+        if self._certificates is not None:
+            self._certificates.settings_changed()
+
+    def _install_wrappers(self) -> None:
+        """Install the authorization and quota wrappers. This is repeated whenever quotas are enabled or disabled."""
+        if self._dispatcher is None:
+            return
+        around = list(self._wrappers)
+        if self.authorizer is not None:
+            from pykbroker.api.authorization import authorization_wrapper
+            from pykbroker.api.client_authorizer import ClientAuthorizer
+
+            self.client_authorizer = ClientAuthorizer(self.authorizer, self._world.clock.monotonic_ms)
+            around.append(authorization_wrapper(self.client_authorizer))
+        self._dispatcher.set_wrappers(*around, meter=None if self.quotas is None else self.quotas.wrap)
+
+    def limit_connection_rates(self, listeners: Sequence[Listener], quotas: Configs = EMPTY_MAP) -> None:
+        """Apply the connection rate limits to the listeners. `quotas` has the entity configs that have changed."""
+        self._listeners = listeners
+        names = [listener.name for listener in listeners]
+        rates = self._connection_rates
+        if rates is None:
+            if not (has_entity_of_type(quotas, "ips/") or any(self._has_rate_limit(name) for name in names)):
+                return
+            from pykbroker.server.security.connection_rates import ConnectionRateQuotas
+
+            rates = self._connection_rates = ConnectionRateQuotas(
+                self._static_config, self._world.clock.monotonic_ms
+            )
+        rates.configure(self._config(), names)
+        for entity, config in quotas.items():
+            rates.update_entity(entity, config)
+        for listener in listeners:
+            listener.rates = rates
+
+    def _has_rate_limit(self, name: str) -> bool:
+        return ListenerSettings(self._config(), name).integer(CREATION_RATE) < UNLIMITED
+
+    def update_quotas(self, old: ClusterImage, new: ClusterImage) -> None:
+        """Apply the quotas that differ between two metadata images."""
+        changed = new.configs.changed_since(old.configs)
+        self.limit_connection_rates(self._listeners, changed)
+        if self._client_quotas is None:
+            if not has_entity_of_type(changed, "users/", "clients/"):
+                return
+            from pykbroker.server.security.quotas import ClientQuotas, quota_windows
+
+            self._client_quotas = ClientQuotas(*quota_windows(self._static_config))
+        for entity, config in changed.items():
+            self._client_quotas.update_entity(entity, config)
+        if self._client_quotas.has_quotas != (self.quotas is not None):
+            from pykbroker.api.request_quotas import QuotaMeter
+
+            are_set = self._client_quotas.has_quotas
+            self.quotas = QuotaMeter(self._client_quotas, self._world.clock) if are_set else None
+            for listener in self._listeners:
+                for connection in listener.connections:
+                    if connection.context is not None:
+                        connection.context.quota_usage = None
+            self._install_wrappers()
+
+
+def create_controller_network(config: BrokerConfig, plan: QuorumPlan, world: World) -> ControllerNetwork:
+    """Return the node's controller network, not yet bound. Raise ConfigError if its security settings cannot be used."""
+    if {plan.outgoing[1], *(each.protocol for each in plan.listeners)} == {"PLAINTEXT"}:
+        from pykbroker.server.cluster.controller_network import ControllerNetwork
+
+        return ControllerNetwork(config, plan, world)
+    from pykbroker.server.security.secure_controller_network import SecureControllerNetwork
+
+    return SecureControllerNetwork(config, plan, world)
+
+
+def dynamic_settings(config: BrokerConfig, kind: str) -> list[dict[str, str]]:
+    """Return the per-broker and the cluster-wide dynamic settings whose names contain `kind`."""
+    layers = config.broker_dynamic, config.default_dynamic
+    return [{name: text for name, text in each.items() if kind in name} for each in layers]
+
+
+def reject_dynamic_controller_settings(before: BrokerConfig, after: BrokerConfig) -> None:
+    """Raise ConfigError for a dynamic setting of a controller listener, which would have no effect."""
+    for listener in controller_names(after):
+        prefix = f"{LISTENER_PREFIX}{listener.lower()}."
+        for old, new in zip(dynamic_settings(before, prefix), dynamic_settings(after, prefix), strict=True):
+            for name in (name for name, value in new.items() if old.get(name) != value):
+                fix = "a controller listener uses only static settings; set it in the node's configuration and restart"
+                raise ConfigError(name, "[hidden]", fix)
+
+
+def has_entity_of_type(configs: Configs, *prefixes: str) -> bool:
+    return any(entity.startswith(prefixes) for entity in configs)
+
+
+def load_listener_tls(config: BrokerConfig, between: InterBrokerListener) -> dict[str, ListenerTls]:
+    """Return the TLS state of each TLS listener by name, or raise ConfigError.
+
+    Key stores are always read from the real disk, even if the logs are in memory.
+    """
+    listeners = {}
+    files = DiskFiles()
+    for address in broker_listeners(config):
+        if address.protocol.endswith("SSL"):
+            from pykbroker.server.net.tls_settings import ListenerTls
+
+            listeners[address.name] = ListenerTls(
+                ListenerSettings(config, address.name),
+                files,
+                uses_sasl=address.protocol != "SSL",
+                is_inter_broker=address.name == between.listener,
+            )
+    return listeners

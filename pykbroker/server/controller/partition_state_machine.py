@@ -1,0 +1,464 @@
+"""Every change that the controller makes to a partition's leader, ISR and replicas.
+
+The causes are a broker failure, a controlled shutdown, a leader's AlterPartition request, and an administrator's
+election or reassignment. core/controller makes the decisions, and its leader_election.py defines the terms.
+
+A change is decided on the metadata image under the writer's lock. It is written with one SetData per partition,
+conditional on the version in the image, and only then becomes the new image. Every method that writes raises ApiError
+if the write fails or this broker is not the controller.
+
+Kafka counterparts: PartitionStateMachine, ReplicaStateMachine, KafkaController (processAlterPartition,
+onPartitionReassignment).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from functools import partial
+
+import trio
+
+from pykbroker.core.cluster import znodes
+from pykbroker.core.cluster.image import (
+    NO_BROKERS,
+    NO_LEADER,
+    BrokerImage,
+    ClusterImage,
+    PartitionImage,
+    TopicImage,
+)
+from pykbroker.core.controller.assignment import Replicas
+from pykbroker.core.controller.isr_changes import IsrChange, apply_isr_change
+from pykbroker.core.controller.leader_election import (
+    awaits_comparison,
+    elect_leader,
+    has_deferred_shrink,
+    incarnations_of,
+    with_sole_leader,
+)
+from pykbroker.core.controller.partition_changes import (
+    diff_partitions,
+    elect_on_request,
+    imbalanced_partitions,
+    map_partitions,
+    with_newer_states,
+    without_departing_broker,
+)
+from pykbroker.core.controller.reassignment import (
+    maybe_complete_reassignment,
+    plan_reassignment,
+    replica_assignment,
+)
+from pykbroker.errors import ApiError
+from pykbroker.machine.clock import Clock
+from pykbroker.partition_ids import TopicIdPartition, TopicPartition
+from pykbroker.program_log import get_logger
+from pykbroker.server.cluster.cluster_writer import ClusterWriter
+from pykbroker.server.cluster.image_loading import state_write, stored_partitions
+from pykbroker.server.cluster.liveness_check import LivenessCheck
+from pykbroker.server.cluster.pipelined import map_concurrently
+from pykbroker.server.controller.eligible_leader_tracker import EligibleLeaderTracker
+from wire.errors import ErrorCode
+from zk.operations import SetData, Step
+
+logger = get_logger(__name__)
+
+DECISION_BATCH_SIZE = 100  # The number of partitions to decide before yielding to other tasks.
+RETRY_S = 0.5
+EMPTY = ClusterImage()
+Restarted = Callable[[TopicPartition], Collection[int]]
+
+
+def _none_restarted(_: TopicPartition) -> Collection[int]:
+    return NO_BROKERS
+
+
+class PartitionStateMachine:
+    def __init__(self, writer: ClusterWriter, unclean: Callable[[TopicImage], bool], clock: Clock) -> None:
+        """`unclean` returns whether a topic allows unclean leader elections."""
+        self._writer = writer
+        writer.elect = self._elect_on_load
+        # The partitions that will change as soon as certain brokers are known to be responsive.
+        self._deferred: set[TopicPartition] = set()
+        self._has_deferred = trio.Event()
+        self._eligible_leaders = EligibleLeaderTracker(writer.store, clock)
+        self._unclean = unclean
+        self._shutting_down: dict[int, int] = {}  # The brokers in controlled shutdown, with their epochs.
+        self._handled_brokers: Mapping[
+            int, BrokerImage
+        ] = {}  # The set of brokers for which all elections are done.
+
+    def _active_brokers(self, image: ClusterImage) -> frozenset[int]:
+        """Return the brokers that may lead and join ISRs: those that are not shutting down."""
+        return frozenset(
+            each.id for each in image.brokers.values() if self._shutting_down.get(each.id, -1) < each.epoch
+        )
+
+    async def _responsive_brokers(
+        self, image: ClusterImage, living: LivenessCheck | None = None
+    ) -> frozenset[int]:
+        """Return the active brokers that respond to the controller."""
+        living = living or self._writer.liveness_check(image)
+        await living.probe()
+        return self._active_brokers(image) & living.confirmed
+
+    async def update_brokers(self, brokers: Mapping[int, BrokerImage]) -> None:
+        """Elect leaders for a new set of registered brokers. A broker with a new first epoch has restarted in between."""
+        async with self._writer.change() as image:
+            known = self._handled_brokers
+            if brokers == known:
+                return
+            # A broker that has its log back writes that before it registers (core/controller/partitions_without_logs.py).
+            all_partitions = (
+                (topic.name, each) for topic in image.topics.values() for each in topic.partitions
+            )
+            image = await self.reload_states(
+                image, {(name, each.index) for name, each in all_partitions if not each.isr}
+            )
+            # Compare with the last elections and not with the image, which may already show the new registrations.
+            restarted = {
+                each.id
+                for each in brokers.values()
+                if each.id in known and each.running_since != known[each.id].running_since
+            }
+            for departed in image.brokers.keys() - brokers.keys():
+                logger.warning("Broker %d has left the cluster", departed)
+            for joined in brokers.keys() - image.brokers.keys():
+                logger.info("Broker %d has joined the cluster", joined)
+            await self._run_elections(image, brokers, lambda _: restarted)
+            self._handled_brokers = brokers
+
+    async def start_term(self) -> None:
+        """Start a controller term. The partitions of brokers that died earlier got new leaders when the metadata was
+        loaded.
+        """
+        # If the metadata was lost since the last term, broker epochs have restarted lower.
+        self._shutting_down.clear()
+        async with self._writer.change() as image:
+            self._handled_brokers = image.brokers
+            await self._complete_reassignments(image.topics)
+
+    async def elect_for_topics(self, topics: Collection[str]) -> None:
+        """Elect leaders for topics that another program has written. The caller must hold the writer's lock."""
+        image = self._writer.image
+        await self._run_elections(image, image.brokers, topics=topics)
+
+    async def _elect_on_load(
+        self, image: ClusterImage, restarted: Mapping[TopicPartition, Collection[int]]
+    ) -> ClusterImage:
+        """Return the image with the elections that `ClusterWriter` needs when it loads the metadata."""
+        after = await self._plan_elections(image, image.brokers, lambda key: restarted.get(key, NO_BROKERS))
+        return await self._eligible_leaders.with_eligible_leaders(image, after)
+
+    async def _run_elections(
+        self,
+        image: ClusterImage,
+        brokers: Mapping[int, BrokerImage],
+        restarted: Restarted = _none_restarted,
+        topics: Collection[str] | None = None,
+        living: LivenessCheck | None = None,
+    ) -> None:
+        """Write the result of `_plan_elections`, and complete the reassignments that are ready."""
+        await self._commit(await self._plan_elections(image, brokers, restarted, topics, living))
+        await self._complete_reassignments(image.topics if topics is None else topics, living)
+
+    async def _plan_elections(
+        self,
+        image: ClusterImage,
+        brokers: Mapping[int, BrokerImage],
+        restarted: Restarted = _none_restarted,
+        topics: Collection[str] | None = None,
+        living: LivenessCheck | None = None,
+    ) -> ClusterImage:
+        """Return the image with the leaders and ISRs that follow if `brokers` are registered.
+
+        Args:
+            restarted: Returns the `restarted` argument of `elect_leader` for a partition.
+            topics: Only these topics are considered. None means all.
+            living: The result of a liveness check that the caller has already made.
+        """
+        current = image if brokers is image.brokers else image._replace(brokers=dict(brokers))
+        incarnations, living = incarnations_of(brokers), living or self._writer.liveness_check(current)
+        eligible_replicas = await self._eligible_leaders.electable(image, incarnations)
+
+        deferred: set[TopicPartition] = set()
+        unconfirmed: set[TopicPartition] = set()  # The partitions whose new leaders may be dead.
+
+        def change(topic: TopicImage, partition: PartitionImage) -> PartitionImage:
+            key = topic.name, partition.index
+            eligible = eligible_replicas.get(key, ())
+            elected_state = elect_leader(
+                partition, incarnations, restarted(key), living.confirmed, eligible, self._unclean(topic)
+            )
+            if has_deferred_shrink(elected_state, incarnations):
+                deferred.add(key)
+            elif elected_state is not partition and elected_state.leader not in living.confirmed:
+                unconfirmed.add(key)
+            return elected_state
+
+        after = map_partitions(current, change, topics)
+        if (deferred or unconfirmed) and await living.probe():
+            deferred.clear()
+            after = map_partitions(current, change, topics)
+        self._defer(deferred)
+        return after
+
+    def _defer(self, keys: Collection[TopicPartition]) -> None:
+        """Decide these partitions again later, when more brokers may respond."""
+        if keys:
+            self._deferred.update(keys)
+            self._has_deferred.set()
+
+    async def reload_states(self, image: ClusterImage, keys: Collection[TopicPartition]) -> ClusterImage:
+        """Read these partitions' states, which others may have written, and publish and return the updated image.
+
+        This may raise ZkError.
+        """
+        topics = sorted({topic for topic, _ in keys} & image.topics.keys())
+
+        async def states(topic: str) -> list[PartitionImage]:
+            return await stored_partitions(
+                self._writer.store, topic, lambda each: (topic, each.index) in keys, image.brokers
+            )
+
+        stored = zip(topics, await map_concurrently(topics, states), strict=True)
+        after = with_newer_states(
+            image, {(topic, each.index): each for topic, partitions in stored for each in partitions}
+        )
+        if after is not image:
+            self._writer.publish(after)
+        return after
+
+    async def run(self) -> None:
+        """Retry the deferred decisions, until cancelled."""
+        while True:
+            await self._has_deferred.wait()
+            self._has_deferred = trio.Event()
+            await trio.sleep(RETRY_S)
+            keys, self._deferred = self._deferred, set()
+            image = self._writer.image
+            living = self._writer.liveness_check(image)
+            # Ask outside the lock, so that a hanging broker does not block the controller.
+            await living.probe()
+            try:
+                async with self._writer.change() as current:
+                    if current.brokers == image.brokers:
+                        topics = current.topics.keys() & {topic for topic, _ in keys}
+                        await self._run_elections(current, current.brokers, topics=topics, living=living)
+                    else:
+                        self._defer(keys)
+            except ApiError as error:
+                logger.debug("Cannot update partition states; retrying: %s", error)
+                self._defer(keys)
+
+    def awaiting_comparison(self, seen: ClusterImage = EMPTY) -> dict[TopicPartition, PartitionImage]:
+        """Return the partitions that wait for a log comparison. `seen` is an earlier image that had none."""
+        image = self._writer.image
+        known = seen.topics if seen.brokers is image.brokers else {}
+        incarnations = incarnations_of(image.brokers)
+        return {
+            (topic.name, each.index): each
+            for topic in image.topics.values()
+            if known.get(topic.name) is not topic
+            for each in topic.partitions
+            if awaits_comparison(each, incarnations)
+        }
+
+    async def elect_compared(self, chosen: Mapping[TopicPartition, tuple[int, int]]) -> None:
+        """Elect the winners of a log comparison. `chosen` has each partition's leader and the latest epoch in its logs."""
+        async with self._writer.change() as image:
+            waiting, incarnations = self.awaiting_comparison(), incarnations_of(image.brokers)
+
+            def change(topic: TopicImage, partition: PartitionImage) -> PartitionImage:
+                key = topic.name, partition.index
+                leader, last_epoch = chosen.get(key, (NO_LEADER, -1))
+                if key not in waiting or leader not in image.brokers:
+                    return partition
+                return with_sole_leader(partition, leader, incarnations, last_epoch)
+
+            topics = {topic for topic, _ in chosen if topic in image.topics}
+            await self._commit(map_partitions(image, change, topics))
+
+    async def controlled_shutdown(self, broker_id: int, broker_epoch: int) -> list[tuple[str, int]]:
+        """Move a broker's leaderships away and remove it from the ISRs (ControlledShutdown).
+
+        Return the partitions that it still leads because no other replica is in sync. Partitions without other replicas
+        are left out, because waiting would not help them.
+        """
+        async with self._writer.change() as image:
+            broker = image.brokers.get(broker_id)
+            if broker is None:
+                raise ApiError(ErrorCode.BROKER_ID_NOT_REGISTERED, f"broker {broker_id} is not registered")
+            if -1 < broker_epoch < broker.epoch:
+                raise ApiError(ErrorCode.STALE_BROKER_EPOCH)
+            self._shutting_down[broker_id] = max(
+                broker_epoch, broker.epoch
+            )  # It may just have registered again.
+            after = await self._remove_from_isrs(broker_id, image)
+            return [
+                (topic.name, each.index)
+                for topic in after.topics.values()
+                for each in topic.partitions
+                if each.leader == broker_id and len(each.replicas) > 1
+            ]
+
+    async def remove_offline_replicas(
+        self, broker_id: int, keys: Collection[TopicPartition], reason: str = "its disk has failed or is full"
+    ) -> None:
+        """Remove a broker's offline replicas from their ISRs and leaderships, wherever another replica is in sync."""
+        async with self._writer.change() as image:
+            after = await self._remove_from_isrs(broker_id, image, keys)
+        if after is not image:
+            count = sum(map(len, diff_partitions(image, after).values()))
+            logger.warning("Removed broker %d from the ISRs of %d partitions: %s", broker_id, count, reason)
+
+    async def _remove_from_isrs(
+        self, broker_id: int, image: ClusterImage, keys: Collection[TopicPartition] | None = None
+    ) -> ClusterImage:
+        """Remove a broker from the ISRs of these partitions, or of all for None, and return the new image."""
+        incarnations, responsive = incarnations_of(image.brokers), await self._responsive_brokers(image)
+
+        def change(topic: TopicImage, partition: PartitionImage) -> PartitionImage:
+            if keys is not None and (topic.name, partition.index) not in keys:
+                return partition
+            return without_departing_broker(partition, broker_id, incarnations, responsive)
+
+        topics = None if keys is None else image.topics.keys() & {topic for topic, _ in keys}
+        after = map_partitions(image, change, topics)
+        await self._commit(after)
+        return after
+
+    async def elect(
+        self, keys: Iterable[TopicPartition], unclean: bool = False
+    ) -> dict[TopicPartition, ApiError | None]:
+        """Run preferred or unclean elections, and return an error or None for each partition."""
+        async with self._writer.change_for_client() as image:
+            incarnations = incarnations_of(image.brokers)
+            eligible_replicas = await self._eligible_leaders.electable(image, incarnations) if unclean else {}
+
+            def decide(key: TopicPartition) -> PartitionImage:
+                partition = image.partition(*key)
+                if partition is None:
+                    raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "The partition does not exist.")
+                if unclean and awaits_comparison(partition, incarnations):
+                    reason = (
+                        "The replicas' logs are being compared, and the most complete one will be elected."
+                    )
+                    raise ApiError(ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE, reason)
+                return elect_on_request(partition, incarnations, unclean, eligible_replicas.get(key, ()))
+
+            return await self._decide_each(image, keys, decide)
+
+    async def rebalance_leaders(self, percentage: int) -> None:
+        """Elect the preferred leaders of the brokers whose leader imbalance exceeds `percentage`."""
+        keys = imbalanced_partitions(self._writer.image, percentage)
+        if keys:
+            outcome = await self.elect(keys)
+            count = sum(error is None for error in outcome.values())
+            logger.info("Elected the preferred leaders of %d partitions", count)
+
+    async def reassign(
+        self, requested: Mapping[TopicPartition, Replicas | None], allow_resize: bool = True
+    ) -> dict[TopicPartition, ApiError | None]:
+        """Start reassignments, or cancel those whose target is None. Return an error or None for each partition.
+
+        `allow_resize` allows a change of the replication factor.
+        """
+        async with self._writer.change_for_client() as image:
+            outcome = await self._decide_each(
+                image, requested, lambda key: plan_reassignment(image, *key, requested[key], allow_resize)
+            )
+            await self._complete_reassignments(
+                {topic for (topic, _), error in outcome.items() if error is None}
+            )
+            return outcome
+
+    async def _decide_each(
+        self,
+        image: ClusterImage,
+        keys: Iterable[TopicPartition],
+        decide: Callable[[TopicPartition], PartitionImage],
+    ) -> dict[TopicPartition, ApiError | None]:
+        """Write the result of `decide` for each partition, and return an error or None for each."""
+        outcome: dict[TopicPartition, ApiError | None] = {}
+        decided: dict[str, dict[int, PartitionImage]] = {}
+        for key in keys:
+            if outcome and len(outcome) % DECISION_BATCH_SIZE == 0:
+                await trio.lowlevel.checkpoint()
+            try:
+                decided.setdefault(key[0], {})[key[1]] = decide(key)
+                outcome[key] = None
+            except ApiError as error:
+                outcome[key] = error
+        await self._commit(_with_partitions(image, decided))
+        return outcome
+
+    async def _complete_reassignments(
+        self, topics: Iterable[str], living: LivenessCheck | None = None
+    ) -> None:
+        """Complete the reassignments whose target replicas are in sync and responsive.
+
+        The check for responsiveness matters because the removed replicas delete their logs, which may hold records that
+        a failed target replica has lost in the meantime.
+        """
+        image = self._writer.image
+        incarnations = incarnations_of(image.brokers)
+
+        def change(responsive: Collection[int], _: TopicImage, partition: PartitionImage) -> PartitionImage:
+            return maybe_complete_reassignment(partition, incarnations, responsive)
+
+        ready = diff_partitions(image, map_partitions(image, partial(change, incarnations), topics))
+        if not ready:
+            return
+        responsive = await self._responsive_brokers(image, living)
+        after = map_partitions(image, partial(change, responsive), ready)
+        completed = diff_partitions(image, after)
+        if completed != ready:
+            self._defer([(name, each.index) for name, partitions in ready.items() for each in partitions])
+        if completed:
+            logger.info("Completed the reassignment of %d partitions", sum(map(len, completed.values())))
+            await self._commit(after)
+
+    async def alter_isr(
+        self, broker_id: int, broker_epoch: int, requested: Mapping[TopicIdPartition, IsrChange]
+    ) -> dict[TopicIdPartition, PartitionImage | ErrorCode]:
+        """Handle a leader's AlterPartition request, and return the new state or an error code for each partition."""
+        async with self._writer.change() as image:
+            broker = image.brokers.get(broker_id)
+            if broker is None or broker.epoch != broker_epoch:
+                raise ApiError(ErrorCode.STALE_BROKER_EPOCH)
+            results: dict[TopicIdPartition, PartitionImage | ErrorCode] = {}
+            accepted: dict[str, dict[int, PartitionImage]] = {}
+            active = {each: image.brokers[each] for each in self._active_brokers(image)}
+            for key, change in requested.items():
+                if results and len(results) % DECISION_BATCH_SIZE == 0:
+                    await trio.lowlevel.checkpoint()
+                topic = image.topic_by_id(key[0])
+                result = results[key] = apply_isr_change(active, topic, key[1], broker_id, change)
+                if topic is not None and not isinstance(result, ErrorCode):
+                    accepted.setdefault(topic.name, {})[key[1]] = result
+            await self._commit(_with_partitions(image, accepted))
+            await self._complete_reassignments(accepted)
+            return results
+
+    async def _commit(self, image: ClusterImage) -> None:
+        """Write the differences between `image` and the current image."""
+        before = self._writer.image
+        if image is before:
+            return
+        image = await self._eligible_leaders.with_eligible_leaders(before, image)
+        groups: list[list[Step]] = []
+        for name, partitions in diff_partitions(before, image).items():
+            topic, known = image.topics[name], before.topics[name].partitions
+            if any(replica_assignment(each) != replica_assignment(known[each.index]) for each in partitions):
+                data = znodes.format_topic(topic.topic_id, topic.partitions)
+                groups.append([SetData(znodes.topic_path(name), data)])
+            groups += [[state_write(name, each, image.controller_epoch)] for each in partitions]
+        await self._writer.commit(groups, image)
+
+
+def _with_partitions(
+    image: ClusterImage, partitions: Mapping[str, Mapping[int, PartitionImage]]
+) -> ClusterImage:
+    """Return the image with these partitions replaced, by topic and index."""
+    return map_partitions(image, lambda topic, each: partitions[topic.name].get(each.index, each), partitions)

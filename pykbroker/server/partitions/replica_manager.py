@@ -1,0 +1,498 @@
+"""The replicas that this broker hosts, and the execution of the controller's commands.
+
+`apply_commands` opens the logs of new replicas, passes on leaders, ISRs and configurations, and closes or deletes the
+replicas that have to stop. It rejects the commands of a former controller, and never deletes a log because it is
+missing from some metadata. It is synchronous and raises no disk error. A log that cannot be opened is recorded as
+failed, and every use of it gets KAFKA_STORAGE_ERROR until `retry_failed` opens it.
+
+Logs are opened lazily. A follower needs an open log, but a leader does not until it gets a request. So the command for
+a log that existed at startup, or for a new one, is *deferred* until the partition is first looked up. Iteration yields
+only the open partitions, and `open_next_deferred` opens the others.
+
+A lookup by name or by topic ID takes two dictionary lookups and allocates no key. Periodic work on the logs is in
+server/upkeep.
+
+Kafka counterpart: ReplicaManager.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from functools import partial
+from itertools import chain
+from typing import TYPE_CHECKING
+
+import trio
+
+from pykbroker.config.broker import BrokerConfig
+from pykbroker.config.topic_settings import NEVER
+from pykbroker.core.cluster.image import ClusterImage, PartitionImage, TopicImage
+from pykbroker.core.replication.nearest_replica import RACK_AWARE
+from pykbroker.core.replication.rejected_batches import RejectedBatches
+from pykbroker.core.replication.replica_commands import (
+    EPOCH_DURING_DELETE,
+    HostReplica,
+    ReplicaCommands,
+    StopReplica,
+    commands_for,
+    without_own_leadership,
+)
+from pykbroker.core.replication.throttle import Throttles
+from pykbroker.errors import ApiError
+from pykbroker.log.flush import run_in_parallel
+from pykbroker.log.log_manager import LogManager
+from pykbroker.machine.clock import Clock
+from pykbroker.machine.threads import Threads
+from pykbroker.partition_ids import TopicPartition
+from pykbroker.program_log import get_logger
+from pykbroker.server.partitions.leader_and_isr import apply_leader_and_isr, apply_metadata
+from pykbroker.server.partitions.offset_lookups import TimestampSearcher
+from pykbroker.server.partitions.partition import Partition
+from pykbroker.server.partitions.partition_settings import PartitionSettings
+from pykbroker.server.partitions.replica_logs import ReplicaLogs
+from pykbroker.server.partitions.replica_options import ReplicaOptions
+from wire.errors import ErrorCode
+
+if TYPE_CHECKING:
+    from pykbroker.server.replication.failed_log_dirs import FailedLogDirs
+    from pykbroker.server.replication.fetcher_manager import FetcherManager
+
+logger = get_logger(__name__)
+
+Partitions = dict[int, Partition]
+
+DELETE_BATCH_SIZE = 20  # Deleting this many logs takes a millisecond or two.
+# How long a live follower may be silent, in addition to the wait time of its fetches.
+FOLLOWER_TIMEOUT_MARGIN_MS = 2_000
+
+
+class ReplicaManager:
+    """The replicas of this broker.
+
+    `image` returns the current metadata image. It only explains why a partition is not here, and resolves topic IDs.
+    """
+
+    def __init__(
+        self,
+        log_dirs: LogManager,
+        config: BrokerConfig,
+        clock: Clock,
+        threads: Threads,
+        broker_id: int,
+        image: Callable[[], ClusterImage],
+        session_may_have_expired: Callable[[], bool] = lambda: False,
+    ) -> None:
+        self.logs = ReplicaLogs(log_dirs, broker_id, clock)
+        self.settings = PartitionSettings(config, lambda topic: self._topics.get(topic, {}).values())
+        self._log_dirs = log_dirs
+        self._clock = clock
+        self._threads = threads
+        self._broker_id = broker_id
+        self._image = image
+        self.new_partition: Callable[..., Partition] = Partition  # Metrics substitute a subclass.
+        self._keeps_resigned = False
+        self._controller_epoch = 0  # The epoch of the latest commands.
+        self._topics: dict[str, Partitions] = {}
+        self._by_id: dict[bytes, Partitions] = {}
+        self._failed: dict[tuple[str, int], tuple[HostReplica, OSError]] = {}
+        self._deferred: dict[str, dict[int, HostReplica]] = {}
+        self.fetchers: FetcherManager | None = None  # This is None until replication starts.
+        self.failed_log_dirs: FailedLogDirs | None = None  # So is this.
+        # Set when the log of a replicated partition may have lost records.
+        self.has_suspect_log = trio.Event()
+        self.has_new_log = trio.Event()  # Set when a replicated partition gets a new log.
+        self.rules = ReplicaOptions(
+            config.integer("replica.lag.time.max.ms"),
+            config.text("replica.selector.class") == RACK_AWARE,
+            RejectedBatches(),
+            session_may_have_expired,
+            FOLLOWER_TIMEOUT_MARGIN_MS + 2 * config.integer("replica.fetch.wait.max.ms"),
+            flush_permits=trio.Semaphore(log_dirs.pool.max_flushes),
+        )
+        self.throttles = Throttles()
+        self._set_throttle_rates(config)
+        self.searches = TimestampSearcher(threads)
+
+    # Lookups.
+
+    def partition(self, topic: str, index: int) -> Partition:
+        """Return a partition, opening it if it was deferred.
+
+        Raises:
+            ApiError: UNKNOWN_TOPIC_OR_PARTITION, KAFKA_STORAGE_ERROR, or NOT_LEADER_OR_FOLLOWER if it has no replica
+                here.
+        """
+        try:
+            return self._topics[topic][index]
+        except KeyError:
+            return self._open_deferred(topic, index)
+
+    def partition_by_id(self, topic_id: bytes, index: int) -> Partition:
+        """Like `partition`, but by topic ID. This also raises UNKNOWN_TOPIC_ID."""
+        try:
+            return self._by_id[topic_id][index]
+        except KeyError:
+            name = self._image().topic_names.get(topic_id)
+            if name is None:
+                raise ApiError(ErrorCode.UNKNOWN_TOPIC_ID) from None
+            return self._open_deferred(name, index)
+
+    def _open_deferred(self, topic: str, index: int) -> Partition:
+        command = self._pop_deferred(topic, index)
+        if command is not None:
+            self._open(command)
+        partition = self._topics.get(topic, {}).get(index)
+        if partition is None:
+            raise self._not_hosted_error(topic, index)
+        return partition
+
+    def open_next_deferred(self) -> bool:
+        """Open one deferred log. Return False if there is none."""
+        for topic, commands in self._deferred.items():
+            command = self._pop_deferred(topic, next(iter(commands)))
+            assert command is not None
+            self._open(command)
+            return True
+        return False
+
+    def _pop_deferred(self, topic: str, index: int) -> HostReplica | None:
+        commands = self._deferred.get(topic)
+        if commands is None:
+            return None
+        command = commands.pop(index, None)
+        if not commands:
+            del self._deferred[topic]
+        return command
+
+    def _not_hosted_error(self, topic: str, index: int) -> ApiError:
+        image = self._image().partition(topic, index)
+        if image is None:
+            return ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no partition {topic}-{index}")
+        failure = self._failed.get((topic, index))
+        if failure is not None:
+            return ApiError(
+                ErrorCode.KAFKA_STORAGE_ERROR,
+                f"the log of {topic}-{index} could not be opened: {failure[1].strerror}",
+            )
+        return ApiError(
+            ErrorCode.NOT_LEADER_OR_FOLLOWER,
+            f"this broker has no replica of {topic}-{index}; its leader is broker {image.leader}",
+        )
+
+    def hosted_topic_id(self, topic: str) -> bytes | None:
+        """Return the topic ID of the local replicas with this topic name, or None if there are none."""
+        failed = (command for command, _ in self._failed.values() if command.topic == topic)
+        hosted: Iterable[Partition | HostReplica] = chain(
+            self._topics.get(topic, {}).values(), self._deferred.get(topic, {}).values(), failed
+        )
+        return next((each.topic_id for each in hosted), None)
+
+    def hosts_earlier_topic(self, topic: str, topic_id: bytes) -> bool:
+        """Return whether the local replicas belong to an earlier topic of this name, whose deletion this broker has
+        missed.
+        """
+        return self.hosted_topic_id(topic) not in (None, topic_id)
+
+    def leader_epoch(self, topic: str, index: int) -> int:
+        """Return the latest leader epoch that a local replica was given, or -1 if there is no such replica."""
+        hosted = self._topics.get(topic, {}).get(index)
+        if hosted is not None:
+            return hosted.leader_epoch - hosted.in_doubt  # A replica in doubt accepts the same epoch again.
+        deferred = self._deferred.get(topic, {}).get(index)
+        return -1 if deferred is None else deferred.partition.leader_epoch
+
+    def apply_metadata(self, topic: str, partition: PartitionImage) -> None:
+        """See `leader_and_isr.apply_metadata`."""
+        hosted = self._topics.get(topic, {}).get(partition.index)
+        if hosted is not None:
+            apply_metadata(hosted, partition)
+
+    def __iter__(self) -> Iterator[Partition]:
+        return chain.from_iterable(map(dict.values, self._topics.values()))
+
+    # The controller's commands.
+
+    def load(self, image: ClusterImage) -> None:
+        """Find all logs at startup, and host the replicas that the image assigns here. This may raise StartError."""
+        self.logs.load(image)
+        self.apply_commands(commands_for(self._broker_id, ClusterImage(), image))
+
+    def apply_commands(self, commands: ReplicaCommands) -> None:
+        """Execute a controller's commands, or raise STALE_CONTROLLER_EPOCH if they come from a former controller."""
+        if commands.controller_epoch < self._controller_epoch:
+            raise ApiError(
+                ErrorCode.STALE_CONTROLLER_EPOCH,
+                f"controller epoch {commands.controller_epoch} is older than the current epoch {self._controller_epoch}",
+            )
+        self._controller_epoch = commands.controller_epoch
+        ids = {command.topic: command.topic_id for command in commands.host}
+        for stop in commands.stop:
+            # A deletion carries no topic ID, and this broker may already host a newer topic of the same name.
+            is_replaced = stop.leader_epoch == EPOCH_DURING_DELETE and stop.topic in ids
+            if not (is_replaced and self.hosted_topic_id(stop.topic) == ids[stop.topic]):
+                self._stop(stop)
+        for name, topic_id in ids.items():
+            if self.hosts_earlier_topic(name, topic_id):
+                self._stop_earlier_topic(name)
+        for name, config in commands.configs.items():
+            self.settings.configure(name, config)
+        for command in commands.host:
+            self._host(command)
+
+    def _host(self, command: HostReplica) -> None:
+        name, index = command.topic, command.partition.index
+        hosted = self._topics.get(name, {}).get(index)
+        if hosted is not None:
+            self._apply_state(hosted, command.partition)
+            self._update_fetcher(hosted)
+            if hosted.needs_flush:
+                self.settings.flush_times_changed.set()
+        elif self._can_defer(command):
+            self._deferred.setdefault(name, {})[index] = command
+        else:
+            self._pop_deferred(name, index)  # The new command replaces a deferred one.
+            self._open(command)
+
+    def _apply_state(self, partition: Partition, image: PartitionImage) -> None:
+        apply_leader_and_isr(partition, image)
+        if self._keeps_resigned and partition.followers is not None:
+            partition.resign()
+
+    def resign_all(self) -> None:
+        """Put every leader that has followers into `Role.RESIGNED`, now and until `allow_leading` is called."""
+        self._keeps_resigned = True
+        for partition in self:
+            if partition.followers is not None:
+                partition.resign()
+
+    def allow_leading(self) -> None:
+        """Let the controller's next requests reinstate the leaders that have resigned."""
+        self._keeps_resigned = False
+
+    def _can_defer(self, command: HostReplica) -> bool:
+        """Return whether a replica has nothing to do until its first request.
+
+        This holds for a leader whose log existed at startup, and for the only replica of a new partition, of which one
+        topic may have ten thousand.
+        """
+        key, partition = (command.topic, command.partition.index), command.partition
+        if partition.leader != self._broker_id:
+            return False
+        return key in self._log_dirs.deferred or (len(partition.replicas) == 1 and self._log_dirs.is_new(key))
+
+    def _open(self, command: HostReplica) -> None:
+        name, topic_id, image = command
+        key = (name, image.index)
+        settings = self.settings.for_topic(name)
+        try:
+            log = self.logs.open(command, self.settings.for_topic(name))
+        except OSError as error:
+            previous = self._failed.get(key)
+            if previous is None:
+                bug = error.__cause__  # This is set for an exception that no corruption should cause.
+                logger.error("Cannot open the log of %s-%d: %s", *key, error, exc_info=bug)
+            self._failed[key] = command, error
+            # The controller reacts to a failed log by sending all commands again, so reporting a repeated one would loop.
+            if previous is None or previous[0] != command:
+                self._notify_failed_logs()
+            return
+        if self._failed.pop(key, None) is not None:
+            logger.info("Opened the log of %s-%d after an earlier failure", *key)
+            self._notify_failed_logs()
+        partition = self.new_partition(
+            name,
+            topic_id,
+            image.index,
+            log,
+            settings,
+            self._broker_id,
+            self._clock,
+            self._threads,
+            self.rules,
+        )
+        if key in self._log_dirs.suspect:
+            self._log_dirs.suspect.discard(key)
+            if len(image.replicas) > 1:
+                logger.warning(
+                    "The log of %s-%d has lost records or is a copy: another replica will lead if possible",
+                    *key,
+                )
+                self.has_suspect_log.set()
+                image = without_own_leadership(image, self._broker_id)
+        if len(image.replicas) > 1 and self._log_dirs.is_new(key):
+            self.has_new_log.set()
+        partition.set_high_watermark(self._log_dirs.high_watermark(key))
+        partitions = self._topics.setdefault(name, {})
+        self._by_id[topic_id] = partitions
+        partitions[image.index] = partition
+        self._apply_state(partition, image)
+        partition.faults.on_failure = partial(self._disk_failed, partition)
+        if self.failed_log_dirs is not None:
+            self.failed_log_dirs.on_partition_opened(partition)
+        self._update_fetcher(partition)
+        if partition.needs_flush or settings.flush_ms != NEVER:
+            self.settings.flush_times_changed.set()
+
+    def _notify_failed_logs(self) -> None:
+        """Report that a log has become unusable, or usable again."""
+        if self.failed_log_dirs is not None:
+            self.failed_log_dirs.request_notification()
+
+    def _disk_failed(self, partition: Partition, error: OSError) -> None:
+        if self.failed_log_dirs is not None:
+            self.failed_log_dirs.on_failure(partition, error)
+
+    def log_ends(self, keys: Iterable[TopicPartition]) -> dict[TopicPartition, tuple[int, int]]:
+        """Return the last record's leader epoch and the log end offset of each of these logs that can be opened."""
+        ends = {}
+        for key in keys:
+            with suppress(ApiError):
+                ends[key] = self.partition(*key).last_epoch_and_offset
+        return ends
+
+    def leader_and_isr_error(self, topic: str, index: int) -> ErrorCode | None:
+        """See `FailedLogDirs.leader_and_isr_error`."""
+        partition = self._topics.get(topic, {}).get(index)
+        if self.failed_log_dirs is None or (partition is None and (topic, index) not in self._failed):
+            return None
+        return self.failed_log_dirs.leader_and_isr_error((topic, index), partition)
+
+    def offline_replicas(self) -> list[TopicPartition]:
+        """Return the local replicas that have to leave their ISRs because of a disk failure."""
+        unopened = [
+            key
+            for key, (command, _) in self._failed.items()
+            if self._broker_id in command.partition.isr and len(command.partition.isr) > 1
+        ]
+        return unopened if self.failed_log_dirs is None else [*unopened, *self.failed_log_dirs.offline]
+
+    def _update_fetcher(self, partition: Partition) -> None:
+        if self.fetchers is not None:
+            self.fetchers.update(partition)
+
+    @property
+    def ignore_case(self) -> bool:
+        return self._log_dirs.ignore_case
+
+    @contextmanager
+    def creating_logs(self, topic: TopicImage, partitions: Iterable[PartitionImage]) -> Iterator[None]:
+        """Create the logs for partitions that are about to be created.
+
+        A full disk then rejects the creation with KAFKA_STORAGE_ERROR before the partitions become visible, unless
+        other brokers can lead them. On exit, the logs that have not become replicas of this broker are deleted.
+        """
+        settings = self.settings.resolve(topic.config)
+        local_isrs = {each.index: each.isr for each in partitions if self._broker_id in each.replicas}
+        try:
+            try:
+                self.logs.create(topic.name, topic.topic_id, local_isrs, settings)
+            except ApiError as error:
+                if (self._broker_id,) in local_isrs.values():
+                    logger.error("Cannot create topic %s: %s", topic.name, error.message)
+                    raise
+            yield
+        finally:
+            hosted, deferred = self._topics.get(topic.name, {}), self._deferred.get(topic.name, {})
+            for index in local_isrs:
+                if not (index in hosted or index in deferred or (topic.name, index) in self._failed):
+                    self.logs.delete(topic.name, index)
+
+    async def delete_logs(self, topic: str, indexes: Sequence[int]) -> None:
+        """Delete the logs of a topic in small batches, so that the image without the topic has little left to do."""
+        for at, index in enumerate(indexes):
+            # Yield before the first batch too, because there may be many topics.
+            if at % DELETE_BATCH_SIZE == 0:
+                await trio.lowlevel.checkpoint()
+            self._stop(StopReplica(topic, index, EPOCH_DURING_DELETE, deletes=True))
+
+    async def sync_names(self) -> None:
+        """Make the deletion of logs durable across a power cut, or raise OSError."""
+        await self._threads.run(self._log_dirs.sync_names)
+
+    def retry_failed(self) -> bool:
+        """Try again to open the failed logs, and return whether all of them are open now."""
+        for command, _ in list(self._failed.values()):
+            self._open(command)
+        return not self._failed
+
+    def reopen(self, partition: Partition) -> None:
+        """Recover the log of a follower whose truncation failed halfway, as a startup would."""
+        name, index, error = partition.topic, partition.index, partition.log.failure
+        if error is None or partition.closed or partition.is_leader:
+            return
+        self._remove(name, index)
+        self._log_dirs.close_failed((name, index), error)
+        state = PartitionImage(
+            index, partition.leader, partition.leader_epoch, partition.isr, partition.replicas
+        )
+        self._open(HostReplica(name, partition.topic_id, state))
+
+    def on_disk_recovered(self) -> None:
+        """Retry the failed logs and notify the controller, after a disk has become usable again."""
+        self.retry_failed()
+        self._notify_failed_logs()
+
+    def _stop(self, command: StopReplica) -> None:
+        """Stop hosting a replica, and delete its log if the command says so."""
+        failed = self._failed.pop((command.topic, command.index), None)
+        deferred = self._pop_deferred(command.topic, command.index)
+        partition = self._remove(command.topic, command.index)
+        # An earlier command may have stopped the replica and kept its log.
+        stopped = self._log_dirs.get(command.topic, command.index)
+        if command.deletes and (partition, failed, deferred, stopped) != (None, None, None, None):
+            self.logs.delete(command.topic, command.index)
+        is_hosted = command.topic in self._topics or command.topic in self._deferred
+        if not is_hosted and not any(topic == command.topic for topic, _ in self._failed):
+            self.settings.forget(command.topic)
+
+    def _remove(self, topic: str, index: int) -> Partition | None:
+        """Close and unregister a partition if it is open."""
+        partitions = self._topics.get(topic, {})
+        partition = partitions.pop(index, None)
+        if partition is not None:
+            partition.close()
+            self._update_fetcher(partition)
+            if not partitions:
+                del self._topics[topic]
+                del self._by_id[partition.topic_id]
+        return partition
+
+    def _stop_earlier_topic(self, name: str) -> None:
+        """Stop the replicas of an earlier topic of this name, but keep their logs, since no command has deleted them.
+
+        They are marked as stray when the new topic needs their directories.
+        """
+        indexes = {*self._topics.get(name, {}), *self._deferred.get(name, {})}
+        indexes |= {index for topic, index in self._failed if topic == name}
+        for index in indexes:
+            self._stop(StopReplica(name, index, EPOCH_DURING_DELETE, deletes=False))
+
+    def reconfigure(self, config: BrokerConfig) -> None:
+        """Apply a change of the broker's configuration."""
+        self._set_throttle_rates(config)
+        self.settings.reconfigure(config)
+
+    def _set_throttle_rates(self, config: BrokerConfig) -> None:
+        rate = config.integer
+        self.throttles.sending.rate = rate("leader.replication.throttled.rate")
+        self.throttles.fetching.rate = rate("follower.replication.throttled.rate")
+        self.throttles.moving.rate = rate("replica.alter.log.dirs.io.max.bytes.per.second")
+
+    # Checkpoints and shutdown.
+
+    def high_watermarks(self) -> dict[tuple[str, int], int]:
+        return {(partition.topic, partition.index): partition.high_watermark for partition in self}
+
+    def close(self, broker_epoch: int = -1) -> bool:
+        """Close all partitions, flush their logs, checkpoint producers and high watermarks, and mark a clean shutdown.
+
+        Return False if a log could not be flushed. The next startup then recovers it.
+        """
+        for partition in self:
+            partition.close()
+        run_all = partial(run_in_parallel, self._threads.for_each)
+        failures = self._log_dirs.close(broker_epoch, self.high_watermarks(), run_all)
+        for failure in failures:
+            logger.error("Cannot close a log cleanly: %s", failure)
+        return not failures

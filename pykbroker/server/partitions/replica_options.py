@@ -1,0 +1,21 @@
+"""The settings and resources that all partitions of a broker share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+import trio
+
+from pykbroker.core.replication.rejected_batches import RejectedBatches
+
+
+class ReplicaOptions(NamedTuple):
+    lag_ms: int  # replica.lag.time.max.ms
+    allows_follower_reads: (
+        bool  # Consumers may fetch from followers, which then need each new high watermark at once.
+    )
+    rejected_batches: RejectedBatches
+    session_may_have_expired: Callable[[], bool]  # Whether this broker's ZooKeeper session may have expired.
+    follower_timeout_ms: int  # A live follower fetches more often than this.
+    flush_permits: trio.Semaphore  # Limits concurrent flushes, because each one holds files open.

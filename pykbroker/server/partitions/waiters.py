@@ -1,0 +1,168 @@
+"""The tasks and fetches that wait for a partition, and the order in which they are woken."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from typing import Protocol
+
+import trio
+
+from pykbroker.server.partitions.partition_reads import READ_ALL
+
+UNPARK_BATCH_SIZE = 50
+MAX_RUNNING_FETCHES = 16
+WAITING, QUEUED, RUNNING, CLOSED = range(4)
+
+
+class PartitionWaiters:
+    """The tasks and fetches that wait for one partition.
+
+    Attributes:
+        parked: The tasks that wait for a change, such as a flush or a higher high watermark. Each one checks its own
+            condition when it is woken.
+        fetches: The waiting fetches, indexed by isolation level.
+    """
+
+    __slots__ = ("fetches", "parked")
+
+    def __init__(self) -> None:
+        self.parked: trio.lowlevel.ParkingLot | None = None
+        self.fetches: tuple[dict[FetchWaiter, None], ...] = ({}, {}, {})
+
+    async def park(self) -> None:
+        """Wait for the next `unpark`."""
+        if self.parked is None:
+            self.parked = trio.lowlevel.ParkingLot()
+        lot = self.parked
+        try:
+            await lot.park()
+        finally:
+            if lot is not self.parked:
+                lot.unpark()
+
+    def unpark(self) -> None:
+        """Wake all parked tasks: some of them now, and each of those wakes one more.
+
+        Thousands may be parked, and Trio runs all ready tasks before it polls the sockets again.
+        """
+        if self.parked:
+            lot, self.parked = self.parked, None
+            lot.unpark(count=UNPARK_BATCH_SIZE)
+
+    def wake_fetches(self) -> None:
+        for waiters in self.fetches:
+            for waiter in tuple(waiters):
+                waiter.wake()
+
+    def wake_committed(self, include_followers: bool) -> None:
+        """Wake the tasks and fetches that wait for a higher high watermark."""
+        self.unpark()
+        for waiters in self.fetches[: None if include_followers else READ_ALL]:
+            for waiter in tuple(waiters):
+                waiter.wake()
+
+    def wake_all(self) -> None:
+        self.unpark()
+        self.wake_fetches()
+
+
+class HasWaiters(Protocol):
+    waiters: PartitionWaiters
+
+
+class FetchWakeupQueue:
+    """Limits how many woken fetches of a broker read at a time, and queues the others.
+
+    One append can end the wait of thousands of fetches, and Trio runs all ready tasks before it polls the sockets
+    again. So each fetch that has finished reading wakes the next one, which runs in the next iteration of the event
+    loop.
+    """
+
+    def __init__(self) -> None:
+        self._running = 0
+        self._queue: deque[FetchWaiter] = deque()
+
+    def wake(self, waiter: FetchWaiter) -> bool:
+        """Return True if the waiter may run now. Otherwise queue it for a later call of `FetchWaiter.resume`."""
+        if self._running < MAX_RUNNING_FETCHES:
+            self._running += 1
+            return True
+        self._queue.append(waiter)
+        return False
+
+    def release(self) -> None:
+        """Pass the turn of a fetch that has finished reading to the next one in the queue."""
+        while self._queue:
+            if self._queue.popleft().resume():
+                return
+        self._running -= 1
+
+
+class FetchWaiter:
+    """A fetch that waits for `missing_bytes` more bytes on any of its partitions.
+
+    Appends count down the missing bytes. They may count too many, because the fetch has a limit per partition, but
+    never too few. A woken fetch reads again and waits once more if it still has too little. Always call `close`, or the
+    partitions keep the waiter.
+
+    Kafka counterpart: DelayedFetch.
+    """
+
+    __slots__ = ("_event", "_isolation", "_missing_bytes", "_partitions", "_state", "_wakeup_queue")
+
+    def __init__(
+        self,
+        partitions: Sequence[HasWaiters],
+        missing_bytes: int,
+        wakeup_queue: FetchWakeupQueue,
+        isolation: int = 0,
+    ) -> None:
+        self._event = trio.Event()
+        self._wakeup_queue = wakeup_queue
+        self._state = WAITING
+        self._missing_bytes = missing_bytes
+        self._partitions = partitions
+        self._isolation = isolation
+        for partition in partitions:
+            partition.waiters.fetches[isolation][self] = None
+
+    def appended(self, count: int) -> None:
+        """Record that `count` more bytes are readable."""
+        self._missing_bytes -= count
+        if self._missing_bytes <= 0:
+            self.wake()
+
+    def wake(self) -> None:
+        """Make the fetch read again, because there is enough data or the partition has changed."""
+        if self._state == WAITING:
+            self._state = QUEUED
+            if self._wakeup_queue.wake(self):
+                self.resume()
+
+    def resume(self) -> bool:
+        """Give this fetch its turn. Return False if it has been closed."""
+        if self._state != QUEUED:
+            return False
+        self._state = RUNNING
+        self._event.set()
+        return True
+
+    def _end_turn(self, state: int) -> None:
+        before, self._state = self._state, state
+        if before == RUNNING:
+            self._wakeup_queue.release()
+
+    def rearm(self, missing_bytes: int) -> None:
+        """Prepare to wait again."""
+        self._end_turn(WAITING)
+        self._event = trio.Event()
+        self._missing_bytes = missing_bytes
+
+    async def wait(self) -> None:
+        await self._event.wait()
+
+    def close(self) -> None:
+        self._end_turn(CLOSED)
+        for partition in self._partitions:
+            partition.waiters.fetches[self._isolation].pop(self, None)

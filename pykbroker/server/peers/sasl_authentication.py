@@ -1,0 +1,73 @@
+"""SASL authentication of this broker to other brokers. Kafka counterpart: SaslClientAuthenticator."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable
+from typing import TYPE_CHECKING, NoReturn
+
+import trio
+
+from pykbroker.core.security.sasl_clients import ServerVerificationError
+from pykbroker.server.peers.peer import Peer, PeerRequest, Unreachable
+from pykbroker.server.peers.sasl_credentials import SaslCredentials, credentials_from_jaas
+from wire.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
+from wire.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
+
+if TYPE_CHECKING:
+    from pykbroker.config.listener_settings import ListenerSettings
+    from pykbroker.machine.threads import Threads
+    from pykbroker.machine.world import World
+
+HANDSHAKE = PeerRequest(SaslHandshakeRequest, SaslHandshakeResponse, 1)
+AUTHENTICATE = PeerRequest(SaslAuthenticateRequest, SaslAuthenticateResponse, 1)
+
+
+def inter_broker_credentials(settings: ListenerSettings, mechanism: str, world: World) -> SaslCredentials:
+    """Return the credentials in the inter-broker listener's settings for this mechanism, or raise ConfigError."""
+    if mechanism == "OAUTHBEARER":
+        from pykbroker.server.peers.oauth_tokens import oauth_credentials
+
+        return oauth_credentials(settings, world)
+    name = "sasl.jaas.config"
+    return credentials_from_jaas(settings.text(name), settings.name(name), mechanism, world.clock)
+
+
+async def authenticate(
+    stream: trio.abc.Stream,
+    credentials: SaslCredentials,
+    threads: Threads,
+    host: str,
+    port: int,
+    client_id: str,
+) -> None:
+    """Authenticate on the stream, or close it and raise Unreachable. `host` and `port` are for error messages."""
+
+    async def connected(_host: str, _port: int) -> trio.abc.Stream:
+        return stream
+
+    peer = Peer(connected, host, port, client_id)
+    response = await peer.request(HANDSHAKE, SaslHandshakeRequest(mechanism=credentials.mechanism))
+    if response.error_code:
+        await close_and_raise(
+            peer,
+            f"mechanism {credentials.mechanism} is not enabled (enabled: {', '.join(response.mechanisms) or 'none'})",
+        )
+    try:
+        pending = credentials.create_client()
+        login = await pending if isinstance(pending, Awaitable) else pending
+    except OSError as error:
+        await close_and_raise(peer, str(error))
+    message: bytes | None = login.initial_response()
+    while message is not None:
+        reply = await peer.request(AUTHENTICATE, SaslAuthenticateRequest(auth_bytes=message))
+        if reply.error_code:
+            await close_and_raise(peer, reply.error_message or f"error {reply.error_code}")
+        try:
+            message = await threads.run(login.evaluate_challenge, bytes(reply.auth_bytes))
+        except ServerVerificationError as error:
+            await close_and_raise(peer, str(error))
+
+
+async def close_and_raise(peer: Peer, reason: str) -> NoReturn:
+    await peer.aclose()
+    raise Unreachable(f"{peer.host}:{peer.port}: SASL authentication failed: {reason}")

@@ -1,0 +1,170 @@
+"""Shrinking and expanding the ISRs of the partitions that this broker leads.
+
+All partitions are checked twice per `replica.lag.time.max.ms`, and a partition is checked at once when a follower
+outside its ISR catches up. core/replication/in_sync_replicas.py makes the proposals, and they go to the controller
+together in one AlterPartition request.
+
+Invariants:
+
+1. A proposal stays pending until the controller accepts or definitely rejects it. Without a response, or after an error
+   that leaves the outcome open, it is sent again, because an earlier attempt may have been written. A leader that fell
+   back to the old ISR could commit records that a member of the new one lacks.
+2. A partition with a pending proposal makes no other.
+
+An unreachable controller may stay silent for long, and writes with `acks=all` would wait for lost followers all that
+time. So after a quarter of `replica.lag.time.max.ms`, the leader writes smaller ISRs to ZooKeeper itself
+(server/controller/direct_isr_updates.py). The proposal stays pending even then. It names the partition epoch that the
+controller may still know, so a controller that has missed the leader's write tries to apply it, gets a version
+conflict, and reads the state again.
+
+Kafka counterparts: Partition.maybeShrinkIsr, Partition.handleAlterPartitionError, AlterPartitionManager.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from typing import NamedTuple
+
+import trio
+
+from pykbroker.core.cluster.image import PartitionImage
+from pykbroker.core.replication.in_sync_replicas import IsrProposal
+from pykbroker.errors import ApiError
+from pykbroker.program_log import get_logger
+from pykbroker.server.partitions.follower_tracking import drop_isr_proposal, propose_isr
+from pykbroker.server.partitions.leader_and_isr import apply_leader_and_isr
+from pykbroker.server.partitions.partition import Partition
+from wire.errors import ErrorCode
+from zk.errors import ZkError
+
+logger = get_logger(__name__)
+
+RETRY_S = 0.2
+MIN_CONTROLLER_TIMEOUT_S = 2.0  # This applies however short replica.lag.time.max.ms is.
+REJECTED_BACKOFF_S = 1.0  # The wait before a rejected proposal is made again.
+# The controller will send the current state, and the proposal stays in force until then.
+STALE_ERRORS = (ErrorCode.INVALID_UPDATE_VERSION, ErrorCode.FENCED_LEADER_EPOCH)
+# The controller has the same state as the leader, and has written nothing.
+REJECTED_ERRORS = (ErrorCode.INELIGIBLE_REPLICA, ErrorCode.OPERATION_NOT_ATTEMPTED)
+
+
+class PendingIsrChange(NamedTuple):
+    """A partition's ISR proposal, with the leader epoch in which it was made."""
+
+    partition: Partition
+    leader_epoch: int
+    proposal: IsrProposal
+
+
+IsrChangeResult = PartitionImage | ErrorCode
+SendProposals = Callable[[list[PendingIsrChange]], Awaitable[Mapping[Partition, IsrChangeResult]]]
+Shrink = Callable[[list[Partition]], Awaitable[None]]
+
+
+class IsrManager:
+    """Sends ISR proposals to the controller and applies the results.
+
+    Args:
+        partitions: Returns the open partitions.
+        live: Returns the brokers that may join an ISR.
+        send: Sends proposals to the controller. It may raise ApiError or OSError.
+        shrink: Writes smaller ISRs without the controller, after `controller_timeout_s`. It may raise ZkError.
+    """
+
+    def __init__(
+        self,
+        partitions: Callable[[], Iterable[Partition]],
+        live: Callable[[], Iterable[int]],
+        send: SendProposals,
+        shrink: Shrink,
+        lag_ms: int,
+    ) -> None:
+        self._partitions = partitions
+        self._live = live
+        self._send = send
+        self._shrink = shrink
+        self._lag_s = lag_ms / 1000
+        self.controller_timeout_s = max(self._lag_s / 4, MIN_CONTROLLER_TIMEOUT_S)
+        # When the controller fell silent, or the time of the last direct write.
+        self._silent_since = math.inf
+        self._caught_up: dict[Partition, None] = {}  # Ordered, so that a simulation is reproducible.
+        self._wakeup = trio.Event()
+        self._next_check = 0.0  # The time of the next check of all partitions.
+
+    def caught_up(self, partition: Partition) -> None:
+        """Schedule a check, because a follower outside the ISR has all committed records."""
+        self._caught_up[partition] = None
+        self._wakeup.set()
+
+    async def run(self) -> None:
+        pending: list[PendingIsrChange] = []
+        while True:
+            if not pending:
+                with trio.move_on_at(self._next_check):
+                    await self._wakeup.wait()
+            waiting = {each.partition for each in pending}
+            due = [each for each in self._due() if each not in waiting]
+            proposals = [*pending, *self._collect_proposals(due)]
+            began = trio.current_time()
+            pending = await self._submit(proposals) if proposals else []
+            if pending:
+                self._silent_since = min(self._silent_since, began)
+                if trio.current_time() >= self._silent_since + self.controller_timeout_s:
+                    await self._shrink_directly([each.partition for each in pending])
+                    self._silent_since = trio.current_time()
+                await trio.sleep(RETRY_S)
+            else:
+                self._silent_since = math.inf
+
+    async def _shrink_directly(self, partitions: list[Partition]) -> None:
+        try:
+            with trio.move_on_after(self.controller_timeout_s):
+                await self._shrink(partitions)
+        except ZkError as error:
+            logger.debug("Cannot write %d ISRs without the controller: %s", len(partitions), error)
+
+    def _due(self) -> Iterable[Partition]:
+        """Return the partitions to check now."""
+        self._wakeup = trio.Event()
+        caught_up, self._caught_up = self._caught_up, {}
+        if trio.current_time() < self._next_check:
+            return caught_up
+        self._next_check = trio.current_time() + self._lag_s / 2
+        return list(self._partitions())
+
+    def _collect_proposals(self, partitions: Iterable[Partition]) -> list[PendingIsrChange]:
+        live = frozenset(self._live())
+        proposals = []
+        for partition in partitions:
+            proposal = propose_isr(partition, live)
+            if proposal is not None:
+                proposals.append(PendingIsrChange(partition, partition.leader_epoch, proposal))
+        return proposals
+
+    async def _submit(self, proposals: list[PendingIsrChange]) -> list[PendingIsrChange]:
+        """Send proposals and apply the results. Return those that have to be sent again."""
+        try:
+            results = await self._send(proposals)
+        except (ApiError, OSError) as error:
+            logger.debug("Cannot send %d ISR changes to the controller: %s", len(proposals), error)
+            results = {}
+        unresolved = []
+        for pending in proposals:
+            partition = pending.partition
+            # A suspended leader is not skipped. It may resume in the same epoch, and its proposal is then still in force.
+            if partition.followers is None or partition.leader_epoch != pending.leader_epoch:
+                continue
+            result = results.get(partition)
+            if isinstance(result, PartitionImage):
+                apply_leader_and_isr(partition, result)
+                self.caught_up(partition)  # More followers may have caught up in the meantime.
+            elif result in REJECTED_ERRORS:
+                drop_isr_proposal(partition)
+                self._next_check = min(self._next_check, trio.current_time() + REJECTED_BACKOFF_S)
+            elif result in STALE_ERRORS:
+                # If this broker has written the ISR itself, a new proposal may be due.
+                self.caught_up(partition)
+            else:
+                unresolved.append(pending)
+        return unresolved

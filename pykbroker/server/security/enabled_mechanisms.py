@@ -1,0 +1,170 @@
+"""The SASL mechanisms that are enabled on one listener.
+
+They are prepared before the broker opens its logs, so that invalid settings make startup fail at once. A later change
+applies to the next authentication. If it is invalid, the previous mechanisms stay, and the broker logs the reason.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from typing import TYPE_CHECKING, NamedTuple
+
+import trio
+
+from pykbroker.config.listener_settings import ListenerSettings
+from pykbroker.errors import ConfigError
+from pykbroker.machine.world import World
+from pykbroker.program_log import get_logger
+from pykbroker.server.security.mechanisms import (
+    MECHANISMS,
+    MechanismContext,
+    SaslServer,
+    SaslServerFactory,
+    prepare,
+)
+
+if TYPE_CHECKING:
+    from pykbroker.config.broker import BrokerConfig
+    from pykbroker.core.security.tokens import TokenCredential
+
+logger = get_logger(__name__)
+
+Task = Callable[[], Awaitable[None]]
+
+
+class CredentialSources(NamedTuple):
+    user: Callable[[str], Mapping[str, str]]
+    secret: Callable[[], bytes]
+    token: Callable[[str], TokenCredential | None]
+
+
+class PreparedMechanism(NamedTuple):
+    """A prepared mechanism.
+
+    Attributes:
+        jaas: The sasl.jaas.config that it was prepared with, which can change at runtime.
+        tasks: The cancel scopes of its background tasks.
+    """
+
+    jaas: str | None
+    factory: SaslServerFactory
+    tasks: list[trio.CancelScope]
+
+
+class EnabledMechanisms:
+    """The mechanisms of one listener. `config` returns the current settings."""
+
+    def __init__(
+        self, listener: str, config: Callable[[], BrokerConfig], credentials: CredentialSources, world: World
+    ) -> None:
+        """Prepare the enabled mechanisms. Raise ConfigError if their settings are invalid."""
+        self.listener = listener
+        self._config = config
+        self._credentials = credentials
+        self._world = world
+        self._last_config = config()
+        self._prepared: dict[str, PreparedMechanism] = {}
+        self._pending_tasks: list[tuple[Task, trio.CancelScope]] = []  # Until `run` opens the nursery.
+        self._nursery: trio.Nursery | None = None
+        self._prepare()
+
+    async def run(self) -> None:
+        """Run the mechanisms' background tasks, until cancelled."""
+        async with trio.open_nursery() as nursery:
+            self._nursery = nursery
+            for task, scope in self._pending_tasks:
+                nursery.start_soon(run_within, scope, task)
+            self._pending_tasks.clear()
+            await trio.sleep_forever()
+
+    @property
+    def names(self) -> list[str]:
+        if self._last_config is not self._config():
+            self._last_config = self._config()
+            try:
+                self._prepare()
+            except ConfigError as error:
+                logger.error("Keeping the previous SASL mechanisms of listener %s: %s", self.listener, error)
+        return list(self._prepared)
+
+    def create_server(self, mechanism: str) -> SaslServer:
+        """Create the server for one authentication. `mechanism` must be in `names`."""
+        return self._prepared[mechanism].factory()
+
+    def settings(self, mechanism: str | None = None) -> ListenerSettings:
+        return ListenerSettings(self._config(), self.listener, mechanism)
+
+    def validate(self, config: BrokerConfig) -> ConfigError | None:
+        """Return the error that these settings would cause for any mechanism, or None if they are valid."""
+        try:
+            for name in self._enabled_names(config):
+                if name not in self._prepared or self._prepared[name].jaas != self._jaas(config, name):
+                    self._create_factory(config, name, lambda _: None)
+        except ConfigError as error:
+            return error
+        return None
+
+    def _jaas(self, config: BrokerConfig, mechanism: str) -> str | None:
+        return ListenerSettings(config, self.listener, mechanism).text("sasl.jaas.config")
+
+    def _enabled_names(self, config: BrokerConfig) -> list[str]:
+        """Return sasl.enabled.mechanisms. Raise ConfigError if it is empty or has an unsupported one."""
+        settings = ListenerSettings(config, self.listener)
+        names = settings.listing("sasl.enabled.mechanisms")
+        for name in names:
+            if name not in MECHANISMS:
+                supported = ", ".join(MECHANISMS)
+                fix = f"not supported (listener {self.listener}); give one or more of {supported}"
+                raise ConfigError(settings.name("sasl.enabled.mechanisms"), name, fix)
+        if not names:
+            fix = f"no client could authenticate on listener {self.listener}; enable a mechanism such as SCRAM-SHA-256"
+            raise ConfigError(settings.name("sasl.enabled.mechanisms"), "", fix)
+        return names
+
+    def _create_factory(
+        self, config: BrokerConfig, name: str, start: Callable[[Task], None]
+    ) -> SaslServerFactory:
+        settings = ListenerSettings(config, self.listener, name)
+        return prepare(MechanismContext(name, settings, self._world, *self._credentials, start))
+
+    def _prepare(self) -> None:
+        """Prepare new and changed mechanisms, and stop the tasks of replaced ones. Raise ConfigError if one is invalid."""
+        config = self._config()
+        prepared: dict[str, PreparedMechanism] = {}
+        try:
+            for name in self._enabled_names(config):
+                before, jaas = self._prepared.get(name), self._jaas(config, name)
+                is_unchanged = before is not None and before.jaas == jaas
+                prepared[name] = (
+                    self._prepared[name] if is_unchanged else self._prepare_mechanism(config, name)
+                )
+        except ConfigError:
+            cancel_tasks(prepared, keep=self._prepared)
+            raise
+        cancel_tasks(self._prepared, keep=prepared)
+        self._prepared = prepared
+
+    def _prepare_mechanism(self, config: BrokerConfig, name: str) -> PreparedMechanism:
+        tasks: list[trio.CancelScope] = []
+
+        def start(task: Task) -> None:
+            tasks.append(trio.CancelScope())
+            if self._nursery is None:
+                self._pending_tasks.append((task, tasks[-1]))
+            else:
+                self._nursery.start_soon(run_within, tasks[-1], task)
+
+        begin = self._create_factory(config, name, start)
+        return PreparedMechanism(self._jaas(config, name), begin, tasks)
+
+
+def cancel_tasks(mechanisms: Mapping[str, PreparedMechanism], keep: Mapping[str, PreparedMechanism]) -> None:
+    for name, mechanism in mechanisms.items():
+        if keep.get(name) is not mechanism:
+            for task in mechanism.tasks:
+                task.cancel()
+
+
+async def run_within(scope: trio.CancelScope, task: Task) -> None:
+    with scope:
+        await task()

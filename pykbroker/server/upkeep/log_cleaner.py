@@ -1,0 +1,232 @@
+"""The log cleaner, which schedules and runs compaction passes. Kafka counterparts: LogCleaner and LogCleanerManager.
+
+One task starts a pass for each compacted log that is due, the dirtiest first, and at most log.cleaner.threads at a
+time. When nothing is due, it sleeps for log.cleaner.backoff.ms. A worker thread builds the offset map and writes the
+new segments (log/compaction_pass.py). Each is swapped in on the event loop, which takes a few renames, so every append
+and read sees either the old segments or the new one.
+
+A pass ends early if the broker shuts down, the partition is closed, or its segments are removed. It keeps the segments
+that it has finished. After a disk error it is retried later, whereas a corrupt log is marked uncleanable. Both are
+logged.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from operator import itemgetter
+
+import trio
+
+from pykbroker.config.broker import BrokerConfig
+from pykbroker.core.cluster.image import ClusterImage
+from pykbroker.errors import StartError
+from pykbroker.log.compaction import CompactionPlan, UncleanableError
+from pykbroker.log.compaction_pass import CompactionJob, plan_for_log
+from pykbroker.log.log_manager import LogManager
+from pykbroker.machine.clock import Clock, ClockJumpDetector
+from pykbroker.machine.threads import Threads
+from pykbroker.program_log import get_logger
+from pykbroker.server.partitions.partition import Partition
+from pykbroker.server.upkeep.pauses import interval_seconds
+from pykbroker.server.upkeep.retention import delete_files_later
+
+logger = get_logger(__name__)
+
+MIN_WAIT_MS = 0.01  # shorter waits are skipped
+MAX_WAIT_MS = 100  # a throttled thread checks this often whether it was cancelled
+
+SCAN_BATCH_SIZE = 200  # logs between yields, which take 1-2 ms
+
+MAX_INTERNAL_ACTIVE_BYTES = 8 * 1024 * 1024
+"""An internal topic's active segment is rolled above this size. That is 50,000 offset commits, which load in 0.1 s."""
+
+
+class CleaningAborted(Exception):
+    """The partition was closed, or its log changed, during a pass."""
+
+
+class LogCleaner:
+    """Compacts the logs of this broker.
+
+    `partitions`, `config` and `image` return current values. A follower knows the ISR only from the metadata image.
+    """
+
+    def __init__(
+        self,
+        log_dirs: LogManager,
+        partitions: Callable[[], Iterable[Partition]],
+        config: Callable[[], BrokerConfig],
+        clock: Clock,
+        threads: Threads,
+        jumps: ClockJumpDetector | None = None,
+        image: Callable[[], ClusterImage] = ClusterImage,
+    ) -> None:
+        self._image = image
+        self._log_dirs = log_dirs
+        self._partitions = partitions
+        self._config = config
+        self._clock = clock
+        self._jumps = jumps or ClockJumpDetector(clock)
+        self._threads = threads
+        # Keyed by name and index, so that a recreated topic waits until the old one's pass has ended.
+        self._busy: set[tuple[str, int]] = set()
+        self._uncleanable: set[Partition] = set()  # never retried
+        self._failing: set[Partition] = set()  # their last attempt failed
+        self._pass_succeeded = trio.Event()  # a pass has succeeded, so another may be due
+        self._pass_ended = trio.Event()  # a pass has ended, successfully or not
+        self.passes = 0  # successful ones
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        async with trio.open_nursery() as nursery:
+            while True:
+                self._pass_succeeded = trio.Event()
+                for partition in await self._dirtiest_first():
+                    await self._wait_for_thread()
+                    plan = self._plan(partition)  # the log may have changed during the wait
+                    if plan is not None:
+                        self._busy.add((partition.topic, partition.index))
+                        nursery.start_soon(self._clean, nursery, partition, plan)
+                await self._pause(self._pass_succeeded)
+
+    def _now_ms(self) -> int:
+        """Return the time for delete horizons, which ignores a recent forward jump of the clock."""
+        return self._clock.now_ms() - self._jumps.jump_ms()
+
+    async def _pause(self, event: trio.Event) -> None:
+        """Wait for `event`, for at most log.cleaner.backoff.ms."""
+        with trio.move_on_after(interval_seconds(self._config().integer("log.cleaner.backoff.ms"))):
+            await event.wait()
+
+    async def _wait_for_thread(self) -> None:
+        while len(self._busy) >= self._config().integer("log.cleaner.threads"):
+            self._pass_ended = trio.Event()
+            await self._pause(self._pass_ended)  # the setting may change
+
+    async def _dirtiest_first(self) -> list[Partition]:
+        """Return the partitions that are due, the dirtiest first. One scan serves all their passes, and yields regularly."""
+        self._uncleanable = {partition for partition in self._uncleanable if not partition.closed}
+        self._failing = {partition for partition in self._failing if not partition.closed}
+        candidates: list[tuple[float, Partition]] = []
+        for number, partition in enumerate(self._partitions(), 1):
+            plan = self._plan(partition)
+            if plan is not None:
+                candidates.append((plan.ratio, partition))
+            if number % SCAN_BATCH_SIZE == 0:
+                await trio.lowlevel.checkpoint()
+        candidates.sort(key=itemgetter(0), reverse=True)
+        return [partition for _, partition in candidates]
+
+    def _plan(self, partition: Partition) -> CompactionPlan | None:
+        """Return the plan for a pass if one is due now. This first rolls an internal topic's oversized active segment."""
+        log, settings = partition.log, partition.settings
+        needs_roll = partition.is_internal and log.segments[-1].size > MAX_INTERNAL_ACTIVE_BYTES
+        if not settings.is_compacted or not (len(log.segments) > 1 or needs_roll) or log.failure is not None:
+            return None
+        is_busy = (partition.topic, partition.index) in self._busy
+        if partition.closed or is_busy or partition in self._uncleanable:
+            return None
+        now_ms = self._now_ms()
+        try:
+            if needs_roll:
+                log.roll(log.log_end_offset, now_ms)
+            plan = plan_for_log(log, partition.last_stable_offset, settings, now_ms)
+        except OSError as error:
+            self._log_failure(partition, error)
+            return None
+        return plan if plan.is_due else None
+
+    def _mark_uncleanable(self, partition: Partition, error: Exception) -> None:
+        self._uncleanable.add(partition)
+        logger.error("Marking %s as uncleanable, so it is no longer compacted: %s", partition, error)
+
+    def _log_failure(self, partition: Partition, error: OSError) -> None:
+        """Log only the first of consecutive failures. The next round tries again, because a full disk may recover."""
+        if partition not in self._failing:
+            self._failing.add(partition)
+            logger.error("Failed to compact %s, will retry: %s", partition, error)
+
+    async def _clean(self, nursery: trio.Nursery, partition: Partition, plan: CompactionPlan) -> None:
+        oldest = partition.log.segments[0]
+        try:
+            await self._run_pass(nursery, partition, plan)
+        except CleaningAborted:
+            return
+        except (UncleanableError, StartError) as error:
+            self._mark_uncleanable(partition, error)
+        except OSError as error:
+            # by retention or DeleteRecords
+            removed = partition.log.segments[0].base_offset > oldest.base_offset
+            if not partition.closed and not removed:
+                self._log_failure(partition, error)
+        except Exception as error:
+            self._uncleanable.add(partition)
+            logger.error("Marking %s as uncleanable because of a bug", partition, exc_info=error)
+        else:
+            self.passes += 1
+            self._failing.discard(partition)
+            self._pass_succeeded.set()
+        finally:
+            self._busy.discard((partition.topic, partition.index))
+            self._pass_ended.set()
+
+    async def _run_pass(self, nursery: trio.Nursery, partition: Partition, plan: CompactionPlan) -> None:
+        log = partition.log
+        if log.recovery_point < plan.first_uncleanable:
+            # otherwise a crash could lose a record after compaction has removed its predecessor
+            await partition.flush()
+        config = self._config()
+        threads = max(1, config.integer("log.cleaner.threads"))
+        budget = config.integer("log.cleaner.dedupe.buffer.size") // threads
+        bytes_per_second = config.number("log.cleaner.io.max.bytes.per.second") / threads
+        pace = CleanerThrottler(partition, bytes_per_second, self._threads)
+        state = self._image().partition(partition.topic, partition.index)
+        all_in_sync = state is None or len(state.isr) == len(state.replicas)
+        job = CompactionJob(log, plan, partition.settings, budget, self._now_ms(), pace, all_in_sync)
+        await self._threads.run(job.build_offset_map)
+        while (new := await self._threads.run(job.write_next)) is not None:
+            obsolete = None if partition.closed else job.swap_in(log, new)
+            if obsolete is None:
+                if not partition.closed:
+                    await self._threads.run(job.discard, new)
+                raise CleaningAborted
+            delay_ms = partition.settings.file_delete_delay_ms
+            nursery.start_soon(delete_files_later, self._log_dirs.files, self._threads, obsolete, delay_ms)
+        await self._threads.run(job.finish)
+        if partition.closed or log.truncations != job.truncations:
+            raise CleaningAborted
+        log.cleaned_upto = job.end_offset
+        logger.info(
+            "Compacted %s up to offset %d: %d keys, %d bytes read, %d bytes written",
+            partition,
+            job.end_offset,
+            job.keys,
+            job.bytes_read,
+            job.bytes_written,
+        )
+
+
+class CleanerThrottler:
+    """Throttles a pass from its worker thread, and aborts it if it was cancelled or its partition was closed.
+
+    `bytes_per_second` is this pass's share of log.cleaner.io.max.bytes.per.second.
+    """
+
+    def __init__(self, partition: Partition, bytes_per_second: float, threads: Threads) -> None:
+        self._partition = partition
+        self._bytes_per_ms = bytes_per_second / 1000
+        self._threads = threads
+
+    def __call__(self, count: int) -> None:
+        self._check_aborted()
+        wait_ms = count / self._bytes_per_ms
+        while wait_ms > MIN_WAIT_MS:
+            step_ms = min(wait_ms, MAX_WAIT_MS)
+            self._threads.pause(step_ms / 1000)
+            wait_ms -= step_ms
+            self._check_aborted()
+
+    def _check_aborted(self) -> None:
+        self._threads.pause(0)  # raises if the pass was cancelled
+        if self._partition.closed:
+            raise CleaningAborted

@@ -1,0 +1,65 @@
+"""The check that tells lost metadata from a `zookeeper.connect` that points to the wrong store.
+
+Metadata recovery is safe only in the store where the metadata used to be. In another store, the broker would fork its
+cluster: it would lead partitions that others lead in the original, and on its return the records that it had
+acknowledged would count as the latest. So startup fails instead. An operator who does want the new store runs
+`pykbroker recover`.
+"""
+
+from __future__ import annotations
+
+from pykbroker.config.image_variables import LOOPBACK
+from pykbroker.core.cluster.znodes import CONTROLLER_EPOCH
+from pykbroker.errors import ExitCode, StartError
+from pykbroker.log.metadata_copy import TRANSACTIONS, MetadataCopy
+from zk.client import parse_connect
+
+MIN_EPHEMERAL_PORT = (
+    32768  # Linux and Docker assign ephemeral ports from here up. Other systems start higher.
+)
+
+
+def check_same_store(copy: MetadataCopy, servers: str) -> None:
+    """Raise StartError if the local copy has topics or configs, and comes from a different store.
+
+    Call this after finding the metadata lost or outdated. `servers` is `zookeeper.connect`, or empty for an embedded
+    store.
+    """
+    if not copy.znodes.keys() - {CONTROLLER_EPOCH} or not is_different_store(copy, servers):
+        return
+    current = f"zookeeper.connect={servers}" if servers else "zookeeper.connect is not set"
+    previous, fix = "in the broker itself", "remove the setting"
+    if copy.servers:
+        previous, fix = f"at {copy.servers}", "use that address"
+    raise StartError(
+        f"{current}: this store lacks the cluster's latest metadata, which was last {previous}; {fix}, or copy the metadata"
+        " here (docs/migration.md). If it is lost, run `pykbroker recover` with the same --data-dir, --config, --set and"
+        " --zookeeper to rebuild it here",
+        ExitCode.CONFIG,
+    )
+
+
+def is_different_store(copy: MetadataCopy, servers: str) -> bool:
+    """Return whether `servers` names a different store than the one that the copy came from.
+
+    An ensemble that has replaced some of its servers is the same store. So is a loopback address with an ephemeral port
+    both times, because `pykbroker cluster` gets a new port at each start.
+    """
+    was_embedded, is_embedded = copy.count.kind == TRANSACTIONS, not servers
+    if was_embedded or is_embedded:
+        return was_embedded != is_embedded
+    if not copy.servers:
+        return False  # An earlier pykbroker version did not record the address.
+    try:
+        (previous, previous_chroot), (current, chroot) = map(parse_connect, (copy.servers, servers))
+    except ValueError:  # The recorded address is corrupt.
+        return False
+    is_same = {*previous} & {*current} or (
+        any(map(is_ephemeral_loopback, previous)) and any(map(is_ephemeral_loopback, current))
+    )
+    return previous_chroot != chroot or not is_same
+
+
+def is_ephemeral_loopback(server: tuple[str, int]) -> bool:
+    host, port = server
+    return host in LOOPBACK and port >= MIN_EPHEMERAL_PORT

@@ -1,0 +1,356 @@
+"""The faults of a broker as a whole, and of its disk, groups, producers and schema registry.
+
+Each kind is one method, whose docstring is its row of the table in the API reference.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import trio
+
+from pykbroker.core.cluster.topics import OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC
+from pykbroker.server.net.ports import limits_of
+from pykbroker.server.partitions.record_deletion import delete_records
+from pykbroker.testing import contents
+from pykbroker.testing.contents import POLL_INTERVAL_S, TEMPORARY_CLIENT_TIMEOUT_MS
+from pykbroker.testing.kinds import check_amount
+from pykbroker.testing.supervisor import Supervisor
+
+if TYPE_CHECKING:
+    from pykbroker.broker import Broker as Server
+    from pykbroker.core.transactions.records import Transaction
+    from pykbroker.testing.contents import AnyGroup
+    from pykbroker.testing.faults import ActiveFault
+    from pykbroker.testing.schema_registry import RegistryFault
+
+M = TypeVar("M", bound=Callable[..., Any])
+LoopCall = Callable[..., Any]
+"""call(work, *arguments) runs the async function `work` on the broker's event loop and returns its result."""
+
+BROKER_FAULTS: dict[str, Callable[..., Any]] = {}
+"""The methods of `BrokerFaults` that inject a fault, by name."""
+
+TEMPORARY_MEMBER = "pykbroker-visitor"
+LEAVE_EPOCH = -1  # The member epoch that leaves a group.
+ABORT_TIMEOUT_S = 30.0
+
+
+def broker_fault(method: M) -> M:
+    BROKER_FAULTS[method.__name__] = method
+    return method
+
+
+class BrokerFaults:
+    """The base class of `Faults` that holds the broker-wide faults."""
+
+    _supervisor: Supervisor
+    _call: LoopCall
+
+    def _activate(self, kind: str, undo: Callable[[], object], **details: Any) -> ActiveFault:
+        """Register a lasting fault. Removing it calls `undo`."""
+        raise NotImplementedError
+
+    def attach(self, supervisor: Supervisor, call: LoopCall) -> None:
+        """Bind these faults to a broker.
+
+        :meta private:
+        """
+        self._supervisor, self._call = supervisor, call
+
+    @broker_fault
+    def restart(self) -> None:
+        """Kill the broker as `kill -9` would, and start it again on the same port with all records."""
+        self._call(self._supervisor.kill)
+        self._call(self._supervisor.start)
+
+    @broker_fault
+    def power_cut(self) -> None:
+        """Cut the power of an in-memory broker and restart it. Unflushed records are lost, even acknowledged ones."""
+        self._call(self._supervisor.cut_power)
+        self._call(self._supervisor.start)
+
+    @broker_fault
+    def down(self) -> ActiveFault:
+        """Kill the broker as `kill -9` would. Its port refuses connections until the fault is removed, which restarts it."""
+        self._call(self._supervisor.kill)
+        return self._activate("down", partial(self._call, self._supervisor.start))
+
+    @broker_fault
+    def disconnect(self, client_id: str | None = None) -> None:
+        """Close the connections of one client, or of all clients."""
+        self._call(disconnect, self._supervisor, client_id)
+
+    @broker_fault
+    def refuse_connections(self) -> ActiveFault:
+        """Close new connections immediately, as if max.connections were reached. Existing connections stay open."""
+        self._call(accept_connections, self._supervisor, False)
+        return self._activate(
+            "refuse_connections", partial(self._call, accept_connections, self._supervisor, True)
+        )
+
+    def _add_disk_fault(self, kind: str, field: str, value: Any, **details: Any) -> ActiveFault:
+        disk = self._supervisor.disk_faults
+        setattr(disk, field, value)
+        return self._activate(kind, lambda: setattr(disk, field, type(value)()), **details)
+
+    @broker_fault
+    def disk_full(self) -> ActiveFault:
+        """Fail all writes to the logs. Producers get KAFKA_STORAGE_ERROR."""
+        return self._add_disk_fault("disk_full", "is_full", True)
+
+    @broker_fault
+    def disk_unreadable(self) -> ActiveFault:
+        """Fail all reads from the logs. Consumers get KAFKA_STORAGE_ERROR."""
+        return self._add_disk_fault("disk_unreadable", "is_unreadable", True)
+
+    @broker_fault
+    def flush_fails(self) -> ActiveFault:
+        """Fail each fsync of the logs. An affected log rejects records until the broker is restarted."""
+        return self._add_disk_fault("flush_fails", "fsync_fails", True)
+
+    @broker_fault
+    def disk_slow(self, seconds: float) -> ActiveFault:
+        """Add this latency to each flush and to other long disk operations."""
+        return self._add_disk_fault(
+            "disk_slow", "delay_s", float(check_amount("seconds", seconds)), seconds=seconds
+        )
+
+    @broker_fault
+    def expire_session(self, group: str, client_id: str | None = None) -> None:
+        """Remove a group's members, or those of one client, as if session.timeout.ms had passed without a heartbeat."""
+        self._call(expire_session, self._supervisor, group, client_id)
+
+    @broker_fault
+    def rebalance(self, group: str) -> None:
+        """Trigger a rebalance: a temporary member joins the group and leaves it again."""
+        self._call(rebalance, self._supervisor, group)
+
+    @broker_fault
+    def fence_producer(self, transactional_id: str) -> None:
+        """Start another producer with this transactional ID, which fences the current one and aborts its transaction."""
+        self._end_transaction(fence_producer, transactional_id)
+
+    @broker_fault
+    def expire_transaction(self, transactional_id: str) -> None:
+        """Abort a producer's open transaction, as if transaction.timeout.ms had passed."""
+        self._end_transaction(expire_transaction, transactional_id)
+
+    def _end_transaction(self, abort: Callable[..., object], transactional_id: str) -> None:
+        """Run `abort`, and raise TimeoutError if the transaction's end cannot be written."""
+        try:
+            self._call(abort, self._supervisor, transactional_id, timeout=ABORT_TIMEOUT_S)
+        except TimeoutError:
+            raise TimeoutError(
+                f"the transaction of {transactional_id} has not ended after {ABORT_TIMEOUT_S:g} s; is a disk fault active?"
+            ) from None
+
+    @broker_fault
+    def lose_records(self, topic: str, partition: int = 0, before: int = -1) -> None:
+        """Delete all records, or those before an offset, as retention would. Lagging consumers get OFFSET_OUT_OF_RANGE."""
+        self._call(lose_records, self._supervisor, topic, partition, before)
+
+    _registry_faults: tuple[RegistryFault, ...] = ()
+
+    def apply_to_registry(self, method: str) -> None:
+        """Apply the registry faults to a request, in that request's thread. This may block or raise `HttpError`.
+
+        :meta private:
+        """
+        for fault in self._registry_faults:
+            fault.apply(method)
+
+    def _add_registry_fault(self, kind: str, fault: RegistryFault, **details: Any) -> ActiveFault:
+        def undo() -> None:
+            self._registry_faults = tuple(each for each in self._registry_faults if each is not fault)
+            fault.end()
+
+        self._registry_faults = (*self._registry_faults, fault)
+        return self._activate(kind, undo, **details)
+
+    @broker_fault
+    def registry_fails(
+        self, status: int = 500, method: str | None = None, times: int | None = None
+    ) -> ActiveFault:
+        """Make the schema registry respond with an HTTP status. `method` and `times` limit which requests fail."""
+        from pykbroker.testing.schema_registry import RegistryFault
+
+        if not 400 <= status <= 599:
+            raise ValueError(f"status must be between 400 and 599, not {status}")
+        fault = RegistryFault(method, status, times)
+        return self._add_registry_fault("registry_fails", fault, status=status, method=method, times=times)
+
+    @broker_fault
+    def registry_hangs(self, method: str | None = None) -> ActiveFault:
+        """Hold the schema registry's requests, or those with one HTTP method, until the fault is removed."""
+        return self._hold_registry("registry_hangs", method)
+
+    def _hold_registry(self, kind: str, method: str | None) -> ActiveFault:
+        from pykbroker.testing.schema_registry import RegistryFault
+
+        return self._add_registry_fault(kind, RegistryFault(method, None, None), method=method)
+
+    def registry_holds(self, method: str | None = None) -> ActiveFault:
+        """The former name of `registry_hangs`.
+
+        :meta private:
+        """
+        return self._hold_registry("registry_holds", method)
+
+    meet_registry = apply_to_registry  # The former name.
+
+
+FORMER_BROKER_FAULTS: dict[str, Callable[..., Any]] = {"registry_holds": BrokerFaults.registry_holds}
+
+
+async def disconnect(supervisor: Supervisor, client_id: str | None) -> None:
+    for listener in supervisor.server.ports.listeners:
+        for connection in list(listener.connections):
+            context = connection.context
+            if client_id is None or (context is not None and context.client_id == client_id):
+                connection.close()
+
+
+async def accept_connections(supervisor: Supervisor, is_accepting: bool) -> None:
+    for listener in supervisor.server.ports.listeners:
+        limits = limits_of(supervisor.server.config, listener.name)
+        listener.limits = limits if is_accepting else replace(limits, max_connections=0)
+
+
+async def require_group(server: Server, group: str) -> AnyGroup:
+    """Describe a group, or raise ValueError if it is missing or empty."""
+    description: AnyGroup | None = None
+    if server.metadata.image.topics.get(OFFSETS_TOPIC) is not None:  # Without it, no group has ever existed.
+        description = await contents.describe_group(server, group)
+    if description is None or not description.members:
+        raise ValueError(f"the group {group} has no members")
+    return description
+
+
+async def expire_session(supervisor: Supervisor, group: str, client_id: str | None) -> None:
+    from pykbroker.core.groups.commands import Leave, LeavingMember
+    from pykbroker.core.groups.consumer.commands import ConsumerHeartbeat, DescribedConsumer
+    from pykbroker.core.groups.share.commands import DescribedShareMember, ShareHeartbeat
+    from pykbroker.core.groups.streams.commands import DescribedStreamsMember, StreamsHeartbeat
+
+    description, groups = await require_group(supervisor.server, group), supervisor.server.groups
+    expired = [member for member in description.members if client_id in (None, member.client_id)]
+    if not expired:
+        raise ValueError(f"the group {group} has no member with the client ID {client_id}")
+    classic = []
+    for member in expired:
+        if isinstance(member, DescribedShareMember):
+            await groups.submit(group, ShareHeartbeat(group, member.member_id, LEAVE_EPOCH))
+        elif isinstance(member, DescribedStreamsMember):
+            instance_id = member.instance.instance_id
+            await groups.submit(
+                group, StreamsHeartbeat(group, member.member_id, LEAVE_EPOCH, instance_id=instance_id)
+            )
+        elif isinstance(member, DescribedConsumer) and not member.is_classic:
+            leave = ConsumerHeartbeat(group, member.member_id, LEAVE_EPOCH, instance_id=member.instance_id)
+            await groups.submit(group, leave)
+        else:
+            classic.append(LeavingMember(member.member_id, member.instance_id))
+    if classic:
+        await groups.submit(group, Leave(group, tuple(classic)))
+
+
+async def rebalance(supervisor: Supervisor, group: str) -> None:
+    from pykbroker.core.groups.commands import Join, JoinProtocol, Leave, LeavingMember
+    from pykbroker.core.groups.consumer.commands import ConsumerGroupDescription, ConsumerHeartbeat
+    from pykbroker.core.groups.share.commands import ShareGroupDescription, ShareHeartbeat
+    from pykbroker.core.groups.streams.commands import StreamsGroupDescription, StreamsHeartbeat
+    from pykbroker.core.groups.streams.records import Tasks
+
+    groups, description = supervisor.server.groups, await require_group(supervisor.server, group)
+    if isinstance(description, ShareGroupDescription):
+        topics = [topic for member in description.members for topic in member.topics]
+        await groups.submit(
+            group, ShareHeartbeat(group, TEMPORARY_MEMBER, 0, TEMPORARY_MEMBER, topics=topics)
+        )
+        await groups.submit(group, ShareHeartbeat(group, TEMPORARY_MEMBER, LEAVE_EPOCH))
+        return
+    if isinstance(description, StreamsGroupDescription):
+        heartbeat = StreamsHeartbeat(
+            group, TEMPORARY_MEMBER, 0, TEMPORARY_MEMBER, topology=description.topology, owned=Tasks()
+        )
+        await groups.submit(group, heartbeat._replace(rebalance_timeout_ms=TEMPORARY_CLIENT_TIMEOUT_MS))
+        await groups.submit(group, StreamsHeartbeat(group, TEMPORARY_MEMBER, LEAVE_EPOCH))
+        return
+    if isinstance(description, ConsumerGroupDescription):
+        topics = [topic for member in description.members for topic in member.topics]
+        consumer_heartbeat = ConsumerHeartbeat(
+            group,
+            TEMPORARY_MEMBER,
+            0,
+            TEMPORARY_MEMBER,
+            rebalance_timeout_ms=TEMPORARY_CLIENT_TIMEOUT_MS,
+            topics=topics,
+            owned={},
+        )
+        await groups.submit(group, consumer_heartbeat)
+        await groups.submit(group, ConsumerHeartbeat(group, TEMPORARY_MEMBER, LEAVE_EPOCH))
+        return
+    if not description.protocol_name:
+        return  # A rebalance is already in progress.
+    protocols = (JoinProtocol(description.protocol_name, b""),)
+    join = Join(
+        group,
+        "",
+        None,
+        TEMPORARY_MEMBER,
+        "",
+        TEMPORARY_CLIENT_TIMEOUT_MS,
+        TEMPORARY_CLIENT_TIMEOUT_MS,
+        description.protocol_type,
+        protocols,
+        TEMPORARY_MEMBER,
+    )
+    join = join._replace(member_id=(await groups.submit(group, join)).member_id)
+    groups.post(group, join)  # Not awaited: it completes when all have rejoined, or when this member leaves.
+    await groups.submit(group, Leave(group, (LeavingMember(join.member_id),)))
+
+
+async def require_transaction(server: Server, transactional_id: str) -> Transaction:
+    """Return a producer's transaction state, or raise ValueError if the ID is unknown."""
+    from pykbroker.core.transactions.commands import DescribeTransaction
+
+    transaction = None
+    if server.metadata.image.topics.get(TRANSACTION_STATE_TOPIC) is not None:
+        transaction = await server.transactions.submit(
+            transactional_id, DescribeTransaction(transactional_id)
+        )
+    if transaction is None:
+        raise ValueError(f"there is no producer with the transactional ID {transactional_id}")
+    return transaction
+
+
+async def fence_producer(supervisor: Supervisor, transactional_id: str) -> None:
+    await require_transaction(supervisor.server, transactional_id)
+    await contents.fence_producer(supervisor.server, transactional_id)
+
+
+async def expire_transaction(supervisor: Supervisor, transactional_id: str) -> None:
+    from pykbroker.core.transactions.commands import TransactionTimedOut
+    from pykbroker.core.transactions.states import DECIDED, TxnState
+
+    description = await require_transaction(supervisor.server, transactional_id)
+    if description.state is not TxnState.ONGOING:
+        raise ValueError(f"the producer {transactional_id} has no open transaction")
+    timed_out = TransactionTimedOut(transactional_id, description.producer, description.started_ms)
+    supervisor.server.transactions.shard_for(transactional_id).send(timed_out)
+    while True:
+        now = await require_transaction(supervisor.server, transactional_id)
+        if now.state not in DECIDED and (now.state, now.started_ms) != (
+            TxnState.ONGOING,
+            description.started_ms,
+        ):
+            return
+        await trio.sleep(POLL_INTERVAL_S)
+
+
+async def lose_records(supervisor: Supervisor, topic: str, partition: int, before: int) -> None:
+    delete_records(supervisor.server.replicas.partition(topic, partition), before)

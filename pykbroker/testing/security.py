@@ -1,0 +1,157 @@
+"""SASL and TLS for test brokers: the broker's settings, and the matching settings for each client library.
+
+Certificates are created once per process, in a temporary directory that is removed at exit.
+"""
+
+from __future__ import annotations
+
+import atexit
+import shutil
+import ssl
+import tempfile
+from collections.abc import Callable, Mapping
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from pykbroker.config.jaas import quote_value
+from pykbroker.errors import ExitCode, StartError
+
+if TYPE_CHECKING:
+    from pykbroker.machine.dev_certificates import DevCertificates
+
+MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
+USER, PASSWORD = "tester", "tester-secret"
+
+
+class Security(NamedTuple):
+    """What a broker requires of its clients. `sasl` is the mechanism or None, and `users` maps names to passwords."""
+
+    sasl: str | None = None
+    tls: bool = False
+    users: Mapping[str, str] = {USER: PASSWORD}
+
+    @property
+    def protocol(self) -> str:
+        """The security protocol."""
+        if self.sasl is None:
+            return "SSL" if self.tls else "PLAINTEXT"
+        return "SASL_SSL" if self.tls else "SASL_PLAINTEXT"
+
+    def settings(self) -> dict[str, str]:
+        """Return the broker settings for a listener that is named after the protocol."""
+        settings: dict[str, str] = {}
+        if self.tls:
+            paths = certificates()
+            settings |= {"ssl.keystore.type": "PEM", "ssl.keystore.location": paths.broker}
+            settings |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": paths.ca}
+        if self.sasl is not None:
+            settings["sasl.enabled.mechanisms"] = self.sasl
+            users = [f"{name}={quote_value(password)}" for name, password in self.users.items()]
+            if self.sasl == "PLAIN":
+                options = "".join(f" user_{user}" for user in users)
+                name = f"listener.name.{self.protocol.lower()}.plain.sasl.jaas.config"
+                settings[name] = f"org.apache.kafka.common.security.plain.PlainLoginModule required{options};"
+            else:
+                settings["pykbroker.create.users"] = " ".join(users)
+        return settings
+
+
+def make_security(sasl: str | None, tls: bool, users: Mapping[str, str] | None) -> Security:
+    """Validate the arguments of `Broker`, and apply the default user."""
+    if sasl is not None and sasl not in MECHANISMS:
+        raise ValueError(f"sasl={sasl!r}: give one of {', '.join(MECHANISMS)}")
+    if users is not None and sasl is None:
+        raise ValueError("users requires sasl; give a mechanism, such as sasl='SCRAM-SHA-512'")
+    return Security(sasl, tls, {USER: PASSWORD} if users is None else dict(users))
+
+
+@lru_cache(maxsize=1)
+def certificates() -> DevCertificates:
+    """Return this process's development certificates. Raise StartError without the extra `auth`."""
+    from pykbroker.machine.dev_certificates import create_certificates
+
+    folder = tempfile.mkdtemp(prefix="pykbroker-tls-")
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    try:
+        return create_certificates(folder)
+    except ImportError as error:
+        from pykbroker.machine.install_commands import extra_install_command
+
+        raise StartError(
+            f"tls needs another package: {extra_install_command('auth')}", ExitCode.UNAVAILABLE
+        ) from error
+
+
+class ClientConfig(NamedTuple):
+    """What a client needs to connect. `password` is None without SASL, and `ca`, the file to trust, without TLS."""
+
+    bootstrap: str
+    protocol: str
+    mechanism: str | None
+    user: str
+    password: str | None
+    ca: str | None
+
+
+def librdkafka(client: ClientConfig) -> dict[str, Any]:
+    settings = {"bootstrap.servers": client.bootstrap, "security.protocol": client.protocol}
+    if client.password is not None:
+        settings |= {"sasl.mechanism": client.mechanism or ""}
+        settings |= {"sasl.username": client.user, "sasl.password": client.password}
+    if client.ca is not None:
+        settings["ssl.ca.location"] = client.ca
+    return settings
+
+
+def kafka_python(client: ClientConfig) -> dict[str, Any]:
+    settings = {"bootstrap_servers": client.bootstrap, "security_protocol": client.protocol}
+    if client.password is not None:
+        settings |= {"sasl_mechanism": client.mechanism or ""}
+        settings |= {"sasl_plain_username": client.user, "sasl_plain_password": client.password}
+    if client.ca is not None:
+        settings["ssl_cafile"] = client.ca
+    return settings
+
+
+def aiokafka(client: ClientConfig) -> dict[str, Any]:
+    settings = kafka_python(client)
+    if client.ca is not None:
+        settings["ssl_context"] = ssl.create_default_context(cafile=settings.pop("ssl_cafile"))
+    return settings
+
+
+def java(client: ClientConfig) -> dict[str, Any]:
+    settings = {"bootstrap.servers": client.bootstrap, "security.protocol": client.protocol}
+    if client.password is not None:
+        module = "plain.Plain" if client.mechanism == "PLAIN" else "scram.Scram"
+        credentials = f"username={quote_value(client.user)} password={quote_value(client.password)}"
+        settings["sasl.mechanism"] = client.mechanism or ""
+        settings["sasl.jaas.config"] = (
+            f"org.apache.kafka.common.security.{module}LoginModule required {credentials};"
+        )
+    if client.ca is not None:
+        settings |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": client.ca}
+    return settings
+
+
+LIBRARIES: Mapping[str, Callable[[ClientConfig], dict[str, Any]]] = {
+    "confluent-kafka": librdkafka,
+    "kafka-python": kafka_python,
+    "aiokafka": aiokafka,
+    "java": java,
+}
+
+
+def client_settings(bootstrap: str, security: Security, library: str, user: str | None) -> dict[str, Any]:
+    """Return the settings for a client library. Raise ValueError for an unknown library or user."""
+    __tracebackhide__ = True
+    if library not in LIBRARIES:
+        raise ValueError(f"unknown library {library!r}; give one of {', '.join(LIBRARIES)}")
+    name = next(iter(security.users), USER) if user is None else user
+    password = None
+    if security.sasl is not None:
+        if name not in security.users:
+            raise ValueError(f"there is no user {name!r}; the users are {', '.join(security.users)}")
+        password = security.users[name]
+    ca = certificates().ca if security.tls else None
+    return LIBRARIES[library](ClientConfig(bootstrap, security.protocol, security.sasl, name, password, ca))

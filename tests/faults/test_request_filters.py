@@ -1,0 +1,93 @@
+"""What a request is about follows from its declaration, whatever a client leaves out."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pykbroker.api.api_table import APIS, Api
+from pykbroker.api.named_resources import NamedPartition, merge, split
+from pykbroker.testing.requests import Filter, Request, estimate_size
+from tests.faults.test_request_faults import filled
+from wire.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResource
+from wire.messages.elect_leaders import ElectLeadersRequest, TopicPartitions
+from wire.messages.metadata import MetadataRequest
+from wire.messages.produce import (
+    PartitionProduceData,
+    PartitionProduceResponse,
+    ProduceRequest,
+    ProduceResponse,
+    TopicProduceData,
+    TopicProduceResponse,
+)
+from wire.schema import Array, Group
+
+ORDERS = b"o" * 16
+NAMES = {ORDERS: "orders"}
+FILTERS = [
+    Filter(topic="orders"),
+    Filter(partition=0),
+    Filter(group="orders"),
+    Filter(transactional_id="orders"),
+    Filter(client_id="x"),
+]
+
+
+def request(body: Any) -> Request:
+    return Request("Any", 0, None, "127.0.0.1:1", 0, body, NAMES, estimate_size(body, False))
+
+
+def with_nulls(group: Group) -> Any:
+    """All that may be null is, and each list that may not has a row."""
+    values: dict[str, Any] = {}
+    for field in group.fields:
+        if field.nullable.first <= field.nullable.last:
+            values[field.name] = None
+        elif isinstance(field.type, Array) and isinstance(field.type.element, Group):
+            values[field.name] = [with_nulls(field.type.element)]
+    return group(**values)
+
+
+@pytest.mark.parametrize("api", APIS, ids=lambda api: api.name)
+def test_filters_accept_every_request(api: Api) -> None:
+    message, _ = api.messages()
+    for body in (message(), with_nulls(message), filled(message, ORDERS)):
+        seen = request(body)
+        assert "Any v0" in repr(seen)
+        for each in FILTERS:
+            assert each.matches(seen) in (True, False)
+
+
+def test_topics_by_name_id_and_resource() -> None:
+    by_id = ProduceRequest(
+        topic_data=[TopicProduceData(topic_id=ORDERS, partition_data=[PartitionProduceData(index=3)])]
+    )
+    assert request(by_id).topic_partitions == [NamedPartition("orders", 3)]
+    wanted = [
+        DescribeConfigsResource(resource_type=2, resource_name="orders"),
+        DescribeConfigsResource(resource_type=4, resource_name="0"),
+    ]
+    assert request(DescribeConfigsRequest(resources=wanted)).topics == ["orders"]
+    election = ElectLeadersRequest(topic_partitions=[TopicPartitions(topic="orders", partitions=[1, 2])])
+    assert request(election).topic_partitions == [NamedPartition("orders", 1), NamedPartition("orders", 2)]
+    assert request(MetadataRequest(topics=None)).topic_partitions == []
+
+
+def test_request_is_split_and_responses_are_merged() -> None:
+    rows = [PartitionProduceData(index=index) for index in range(3)]
+    whole = ProduceRequest(topic_data=[TopicProduceData(name="orders", partition_data=rows)])
+    taken, left = split(whole, NAMES, Filter(partition=1).matches_partition)
+    assert (request(taken).topic_partitions, request(left).topic_partitions) == (
+        [NamedPartition("orders", 1)],
+        [NamedPartition("orders", 0), NamedPartition("orders", 2)],
+    )
+    assert len(request(whole).topic_partitions) == 3, "the client's request stays as it is"
+
+    def answered(*indexes: int) -> Any:
+        partitions = [PartitionProduceResponse(index=index) for index in indexes]
+        return ProduceResponse(
+            responses=[TopicProduceResponse(name="orders", partition_responses=partitions)]
+        )
+
+    assert merge(answered(0, 2), answered(1)) == answered(0, 2, 1)

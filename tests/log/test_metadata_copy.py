@@ -1,0 +1,26 @@
+"""The copy of the znodes beside the logs: which is the latest, also of those that former commits wrote."""
+
+from __future__ import annotations
+
+from pykbroker.log.metadata_copy import FILE_NAME, ChangeCount, MetadataCopy, read, read_count, write
+from pykbroker.testing.disk import MemoryDisk
+
+
+def test_the_latest_copy_counts() -> None:
+    disk = MemoryDisk.holding({f"/old/{FILE_NAME}": b"1 transactions 70\n1\n/a old\n", "/new/x": b""})
+    assert read(disk, ["/old", "/new"]) == MetadataCopy(ChangeCount(70, "transactions"), {"/a": b"old"})
+    write(disk, ["/new"], MetadataCopy(ChangeCount(5, "transactions", 1), {"/a": b"new"}))
+    for paths in (["/old", "/new"], ["/new", "/old"]):
+        assert read_count(disk, paths) == ChangeCount(5, "transactions", 1)
+        assert read(disk, paths).znodes == {"/a": b"new"}
+
+
+def test_a_torn_copy_is_none() -> None:
+    for data in (b"", b"\0" * 50, b"1 transactions 7\n2\n/a x\n", b"1 transactions 7\n/a x\n"):
+        assert read(MemoryDisk.holding({f"/d/{FILE_NAME}": data}), ["/d"]).znodes == {}
+    disk = MemoryDisk.holding({"/d/x": b""})
+    write(disk, ["/d"], MetadataCopy(ChangeCount(5, "transactions"), {"/a": b"new", "/b": b"other"}))
+    whole = disk.read(f"/d/{FILE_NAME}")
+    for position in range(whole.index(b"\n") + 1, len(whole)):
+        torn = whole[:position] + bytes(len(whole) - position)
+        assert read(MemoryDisk.holding({f"/d/{FILE_NAME}": torn}), ["/d"]) == MetadataCopy()

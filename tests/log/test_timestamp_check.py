@@ -1,0 +1,92 @@
+"""Which segments are as old as their batches say."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from pykbroker.log.compaction_pass import plan_for_log
+from pykbroker.log.log import Log
+from pykbroker.log.retention import CHECK_MARGIN_MS, delete_old_segments, needs_timestamp_check
+from pykbroker.log.timestamp_check import TimestampCheck, has_timestamp
+from wire.records.batch import DELETE_HORIZON_BIT, TIMESTAMP_TYPE_BIT, pack_header, read_header
+from wire.records.record import Record, build_batch
+
+NOW_MS = 1_700_000_000_000
+DAY_MS = 86_400_000
+
+
+def batch(offset: int, timestamp: int, **header: Any) -> bytes:
+    """As a leader of a former version sends it: it had taken the header as the producer wrote it."""
+    data = build_batch([Record(0, timestamp, b"k", b"v" * 30)], base_offset=offset, leader_epoch=0)
+    return pack_header(read_header(data)._replace(**header), [data[61:]]) + data[61:]
+
+
+def look(disk: Any, log: Log, now_ms: int = NOW_MS) -> int | None:
+    """What there is to be read through is; up to where all of it has a time, or None for nothing to read."""
+    if not needs_timestamp_check(log, now_ms):
+        return None
+    segment = log.segments[0]
+    dating = TimestampCheck(disk, segment, lambda _: None)
+    dating.run()
+    dating.end()
+    assert not needs_timestamp_check(log, now_ms)
+    return segment.timestamps_checked_upto
+
+
+@pytest.mark.parametrize(
+    ("fresh", "header"),
+    [(NOW_MS, {"max_timestamp": -1}), (NOW_MS, {"max_timestamp": 0}), (-1, {})],
+)
+def test_fresh_records_without_a_time_stay_beside_old_ones(
+    disk: Any, open_log: Callable[..., Log], fresh: int, header: Any
+) -> None:
+    disk.now_ms = lambda: NOW_MS
+    log = open_log(disk, retention_ms=DAY_MS)
+    log.append_as_follower(batch(0, fresh, **header) + batch(1, NOW_MS - 2 * DAY_MS), NOW_MS)
+    for _ in range(2):
+        assert delete_old_segments(log, 2, NOW_MS) == []
+        assert look(disk, log) in (0, None)
+    assert delete_old_segments(log, 2, NOW_MS + DAY_MS) == []
+    assert len(delete_old_segments(log, 2, NOW_MS + DAY_MS + 1)) == 1
+
+
+def test_old_records_go_though_they_were_written_today(disk: Any, open_log: Callable[..., Log]) -> None:
+    disk.now_ms = lambda: NOW_MS
+    log = open_log(disk, retention_ms=DAY_MS)
+    for offset in range(3):
+        log.append_as_follower(batch(offset, NOW_MS - 2 * DAY_MS), NOW_MS)
+        assert look(disk, log) == log.size_bytes
+    assert len(delete_old_segments(log, 3, NOW_MS)) == 1
+
+
+def test_what_is_soon_old_by_its_file_is_not_read(disk: Any, open_log: Callable[..., Log]) -> None:
+    disk.now_ms = lambda: NOW_MS - DAY_MS + CHECK_MARGIN_MS
+    log = open_log(disk, retention_ms=DAY_MS)
+    log.append_as_follower(batch(0, NOW_MS - 2 * DAY_MS), NOW_MS)
+    assert look(disk, log) is None
+    assert delete_old_segments(log, 1, NOW_MS) == []
+    assert len(delete_old_segments(log, 1, NOW_MS + CHECK_MARGIN_MS + 1)) == 1
+
+
+def test_fresh_records_without_a_time_are_not_compacted_too_early(
+    disk: Any, open_log: Callable[..., Log]
+) -> None:
+    disk.now_ms = lambda: NOW_MS
+    log = open_log(disk, cleanup_policy=("compact",), min_compaction_lag_ms=DAY_MS)
+    log.append_as_follower(batch(0, -1) + batch(1, NOW_MS - 2 * DAY_MS), NOW_MS)
+    log.roll(2, NOW_MS)
+    assert plan_for_log(log, 2, log.settings, NOW_MS).first_uncleanable == 0
+    assert plan_for_log(log, 2, log.settings, NOW_MS + DAY_MS).first_uncleanable == 2
+
+
+def test_whose_header_says_a_time() -> None:
+    plain = read_header(batch(0, NOW_MS))
+    assert has_timestamp(plain)
+    assert not has_timestamp(plain._replace(max_timestamp=NOW_MS - 1))
+    assert not has_timestamp(plain._replace(base_timestamp=-1, max_timestamp=-1))
+    assert has_timestamp(plain._replace(count=0, max_timestamp=-1))
+    assert has_timestamp(plain._replace(attributes=TIMESTAMP_TYPE_BIT, max_timestamp=NOW_MS - 1))
+    assert has_timestamp(plain._replace(attributes=DELETE_HORIZON_BIT, max_timestamp=NOW_MS - 1))

@@ -1,0 +1,198 @@
+"""Topics as they are created, grow and go: what the store says, what the image says, and who is refused."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import trio
+
+from pykbroker.core.cluster.image import TopicImage
+from pykbroker.core.controller.topic_creation_rules import NewPartitions, NewTopic
+from pykbroker.server.cluster.cluster_writer import pack_transactions
+from pykbroker.testing.disk import MemoryDisk
+from pykbroker.uuids import format_uuid
+from tests.server.cluster_fixture import cluster_at, code_of, create
+from wire.errors import ErrorCode
+from zk.operations import Create
+
+
+async def test_what_stands_in_the_store_after_a_creation(tmp_path: Path) -> None:
+    async with cluster_at(tmp_path) as cluster:
+        (topic,) = await create(cluster, NewTopic("orders", 2, 1, config={"retention.ms": "86400000"}))
+        name = format_uuid(topic.topic_id)
+        assert await cluster.tree("/brokers/topics") == {
+            "/brokers/topics/orders": (
+                f'{{"partitions":{{"0":[0],"1":[0]}},"topic_id":"{name}","adding_replicas":{{}},'
+                f'"removing_replicas":{{}},"version":3}}'
+            ).encode(),
+            "/brokers/topics/orders/partitions": None,
+            "/brokers/topics/orders/partitions/0": None,
+            "/brokers/topics/orders/partitions/0/state": (
+                b'{"controller_epoch":1,"leader":0,"version":1,"leader_epoch":0,"isr":[0]}'
+            ),
+            "/brokers/topics/orders/partitions/1": None,
+            "/brokers/topics/orders/partitions/1/state": (
+                b'{"controller_epoch":1,"leader":0,"version":1,"leader_epoch":0,"isr":[0]}'
+            ),
+        }
+        assert await cluster.tree("/config/topics") == {
+            "/config/topics/orders": b'{"version":1,"config":{"retention.ms":"86400000"}}'
+        }
+        assert await cluster.tree("/config/changes") == {}
+        assert cluster.image.topics["orders"] is topic
+
+
+async def test_of_concurrent_creates_of_one_topic_one_wins(tmp_path: Path) -> None:
+    async with cluster_at(tmp_path) as cluster:
+        results: list[object] = []
+
+        async def one() -> None:
+            results.extend(await cluster.controller.topics.create([NewTopic("t", 1, 1)]))
+
+        async with trio.open_nursery() as nursery:
+            for _ in range(5):
+                nursery.start_soon(one)
+        made = [each for each in results if isinstance(each, TopicImage)]
+        assert made == [cluster.image.topics["t"]]
+        others = [code_of(each) for each in results if each not in made]
+        assert others == [ErrorCode.TOPIC_ALREADY_EXISTS] * 4
+
+
+async def test_topics_of_one_request_stand_for_themselves(tmp_path: Path) -> None:
+    async with cluster_at(tmp_path) as cluster:
+        results = await cluster.controller.topics.create(
+            [NewTopic("a.b", 1, 1), NewTopic("a_b", 1, 1), NewTopic("", 1, 1), NewTopic("c", 1, 1)]
+        )
+        assert isinstance(results[0], TopicImage)
+        assert code_of(results[1]) is ErrorCode.INVALID_TOPIC_EXCEPTION
+        assert code_of(results[2]) is ErrorCode.INVALID_TOPIC_EXCEPTION
+        assert isinstance(results[3], TopicImage)
+        assert set(cluster.image.topics) == {"a.b", "c"}
+
+
+async def test_validate_only_changes_nothing(tmp_path: Path) -> None:
+    async with cluster_at(tmp_path) as cluster:
+        before, tree = cluster.image, await cluster.tree()
+        (result,) = await cluster.controller.topics.create([NewTopic("t", 5, 1)], validate_only=True)
+        assert isinstance(result, TopicImage)
+        assert len(result.partitions) == 5
+        assert cluster.image is before
+        assert await cluster.tree() == tree
+
+
+async def test_settings_of_new_topics_are_checked_by_the_table(tmp_path: Path) -> None:
+    async with cluster_at(tmp_path) as cluster:
+        results = await cluster.controller.topics.create(
+            [
+                NewTopic("a", 1, 1, config={"retention.mss": "1"}),
+                NewTopic("b", 1, 1, config={"retention.ms": "soon"}),
+                NewTopic("c", 1, 1, config={"retention.ms": None}),
+            ]
+        )
+        assert [code_of(each) for each in results] == [ErrorCode.INVALID_CONFIG] * 3
+        assert "Unknown topic config name: retention.mss" in str(results[0])
+        assert "Null value not supported for topic configs: retention.ms" in str(results[2])
+
+
+async def test_defaults_come_from_the_broker(tmp_path: Path) -> None:
+    async with cluster_at(tmp_path, {"num.partitions": "7"}) as cluster:
+        (topic,) = await create(cluster, NewTopic("t"))
+        assert len(topic.partitions) == 7
+
+
+async def test_a_request_cannot_ask_for_more_partitions_than_the_limit(tmp_path: Path) -> None:
+    async with cluster_at(tmp_path) as cluster:
+        results = await cluster.controller.topics.create(
+            [NewTopic("a", 2_000_000_000, 1), NewTopic("b", 1, 1)]
+        )
+        assert [code_of(each) for each in results] == [ErrorCode.POLICY_VIOLATION] * 2
+
+
+async def test_a_large_topic_takes_several_transactions_and_can_be_deleted_again(tmp_path: Path) -> None:
+    async with cluster_at(tmp_path) as cluster:
+        await create(cluster, NewTopic("large", 1500, 1))
+        await create(cluster, NewTopic("small", 1, 1))
+        assert await cluster.controller.topics.delete(["large"]) == [None]
+        assert set(await cluster.tree("/brokers/topics")) == {
+            "/brokers/topics/small",
+            "/brokers/topics/small/partitions",
+            "/brokers/topics/small/partitions/0",
+            "/brokers/topics/small/partitions/0/state",
+        }
+        assert await cluster.tree("/admin/delete_topics") == {}
+
+
+def test_groups_share_transactions_and_are_cut_only_if_they_must() -> None:
+    steps = [Create(f"/{number}") for number in range(9)]
+    groups = [steps[0:2], steps[2:3], steps[3:8], steps[8:9]]
+    assert list(pack_transactions(groups, 3)) == [steps[0:3], steps[3:6], steps[6:8], steps[8:9]]
+    assert list(pack_transactions([], 3)) == []
+    large = [Create(f"/{number}", bytes(400_000)) for number in range(5)]
+    cut = [large[:2], [*large[2:3], steps[0]], large[3:5]]
+    assert list(pack_transactions([large[:1], large[1:2], large[2:3], steps[:1], large[3:]])) == cut, (
+        "a megabyte is the most"
+    )
+
+
+async def test_added_partitions(tmp_path: Path) -> None:
+    async with cluster_at(tmp_path) as cluster:
+        (before,) = await create(cluster, NewTopic("t", 2, 1))
+        (grown,) = await cluster.controller.topics.create_partitions([NewPartitions("t", 4)])
+        assert isinstance(grown, TopicImage)
+        assert cluster.image.topics["t"] is grown
+        assert grown.partitions[:2] == before.partitions
+        assert grown.topic_id == before.topic_id
+        assert len(grown.partitions) == 4
+    async with cluster_at(tmp_path) as cluster:
+        assert cluster.image.topics["t"].partitions == grown.partitions
+
+
+async def test_adding_partitions_may_be_refused_or_only_tried(tmp_path: Path) -> None:
+    async with cluster_at(tmp_path) as cluster:
+        await create(cluster, NewTopic("t", 2, 1))
+        results = await cluster.controller.topics.create_partitions(
+            [NewPartitions("t", 1), NewPartitions("u", 3)]
+        )
+        assert [code_of(each) for each in results] == [
+            ErrorCode.INVALID_PARTITIONS,
+            ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
+        ]
+        tree = await cluster.tree()
+        (tried,) = await cluster.controller.topics.create_partitions(
+            [NewPartitions("t", 3)], validate_only=True
+        )
+        assert isinstance(tried, TopicImage)
+        assert await cluster.tree() == tree
+        assert len(cluster.image.topics["t"].partitions) == 2
+
+
+async def test_a_deleted_topic_leaves_nothing(tmp_path: Path) -> None:
+    async with cluster_at(tmp_path) as cluster:
+        tree = await cluster.tree()
+        await create(cluster, NewTopic("t", 2, 1, config={"retention.ms": "1"}))
+        results = await cluster.controller.topics.delete(["t", "nope"])
+        assert results[0] is None
+        assert code_of(results[1]) is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        assert "t" not in cluster.image.topics
+        assert await cluster.tree() == tree
+        (again,) = await create(cluster, NewTopic("t", 1, 1))
+        assert again.config == {}
+
+
+async def test_a_deletion_on_a_disk_that_fills_leaves_no_ghosts(tmp_path: Path) -> None:
+    """The topics are gone for everybody, although their znodes cannot be removed yet."""
+    disk = MemoryDisk()
+    async with cluster_at(tmp_path, files=disk) as cluster:
+        before = await cluster.tree()
+        await create(cluster, NewTopic("large", 1500, 1), NewTopic("small", 1, 1), NewTopic("kept", 1, 1))
+        disk.capacity = disk.used_bytes + 500  # the names fit, the removal does not
+        assert await cluster.controller.topics.delete(["large", "small"]) == [None, None]
+        assert set(cluster.image.topics) == {"kept"}
+        (refused,) = await cluster.controller.topics.create([NewTopic("small", 1, 1)])
+        assert code_of(refused) is ErrorCode.KAFKA_STORAGE_ERROR
+        assert set(cluster.image.topics) == {"kept"}
+        disk.capacity = None
+        (again,) = await create(cluster, NewTopic("small", 1, 1))
+        assert again.partitions[0].leader == 0
+        assert await cluster.controller.topics.delete(["small", "kept"]) == [None, None]
+        assert await cluster.tree() == before

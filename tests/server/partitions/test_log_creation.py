@@ -1,0 +1,159 @@
+"""Logs are made before the cluster knows their partitions: what the disk refuses is refused, and leaves nothing."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+
+from pykbroker.core.cluster.image import PartitionImage, TopicImage
+from pykbroker.core.controller.topic_creation_rules import NewPartitions, NewTopic
+from pykbroker.core.replication.replica_commands import commands_for
+from pykbroker.errors import ApiError
+from pykbroker.log.validate import AppendOrigin
+from pykbroker.server.partitions.replica_manager import DELETE_BATCH_SIZE
+from tests.server.cluster_fixture import BROKER_ID, Cluster, cluster_at
+from tests.server.coordinators.test_event_loop_fairness import watched
+from tests.server.data_path import DataPath, batch, topic
+from wire.errors import ErrorCode
+
+
+@pytest.fixture
+def broker(tmp_path: Path) -> Iterator[DataPath]:
+    made = DataPath(tmp_path / "logs")
+    yield made
+    made.log_dirs.abandon()
+
+
+@asynccontextmanager
+async def controlled(broker: DataPath, tmp_path: Path) -> AsyncIterator[Cluster]:
+    """A controller whose orders this broker follows."""
+
+    def follow(old: object, new: object) -> None:
+        broker.replicas.apply_commands(commands_for(BROKER_ID, old, new))
+
+    async with cluster_at(tmp_path, logs=broker.replicas, subscriber=follow) as cluster:
+        yield cluster
+
+
+def directories(broker: DataPath) -> list[str]:
+    broker.log_dirs.purge()
+    return sorted(path.name for path in (broker.path / "log0").iterdir() if path.is_dir())
+
+
+def codes(results: list[object]) -> list[ErrorCode | None]:
+    return [each.code if isinstance(each, ApiError) else None for each in results]
+
+
+async def test_a_topic_whose_logs_cannot_be_made_is_refused(broker: DataPath, tmp_path: Path) -> None:
+    async with controlled(broker, tmp_path) as cluster:
+        before = await cluster.tree()
+        broker.files.full = True
+        refused = await cluster.controller.topics.create([NewTopic("t", 2, 1)])
+        assert codes(refused) == [ErrorCode.KAFKA_STORAGE_ERROR]
+        assert await cluster.tree() == before
+        broker.files.full = False
+        assert directories(broker) == []
+        await cluster.controller.topics.create([NewTopic("t", 2, 1)])
+        broker.files.full = True
+        refused = await cluster.controller.topics.create_partitions([NewPartitions("t", 4)])
+        assert codes(refused) == [ErrorCode.KAFKA_STORAGE_ERROR]
+        assert len(cluster.image.topics["t"].partitions) == 2
+        broker.files.full = False
+        assert codes(await cluster.controller.topics.create_partitions([NewPartitions("t", 3)])) == [None]
+        assert directories(broker) == ["t-0", "t-1", "t-2"]
+        assert broker.partition("t", 2).log_end_offset == 0
+
+
+async def test_topics_whose_logs_would_share_a_directory(broker: DataPath, tmp_path: Path) -> None:
+    """As on Windows and macOS."""
+    broker.log_dirs.dirs[0].ignores_case = True
+    async with controlled(broker, tmp_path) as cluster:
+        create = cluster.controller.topics.create
+        both = await create([NewTopic("Events", 1, 1), NewTopic("events", 1, 1), NewTopic("others", 1, 1)])
+        assert codes(both) == [None, ErrorCode.INVALID_TOPIC_EXCEPTION, None]
+        [refused] = await create([NewTopic("EVENTS", 1, 1)], validate_only=True)
+        assert isinstance(refused, ApiError)
+        assert "collides with topic 'Events'" in str(refused)
+        assert codes(await create([NewTopic("Events", 1, 1)])) == [ErrorCode.TOPIC_ALREADY_EXISTS]
+        await cluster.controller.topics.delete(["Events"])
+        assert codes(await create([NewTopic("events", 1, 1)])) == [None]
+
+
+async def test_what_is_only_tried_makes_no_logs(broker: DataPath, tmp_path: Path) -> None:
+    async with controlled(broker, tmp_path) as cluster:
+        assert codes(await cluster.controller.topics.create([NewTopic("t", 2, 1)], validate_only=True)) == [
+            None
+        ]
+        assert directories(broker) == []
+
+
+async def test_others_have_their_turn_while_logs_are_made(broker: DataPath, tmp_path: Path) -> None:
+    made = 0
+    most = 0
+
+    async def neighbour() -> None:
+        nonlocal most
+        while True:
+            before = made
+            await trio.lowlevel.checkpoint()
+            most = max(most, made - before)
+
+    @contextmanager
+    def counted(planned: TopicImage, partitions: Sequence[PartitionImage]) -> Iterator[None]:
+        nonlocal made
+        made += len(partitions)
+        yield
+
+    broker.replicas.creating_logs = counted
+    async with controlled(broker, tmp_path) as cluster, trio.open_nursery() as nursery:
+        nursery.start_soon(neighbour)
+        await cluster.controller.topics.create([NewTopic(f"t{number}", 1, 1) for number in range(40)])
+        await cluster.controller.topics.create([NewTopic("wide", 40, 1)])
+        nursery.cancel_scope.cancel()
+    assert made == 80
+    assert most <= 8  # the neighbour's turn may come first in one round and last in the next
+
+
+@pytest.mark.parametrize(("topics", "partitions"), [(1, 3 * DELETE_BATCH_SIZE), (3 * DELETE_BATCH_SIZE, 1)])
+async def test_very_many_partitions_come_and_go_a_little_at_a_time(
+    topics: int, partitions: int, broker: DataPath, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Of its partitions nothing is made before somebody asks, and their logs go while others have their turn."""
+    count, deleted = 3 * DELETE_BATCH_SIZE, 0
+    delete = broker.log_dirs.delete
+
+    def counted(*log: Any) -> None:
+        nonlocal deleted
+        deleted += 1
+        delete(*log)
+
+    monkeypatch.setattr(broker.log_dirs, "delete", counted)
+    async with controlled(broker, tmp_path) as cluster:
+        names = [f"t{number}" for number in range(topics)]
+        await cluster.controller.topics.create([NewTopic(name, partitions, 1) for name in names])
+        places = [(name, index) for name in names for index in range(partitions)]
+        assert {broker.replicas.leader_epoch(*place) for place in places} == {0}
+        assert list(broker.replicas) == []
+        assert broker.partition(names[-1], partitions - 1).is_leader
+        with watched(lambda: deleted) as witness:
+            await cluster.controller.topics.delete(names)
+        assert deleted == count
+        assert witness.most <= DELETE_BATCH_SIZE
+    assert directories(broker) == []
+
+
+def test_an_unused_log_that_nobody_knows_goes(broker: DataPath) -> None:
+    """A kill between the making of the logs and the store's transaction leaves such ones."""
+    broker.have(topic("used"))
+    broker.partition("used").append_as_leader(batch(), AppendOrigin.CLIENT)
+    broker.have(topic("unused"))
+    broker.metadata.swap(broker.metadata.image.without_topics(["used", "unused"]))
+    broker.restart(crash=True)
+    (left,) = directories(broker)
+    assert left.startswith("used-0.")
+    assert left.endswith("-stray")

@@ -1,0 +1,63 @@
+"""What a broker leads while nobody can tell it, by the order of what it hears of its session."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+import trio.testing
+
+from pykbroker.server.replication.leadership_monitor import LeadershipMonitor
+from tests.server.data_path import DataPath, topic
+from zk.data import KeeperState
+
+SESSION_S = 1.0
+
+
+class Session:
+    """As much of a store as tells of its session."""
+
+    def __init__(self) -> None:
+        self.state = KeeperState.SYNC_CONNECTED
+        self.lives_until = trio.current_time() + SESSION_S
+        self._listeners: list[Callable[[KeeperState], object]] = []
+
+    def listen(self, listener: Callable[[KeeperState], object]) -> None:
+        self._listeners.append(listener)
+
+    def become(self, state: KeeperState) -> None:
+        self.state = state
+        for listener in self._listeners:
+            listener(state)
+
+
+@pytest.mark.parametrize("expires", [True, False])
+async def test_only_a_session_that_has_lasted_gives_the_leadership_back(
+    tmp_path: Path, autojump_clock: Any, expires: bool
+) -> None:
+    broker, session = DataPath(tmp_path), Session()
+    broker.have(topic("t", replicas=(0, 1)))
+    partition = broker.partition()
+    standing_down = LeadershipMonitor(
+        session,
+        lambda: list(broker.replicas),
+        broker.clock,
+        follower_timeout_ms=-1,  # whatever a follower does
+    )
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(standing_down.run)
+        await trio.testing.wait_all_tasks_blocked()
+        session.become(KeeperState.DISCONNECTED)
+        await trio.sleep(5)
+        assert not partition.is_leader
+        if expires:
+            session.become(KeeperState.EXPIRED)
+            await trio.testing.wait_all_tasks_blocked()
+        session.become(KeeperState.SYNC_CONNECTED)
+        await trio.testing.wait_all_tasks_blocked()
+        assert partition.is_leader is not expires
+        nursery.cancel_scope.cancel()
+    broker.log_dirs.abandon()

@@ -1,0 +1,157 @@
+"""What a broker's logs say to znodes that others change at the same time."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pykbroker.core.cluster import znodes
+from pykbroker.core.cluster.image import PartitionImage
+from pykbroker.log.log_discovery import FoundLog, LogExtent
+from pykbroker.log.metadata_copy import ChangeCount, MetadataCopy
+from pykbroker.server.cluster import recovery_progress
+from pykbroker.server.cluster.image_loading import children
+from pykbroker.server.cluster.pipelined import map_concurrently
+from pykbroker.server.znode_recovery import restore_from_logs
+from pykbroker.server.znode_recovery.restore_from_logs import LogReporter
+from pykbroker.server.znode_recovery.restored_topics import default_min_isr
+from tests.server.cluster_fixture import BROKER_ID, cluster_at
+from zk.store import Store
+
+
+async def test_topic_deleted_after_listing_is_skipped(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def listed(store: Store, path: str) -> list[str]:
+        return [*await children(store, path), *(["gone"] if path == znodes.BROKER_TOPICS else [])]
+
+    monkeypatch.setattr(restore_from_logs, "children", listed)
+    async with cluster_at(tmp_path) as cluster:
+        witness = LogReporter(cluster.store, BROKER_ID, {}, MetadataCopy(), (), is_alone=True)
+        assert await witness.report(detected_locally=True) == []
+
+
+@pytest.mark.parametrize("looks_first", ["who has the log", "who has none"])
+async def test_topic_recreated_during_another_report_does_not_wait(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, looks_first: str
+) -> None:
+    """The other one has lost its disk. It has looked at the topics before this one was back, or speaks in between."""
+    topic_id, later = b"t" * 16, list[LogReporter]()
+    replicas = PartitionImage(0, -1, 0, (), (1, 2), 0)
+    copy = MetadataCopy(znodes={znodes.topic_path("t"): znodes.format_topic(topic_id, [replicas])})
+    log = FoundLog("/log/t-0", "/log/t-0", LogExtent(4, 7, 4))
+
+    async def listed(store: Store, path: str) -> list[str]:
+        names = await children(store, path)
+        if path == znodes.BROKER_TOPICS and later:
+            await later.pop().report(detected_locally=True)
+        return names
+
+    monkeypatch.setattr(restore_from_logs, "children", listed)
+    async with cluster_at(tmp_path) as cluster:
+        has_log = LogReporter(cluster.store, 1, {("t", topic_id): {0: log}}, copy, (), is_alone=False)
+        has_none = LogReporter(cluster.store, 2, {}, MetadataCopy(), (), is_alone=False)
+        first, second = (has_log, has_none) if looks_first == "who has the log" else (has_none, has_log)
+        later.append(second)
+        await first.report(detected_locally=True)
+        data, _ = await cluster.store.get(znodes.state_path("t", 0))
+        assert b"witnesses" not in (data or b""), "it waits for a broker that has spoken"
+        assert b'"isr":[1]' in (data or b"")
+
+
+async def test_topic_deleted_by_one_report_and_recreated_by_another_does_not_wait(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It was made when the older znodes were there already, and only one of its replicas has a log yet."""
+    topic_id, later = b"t" * 16, list[LogReporter]()
+    topic = znodes.format_topic(topic_id, [PartitionImage(0, -1, 0, (), (1, 2), 0)])
+    copy = MetadataCopy(znodes={znodes.topic_path("t"): topic})
+    log = FoundLog("/log/t-0", "/log/t-0", LogExtent(4, 7, 4))
+
+    async def heard(*arguments: Any) -> Any:
+        found = await map_concurrently(*arguments)
+        if later:
+            await later.pop().report(detected_locally=True)
+        return found
+
+    monkeypatch.setattr(restore_from_logs, "map_concurrently", heard)
+    async with cluster_at(tmp_path) as cluster:
+        await cluster.store.create(znodes.topic_path("t"), topic)
+        later.append(LogReporter(cluster.store, 1, {("t", topic_id): {0: log}}, copy, (), is_alone=False))
+        others = MetadataCopy(znodes={znodes.topic_path("other"): topic})
+        await LogReporter(cluster.store, 2, {}, others, (), is_alone=False).report(detected_locally=True)
+        data, _ = await cluster.store.get(znodes.state_path("t", 0))
+        assert b"witnesses" not in (data or b""), "it waits for a broker that has spoken"
+        assert b'"isr":[1]' in (data or b"")
+
+
+async def test_backup_from_an_earlier_recovery_makes_all_brokers_report(
+    tmp_path: Path,
+) -> None:
+    """Broker 2 had spoken then, and has lost its disk since."""
+    topic_id = b"t" * 16
+    topic = znodes.format_topic(topic_id, [PartitionImage(0, -1, 0, (), (1, 2, 3), 0)])
+    copied = {znodes.topic_path("t"): topic}
+    logs = {("t", topic_id): {0: FoundLog("/log/t-0", "/log/t-0", LogExtent(4, 7, 4))}}
+    noted = MetadataCopy(ChangeCount(9, losses=1), copied)  # behind what broker 1 said itself in that restore
+    async with cluster_at(tmp_path) as cluster:
+        earlier = recovery_progress.RecoveryProgress(frozenset({2}), losses=1)
+        await cluster.store.create(recovery_progress.PROGRESS_PATH, earlier.format())
+        await LogReporter(cluster.store, 1, logs, noted, (), is_alone=False).report(detected_locally=True)
+        await LogReporter(cluster.store, 3, logs, noted, (), is_alone=False).report(detected_locally=False)
+        progress, _ = await recovery_progress.read_progress(cluster.store)
+        assert progress.brokers == {1, 3}, "a broker that is among them does not speak at its start"
+        await LogReporter(cluster.store, 2, {}, MetadataCopy(), (), is_alone=False).report(
+            detected_locally=False
+        )
+        data, _ = await cluster.store.get(znodes.state_path("t", 0))
+        assert b'"isr":[1,3]' in (data or b"")
+
+
+@pytest.mark.parametrize(
+    ("configs", "expected"),
+    [
+        ({}, 1),
+        ({"<default>": "2"}, 2),
+        ({"<default>": "3", "1": "2"}, 2),
+        ({"1": "2"}, 1),  # others go by their server.properties
+        ({"<default>": "many"}, 1),
+    ],
+)
+def test_default_min_isr(configs: dict[str, str], expected: int) -> None:
+    copied = {
+        znodes.config_path(f"brokers/{broker}"): znodes.format_config({"min.insync.replicas": value})
+        for broker, value in configs.items()
+    }
+    assert default_min_isr(copied) == expected
+
+
+@pytest.mark.parametrize(
+    ("default", "config", "leads"),
+    [("1", {}, False), ("2", {}, True), ("2", {"min.insync.replicas": "1"}, False), ("2", None, False)],
+)
+async def test_cluster_wide_min_isr_reduces_the_required_reports(
+    tmp_path: Path, default: str, config: dict[str, str] | None, leads: bool
+) -> None:
+    """config: None if the copy lacks the topic, whose own setting nobody knows then."""
+    topic_id = b"t" * 16
+    every = znodes.config_path("brokers/<default>")
+    copied = {every: znodes.format_config({"min.insync.replicas": default})}
+    if config is not None:
+        topic = znodes.format_topic(topic_id, [PartitionImage(0, -1, 0, (), (1, 2), 0)])
+        copied |= {
+            znodes.topic_path("t"): topic,
+            znodes.topic_config_path("t"): znodes.format_config(config),
+        }
+    other = znodes.format_topic(b"o" * 16, [PartitionImage(0, -1, 0, (), (1, 2), 0)])
+    copied[znodes.topic_path("other")] = other
+    log = FoundLog("/log/t-0", "/log/t-0", LogExtent(4, 7, 4))
+    async with cluster_at(tmp_path) as cluster:
+        witness = LogReporter(
+            cluster.store, 1, {("t", topic_id): {0: log}}, MetadataCopy(znodes=copied), (), is_alone=False
+        )
+        await witness.report(detected_locally=True)
+        data, _ = await cluster.store.get(znodes.state_path("t", 0))
+        assert (b'"isr":[1]' in (data or b"")) is leads

@@ -1,0 +1,162 @@
+"""Logging in by tokens, in a cluster: those of an identity provider, and Kafka's delegation tokens made with one."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Any
+
+import pytest
+import trio
+
+from pykbroker.config.broker import BrokerConfig
+from pykbroker.config.listener_settings import ListenerSettings
+from pykbroker.core.security.tokens import password_of
+from pykbroker.server.peers.peer import Unreachable
+from pykbroker.server.peers.sasl_authentication import authenticate, inter_broker_credentials
+from pykbroker.server.peers.sasl_credentials import SaslCredentials, password_credentials
+from pykbroker.testing.client import Client
+from pykbroker.testing.world import MemoryWorld
+from tests.identity_provider import AUDIENCE, ISSUER, LIFE_S, IdentityProvider
+from tests.world.cluster import Cluster, cluster_in
+from tests.world.in_memory import in_world
+from wire.errors import ErrorCode
+
+SETTINGS = {
+    "listeners": "PLAINTEXT://b{id}:9092,SASL_PLAINTEXT://b{id}:9093",
+    "sasl.enabled.mechanisms": "OAUTHBEARER,SCRAM-SHA-256",
+    "sasl.oauthbearer.jwks.endpoint.url": "http://localhost:8080/keys",
+    "sasl.oauthbearer.expected.issuer": ISSUER,
+    "sasl.oauthbearer.expected.audience": AUDIENCE,
+    "delegation.token.secret.key": "of all brokers",
+}
+CLIENTS = {
+    "sasl.oauthbearer.token.endpoint.url": "http://localhost:8080/token",
+    "sasl.oauthbearer.client.credentials.client.id": "alice",
+    "sasl.oauthbearer.client.credentials.client.secret": "alice-secret",
+    "sasl.oauthbearer.scope": "produce",
+}
+
+
+@asynccontextmanager
+async def with_provider(
+    world: MemoryWorld, brokers: int = 1, **settings: str
+) -> AsyncIterator[tuple[Cluster, IdentityProvider]]:
+    """On each host, as brokers go without TLS only to their own."""
+    provider = IdentityProvider(lambda: world.clock.now_ms() / 1000, alice="alice-secret")
+    async with trio.open_nursery() as nursery:
+        for host in ("client", *(f"b{each}" for each in range(brokers))):
+            port = world.host(host).world.network.listen("localhost", 8080)
+            nursery.start_soon(trio.serve_listeners, provider.serve, [port])
+        async with cluster_in(world, brokers, **SETTINGS | settings) as cluster:
+            yield cluster, provider
+        nursery.cancel_scope.cancel()
+
+
+def own_login(world: MemoryWorld, **settings: str) -> SaslCredentials:
+    """As a broker logs in at others."""
+    given = CLIENTS | {name.replace("_", "."): value for name, value in settings.items()}
+    of_listener = ListenerSettings(BrokerConfig(given), "SASL_PLAINTEXT", "OAUTHBEARER")
+    return inter_broker_credentials(of_listener, "OAUTHBEARER", world.host("client").world)
+
+
+async def enter(cluster: Cluster, broker_id: int, login: SaslCredentials) -> Client:
+    """Raises: Unreachable."""
+    here, name = cluster.world.host("client").world, f"b{broker_id}"
+    stream = await here.network.connect(name, 9093)
+    await authenticate(stream, login, here.threads, name, 9093, "test")
+    return Client(stream)
+
+
+async def made_token(client: Client, **fields: Any) -> Any:
+    return await client.ask("CreateDelegationToken", max_lifetime_ms=-1, **fields)
+
+
+@in_world()
+async def test_broker_authenticates_with_a_provider_token(world: MemoryWorld) -> None:
+    async with with_provider(world) as (cluster, provider):
+        login = own_login(world)
+        for _ in range(3):
+            async with await enter(cluster, 0, login) as client:
+                made = await made_token(client)
+                assert (made.error_code, made.principal_name) == (0, "alice")
+        assert provider.requests.count("/token") == 1
+        assert provider.forms == [{"grant_type": ["client_credentials"], "scope": ["produce"]}]
+        await trio.sleep(LIFE_S * 0.9)
+        async with await enter(cluster, 0, login):
+            assert provider.requests.count("/token") == 2
+
+
+@in_world()
+async def test_rotated_provider_keys_are_used_at_once(world: MemoryWorld) -> None:
+    async with with_provider(world) as (cluster, provider):
+        async with await enter(cluster, 0, own_login(world)):
+            await trio.sleep(60)
+        provider.change_key("second")
+        async with await enter(cluster, 0, own_login(world)) as client:
+            assert (await made_token(client)).error_code == 0
+
+
+@in_world()
+async def test_authentication_fails_without_a_token(world: MemoryWorld) -> None:
+    async with with_provider(world) as (cluster, provider):
+        login = own_login(world, sasl_oauthbearer_client_credentials_client_secret="guessed")
+        for _ in range(5):
+            with pytest.raises(Unreachable, match="status 401") as refused:
+                await enter(cluster, 0, login)
+            assert "guessed" not in str(refused.value)
+        assert provider.requests.count("/token") == 1  # it is left alone for a while
+
+
+@in_world()
+async def test_token_of_another_issuer_is_rejected_with_a_reason(world: MemoryWorld) -> None:
+    async with with_provider(world) as (cluster, provider):
+        made = provider.token
+        provider.token = lambda user, **claims: made(user, iss="another")
+        with pytest.raises(Unreachable, match="unexpected issuer"):
+            await enter(cluster, 0, own_login(world))
+
+
+@in_world()
+async def test_delegation_token_authenticates_its_owner_on_every_broker(world: MemoryWorld) -> None:
+    async with with_provider(world, 2) as (cluster, _):
+        async with await enter(cluster, 0, own_login(world)) as client:
+            made = await made_token(client)
+        here = world.host("client").world
+        password = password_of(bytes(made.hmac))
+        login = password_credentials("SCRAM-SHA-256", made.token_id, password, here.clock, by_token=True)
+        await cluster.until(
+            lambda: all(len(list(each.tokens or ())) == 1 for each in cluster.brokers.values())
+        )
+        for broker_id in (0, 1):
+            async with await enter(cluster, broker_id, login) as client:
+                assert (await client.ask("Metadata", topics=None)).controller_id >= 0
+                refused = await made_token(client)
+                assert refused.error_code == ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED
+                assert refused.principal_name == "alice"
+        wrong = password_credentials("SCRAM-SHA-256", made.token_id, "guessed", here.clock, by_token=True)
+        without = password_credentials("SCRAM-SHA-256", made.token_id, password, here.clock)
+        for each in (wrong, without):
+            with pytest.raises(Unreachable, match="SASL authentication failed"):
+                await enter(cluster, 0, each)
+        async with await enter(cluster, 0, own_login(world)) as client:
+            await client.ask("ExpireDelegationToken", hmac=bytes(made.hmac), expiry_time_period_ms=-1)
+        with pytest.raises(Unreachable, match="SASL authentication failed"):
+            await enter(cluster, 0, login)
+
+
+@in_world()
+async def test_brokers_replicate_with_provider_tokens(world: MemoryWorld) -> None:
+    between = {
+        "security.inter.broker.protocol": "SASL_PLAINTEXT",
+        "sasl.mechanism.inter.broker.protocol": "OAUTHBEARER",
+    }
+    async with with_provider(world, 3, **SETTINGS | CLIENTS | between) as (cluster, provider):
+        await cluster.create("orders", replicas=3)
+        await cluster.produce("orders", b"one")
+        await cluster.until_in_sync("orders")
+        assert provider.requests.count("/token") <= 3  # each broker has asked once, if it had to
+        await trio.sleep(2 * LIFE_S)  # their logins end, and are begun anew
+        offset = await cluster.produce("orders", b"two")
+        await cluster.until_in_sync("orders")
+        assert await cluster.values("orders", offset) == [b"two"]

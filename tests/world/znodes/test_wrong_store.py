@@ -1,0 +1,205 @@
+"""`zookeeper.connect` names an ensemble where the latest znodes of the broker never were, or is missing."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import pytest
+import trio
+
+from pykbroker.broker import Broker
+from pykbroker.cli.recover import recover
+from pykbroker.config.broker import BrokerConfig
+from pykbroker.errors import StartError
+from pykbroker.log.metadata_copy import ChangeCount, MetadataCopy
+from pykbroker.server.cluster.broker_stores import open_database, serve_znodes
+from pykbroker.server.znode_recovery.wrong_store import is_different_store
+from pykbroker.testing.disk import MemoryDisk
+from tests.world.cluster import KEEPS_ALL, Cluster
+from tests.world.in_memory import on_cluster
+
+AT_ENSEMBLE = "was last at zk:2181; use that address"
+IN_BROKER = "was last in the broker itself; remove the setting"
+
+
+@pytest.mark.parametrize(
+    ("copy", "now", "expected"),
+    [
+        (MetadataCopy(ChangeCount(1, "notes"), servers="a:2181,b"), "b:2181,c:2181", False),
+        (MetadataCopy(ChangeCount(1, "notes"), servers="a:2181"), "b:2181", True),
+        (MetadataCopy(ChangeCount(1, "notes"), servers="a:2181/kafka"), "a:2181", True),
+        # `pykbroker cluster` serves the znodes at another port each time.
+        (MetadataCopy(ChangeCount(1, "notes"), servers="127.0.0.1:39225"), "127.0.0.1:37057", False),
+        (MetadataCopy(ChangeCount(1, "notes"), servers="[::1]:39225"), "localhost:37057", False),
+        (MetadataCopy(ChangeCount(1, "notes"), servers="localhost:2181"), "localhost:2182", True),
+        (MetadataCopy(ChangeCount(1, "notes"), servers="a:39225"), "a:37057", True),
+        (MetadataCopy(ChangeCount(1, "notes"), servers="a:2181"), "", True),
+        (MetadataCopy(ChangeCount(1, "notes")), "b:2181", False),  # of a former commit
+        (MetadataCopy(ChangeCount(1, "transactions")), "", False),
+        (MetadataCopy(ChangeCount(1, "transactions")), "b:2181", True),
+    ],
+)
+def test_which_addresses_name_a_different_store(copy: MetadataCopy, now: str, expected: bool) -> None:
+    assert is_different_store(copy, now) is expected
+
+
+def config_of(settings: dict[str, str], broker_id: int = 0) -> BrokerConfig:
+    own = {"broker.id": str(broker_id), "listeners": f"PLAINTEXT://b{broker_id}:9092"}
+    return BrokerConfig(own | settings)
+
+
+async def check_refused(cluster: Cluster, settings: dict[str, str], fix: str, broker_id: int = 0) -> None:
+    """The broker does not start by these settings, and says what helps."""
+    broker = Broker(config_of(settings, broker_id), cluster.paths, cluster.host(broker_id).world)
+    with trio.fail_after(60), pytest.raises(ExceptionGroup) as failure:
+        await broker.run(lambda: None)
+    assert failure.group_contains(StartError, match=fix)
+
+
+@asynccontextmanager
+async def znodes_elsewhere(cluster: Cluster, disk: MemoryDisk | None = None) -> AsyncIterator[dict[str, str]]:
+    """Another server of znodes; the setting that names it."""
+    host = cluster.world.host("other")
+    if disk is not None:
+        host.kill(disk)
+    database = open_database("/data", host.world, "always")
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(database.run)
+        port = host.world.network.listen("other", 2181)
+        nursery.start_soon(serve_znodes, database, port, host.world.clock)
+        yield {"zookeeper.connect": "other:2181"}
+        nursery.cancel_scope.cancel()
+
+
+@on_cluster(KEEPS_ALL)
+async def test_broker_does_not_fork_its_cluster_in_another_store(cluster: Cluster) -> None:
+    await cluster.create("t")
+    await cluster.produce("t", b"1")
+    await cluster.stop(2)
+    await cluster.create("later", replicas=2)
+    # Broker 2 is started at another, empty ensemble, and then alone.
+    async with znodes_elsewhere(cluster) as elsewhere:
+        for settings in (elsewhere, {}):
+            await check_refused(cluster, settings, AT_ENSEMBLE, 2)
+    # The right setting finds everything as it was.
+    await cluster.start(2)
+    await cluster.until_in_sync("t")
+    assert "later" in cluster.brokers[2].metadata.image.topics
+    assert await cluster.values("t") == [b"1"]
+
+
+@on_cluster(KEEPS_ALL)
+async def test_recover_on_one_broker_adopts_the_new_store(cluster: Cluster) -> None:
+    await cluster.create("t")
+    await cluster.produce("t", b"1")
+    for each in range(3):
+        await cluster.stop(each)
+    # The ensemble is lost, and there is a new one elsewhere.
+    async with znodes_elsewhere(cluster) as elsewhere:
+        cluster.settings |= elsewhere
+        (told,) = await recover(cluster.paths, cluster.host(0).world, config_of(cluster.settings))
+        assert told.startswith("t: recovered")
+        await cluster.start(0, 1, 2)
+        await cluster.until_in_sync("t")
+        assert await cluster.values("t") == [b"1"]
+        cluster.kill_all()
+
+
+@on_cluster(KEEPS_ALL, brokers=1)
+async def test_recover_adopts_the_new_store(cluster: Cluster) -> None:
+    await cluster.create("t", replicas=1)
+    await cluster.produce("t", b"1")
+    await cluster.stop(0)
+    # It is to go on alone, without the ensemble.
+    (told,) = await recover(cluster.paths, cluster.host(0).world, config_of(KEEPS_ALL))
+    assert told.startswith("t: recovered")
+    cluster.settings = KEEPS_ALL
+    await cluster.start(0)
+    assert await cluster.values("t") == [b"1"]
+
+
+@pytest.mark.parametrize(("is_alone", "fix"), [(False, AT_ENSEMBLE), (True, IN_BROKER)])
+@on_cluster(KEEPS_ALL, brokers=1)
+async def test_abandoned_store_deletes_no_topic(cluster: Cluster, is_alone: bool, fix: str) -> None:
+    """The broker had its znodes at the ensemble once, and in itself. One start goes back to the former place."""
+    latest, former = (KEEPS_ALL, cluster.settings) if is_alone else (cluster.settings, KEEPS_ALL)
+    world = cluster.host(0).world
+    await cluster.create("t", replicas=1)
+    await cluster.stop(0)
+    if not is_alone:
+        await recover(cluster.paths, world, config_of(former))
+    await recover(cluster.paths, world, config_of(latest))
+    cluster.settings = latest
+    await cluster.start(0)
+    await cluster.create("later", replicas=1)
+    await cluster.produce("later", b"1")
+    await cluster.stop(0)
+    await check_refused(cluster, former, fix)
+    await cluster.start(0)
+    assert await cluster.values("later") == [b"1"]
+    # Whoever means it says so, and all is there.
+    await cluster.stop(0)
+    await recover(cluster.paths, world, config_of(former))
+    cluster.settings = former
+    await cluster.start(0)
+    assert await cluster.values("later") == [b"1"]
+
+
+@pytest.mark.parametrize("was_killed", [True, False])
+@on_cluster(KEEPS_ALL, brokers=1)
+async def test_copied_metadata_moves_in_both_directions(cluster: Cluster, was_killed: bool) -> None:
+    """As docs/operations.md says. Only where the way back is forgotten does the broker not start.
+
+    The files of a broker that was killed have its session.
+    """
+    host, at_ensemble = cluster.host(0), cluster.settings
+    await cluster.create("t", replicas=1)
+    if was_killed:
+        cluster.kill(0)
+    else:
+        await cluster.stop(0)
+    for path, data in cluster.world.host("zk").disk.contents().items():
+        if path.startswith("/data/version-2/"):
+            moved = path.replace("/data/", "/data/zk/")
+            host.disk.mkdir(moved.rpartition("/")[0])
+            host.disk.atomic_write(moved, data)
+    cluster.settings = KEEPS_ALL
+    await cluster.start(0)
+    await cluster.create("later", replicas=1)
+    await cluster.produce("later", b"1")
+    await cluster.stop(0)
+    await check_refused(cluster, at_ensemble, IN_BROKER)
+    own = {path.replace("/data/zk/", "/data/"): data for path, data in host.disk.contents().items()}
+    cluster.kill_store(MemoryDisk.holding({path: own[path] for path in own if "/version-2/" in path}))
+    await cluster.start_store()
+    cluster.settings = at_ensemble
+    await cluster.start(0)
+    assert await cluster.values("later") == [b"1"]
+
+
+@on_cluster(KEEPS_ALL, brokers=1)
+async def test_repeatedly_rebuilt_stores_are_distinguished(cluster: Cluster) -> None:
+    """The broker is killed before it has noted anything of those at the ensemble."""
+    shared = cluster.settings
+    for settings in (KEEPS_ALL, shared, KEEPS_ALL):
+        cluster.kill(0)
+        await recover(cluster.paths, cluster.host(0).world, config_of(settings))
+        cluster.settings = settings
+        await cluster.start(0)
+    await cluster.create("later", replicas=1)
+    await cluster.stop(0)
+    await check_refused(cluster, shared, IN_BROKER)
+
+
+@on_cluster(KEEPS_ALL)
+async def test_broker_rejects_its_previous_ensemble_after_a_move(cluster: Cluster) -> None:
+    """All others are at the new one, and would not know what it acknowledges."""
+    await cluster.create("t")
+    await trio.sleep(100)  # the copies beside the logs are written
+    older = cluster.world.host("zk").disk.after_kill()
+    await cluster.create("later")
+    await cluster.stop(2)
+    # The ensemble moves to other servers, and the former ones are started again, too.
+    async with znodes_elsewhere(cluster, older) as elsewhere:
+        await check_refused(cluster, elsewhere, AT_ENSEMBLE, 2)
