@@ -71,7 +71,7 @@ class OurServer(PykbrokerProcess):
         listen = ["--listen", self.bootstrap or "127.0.0.1:0", "--data-dir", str(self.data_dir)]
         return [self.python, "-m", "pykbroker", "zookeeper", *listen, "--max-connections-per-ip", "0"]
 
-    def _answers(self) -> bool:
+    def _probe(self) -> bool:
         return bool(self.bootstrap)
 
 

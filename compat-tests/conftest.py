@@ -22,26 +22,26 @@ pytest.register_assert_rewrite("pykbroker_conformance.frame", "pykbroker_conform
 from pykbroker_conformance.brokers import PEERS  # noqa: E402
 from pykbroker_conformance.clients import drivers  # noqa: E402
 from pykbroker_conformance.former_names import serve_former_names  # noqa: E402
-from pykbroker_conformance.frame import haste, known_failures, plugin  # noqa: E402
-from pykbroker_conformance.frame.entrance import entrance_by  # noqa: E402
+from pykbroker_conformance.frame import known_failures, plugin, time_limits  # noqa: E402
+from pykbroker_conformance.frame.connector import connector_from_settings  # noqa: E402
 from pykbroker_conformance.frame.housekeeping import clean_up, ensure_scram_users  # noqa: E402
-from pykbroker_conformance.frame.lifeline import Lifeline  # noqa: E402
 from pykbroker_conformance.frame.plugin import SUBJECT  # noqa: E402
 from pykbroker_conformance.frame.report.results import CANNOT_RESTART  # noqa: E402
 from pykbroker_conformance.frame.subject import Account, Subject, read_credentials  # noqa: E402
+from pykbroker_conformance.frame.watchdog import Watchdog  # noqa: E402
 from pykbroker_conformance.harness.cluster import Cluster, PykbrokerCluster  # noqa: E402
-from pykbroker_conformance.harness.given_process import GivenProcess, check_starts  # noqa: E402
+from pykbroker_conformance.harness.command_broker import CommandBroker, check_start_command  # noqa: E402
 from pykbroker_conformance.harness.process import (  # noqa: E402
     BrokerProcess,
-    ForeignBroker,
-    GuardedBroker,
+    ExternalBroker,
     PykbrokerProcess,
+    SecuredExternalBroker,
 )
 from pykbroker_conformance.reference import observable  # noqa: E402
 from pykbroker_conformance.reference.cluster import KafkaCluster  # noqa: E402
 from pykbroker_conformance.reference.kafka import NEWEST, VERSIONS, ApacheKafka  # noqa: E402
 
-Broker = BrokerProcess | Cluster | ForeignBroker
+Broker = BrokerProcess | Cluster | ExternalBroker
 
 # pykbroker gets these sections of observable.properties. Its listeners and certificates are generated per run.
 PYKBROKER_SECTIONS = ("time", "size", "validation", "classes", "security")
@@ -101,13 +101,13 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     )
     group.addoption("--deaths", dest="leader_kills", type=int, default=1, help=argparse.SUPPRESS)
     plugin.add_options(group)
-    haste.add_options(group)
+    time_limits.add_options(group)
 
 
 def pytest_configure(config: pytest.Config) -> None:
     serve_former_names()
     config.pluginmanager.register(plugin, "conformance")
-    haste.configure(config)
+    time_limits.configure(config)
     is_main_process = not hasattr(config, "workerinput") and not config.getoption("collectonly")
     value = config.getoption("--bootstrap")
     if value:
@@ -115,20 +115,20 @@ def pytest_configure(config: pytest.Config) -> None:
         if is_main_process:
             check_reachable(address)
             reporter = config.pluginmanager.get_plugin("conformance-reporter")
-            config.pluginmanager.register(Lifeline(address, reporter), "conformance-lifeline")
+            config.pluginmanager.register(Watchdog(address, reporter), "conformance-lifeline")
     if config.getoption("--emulate") and any(map(config.getoption, OTHER_BROKERS)):
         raise pytest.UsageError(f"--emulate applies only to pykbroker: omit {', '.join(OTHER_BROKERS)}")
     command = config.getoption("--start")
     if (
         command
         and is_main_process
-        and (problem := check_starts(command, lambda address: Subject(address).describe()))
+        and (problem := check_start_command(command, lambda address: Subject(address).describe()))
     ):
         raise pytest.UsageError(problem)
     if config.getoption("--credentials"):
         load_credentials(config.getoption("--credentials"))
     try:
-        drivers.chosen(config.getoption("--clients"))
+        drivers.select_drivers(config.getoption("--clients"))
     except ValueError as error:
         raise pytest.UsageError(f"--clients: {error}") from None
     if config.getoption("--known-failures"):
@@ -174,9 +174,9 @@ _broker: Broker | None = None
 
 def _make_broker(config: pytest.Config, work_dir: Path) -> Broker:
     if address := config.getoption("--bootstrap"):
-        return (GuardedBroker if config.getoption("--command-config") else ForeignBroker)(address)
+        return (SecuredExternalBroker if config.getoption("--command-config") else ExternalBroker)(address)
     if command := config.getoption("--start"):
-        return GivenProcess(command, work_dir)
+        return CommandBroker(command, work_dir)
     nodes = config.getoption("--nodes")
     if version := config.getoption("--reference"):
         if nodes > 1:
@@ -218,8 +218,8 @@ def running_subject(request: pytest.FixtureRequest, running_broker: Broker) -> I
     subject = Subject(running_broker.bootstrap, running_broker.name, given_line=config.getoption("--line"))
     subject.broker_version = running_broker.version
     subject.started_by = config.getoption("--start")
-    if isinstance(running_broker, GuardedBroker):
-        subject.entrance = entrance_by(config.getoption("--command-config"))
+    if isinstance(running_broker, SecuredExternalBroker):
+        subject.connector = connector_from_settings(config.getoption("--command-config"))
     credentials = config.getoption("--credentials")
     if isinstance(running_broker, OBSERVABLE_BROKERS):
         credentials = credentials or observable.CREDENTIALS
@@ -233,7 +233,7 @@ def running_subject(request: pytest.FixtureRequest, running_broker: Broker) -> I
     config.stash[SUBJECT] = subject
     subject.describe()
     yield subject
-    if isinstance(running_broker, ForeignBroker):
+    if isinstance(running_broker, ExternalBroker):
         clean_up(subject)
 
 
@@ -250,9 +250,9 @@ def broker(running_broker: Broker, pytestconfig: pytest.Config) -> Broker:
     if isinstance(running_broker, BrokerProcess) and not running_broker.running:
         running_broker.start()
         if subject is not None:
-            subject.moved(running_broker.bootstrap)
+            subject.reset_after_restart(running_broker.bootstrap)
     if subject is not None and subject.bootstrap != running_broker.bootstrap:
-        subject.moved(running_broker.bootstrap)  # A test restarted it on another port.
+        subject.reset_after_restart(running_broker.bootstrap)  # A test restarted it on another port.
     return running_broker
 
 
@@ -296,7 +296,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> Iterator[None]:
     report = yield
-    if report.failed and _broker is not None and not isinstance(_broker, ForeignBroker):
+    if report.failed and _broker is not None and not isinstance(_broker, ExternalBroker):
         report.sections.append((f"log of {_broker.name} at {_broker.bootstrap}", _broker.log()))
         if isinstance(_broker, BrokerProcess) and "own_broker" not in getattr(item, "fixturenames", ()):
             report.broker_ended = describe_exit(_broker)  # Read by frame/plugin.py.
@@ -308,8 +308,8 @@ def describe_exit(broker: BrokerProcess) -> str:
 
     A hung third-party broker is killed, so that the next check restarts it.
     """
-    is_foreign = isinstance(broker, (GivenProcess, *PEERS.values()))
-    if is_foreign and broker.running and not broker.answers() and not broker.ends(within_s=1.0):
+    is_foreign = isinstance(broker, (CommandBroker, *PEERS.values()))
+    if is_foreign and broker.running and not broker.is_ready() and not broker.exits_within(within_s=1.0):
         broker.kill9()
         return "the broker hung and was killed"
-    return broker.end
+    return broker.exit_description

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from pykbroker_conformance.harness.fetched import go_program
+from pykbroker_conformance.harness.fetched import build_go_program
 from pykbroker_conformance.harness.process import BrokerProcess, free_port
 
 SOURCE = Path(__file__).with_name("kfake")
@@ -22,4 +22,4 @@ class Kfake(BrokerProcess):
 
     def command(self) -> list[str]:
         self.bootstrap = self.bootstrap or f"127.0.0.1:{free_port()}"
-        return [str(go_program(SOURCE)), self.bootstrap.rpartition(":")[2]]
+        return [str(build_go_program(SOURCE)), self.bootstrap.rpartition(":")[2]]

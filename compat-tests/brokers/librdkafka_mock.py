@@ -38,13 +38,13 @@ class LibrdkafkaMock(BrokerProcess):
         self._log_start = self.log_path.stat().st_size if self.log_path.exists() else 0
         return super()._launch(log)
 
-    def _answers(self) -> bool:
+    def _probe(self) -> bool:
         with open(self.log_path, "rb") as file:
             file.seek(self._log_start)
             found = re.search(rb"^(127\.0\.0\.1:\d+)\n", file.read(), re.M)
         if found:
             self.bootstrap = found.group(1).decode()
-        return bool(self.bootstrap) and super()._answers()
+        return bool(self.bootstrap) and super()._probe()
 
 
 def main() -> None:

@@ -14,7 +14,7 @@ from pykbroker_conformance.clients.drivers.program import PROGRAMS, close_all
 from pykbroker_conformance.clients.topics import MakeTopic
 from pykbroker_conformance.frame import NotObservable, Subject
 from pykbroker_conformance.harness.fetched import Unavailable
-from pykbroker_conformance.harness.process import BrokerProcess, ForeignBroker, GuardedBroker
+from pykbroker_conformance.harness.process import BrokerProcess, ExternalBroker, SecuredExternalBroker
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
@@ -22,7 +22,7 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         return
     parametrized = [marker.args[0] for marker in metafunc.definition.iter_markers("parametrize")]
     if "driver" not in parametrized:
-        names = drivers.chosen(metafunc.config.getoption("--clients"))
+        names = drivers.select_drivers(metafunc.config.getoption("--clients"))
         metafunc.parametrize("driver", names, indirect=True)
 
 
@@ -45,18 +45,18 @@ def _close_programs() -> Iterator[None]:
 
 
 @pytest.fixture(autouse=True)
-def _require_plaintext(broker: BrokerProcess | ForeignBroker) -> None:
-    if isinstance(broker, GuardedBroker):
+def _require_plaintext(broker: BrokerProcess | ExternalBroker) -> None:
+    if isinstance(broker, SecuredExternalBroker):
         raise NotObservable("client scenarios require a PLAINTEXT listener")
 
 
 @pytest.fixture(scope="session")
 def client_names(request: pytest.FixtureRequest) -> Sequence[str]:
-    return drivers.chosen(request.config.getoption("--clients"))
+    return drivers.select_drivers(request.config.getoption("--clients"))
 
 
 @pytest.fixture
-def driver(request: pytest.FixtureRequest, broker: BrokerProcess | ForeignBroker) -> Iterator[Driver]:
+def driver(request: pytest.FixtureRequest, broker: BrokerProcess | ExternalBroker) -> Iterator[Driver]:
     instance = drivers.make(request.param, broker.bootstrap)
     yield instance
     instance.close()

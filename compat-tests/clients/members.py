@@ -26,7 +26,7 @@ class Member:
     instance_id: str | None = None
     leaving: threading.Event = field(default_factory=threading.Event)
     assigned: frozenset[int] = frozenset()
-    taken: list[Received] = field(default_factory=list)
+    processed: list[Received] = field(default_factory=list)
     seen: list[Received] = field(default_factory=list)
     error: BaseException | None = None
     thread: threading.Thread | None = None
@@ -41,13 +41,13 @@ class Member:
             self.changed.notify_all()
 
     @property
-    def owes_a_commit(self) -> bool:
+    def has_uncommitted(self) -> bool:
         return bool(self._pending)
 
     def committed(self) -> None:
         with self.changed:
             for records in self._pending.values():
-                self.taken.extend(records)
+                self.processed.extend(records)
             self._pending.clear()
             self.changed.notify_all()
 
@@ -55,7 +55,7 @@ class Member:
         for partition in partitions:
             self._pending.pop(partition, None)
 
-    def holds(self, partitions: Iterable[int]) -> None:
+    def set_assignment(self, partitions: Iterable[int]) -> None:
         held = frozenset(partitions)
         if held != self.assigned:
             with self.changed:
@@ -125,9 +125,9 @@ class Group:
                 self.changed.wait(left_s)
 
     def describe(self) -> str:
-        return "; ".join(f"assigned {sorted(m.assigned)}, processed {len(m.taken)}" for m in self.members)
+        return "; ".join(f"assigned {sorted(m.assigned)}, processed {len(m.processed)}" for m in self.members)
 
-    def wait_shares(self, *shares: int) -> None:
+    def wait_assignment_sizes(self, *shares: int) -> None:
         """Wait until the members own these numbers of partitions, in any order and without overlap."""
 
         def reached() -> bool:
@@ -137,19 +137,19 @@ class Group:
 
         self.wait(f"assignments of sizes {shares}", reached)
 
-    def taken(self) -> list[Received]:
-        return [record for member in self.members + self.left for record in member.taken]
+    def processed(self) -> list[Received]:
+        return [record for member in self.members + self.left for record in member.processed]
 
     def seen(self) -> list[Received]:
         """Return all polled records, including repeats and those whose commit response was lost."""
         return [record for member in self.members + self.left for record in member.seen]
 
-    def wait_taken(self, count: int) -> None:
-        self.wait(f"{count} processed records", lambda: len(self.taken()) >= count)
+    def wait_processed(self, count: int) -> None:
+        self.wait(f"{count} processed records", lambda: len(self.processed()) >= count)
 
     def assert_each_exactly_once(self, expected: Iterable[tuple[int, int]]) -> None:
         """Assert that exactly one member processed each (partition, offset), once."""
-        counts = Counter((record.partition, record.offset) for record in self.taken())
+        counts = Counter((record.partition, record.offset) for record in self.processed())
         expected_set = set(expected)
         duplicates = sorted(position for position, count in counts.items() if count > 1)
         assert not duplicates, f"processed more than once: {duplicates[:10]} ({len(duplicates)} in total)"

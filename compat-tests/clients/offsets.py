@@ -9,7 +9,7 @@ from pykbroker_conformance.clients.drivers.base import BrokerError, Driver
 COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR = 14, 16
 
 
-def committed_at_last(driver: Driver, group: str, topic: str, expected: dict[int, int | None]) -> None:
+def wait_committed(driver: Driver, group: str, topic: str, expected: dict[int, int | None]) -> None:
     """Wait up to 15 s until the client sees these committed offsets.
 
     Not every client retries while the coordinator loads: librdkafka raises the error, and aiokafka reports no offset.

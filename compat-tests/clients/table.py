@@ -21,9 +21,9 @@ from pykbroker_conformance.clients.drivers.program import close_all
 from pykbroker_conformance.frame.report.results import (
     CANNOT_RESTART,
     FAIL,
-    NOT_ASKED,
-    NOT_SERVED,
+    NOT_RUN,
     PASS,
+    UNSUPPORTED,
     label,
 )
 from pykbroker_conformance.frame.report.results import CLIENT_CANNOT as CANNOT
@@ -114,7 +114,7 @@ def scenarios(report: dict[str, Any], names: list[str]) -> dict[str, Scenario]:
         path, _, test = check["id"].partition("::")
         client = client_of(test, names)
         if "/clients/" in path and not path.endswith(NO_DRIVER) and client is not None:
-            verdict = NOT_ASKED if check["reason"] == CANNOT_RESTART else check["verdict"]
+            verdict = NOT_RUN if check["reason"] == CANNOT_RESTART else check["verdict"]
             found[test.partition("[")[0]][client][verdict] += 1
     return found
 
@@ -125,8 +125,8 @@ def cell(verdicts: Counter[str]) -> str:
     if verdicts[PASS]:
         return "part" if verdicts[CANNOT] else "yes"
     if not verdicts:
-        return label(NOT_ASKED)
-    return next((label(verdict) for verdict in (NOT_SERVED, NOT_ASKED) if verdicts[verdict]), "-")
+        return label(NOT_RUN)
+    return next((label(verdict) for verdict in (UNSUPPORTED, NOT_RUN) if verdicts[verdict]), "-")
 
 
 def both(kafka: Counter[str], ours: Counter[str]) -> str:
@@ -190,7 +190,7 @@ def main() -> None:
     parser.add_argument("--ours", nargs="+", type=Path, required=True, metavar="REPORT")
     arguments = parser.parse_args()
     kafka, ours = merged(arguments.kafka), merged(arguments.ours)
-    names = list(drivers.chosen("all"))
+    names = list(drivers.select_drivers("all"))
     first, second = scenarios(kafka, names), scenarios(ours, names)
     print(HEAD.format(date=ours["date"][:10]))
     print("\n".join(results(first, second, names)))

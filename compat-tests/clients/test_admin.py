@@ -154,8 +154,8 @@ def test_a_groups_life(driver: Driver, make_topic: MakeTopic, fresh_name: Names)
     with Group(driver, name, topic) as group:
         group.join()
         group.join()
-        group.wait_shares(1, 1)
-        group.wait_taken(10)
+        group.wait_assignment_sizes(1, 1)
+        group.wait_processed(10)
         assert name in driver.groups()
         assert driver.describe_group(name) == ("Stable", 2)
         if "delete_group" not in driver.cannot:

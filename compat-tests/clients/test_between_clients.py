@@ -10,13 +10,13 @@ import pytest
 from pykbroker_conformance.clients import drivers
 from pykbroker_conformance.clients.drivers.base import Cannot, Driver, Message
 from pykbroker_conformance.clients.topics import MakeTopic
-from pykbroker_conformance.harness.process import BrokerProcess, ForeignBroker
+from pykbroker_conformance.harness.process import BrokerProcess, ExternalBroker
 
 
 @pytest.mark.parametrize("codec", ["none", "gzip", "snappy", "lz4", "zstd"])
 def test_all_read_what_one_wrote(
     driver: Driver,
-    broker: BrokerProcess | ForeignBroker,
+    broker: BrokerProcess | ExternalBroker,
     make_topic: MakeTopic,
     client_names: Sequence[str],
     codec: str,

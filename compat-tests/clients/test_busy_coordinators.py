@@ -35,13 +35,13 @@ def test_members_go_on(client: str, state: str, client_names: Sequence[str]) -> 
         assignor = "range" if "range" in driver.assignors else min(driver.assignors)
         with Group(driver, "g", "t", assignor) as group:
             group.join()
-            group.wait_shares(PARTITIONS)
+            group.wait_assignment_sizes(PARTITIONS)
             for api in ASKED:
                 getattr(broker.faults.on(api, group="g", times=TIMES), state)()
             group.join()
-            group.wait_shares(PARTITIONS // 2, PARTITIONS // 2)
+            group.wait_assignment_sizes(PARTITIONS // 2, PARTITIONS // 2)
             driver.produce("t", [Message(b"%d" % i, partition=i) for i in range(PARTITIONS)])
-            group.wait_taken(PARTITIONS)
+            group.wait_processed(PARTITIONS)
 
 
 @pytest.mark.timeout(900)

@@ -17,11 +17,17 @@ from typing import Any
 import pytest
 
 from pykbroker_conformance.clients import drivers
-from pykbroker_conformance.clients.traffic import PARTITIONS, PATIENCE_S, Traffic, all_get_on, started
+from pykbroker_conformance.clients.traffic import (
+    PARTITIONS,
+    PROGRESS_TIMEOUT_S,
+    Traffic,
+    started,
+    wait_for_progress,
+)
 from pykbroker_conformance.frame import Brokers, Connection, Kafka, NotObservable, Subject, eventually
 from pykbroker_conformance.frame.exchanges import Trace
 from pykbroker_conformance.harness.cluster import Cluster
-from pykbroker_conformance.harness.process import BrokerProcess, ForeignBroker
+from pykbroker_conformance.harness.process import BrokerProcess, ExternalBroker
 from wire.messages.metadata import MetadataRequest
 
 pytestmark = pytest.mark.usefixtures("dropped_sockets_are_collected")
@@ -50,19 +56,19 @@ class Deaths:
 
     def one(self, number: int) -> None:
         """Kill one leader, wait for the failover and for client progress, and restart the broker."""
-        eventually(self._in_sync, PATIENCE_S)
-        all_get_on(self._traffic)
+        eventually(self._in_sync, PROGRESS_TIMEOUT_S)
+        wait_for_progress(self._traffic)
         topic = self._traffic[number % len(self._traffic)].topic
         victim = self._partitions()[topic.name, number % PARTITIONS].leader_id
         node: BrokerProcess = self._nodes[victim]
         node.kill9()
-        eventually(lambda: not self._leaders() & {victim, -1}, PATIENCE_S)
-        all_get_on(self._traffic)
+        eventually(lambda: not self._leaders() & {victim, -1}, PROGRESS_TIMEOUT_S)
+        wait_for_progress(self._traffic)
         node.start()
 
 
 @pytest.fixture
-def own_cluster(broker: BrokerProcess | Cluster | ForeignBroker, subject: Subject) -> Cluster:
+def own_cluster(broker: BrokerProcess | Cluster | ExternalBroker, subject: Subject) -> Cluster:
     """Return the cluster if the suite started it. A test that kills a broker must restart it."""
     if isinstance(broker, Cluster):
         return broker

@@ -25,17 +25,17 @@ def test_members_come_and_go(driver: Driver, make_topic: MakeTopic, fresh_name: 
     with Group(driver, name, topic, assignor) as group:
         sent = send(driver, topic, 60)
         group.join()
-        group.wait_shares(6)
-        group.wait_taken(60)
+        group.wait_assignment_sizes(6)
+        group.wait_processed(60)
         for _ in range(2):
             group.join()
-        group.wait_shares(2, 2, 2)
+        group.wait_assignment_sizes(2, 2, 2)
         sent += send(driver, topic, 300)
-        group.wait_taken(360)
+        group.wait_processed(360)
         group.leave(group.members[0])
-        group.wait_shares(3, 3)
+        group.wait_assignment_sizes(3, 3)
         sent += send(driver, topic, 60)
-        group.wait_taken(420)
+        group.wait_processed(420)
     group.assert_each_exactly_once(sent)
     assert driver.committed(name, topic, range(PARTITIONS)) == dict.fromkeys(range(PARTITIONS), 70)
 
@@ -46,13 +46,13 @@ def test_records_flow_while_members_join(driver: Driver, make_topic: MakeTopic, 
     topic, name = make_topic("flow", PARTITIONS), fresh_name("group")
     with Group(driver, name, topic, "range") as group:
         group.join()
-        group.wait_shares(6)
+        group.wait_assignment_sizes(6)
         sent = send(driver, topic, 600)
         group.join()
         sent += send(driver, topic, 600)
-        group.wait_shares(3, 3)
+        group.wait_assignment_sizes(3, 3)
         sent += send(driver, topic, 600)
-        group.wait_taken(1800)
+        group.wait_processed(1800)
     group.assert_each_exactly_once(sent)
 
 
@@ -62,9 +62,9 @@ def test_more_members_than_partitions(driver: Driver, make_topic: MakeTopic, fre
     with Group(driver, name, topic, "roundrobin") as group:
         for _ in range(3):
             group.join()
-        group.wait_shares(0, 1, 1)
+        group.wait_assignment_sizes(0, 1, 1)
         group.leave(next(member for member in group.members if member.assigned))
-        group.wait_shares(1, 1)
+        group.wait_assignment_sizes(1, 1)
 
 
 def test_a_group_resumes_where_it_committed(driver: Driver, make_topic: MakeTopic, fresh_name: Names) -> None:
@@ -73,12 +73,12 @@ def test_a_group_resumes_where_it_committed(driver: Driver, make_topic: MakeTopi
     first = send(driver, topic, 120)
     with Group(driver, name, topic) as group:
         group.join()
-        group.wait_taken(120)
+        group.wait_processed(120)
     group.assert_each_exactly_once(first)
     second = send(driver, topic, 60)
     with Group(driver, name, topic) as group:
         group.join()
-        group.wait_taken(60)
+        group.wait_processed(60)
     group.assert_each_exactly_once(second)
 
 
@@ -98,9 +98,9 @@ def test_a_static_member_returns(driver: Driver, make_topic: MakeTopic, fresh_na
     with Group(driver, name, topic) as group:
         group.join("one")
         group.join("two")
-        group.wait_shares(2, 2)
+        group.wait_assignment_sizes(2, 2)
         sent = driver.produce(topic, [Message(b"x", partition=i % 4) for i in range(40)])
-        group.wait_taken(40)
+        group.wait_processed(40)
     group.assert_each_exactly_once(sent)
 
 
@@ -110,9 +110,9 @@ def test_a_group_reads_new_partitions(driver: Driver, make_topic: MakeTopic, fre
     topic, name = make_topic("grows", 2), fresh_name("group")
     with Group(driver, name, topic, "range") as group:
         group.join()
-        group.wait_shares(2)
+        group.wait_assignment_sizes(2)
         driver.create_partitions(topic, 5)
-        group.wait_shares(5)
+        group.wait_assignment_sizes(5)
         sent = driver.produce(topic, [Message(b"x", partition=i % 5) for i in range(50)])
-        group.wait_taken(50)
+        group.wait_processed(50)
     group.assert_each_exactly_once(sent)

@@ -61,10 +61,10 @@ def test_words_are_counted_once(
             first, second = (instances.enter_context(count.instance(tmp_path / name)) for name in "ab")
         except Unavailable as error:
             pytest.skip(str(error))
-        count.write_into_a_transaction(LINES)
+        count.write_until_transaction_is_open(LINES)
         count.read_until(1)
         first.kill()
-        count.write_into_a_transaction(LINES)
+        count.write_until_transaction_is_open(LINES)
         own_broker.kill9()
         own_broker.start()
         instances.enter_context(count.instance(tmp_path / "a"))

@@ -10,11 +10,11 @@ import time
 import pytest
 
 from pykbroker_conformance.clients.topics import Names
-from pykbroker_conformance.harness.process import BrokerProcess, ForeignBroker
+from pykbroker_conformance.harness.process import BrokerProcess, ExternalBroker
 
 pytestmark = pytest.mark.skipif(shutil.which("kcat") is None, reason="kcat is not installed")
 
-Broker = BrokerProcess | ForeignBroker
+Broker = BrokerProcess | ExternalBroker
 
 
 def kcat(broker: Broker, *arguments: str, sent: str = "") -> str:

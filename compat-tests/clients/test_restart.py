@@ -12,7 +12,7 @@ import pytest
 
 from pykbroker_conformance.clients.drivers.base import Driver, Message
 from pykbroker_conformance.clients.members import Group
-from pykbroker_conformance.clients.offsets import committed_at_last
+from pykbroker_conformance.clients.offsets import wait_committed
 from pykbroker_conformance.clients.topics import MakeTopic, Names
 from pykbroker_conformance.harness.process import BrokerProcess
 
@@ -53,11 +53,11 @@ def test_everything_is_there_afterwards(
     if "commit" not in driver.cannot:
         driver.commit(group, topic, {0: 11, 2: 22})
     interruption(own_broker)
-    make_topic.wait_led(topic, 3)
+    make_topic.wait_for_leaders(topic, 3)
     if "topic_configs" not in driver.cannot:
         assert driver.topic_configs(topic)["retention.ms"] == "777777777777"
     if "commit" not in driver.cannot:
-        committed_at_last(driver, group, topic, {0: 11, 1: None, 2: 22})
+        wait_committed(driver, group, topic, {0: 11, 1: None, 2: 22})
     got = driver.read(topic, {0: 0, 1: 0, 2: 0}, 300)
     for partition in range(3):
         mine = [r for r in got if r.partition == partition]
@@ -103,11 +103,11 @@ def test_a_group_lives_on(
     with Group(driver, fresh_name("group"), topic, "range") as group:
         group.join()
         group.join()
-        group.wait_shares(2, 2)
+        group.wait_assignment_sizes(2, 2)
         sent = driver.produce(topic, [Message(b"a", partition=i % 4) for i in range(100)])
-        group.wait_taken(100)
+        group.wait_processed(100)
         interruption(own_broker)
-        make_topic.wait_led(topic, 4)
+        make_topic.wait_for_leaders(topic, 4)
         sent += driver.produce(topic, [Message(b"b", partition=i % 4) for i in range(100)])
-        group.wait("200 records consumed", lambda: len(group.taken()) >= 200, 40)
+        group.wait("200 records consumed", lambda: len(group.processed()) >= 200, 40)
     group.assert_each_exactly_once(sent)

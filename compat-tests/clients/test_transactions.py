@@ -7,7 +7,7 @@ import contextlib
 import pytest
 
 from pykbroker_conformance.clients.drivers.base import BrokerError, Driver, Message, Producer
-from pykbroker_conformance.clients.offsets import committed_at_last
+from pykbroker_conformance.clients.offsets import wait_committed
 from pykbroker_conformance.clients.topics import MakeTopic, Names
 from pykbroker_conformance.frame.cases import NotServed, api_name
 from pykbroker_conformance.frame.kafka import Kafka
@@ -116,7 +116,7 @@ def test_offsets_go_with_the_records(
             producer.send_offsets(group, source, {0: 4})
             producer.flush()
             end()
-            committed_at_last(driver, group, source, {0: offset_after})
+            wait_committed(driver, group, source, {0: offset_after})
     assert values(driver, target, 4, committed_only=True) == [b"00", b"11", b"22", b"33"]
 
 

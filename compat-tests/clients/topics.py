@@ -29,10 +29,10 @@ class MakeTopic:
                 kafka.topic(partitions, name=topic, **configs)
         else:
             self._driver.create_topic(topic, partitions, configs)
-            self.wait_led(topic, partitions)
+            self.wait_for_leaders(topic, partitions)
         return topic
 
-    def wait_led(self, topic: str, partitions: int) -> None:
+    def wait_for_leaders(self, topic: str, partitions: int) -> None:
         """Wait for the topic's leaders, which a restarted Kafka elects only after it accepts requests."""
         with closing(Kafka(self._subject)) as kafka:
             kafka.wait_for_leaders(topic, partitions)

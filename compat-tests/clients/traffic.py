@@ -13,7 +13,7 @@ from pykbroker_conformance.frame import Kafka, Topic, eventually
 PARTITIONS = 3
 MESSAGES_PER_FLUSH = 30
 FLUSH_INTERVAL_S = 0.02  # Leaves CPU time for the other clients.
-PATIENCE_S = 60.0
+PROGRESS_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 20.0
 
 
@@ -45,7 +45,7 @@ class Traffic:
                     for number in sent:
                         message = Message(b"%d" % number, partition=number % PARTITIONS)
                         producer.send(self.topic.name, message)
-                    producer.flush(PATIENCE_S)
+                    producer.flush(PROGRESS_TIMEOUT_S)
                     self.acknowledged = sent.stop
         except BaseException as error:
             self._error = error
@@ -57,12 +57,12 @@ class Traffic:
 
     def progress(self) -> tuple[int, int]:
         self.check()
-        return self.acknowledged, len(self.group.taken())
+        return self.acknowledged, len(self.group.processed())
 
     def finish(self, kafka: Kafka) -> None:
         """Stop, and assert that every message was stored once and in order, and read in that order."""
         self._stop.set()
-        self._thread.join(PATIENCE_S)
+        self._thread.join(PROGRESS_TIMEOUT_S)
         self.check()
         assert not self._thread.is_alive(), f"{self.driver.name} is still waiting for acknowledgements"
         for partition in range(PARTITIONS):
@@ -70,7 +70,9 @@ class Traffic:
             expected = list(range(partition, self.acknowledged, PARTITIONS))
             assert stored == expected, f"{self.driver.name}: {difference(expected, stored)}"
         try:
-            self.group.wait("all records", lambda: len(set(self._read())) >= self.acknowledged, PATIENCE_S)
+            self.group.wait(
+                "all records", lambda: len(set(self._read())) >= self.acknowledged, PROGRESS_TIMEOUT_S
+            )
         except AssertionError as error:
             raise AssertionError(f"{self.driver.name}: {error}; {self._unread()}") from None
         self.group.close()
@@ -115,7 +117,7 @@ def started(traffic: Sequence[Traffic]) -> Iterator[None]:
             each.stop()
 
 
-def all_get_on(traffic: Sequence[Traffic]) -> None:
+def wait_for_progress(traffic: Sequence[Traffic]) -> None:
     """Wait until every client has produced and consumed more records."""
     before = {each: each.progress() for each in traffic}
 
@@ -126,4 +128,4 @@ def all_get_on(traffic: Sequence[Traffic]) -> None:
             assert now[1] > taken, f"{each.driver.name}: nothing read after {taken}: {each.group.describe()}"
         return True
 
-    eventually(all_progressed, PATIENCE_S)
+    eventually(all_progressed, PROGRESS_TIMEOUT_S)

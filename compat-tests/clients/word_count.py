@@ -18,7 +18,7 @@ from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 
 from pykbroker_conformance.clients.drivers.building import command
 
-WORDS_A_LINE = 5
+WORDS_PER_LINE = 5
 WORDS = [f"word-{number}" for number in range(40)]
 PARTITIONS = 2
 POLL_TIMEOUT_S = 90
@@ -36,7 +36,7 @@ class WordCount:
         self._bootstrap, self._prefix, self._protocol = bootstrap, prefix, protocol
         self._rng = random.Random(3)
         self.application = f"{prefix}word-count"
-        self.truth: Counter[str] = Counter()
+        self.expected_counts: Counter[str] = Counter()
         self.of: defaultdict[str, list[int]] = defaultdict(list)
         self.read = 0
         self._reader: Consumer | None = None
@@ -61,8 +61,8 @@ class WordCount:
     def write(self, lines: int) -> None:
         producer = Producer({"bootstrap.servers": self._bootstrap, "enable.idempotence": True})
         for number in range(lines):
-            words = self._rng.choices(WORDS, k=WORDS_A_LINE)
-            self.truth.update(words)
+            words = self._rng.choices(WORDS, k=WORDS_PER_LINE)
+            self.expected_counts.update(words)
             producer.produce(f"{self._prefix}lines", " ".join(words), partition=number % PARTITIONS)
         assert producer.flush(30) == 0
 
@@ -80,7 +80,7 @@ class WordCount:
             stable < last for stable, last in zip(ends(IsolationLevel.READ_COMMITTED), end, strict=True)
         )
 
-    def write_into_a_transaction(self, lines: int) -> None:
+    def write_until_transaction_is_open(self, lines: int) -> None:
         """Write at least this many lines, and continue until a transaction is open."""
         self.write(lines)
         while not self.has_open_transaction():
@@ -103,8 +103,8 @@ class WordCount:
 
     def check(self) -> None:
         """Assert that each count of each word was committed once and in order."""
-        self.read_until(self.truth.total())
-        assert self.of == {word: list(range(1, count + 1)) for word, count in self.truth.items()}
+        self.read_until(self.expected_counts.total())
+        assert self.of == {word: list(range(1, count + 1)) for word, count in self.expected_counts.items()}
 
     def close(self) -> None:
         if self._reader is not None:

@@ -18,7 +18,7 @@ from pykbroker_conformance.frame.routing import (
     Controller,
     Coordinator,
     Leader,
-    place_of,
+    destination_of,
 )
 from pykbroker_conformance.frame.security import Login, authenticate, tls_context
 from pykbroker_conformance.frame.subject import Subject
@@ -177,9 +177,9 @@ class Brokers:
 
     def _open(self, address: tuple[str, int], timeout_s: float = DEFAULT_TIMEOUT_S) -> Connection:
         tls = tls_context(self._login.protocol, self.subject.ca_file) if self._login else None
-        entrance = None if self._login else self.subject.entrance
+        entrance = None if self._login else self.subject.connector
         connection = Connection(
-            address, self.trace, self.version, tls=tls, entrance=entrance, timeout_s=timeout_s
+            address, self.trace, self.version, tls=tls, connector=entrance, timeout_s=timeout_s
         )
         self._opened.append(connection)
         if self._login is not None:
@@ -234,7 +234,7 @@ class Brokers:
 
     def node_of(self, request: Any) -> int | None:
         """Return the broker that must handle the request, or None if any can."""
-        match place_of(request):
+        match destination_of(request):
             case Leader(topic, partition):
                 return self.leader(topic, partition)
             case Coordinator() as route:

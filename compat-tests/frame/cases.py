@@ -29,7 +29,7 @@ SAMPLE_INTERVAL = 4
 class NotSupported(pytest.skip.Exception):
     """The broker does not advertise an API, version or feature that the check needs."""
 
-    verdict = results.NOT_SERVED
+    verdict = results.UNSUPPORTED
 
 
 class NotObservable(pytest.skip.Exception):
@@ -38,13 +38,13 @@ class NotObservable(pytest.skip.Exception):
     verdict = results.NOT_OBSERVABLE
 
 
-class NotAsked(pytest.skip.Exception):
-    """A time limit prevented the check from running (haste.py)."""
+class NotRun(pytest.skip.Exception):
+    """A time limit prevented the check from running (time_limits.py)."""
 
-    verdict = results.NOT_ASKED
+    verdict = results.NOT_RUN
 
 
-class ClientCannot(pytest.skip.Exception):
+class ClientLimitation(pytest.skip.Exception):
     """The client library lacks a feature that the scenario needs."""
 
     verdict = results.CLIENT_CANNOT

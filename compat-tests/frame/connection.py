@@ -19,7 +19,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from pykbroker_conformance.frame.exchanges import Exchange, Trace
-from pykbroker_conformance.frame.messages import frame, message_of, parse_answer
+from pykbroker_conformance.frame.messages import frame, message_of, parse_response
 from wire.errors import WireError
 from wire.schema import Message
 
@@ -48,7 +48,7 @@ class Sent(NamedTuple):
     exchange: Exchange
 
 
-Entrance = Callable[[tuple[str, int]], socket.socket]
+Connector = Callable[[tuple[str, int]], socket.socket]
 """A function that connects to an address, with TLS and SASL if required."""
 
 
@@ -62,15 +62,15 @@ class Connection:
         default_version: Callable[[Message], int],
         *,
         tls: ssl.SSLContext | None = None,
-        entrance: Entrance | None = None,
+        connector: Connector | None = None,
         timeout_s: float = RESPONSE_TIMEOUT_S,
     ) -> None:
-        if entrance is None:
+        if connector is None:
             sock = socket.create_connection(address, timeout=timeout_s)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             self._sock = sock if tls is None else tls.wrap_socket(sock, server_hostname=address[0])
         else:
-            self._sock = entrance(address)
+            self._sock = connector(address)
             self._sock.settimeout(timeout_s)
         self._trace = trace
         self._default_version = default_version
@@ -143,7 +143,7 @@ class Connection:
         self._waiting.popleft()
         exchange.received, exchange.answered_at_s = data, self._trace.now_s()
         try:
-            correlation_id, exchange.response = parse_answer(sent.message, version, data)
+            correlation_id, exchange.response = parse_response(sent.message, version, data)
             exchange.version = version
             assert correlation_id == sent.correlation_id, (
                 f"expected correlation ID {sent.correlation_id}, got {correlation_id}"

@@ -14,7 +14,7 @@ from wire.schema import Array, Group, WireStruct
 MAX_TRACED = 40
 MAX_REPORTED = 8
 MAX_HEX_DUMP_BYTES = 768
-WHOLE_BYTES = 4096  # Limit for the one exchange that a report shows in full.
+MAX_KEPT_BYTES = 4096  # Limit for the one exchange that a report shows in full.
 MAX_FORMATTED_BYTES = 1 << 20  # Larger messages are not formatted field by field.
 LINES, COLUMNS = 150, 300  # Limits for a formatted message.
 
@@ -38,10 +38,10 @@ class Exchange:
         """The API key in the sent bytes."""
         return int.from_bytes(self.sent[4:6], "big", signed=True)
 
-    def whole(self) -> dict[str, str]:
+    def full_hex(self) -> dict[str, str]:
         """Return both messages in hex, with "" for one that is too large."""
         both = {"sent": self.sent, "received": self.received or b""}
-        return {name: data.hex() if len(data) <= WHOLE_BYTES else "" for name, data in both.items()}
+        return {name: data.hex() if len(data) <= MAX_KEPT_BYTES else "" for name, data in both.items()}
 
     def shown(self) -> dict[str, Any]:
         """Return the exchange as it appears in the JSON report."""
@@ -80,7 +80,7 @@ class Trace:
         matching = [index for index, exchange in enumerate(last) if about is None or exchange.key == about]
         if last:
             index = matching[-1] if matching else -1
-            entries[index] |= last[index].whole()
+            entries[index] |= last[index].full_hex()
         return entries
 
 

@@ -70,7 +70,7 @@ def frame(
     return len(body).to_bytes(4, "big") + body
 
 
-def parse_answer(request: Message, version: int, data: bytes) -> tuple[int, Any]:
+def parse_response(request: Message, version: int, data: bytes) -> tuple[int, Any]:
     """Return (correlation ID, response) from a frame without its length prefix.
 
     Raises WireError if the frame does not match the schema, and AssertionError for trailing bytes.

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from pykbroker_conformance.frame.subject import Subject
 
 
-FEW_BROKERS = "too few brokers"
+TOO_FEW_BROKERS = "too few brokers"
 
 
 class Need:
@@ -112,7 +112,7 @@ class Brokers(Need):
         if self.at_most is not None and count > self.at_most:
             return f"too many brokers: the cluster has {count}, the case allows {self.at_most}"
         if count < self.at_least:
-            return f"{FEW_BROKERS}: the cluster has {count}, the case needs {self.at_least}"
+            return f"{TOO_FEW_BROKERS}: the cluster has {count}, the case needs {self.at_least}"
         return None
 
 

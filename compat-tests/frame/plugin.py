@@ -24,7 +24,7 @@ from pykbroker_conformance.frame.report.results import (
     KNOWN,
     NOT_OBSERVABLE,
     PASS,
-    WHY_NOT,
+    SKIP_REASONS,
     Result,
     Results,
     label,
@@ -36,7 +36,7 @@ from wire.schema import Message
 
 ROOT = Path(__file__).parents[1]
 MAX_MESSAGE_CHARS = 4000  # A failure message can contain a whole response.
-LETTERS = dict(zip(WHY_NOT, "-olct", strict=True))
+LETTERS = dict(zip(SKIP_REASONS, "-olct", strict=True))
 
 
 def add_options(group: pytest.OptionGroup) -> None:

@@ -57,10 +57,10 @@ class Controller(NamedTuple):
     """The cluster's controller."""
 
 
-Place = Leader | Coordinator | CommonCoordinator | Controller | None
+Destination = Leader | Coordinator | CommonCoordinator | Controller | None
 
 
-def place_of(request: Any) -> Place:
+def destination_of(request: Any) -> Destination:
     """Return the request's destination, or None if any broker will do."""
     api = api_name(message_of(request))
     if api in _BY_LEADER:

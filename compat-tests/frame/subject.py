@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from pykbroker.text.json_text import parse_json
-from pykbroker_conformance.frame.connection import Connection, Entrance, InvalidResponse
+from pykbroker_conformance.frame.connection import Connection, Connector, InvalidResponse
 from pykbroker_conformance.frame.exchanges import Trace
 from pykbroker_conformance.harness.rawwire import parse_address
 from wire.messages.api_versions import ApiVersionsRequest
@@ -50,7 +50,7 @@ class Subject:
     accounts: dict[str, Account] = field(default_factory=dict)
     ca_file: str | None = None
     given_line: str | None = None
-    entrance: Entrance | None = None
+    connector: Connector | None = None
     # Created by cases, and deleted afterwards if the suite did not start the broker.
     topics: list[str] = field(default_factory=list)
     groups: list[str] = field(default_factory=list)
@@ -61,7 +61,7 @@ class Subject:
         return parse_address(self.bootstrap)
 
     def _connection(self, address: tuple[str, int]) -> Connection:
-        return Connection(address, Trace(), self.version, entrance=self.entrance)
+        return Connection(address, Trace(), self.version, connector=self.connector)
 
     def _request(self, request: Any, version: int | None = None) -> Any:
         with self._connection(self.address) as connection:
@@ -152,7 +152,7 @@ class Subject:
     def _cluster(self) -> Any:
         return self._request(MetadataRequest(topics=[]), self.metadata_version)
 
-    def moved(self, bootstrap: str) -> None:
+    def reset_after_restart(self, bootstrap: str) -> None:
         """Reset the cached state after a restart, which may have changed the address."""
         self.bootstrap = bootstrap
         self.shared.clear()

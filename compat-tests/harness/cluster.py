@@ -99,7 +99,7 @@ class PykbrokerZooKeeper(PykbrokerProcess):
         options = ["--listen", listen, "--data-dir", str(self.data_dir), "--tick-ms", "500"]
         return [self.python, "-m", "pykbroker", "zookeeper", *options]
 
-    def _answers(self) -> bool:
+    def _probe(self) -> bool:
         return bool(self.bootstrap)  # Set by the ready line.
 
 

@@ -63,7 +63,7 @@ def _die_with_the_parent() -> None:
     ctypes.CDLL(None).prctl(set_parent_death_signal, signal.SIGKILL)
 
 
-def inherited(fd: int) -> tuple[int, dict[str, Any]]:
+def pass_descriptor(fd: int) -> tuple[int, dict[str, Any]]:
     """Return the number by which a child knows this descriptor, and the `Popen` arguments that pass it on."""
     if sys.platform != "win32":
         return fd, {"pass_fds": [fd]}
@@ -77,19 +77,19 @@ def inherited(fd: int) -> tuple[int, dict[str, Any]]:
 if sys.platform == "win32":
     from pykbroker.windows.endings import ENDS_WITH_STDIN
 
-    def heard(environ: Mapping[str, str]) -> dict[str, Any]:
+    def shutdown_popen_arguments(environ: Mapping[str, str]) -> dict[str, Any]:
         return {"stdin": subprocess.PIPE, "env": {**environ, ENDS_WITH_STDIN: "1"}}
 
-    def ask_to_end(process: subprocess.Popen[bytes]) -> None:
+    def request_shutdown(process: subprocess.Popen[bytes]) -> None:
         assert process.stdin is not None, "the process was started without a stdin pipe"
         process.stdin.close()
 else:
 
-    def heard(environ: Mapping[str, str]) -> dict[str, Any]:
+    def shutdown_popen_arguments(environ: Mapping[str, str]) -> dict[str, Any]:
         """Return the `Popen` arguments that `request_shutdown` requires."""
         return {"stdin": subprocess.DEVNULL, "env": environ}
 
-    def ask_to_end(process: subprocess.Popen[bytes]) -> None:
+    def request_shutdown(process: subprocess.Popen[bytes]) -> None:
         """Make a pykbroker shut down cleanly, with exit code 0."""
         process.send_signal(signal.SIGTERM)
 
@@ -114,7 +114,7 @@ class BrokerProcess(ABC):
         self.log_path = self.work_dir / "broker.log"
         self.bootstrap = ""
         self._process: subprocess.Popen[bytes] | None = None
-        self.no_answer: Exception | None = None  # Why the last readiness probe failed.
+        self.probe_error: Exception | None = None  # Why the last readiness probe failed.
         atexit.register(self.close)
 
     @abstractmethod
@@ -132,15 +132,15 @@ class BrokerProcess(ABC):
             **NEW_PROCESS_GROUP,
         )
 
-    def _answers(self) -> bool:
+    def _probe(self) -> bool:
         """Probe the broker for readiness. A connection error means that it is not ready yet."""
         return rawwire.broker_count(self.bootstrap, 1.0) > 0
 
-    def answers(self) -> bool:
+    def is_ready(self) -> bool:
         try:
-            return self._answers()
+            return self._probe()
         except (OSError, ValueError, struct.error) as error:
-            self.no_answer = error
+            self.probe_error = error
             return False
 
     @property
@@ -152,7 +152,7 @@ class BrokerProcess(ABC):
     def running(self) -> bool:
         return self._process is not None and self._process.poll() is None
 
-    def ends(self, within_s: float) -> bool:
+    def exits_within(self, within_s: float) -> bool:
         """Return whether the process exits by itself within this time."""
         assert self._process is not None, "not started"
         try:
@@ -162,7 +162,7 @@ class BrokerProcess(ABC):
         return True
 
     @property
-    def end(self) -> str:
+    def exit_description(self) -> str:
         """The exit status and the last log line, or "" while the process runs."""
         if self._process is None or self.running:
             return ""
@@ -185,14 +185,14 @@ class BrokerProcess(ABC):
         assert self._process is not None, "not started"
         started = time.monotonic()
         while True:
-            if self.answers():
+            if self.is_ready():
                 return
             waited_s = time.monotonic() - started
             if self._process.poll() is not None:
                 raise StartFailed(f"{self.name} exited with code {self._process.returncode}:\n{self.log()}")
             if waited_s > self.start_timeout_s:
                 self.kill9()
-                why = "" if self.no_answer is None else f" ({self.no_answer})"
+                why = "" if self.probe_error is None else f" ({self.probe_error})"
                 raise StartFailed(
                     f"{self.name} did not become ready in {self.start_timeout_s:.0f} s{why}:\n{self.log()}"
                 )
@@ -313,14 +313,14 @@ class PykbrokerProcess(BrokerProcess):
 
     def _launch(self, log: IO[bytes]) -> subprocess.Popen[bytes]:
         read_fd, write_fd = os.pipe()
-        number, popen_arguments = inherited(write_fd)
+        number, popen_arguments = pass_descriptor(write_fd)
         try:
             process = subprocess.Popen(
                 [*self.command(), "--ready-fd", str(number)],
                 stdout=log,
                 stderr=log,
                 **popen_arguments,
-                **heard(environment()),
+                **shutdown_popen_arguments(environment()),
                 cwd=self.work_dir,
                 start_new_session=True,
                 preexec_fn=DIE_WITH_THE_PARENT,
@@ -333,15 +333,15 @@ class PykbrokerProcess(BrokerProcess):
             self.bootstrap = line.decode().strip()
         return process
 
-    def _answers(self) -> bool:
-        return bool(self.bootstrap) and super()._answers()
+    def _probe(self) -> bool:
+        return bool(self.bootstrap) and super()._probe()
 
     def terminate(self) -> None:
         if self._process is not None and self._process.poll() is None:
-            ask_to_end(self._process)
+            request_shutdown(self._process)
 
 
-class ForeignBroker:
+class ExternalBroker:
     """A running broker that the suite does not control."""
 
     name = "foreign"
@@ -363,7 +363,7 @@ class ForeignBroker:
         return ""
 
 
-class GuardedBroker(ForeignBroker):
+class SecuredExternalBroker(ExternalBroker):
     """An external broker that requires TLS or SASL."""
 
     def start(self) -> None:

@@ -14,7 +14,7 @@ import threading
 from pykbroker_conformance.harness.rawwire import parse_address
 
 
-class SwallowingProxy:
+class DroppingProxy:
     """A proxy that forwards connections to `target` (HOST:PORT), which may be set later."""
 
     def __init__(self) -> None:
@@ -28,11 +28,11 @@ class SwallowingProxy:
         self._threads: list[threading.Thread] = []
         self._start(self._accept)
 
-    def swallow(self) -> None:
+    def drop_responses(self) -> None:
         with self._changed:
             self._dropping, self._dropped = True, 0
 
-    def wait_swallowed(self, frames: int, timeout_s: float = 10.0) -> bool:
+    def wait_dropped(self, frames: int, timeout_s: float = 10.0) -> bool:
         """Wait until this many responses were dropped, and return False on timeout."""
         with self._changed:
             return self._changed.wait_for(lambda: self._dropped >= frames, timeout_s)

@@ -14,13 +14,13 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-from pykbroker_conformance.harness.fetched import Unavailable, alone, cache_of, step
+from pykbroker_conformance.harness.fetched import Unavailable, build_lock, cache_dir, run_build_step
 from pykbroker_conformance.harness.process import BrokerProcess, StartFailed, free_port
 from pykbroker_conformance.harness.rawwire import connect
 from pykbroker_conformance.reference import observable
 
 HERE = Path(__file__).parent
-CACHE = cache_of(HERE)
+CACHE = cache_dir(HERE)
 QUICK_START = ["-Xmx256m", "-Xshare:auto", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
 PROTOCOL_MAP = ",".join(
     ["CONTROLLER:PLAINTEXT", *(f"{name}:{name}" for name in ("PLAINTEXT", *observable.PROTOCOLS))]
@@ -57,7 +57,7 @@ def jars(artifact: str) -> Path:
     target = CACHE / artifact
     if (target / "complete").exists():
         return target
-    with alone(target):
+    with build_lock(target):
         if not (target / "complete").exists():
             _fetch(artifact, target)
     return target
@@ -73,17 +73,17 @@ def _fetch(artifact: str, target: Path) -> None:
         source = HERE / "poms" / "kafka.xml"
         copy.append(f"-Dkafka.version={artifact.removeprefix('kafka-')}")
     pom = shutil.copy(source, CACHE / f"{artifact}.pom.xml")
-    step(["mvn", "-q", "-B", "-f", str(pom), *copy])
+    run_build_step(["mvn", "-q", "-B", "-f", str(pom), *copy])
     (target / "complete").touch()
 
 
-def receiver(jars_dir: Path) -> Path:
+def compile_receiver(jars_dir: Path) -> Path:
     """Compile RECEIVER and return its class directory."""
     target = jars_dir / "classes"
-    with alone(target):
+    with build_lock(target):
         if not target.exists():
             fresh = jars_dir / f"classes.{os.getpid()}"
-            step(
+            run_build_step(
                 ["javac", "-nowarn", "-d", str(fresh), "-cp", f"{jars_dir}/*", str(HERE / f"{RECEIVER}.java")]
             )
             fresh.rename(target)
@@ -164,7 +164,7 @@ class ApacheKafka(BrokerProcess):
             self._prepare(jars_dir, properties)
         command = java_command(jars_dir, self.options, "kafka.Kafka", str(properties))
         if self.settings.get("metric.reporters") == RECEIVER:
-            command[command.index("-cp") + 1] += f":{receiver(jars_dir)}"
+            command[command.index("-cp") + 1] += f":{compile_receiver(jars_dir)}"
         return command
 
     def _prepare(self, jars_dir: Path, properties: Path) -> None:
@@ -191,7 +191,7 @@ class ApacheKafka(BrokerProcess):
 def formatted_log_dir(jars_dir: Path) -> Path:
     """Return a log directory that StorageTool has formatted. It contains no address, so runs can copy it."""
     target = jars_dir / "formatted"
-    with alone(target):
+    with build_lock(target):
         if target.exists():
             return target
         fresh = jars_dir / f"formatted.{os.getpid()}"
@@ -257,7 +257,7 @@ class ZooKeeperServer(BrokerProcess):
         main = "org.apache.zookeeper.server.ZooKeeperServerMain"
         return java_command(jars(self.name), self.options, main, str(properties))
 
-    def _answers(self) -> bool:
+    def _probe(self) -> bool:
         """Probe with `srvr`, because `ruok` succeeds before the server accepts sessions."""
         with connect(self.bootstrap, 1.0) as sock:
             sock.sendall(b"srvr")

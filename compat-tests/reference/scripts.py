@@ -52,13 +52,13 @@ OLDER_CLASSES = {
 """The classes that have another name in older releases."""
 
 
-class Done(NamedTuple):
+class ScriptResult(NamedTuple):
     code: int
     out: str
     err: str
 
 
-class KafkasScripts:
+class KafkaScripts:
     """A runner for Kafka's scripts. `folder` is their working directory."""
 
     def __init__(self, version: str, folder: Path) -> None:
@@ -67,7 +67,7 @@ class KafkasScripts:
         self._process: subprocess.Popen[bytes] | None = None
         self._errors = tempfile.TemporaryFile()  # noqa: SIM115
 
-    def run(self, script: str, words: Sequence[str], stdin: bytes = b"") -> Done:
+    def run(self, script: str, words: Sequence[str], stdin: bytes = b"") -> ScriptResult:
         self.begin(script, words, stdin)
         return self.end()
 
@@ -81,7 +81,7 @@ class KafkasScripts:
         self._process.stdin.write(b"\t".join(map(b64encode, fields)) + b"\n")
         self._process.stdin.flush()
 
-    def end(self) -> Done:
+    def end(self) -> ScriptResult:
         assert self._process is not None, "no script was started"
         assert self._process.stdout is not None
         printed = []
@@ -94,7 +94,7 @@ class KafkasScripts:
             raise RuntimeError(f"the JVM that runs Kafka's scripts exited: {self._take_stderr()}")
         if int(code) == TIMED_OUT:
             self.close()
-        return Done(int(code), b"".join(printed).decode(errors="replace"), self._take_stderr())
+        return ScriptResult(int(code), b"".join(printed).decode(errors="replace"), self._take_stderr())
 
     def _launch(self) -> subprocess.Popen[bytes]:
         options = ["-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Djava.security.manager=allow"]

@@ -32,7 +32,7 @@ from pykbroker.name_clashes import prefer_own_packages
 
 prefer_own_packages()
 
-from pykbroker.cli.serve import INTERRUPTED, exit_code_of, read_serve, serve  # noqa: E402
+from pykbroker.cli.serve import INTERRUPTED, parse_serve_arguments, run_reporting_errors, serve  # noqa: E402
 
 if on_interrupt is signal.default_int_handler:
     with suppress(ValueError):
@@ -44,7 +44,7 @@ OUTPUT_ERRORS = errno.EPIPE, errno.ENOSPC, errno.EDQUOT, errno.EIO
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run a command line, by default that of this process, and return the exit code."""
-    return exit_code_of(lambda: dispatch(list(sys.argv[1:] if arguments is None else arguments)))
+    return run_reporting_errors(lambda: dispatch(list(sys.argv[1:] if arguments is None else arguments)))
 
 
 def dispatch(arguments: Sequence[str]) -> int:
@@ -52,10 +52,10 @@ def dispatch(arguments: Sequence[str]) -> int:
 
     prepare_standard_streams()
     if arguments[:1] == ["container"]:
-        from pykbroker.cli.container import arguments_of
+        from pykbroker.cli.container import container_arguments
 
-        arguments = arguments_of(arguments[1:])
-    options = read_serve(arguments[1:]) if arguments[:1] == ["serve"] else None
+        arguments = container_arguments(arguments[1:])
+    options = parse_serve_arguments(arguments[1:]) if arguments[:1] == ["serve"] else None
     return run_click(arguments) if options is None else serve(options)
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.cli.asking import CLUSTER, OUTPUT, YES, Cluster, confirm
+from pykbroker.cli.client_options import CLUSTER, OUTPUT, YES, Cluster, confirm
 from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import Options, argument, flag, option, options
-from pykbroker.cli.tables import say, show
-from pykbroker.client.failure import Failed
+from pykbroker.cli.tables import print_line, print_rows
+from pykbroker.client.errors import CommandError
 from pykbroker.core.security.operations import SUPPORTED_OPERATIONS, AclOperation, ResourceType
 from pykbroker.text.words import pluralize
 
@@ -23,7 +23,7 @@ class AclSelection(Options):
     """The principal, operations and resources that a command line names."""
 
     user: str = argument()
-    operations: tuple[str, ...] = argument("OPERATION...", required=False, among=OPERATION_NAMES)
+    operations: tuple[str, ...] = argument("OPERATION...", required=False, choices=OPERATION_NAMES)
     topics: tuple[str, ...] = option("--topic NAME", "A topic, or '*' for all topics; may be repeated.")
     groups: tuple[str, ...] = option("--group NAME", "A group, or '*' for all groups; may be repeated.")
     transactional_ids: tuple[str, ...] = option(
@@ -60,7 +60,7 @@ class NewAcl(AclSelection):
     "pykbroker acl allow reader read --topic orders",
     "pykbroker acl list",
     "pykbroker acl remove reader",
-    usual="list",
+    default_command="list",
 )
 def acl() -> None:
     """List, add and remove ACLs (access control lists)."""
@@ -74,16 +74,16 @@ def list_acls(
     cluster: Cluster = CLUSTER,
 ) -> None:
     """List ACLs."""
-    from pykbroker.client.acl_requests import acls_found
+    from pykbroker.client.acl_requests import describe_acls
     from pykbroker.core.security.acls import ANY, MATCH, AclFilter
 
     acl_filter = AclFilter(principal=None if user is None else principal_of(user))
     if topic is not None:
         acl_filter = acl_filter._replace(resource_type=ResourceType.TOPIC, name=topic, pattern_type=MATCH)
-    rows = [acl_row(each) for each in acls_found(cluster, acl_filter._replace(operation=ANY))]
-    show(rows, output)
+    rows = [acl_row(each) for each in describe_acls(cluster, acl_filter._replace(operation=ANY))]
+    print_rows(rows, output)
     if not rows and output == "table":
-        say("No matching ACLs.")
+        print_line("No matching ACLs.")
 
 
 @acl.command(
@@ -117,19 +117,19 @@ def remove(
 
     Give operations or resources to remove only the ACLs for these.
     """
-    from pykbroker.client.acl_requests import OPERATIONS, acls_found, delete_acls
+    from pykbroker.client.acl_requests import OPERATIONS, delete_acls, describe_acls
     from pykbroker.core.security.acls import AclFilter
 
     principal, patterns = principal_of(selection.user), selection.patterns()
     codes = {OPERATIONS[word] for word in selection.operations}
     matching = [
         each
-        for each in acls_found(cluster, AclFilter(principal=principal))
+        for each in describe_acls(cluster, AclFilter(principal=principal))
         if (not patterns or each.pattern in patterns) and (not codes or each.entry.operation in codes)
     ]
     if not matching:
-        raise Failed(f"{principal} has no matching ACL; `pykbroker acl list` lists the ACLs")
-    show([acl_row(each) for each in matching], "table")
+        raise CommandError(f"{principal} has no matching ACL; `pykbroker acl list` lists the ACLs")
+    print_rows([acl_row(each) for each in matching], "table")
     confirm(f"This removes {pluralize(len(matching), 'ACL')}. Continue?", yes)
     delete_acls(cluster, matching)
 
@@ -142,22 +142,22 @@ def add_acls(cluster: Cluster, permission: str, rule: NewAcl) -> None:
     principal, operations, host = principal_of(rule.user), rule.operations, rule.host
     patterns = rule.patterns()
     if not operations:
-        raise Failed(f"give an operation after {rule.user}: {', '.join(OPERATION_NAMES)}", exit_code=2)
+        raise CommandError(f"give an operation after {rule.user}: {', '.join(OPERATION_NAMES)}", exit_code=2)
     if not principal.removeprefix("User:").strip():
-        raise Failed("give a user name, or '*' for all users", exit_code=2)
+        raise CommandError("give a user name, or '*' for all users", exit_code=2)
     if host not in (None, WILDCARD_HOST) and not is_address(host):
-        raise Failed(
+        raise CommandError(
             f"{host!r} is not an IP address; brokers do not match host names, so the ACL would never apply",
             exit_code=2,
         )
     if not patterns:
-        raise Failed("give a resource: --topic, --group, --transactional-id or --cluster", exit_code=2)
+        raise CommandError("give a resource: --topic, --group, --transactional-id or --cluster", exit_code=2)
     for pattern in patterns:
         kind = ResourceType(pattern.resource_type)
         known = ["all", *(each.name.lower().replace("_", "-") for each in SUPPORTED_OPERATIONS[kind])]
         if invalid := [word for word in operations if word not in known]:
             resource = f"a {kind.name.lower().replace('_', ' ')}"
-            raise Failed(
+            raise CommandError(
                 f"{invalid[0]} does not apply to {resource}; its operations are {', '.join(known)}",
                 exit_code=2,
             )
@@ -167,7 +167,7 @@ def add_acls(cluster: Cluster, permission: str, rule: NewAcl) -> None:
         for word in operations
     ]
     create_acls(cluster, acls)
-    show([acl_row(each) for each in acls], "table")
+    print_rows([acl_row(each) for each in acls], "table")
 
 
 def principal_of(user: str) -> str:
@@ -176,15 +176,21 @@ def principal_of(user: str) -> str:
 
 
 def acl_row(acl: Acl) -> dict[str, Any]:
-    from pykbroker.client.acl_requests import FORMS, KINDS, OPERATIONS, PERMISSIONS, word_for
+    from pykbroker.client.acl_requests import (
+        OPERATIONS,
+        PATTERN_TYPES,
+        PERMISSIONS,
+        RESOURCE_TYPES,
+        code_name,
+    )
 
     pattern, entry = acl
     return {
         "user": entry.principal.removeprefix("User:"),
-        "rule": word_for(PERMISSIONS, entry.permission),
-        "operation": word_for(OPERATIONS, entry.operation),
-        "resource": word_for(KINDS, pattern.resource_type),
+        "rule": code_name(PERMISSIONS, entry.permission),
+        "operation": code_name(OPERATIONS, entry.operation),
+        "resource": code_name(RESOURCE_TYPES, pattern.resource_type),
         "name": pattern.name,
-        "match": word_for(FORMS, pattern.pattern_type),
+        "match": code_name(PATTERN_TYPES, pattern.pattern_type),
         "host": entry.host,
     }

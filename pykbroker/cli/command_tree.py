@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from pykbroker.cli import typing_mistakes
+from pykbroker.cli import suggestions
 from pykbroker.cli.options import factories_of, parameters_of
 from pykbroker.text.paths import parse_path
 
@@ -111,7 +111,7 @@ class Command(WithExamples):
         """Parse the arguments, and add a suggestion to usage errors."""
         option_names = {name for parameter in self.params for name in parameter.opts}
         end = args.index("--") if "--" in args else len(args)  # Arguments after `--` stay unchanged.
-        args = [*(typing_mistakes.with_hyphens(word, option_names) for word in args[:end]), *args[end:]]
+        args = [*(suggestions.restore_hyphens(word, option_names) for word in args[:end]), *args[end:]]
         try:
             return super().parse_args(ctx, args)
         except click.NoSuchOption as error:
@@ -121,14 +121,14 @@ class Command(WithExamples):
             )
             message, hint = (
                 error.message,
-                typing_mistakes.of_option(error.option_name, option_names, takes_pairs),
+                suggestions.option_hint(error.option_name, option_names, takes_pairs),
             )
             if not hint:
                 raise
         except click.UsageError as error:
             message, hint = (
                 error.message,
-                typing_mistakes.of_argument(error.message, self.name or "", option_names),
+                suggestions.argument_hint(error.message, self.name or "", option_names),
             )
             if not hint:
                 raise
@@ -141,7 +141,7 @@ class Command(WithExamples):
         return super().invoke(ctx)
 
 
-class Commands(WithExamples, click.Group):
+class CommandGroup(WithExamples, click.Group):
     """A group of commands.
 
     Attributes:
@@ -156,14 +156,14 @@ class Commands(WithExamples, click.Group):
         self,
         *args: Any,
         modules: Mapping[str, str] | None = None,
-        same: Mapping[str, str] | None = None,
-        usual: str | None = None,
+        aliases: Mapping[str, str] | None = None,
+        default_command: str | None = None,
         **kwargs: Any,
     ) -> None:
         super().__init__(*args, **kwargs)
         self.modules = modules or {}
-        self.same = same or {}
-        self.usual = usual
+        self.aliases = aliases or {}
+        self.default_command = default_command
 
     def command(self, *examples: str, **kwargs: Any) -> Callable[[Callable[..., Any]], click.Command]:  # type: ignore[override]
         """Return a decorator that adds a function as a command with these examples."""
@@ -173,7 +173,7 @@ class Commands(WithExamples, click.Group):
         return sorted({*self.commands, *self.modules})
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        name = self.same.get(cmd_name, cmd_name.removesuffix(".sh"))
+        name = self.aliases.get(cmd_name, cmd_name.removesuffix(".sh"))
         if name in self.modules and name not in self.commands:
             attribute = self.modules[name].rpartition(".")[2]
             self.add_command(getattr(import_module(self.modules[name]), attribute), name)
@@ -181,15 +181,15 @@ class Commands(WithExamples, click.Group):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         if args:
-            args = [typing_mistakes.with_hyphens(args[0]), *args[1:]]
+            args = [suggestions.restore_hyphens(args[0]), *args[1:]]
         if args and args[0].startswith("-") and not ctx.resilient_parsing:
             args = self.move_command_first(ctx, args)
         if args[:1] == ["help"] and self.get_command(ctx, "help") is None:
             args = [*args[1:], "--help"]
         lacks_command = not args or (args[0].startswith("-") and args[0] not in ctx.help_option_names)
         # `resilient_parsing` is set during shell completion.
-        if self.usual is not None and lacks_command and not ctx.resilient_parsing:
-            args = [self.usual, *args]
+        if self.default_command is not None and lacks_command and not ctx.resilient_parsing:
+            args = [self.default_command, *args]
         try:
             return super().parse_args(ctx, args)
         except click.NoSuchOption as error:
@@ -221,7 +221,7 @@ class Commands(WithExamples, click.Group):
     def suggest_command(self, ctx: click.Context, args: Sequence[str]) -> str | None:
         name, known = args[0], self.list_commands(ctx)
         other = self.get_command(ctx, args[1]) if len(args) > 1 else None
-        if isinstance(other, Commands) and other.get_command(ctx, name) is not None:
+        if isinstance(other, CommandGroup) and other.get_command(ctx, name) is not None:
             return f"{other.name} {name}"  # as in `pykbroker list topics`
         if SYNONYMS.get(name, "").partition(" ")[0] in known:
             return SYNONYMS[name]
@@ -229,7 +229,7 @@ class Commands(WithExamples, click.Group):
 
         closest = get_close_matches(name.lower(), [*known, *self.same], 1)
         if closest:
-            return self.same.get(closest[0], closest[0])
+            return self.aliases.get(closest[0], closest[0])
         # as in `pykbroker topic orders`
         return f"describe {name}" if "describe" in known and len(args) == 1 else None
 
@@ -257,9 +257,9 @@ def command(*examples: str, **kwargs: Any) -> Callable[[Callable[..., Any]], Com
     return click.command(cls=Command, examples=examples, **kwargs)
 
 
-def command_group(*examples: str, **kwargs: Any) -> Callable[[Callable[..., Any]], Commands]:
+def command_group(*examples: str, **kwargs: Any) -> Callable[[Callable[..., Any]], CommandGroup]:
     """Return a decorator that turns a function into a `CommandGroup` with these examples."""
-    return click.group(cls=Commands, examples=examples, **kwargs)
+    return click.group(cls=CommandGroup, examples=examples, **kwargs)
 
 
 def takes_value(command: click.Command, option: str) -> bool:

@@ -18,7 +18,7 @@ from pykbroker.text.words import match_name
 if TYPE_CHECKING:
     from pykbroker.config.setting import Setting
 
-SERVE_HELP = {name: declared.more["help"] for name, _, declared in declarations(ServeOptions)}
+SERVE_HELP = {name: declared.kwargs["help"] for name, _, declared in declarations(ServeOptions)}
 
 
 def print_version(context: click.Context, _option: click.Parameter, given: bool) -> None:
@@ -74,7 +74,7 @@ ALIASES = {
     "pykbroker topic list",
     name="pykbroker",
     modules=MODULES,
-    same=ALIASES,
+    aliases=ALIASES,
     context_settings={"help_option_names": ["--help", "-h"]},
 )
 @click.option(
@@ -97,16 +97,16 @@ def run_serve(given: ServeOptions = options(ServeOptions)) -> int:
 
 @commands.command()
 def cluster(
-    brokers: int = argument(least=1, most=99, default=3),
+    brokers: int = argument(minimum=1, maximum=99, default=3),
     listen: str = option(
         "HOST:PORT",
         "Address of the first broker, or SSL://HOST:PORT for TLS. The others use the next ports; port 0 picks free ones.",
-        usual="127.0.0.1:9092",
+        shown_default="127.0.0.1:9092",
     ),
     data_dir: str = option(
         "DIR",
         "Broker N stores its data in DIR/N, and the metadata is in DIR/zk.",
-        usual="./pykbroker-cluster",
+        shown_default="./pykbroker-cluster",
     ),
     sets: tuple[str, ...] = option(
         "--set NAME=VALUE", "Set a Kafka setting on every broker; may be repeated."
@@ -115,31 +115,33 @@ def cluster(
     metrics: str | None = option(
         "[HOST:]PORT",
         "Serve /metrics, /ready and /live on consecutive ports, one for each broker; without a value, from 9308. [off]",
-        alone="9308",
+        bare_value="9308",
     ),
-    schema_registry: str | None = option("[HOST:]PORT", SERVE_HELP["schema_registry"], alone="8081"),
+    schema_registry: str | None = option("[HOST:]PORT", SERVE_HELP["schema_registry"], bare_value="8081"),
     kill_one: bool = flag(
         "Test failover: Enter kills the controller with SIGKILL, and a broker ID followed by Enter kills that broker."
     ),
     ready_fd: int | None = option(
         "N",
         "When all brokers are ready, write their comma-separated addresses and a newline to this file descriptor.",
-        least=0,
+        minimum=0,
     ),
     log_level: str = option(
-        "LEVEL", SERVE_HELP["log_level"].partition(" [")[0], usual="warning", among=LEVELS
+        "LEVEL", SERVE_HELP["log_level"].partition(" [")[0], shown_default="warning", choices=LEVELS
     ),
 ) -> int:
     """Run a cluster of several brokers on this machine.
 
     BROKERS is their number, 3 by default. Each broker is a separate process, and Ctrl-C stops them all.
     """
-    from pykbroker.cli.cluster.member import Plan
-    from pykbroker.cli.cluster.running import run
+    from pykbroker.cli.cluster.member import ClusterPlan
+    from pykbroker.cli.cluster.supervisor import run
 
     program_log.configure(log_level)
     sets = with_emulation(sets, emulate)
-    return run(Plan(brokers, listen, data_dir, sets, log_level, kill_one, ready_fd, metrics, schema_registry))
+    return run(
+        ClusterPlan(brokers, listen, data_dir, sets, log_level, kill_one, ready_fd, metrics, schema_registry)
+    )
 
 
 @commands.command()
@@ -151,9 +153,9 @@ def zookeeper(
         "DIR", "Directory for snapshots and the transaction log. [./pykbroker-data/zk]"
     ),
     tick_ms: int | None = option(
-        "MS", "tickTime: session timeouts range from 2 to 20 ticks. [2000]", least=10
+        "MS", "tickTime: session timeouts range from 2 to 20 ticks. [2000]", minimum=10
     ),
-    max_connections_per_ip: int | None = option("N", "maxClientCnxns; 0 means no limit. [60]", least=0),
+    max_connections_per_ip: int | None = option("N", "maxClientCnxns; 0 means no limit. [60]", minimum=0),
     tls_certificate: str | None = option(
         "FILE", "Require TLS on the client port, with the certificate and key in this PEM file."
     ),

@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from pykbroker.cli.asking import CLUSTER, DRY_RUN, OUTPUT, Cluster, pairs
+from pykbroker.cli.client_options import CLUSTER, DRY_RUN, OUTPUT, Cluster, parse_pairs
 from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import Options, argument, flag, option, options
-from pykbroker.cli.tables import say, show
-from pykbroker.client.failure import Failed
+from pykbroker.cli.tables import print_line, print_rows
+from pykbroker.client.errors import CommandError
 
 if TYPE_CHECKING:
     from pykbroker.client.quota_requests import Entity
@@ -38,22 +38,24 @@ class ConfigTarget(Options):
     client: str | None = option("ID", "With a user: the quota for this client ID only.")
 
     def entity(self, name: str | None) -> Entity:
-        from pykbroker.client.quota_requests import TYPES
+        from pykbroker.client.quota_requests import ENTITY_TYPES
 
-        entity: Entity = {TYPES[self.kind]: name}
-        return entity if self.client is None else entity | {TYPES["client"]: self.client}
+        entity: Entity = {ENTITY_TYPES[self.kind]: name}
+        return entity if self.client is None else entity | {ENTITY_TYPES["client"]: self.client}
 
     def has_quotas(self) -> bool:
         """Return whether the kind has quotas rather than settings. Reject --client unless the kind is `user`."""
         if self.client is not None and self.kind != "user":
-            raise Failed("--client applies only to a user: pykbroker config set user NAME --client ID ...", 2)
+            raise CommandError(
+                "--client applies only to a user: pykbroker config set user NAME --client ID ...", 2
+            )
         return self.kind in QUOTA_KINDS
 
     def split_name(self, words: tuple[str, ...]) -> tuple[str | None, tuple[str, ...]]:
         name, rest = (None, words) if self.is_default else (words[0], words[1:])
         if not rest:
             example = f"pykbroker config set {self.kind} NAME SETTING=VALUE"
-            raise Failed(f"give the name of the {self.kind}, followed by the settings: {example}", 2)
+            raise CommandError(f"give the name of the {self.kind}, followed by the settings: {example}", 2)
         return name, rest
 
 
@@ -93,21 +95,21 @@ def describe(
 
         is_one = name is not None or target.is_default
         entity = target.entity(None if target.is_default else name) if is_one else None
-        show(quota_rows(cluster, kind, entity), output)
+        print_rows(quota_rows(cluster, kind, entity), output)
         return
-    from pykbroker.client.config_requests import BROKER, NUMBERS, configs_of
+    from pykbroker.client.config_requests import BROKER, RESOURCE_TYPES, describe_configs
 
-    resource_type = NUMBERS[kind]
+    resource_type = RESOURCE_TYPES[kind]
     if name is None and resource_type != BROKER:
-        raise Failed(f"give the name of the {kind}: pykbroker config describe {kind} NAME", exit_code=2)
+        raise CommandError(f"give the name of the {kind}: pykbroker config describe {kind} NAME", exit_code=2)
     rows: list[dict[str, Any]] = [
         {"setting": each.name, "value": each.value, "set_for": each.source}
-        for each in sorted(configs_of(cluster, resource_type, name or ""))
-        if with_defaults or each.is_own
+        for each in sorted(describe_configs(cluster, resource_type, name or ""))
+        if with_defaults or each.is_override
     ]
-    show(rows, output)
+    print_rows(rows, output)
     if not rows and output == "table":
-        say(f"No settings are overridden for this {kind}. --all shows the defaults.")
+        print_line(f"No settings are overridden for this {kind}. --all shows the defaults.")
 
 
 @config.command(
@@ -128,7 +130,7 @@ def set_config(
     KIND is topic, broker, group, client-metrics, user, client or ip.
     """
     name, rest = target.split_name(words)
-    change_settings(cluster, target, name, dict(pairs("SETTING=VALUE", rest)), dry_run)
+    change_settings(cluster, target, name, dict(parse_pairs("SETTING=VALUE", rest)), dry_run)
 
 
 @config.command(
@@ -157,12 +159,12 @@ def change_settings(
     dry_run: bool,
 ) -> None:
     if target.has_quotas():
-        from pykbroker.client.quota_requests import set_quotas
+        from pykbroker.client.quota_requests import alter_quotas
 
-        set_quotas(cluster, target.entity(name), changes, dry_run)
+        alter_quotas(cluster, target.entity(name), changes, dry_run)
     else:
-        from pykbroker.client.config_requests import NUMBERS, change_configs
+        from pykbroker.client.config_requests import RESOURCE_TYPES, alter_configs
 
-        change_configs(cluster, NUMBERS[target.kind], name or "", changes, dry_run)
+        alter_configs(cluster, RESOURCE_TYPES[target.kind], name or "", changes, dry_run)
     subject = f"{target.kind} {name or '(default)'}"
-    say(f"The change to {subject} is valid." if dry_run else f"Updated {subject}.")
+    print_line(f"The change to {subject} is valid." if dry_run else f"Updated {subject}.")

@@ -14,7 +14,7 @@ import click
 
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import Options, argument, flag, option, options
-from pykbroker.client.failure import Failed
+from pykbroker.client.errors import CommandError
 from pykbroker.errors import ExitCode
 
 FORMATS = {".html": "html", ".json": "json", ".xml": "junit"}
@@ -23,7 +23,7 @@ FORMATS = {".html": "html", ".json": "json", ".xml": "junit"}
 REQUIRED_PACKAGES = "pytest", "pytest_timeout", "xdist", "jinja2"
 """The packages of the `conformance` extra."""
 
-PRINTED = ""
+STDOUT = ""
 """Stands for standard output instead of a file."""
 
 
@@ -33,14 +33,14 @@ def report_files(_context: click.Context, _option: click.Parameter, given: Seque
     for path in given:
         extension = os.path.splitext(path)[1]
         if path in FORMATS.values():
-            files[path] = PRINTED
+            files[path] = STDOUT
         elif extension in FORMATS:
             files[FORMATS[extension]] = os.path.abspath(path)
         else:
             raise click.BadParameter(
                 f"{path!r}; give a file that ends in {', '.join(FORMATS)}, or json to print it"
             )
-    if [*files.values()].count(PRINTED) > 1:
+    if [*files.values()].count(STDOUT) > 1:
         raise click.BadParameter("only one report can be printed; give files for the others")
     return files
 
@@ -87,10 +87,10 @@ class SuitePlan(Options):
         callback=report_files,
     )
     workers: int | None = option(
-        "N", "The number of checks that run in parallel. [2 per CPU]", least=1, most=64
+        "N", "The number of checks that run in parallel. [2 per CPU]", minimum=1, maximum=64
     )
     timeout: float = option(
-        "SECONDS", "The time limit of each check.", usual=30.0, type=click.FloatRange(min=1)
+        "SECONDS", "The time limit of each check.", shown_default=30.0, type=click.FloatRange(min=1)
     )
     patience: float | None = option(
         "SECONDS", hidden=True, type=click.FloatRange(min=1)
@@ -113,7 +113,7 @@ def conformance(plan: SuitePlan = options(SuitePlan)) -> int:
     if None in map(find_spec, REQUIRED_PACKAGES):
         from pykbroker.machine.install_commands import extra_install_command
 
-        raise Failed(
+        raise CommandError(
             f"the suite needs more packages: {extra_install_command('conformance')}", ExitCode.UNAVAILABLE
         )
     from pykbroker.cli import suite_run

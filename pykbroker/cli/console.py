@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 import click
 
-from pykbroker.cli.asking import brokers
+from pykbroker.cli.client_options import connection_options
 from pykbroker.cli.command_tree import command
+from pykbroker.cli.decoded_records import registry_client, schema_registry
 from pykbroker.cli.options import flag, option
-from pykbroker.cli.readable_records import schema_registry, source_at
 from pykbroker.machine.this_process import exit_code_queue
 
 if TYPE_CHECKING:
@@ -22,28 +22,32 @@ if TYPE_CHECKING:
     "pykbroker console --host 0.0.0.0 --port 8080",
 )
 def console(
-    port: int = option("N", "The port to listen on; 0 picks a free one.", usual=8092, least=0, most=65535),
+    port: int = option(
+        "N", "The port to listen on; 0 picks a free one.", shown_default=8092, minimum=0, maximum=65535
+    ),
     host: str = option(
         "ADDRESS",
         "The address to listen on. With 0.0.0.0, other machines can connect if they have the printed link.",
-        usual="127.0.0.1",
+        shown_default="127.0.0.1",
     ),
     write: bool = flag("Allow changes from the browser, after confirmation."),
     registry: str | None = schema_registry(
         "Decode and encode keys and values with the schemas in this registry."
     ),
-    connection: tuple[str, ClientSettings] = brokers(reach=lambda servers, client: (servers, client)),
+    connection: tuple[str, ClientSettings] = connection_options(
+        connect=lambda servers, client: (servers, client)
+    ),
 ) -> int:
     """Run the web console until Ctrl-C."""
-    from pykbroker.cli.web_console.answers import Answers
-    from pykbroker.cli.web_console.clusters import Clusters
-    from pykbroker.cli.web_console.entrance import Entrance
+    from pykbroker.cli.web_console.client_pool import ClientPool
+    from pykbroker.cli.web_console.listener import ConsoleListener
+    from pykbroker.cli.web_console.routes import ConsoleApi
 
-    schemas = source_at(registry)
-    with Clusters(*connection) as clusters:
-        clusters.look(lambda cluster: cluster.nodes())  # Fail early on a wrong address or credentials.
-        answers = Answers(clusters, None, write, schemas=schemas)
-        site = Entrance(lambda: answers, port, host, has_secrets=bool(connection[1].values))
+    schemas = registry_client(registry)
+    with ClientPool(*connection) as clusters:
+        clusters.read(lambda cluster: cluster.nodes())  # Fail early on a wrong address or credentials.
+        answers = ConsoleApi(clusters, None, write, schemas=schemas)
+        site = ConsoleListener(lambda: answers, port, host, requires_token=bool(connection[1].values))
         with exit_code_queue() as exit_codes:
             click.echo(f"The console is at {site.url}")
             with site:

@@ -9,15 +9,15 @@ import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from pykbroker.cli.asking import CLUSTER, Cluster
+from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.command_tree import command
+from pykbroker.cli.decoded_records import decoded_fields, decoded_text, registry_client, schema_registry
 from pykbroker.cli.options import argument, flag, option
-from pykbroker.cli.readable_records import decoded_fields, decoded_text, schema_registry, source_at
-from pykbroker.cli.terminal_text import in_lines, on_one_line, text_of_bytes
-from pykbroker.client.failure import Failed, note
+from pykbroker.cli.terminal_text import decode_for_display, escape_line, escape_lines
+from pykbroker.client.errors import CommandError, print_notice
 
 if TYPE_CHECKING:
-    from pykbroker.client.record_receiver import Received
+    from pykbroker.client.record_receiver import ConsumedRecord
     from pykbroker.registry.values.client import RegistryClient
 
 
@@ -33,10 +33,10 @@ def consume(
     start: str = option(
         "--from WHERE",
         "beginning, end, an offset, -N for the last N of each partition, or a time such as 2026-12-20T08:00.",
-        usual="beginning",
+        shown_default="beginning",
     ),
     partitions: tuple[int, ...] = option("--partition N", "Read only this partition; may be repeated. [all]"),
-    max_messages: int | None = option("N", "Stop after N records.", least=1),
+    max_messages: int | None = option("N", "Stop after N records.", minimum=1),
     stop_at_end: bool = flag("Stop at the current end of each partition."),
     keys: bool = flag("Print the key and a tab before each value."),
     headers: bool = flag("Print the headers as NAME=VALUE,... and a tab before each value."),
@@ -44,22 +44,24 @@ def consume(
     output: str = option(
         "",
         "json prints each record with its metadata on one line; raw prints the bytes unchanged.",
-        usual="text",
-        among=["text", "json", "raw"],
+        shown_default="text",
+        choices=["text", "json", "raw"],
     ),
     registry: str | None = schema_registry("Decode keys and values with the schemas in this registry."),
     cluster: Cluster = CLUSTER,
 ) -> None:
     """Print the records of a topic. Wait for new records until Ctrl-C."""
-    from pykbroker.client.offset_target import spans, target_from
-    from pykbroker.client.record_receiver import Alone, Wanted
-    from pykbroker.client.topic_lookup import topics_named
+    from pykbroker.client.offset_target import parse_target, resolve_target
+    from pykbroker.client.record_receiver import StandaloneReceiver, TopicSubscription
+    from pykbroker.client.topic_lookup import require_topics
 
-    schemas = source_at(registry)
-    ranges = spans(cluster, topics_named(cluster, [topic]), target_from(start, "--from"), None, committed)
+    schemas = registry_client(registry)
+    ranges = resolve_target(
+        cluster, require_topics(cluster, [topic]), parse_target(start, "--from"), None, committed
+    )
     by_partition = {number: span for (_, number), span in ranges.items()}
     if missing := sorted(set(partitions) - by_partition.keys()):
-        raise Failed(
+        raise CommandError(
             f"topic {topic} has no partition {missing[0]} with a leader; it has {sorted(by_partition)}"
         )
     end_offsets = {number: by_partition[number].end for number in partitions or by_partition}
@@ -70,15 +72,22 @@ def consume(
     settings = {"isolation.level": "read_committed" if committed else "read_uncommitted"}
     settings |= {"fetch.wait.max.ms": "100"} if stop_at_end else {}
     offsets = {(topic, number): by_partition[number].target for number in end_offsets}
-    source = Alone(cluster, Wanted(topic), offsets, settings, is_all=not partitions, waits=not stop_at_end)
+    source = StandaloneReceiver(
+        cluster,
+        TopicSubscription(topic),
+        offsets,
+        settings,
+        adds_partitions=not partitions,
+        waits_for_topic=not stop_at_end,
+    )
     remaining = max_messages or -1  # negative means no limit
     has_printed_hint = not sys.stderr.isatty()
     try:
         while end_offsets and remaining:
-            records = source.more()
+            records = source.poll()
             if stop_at_end:
                 if source.is_missing and not records:
-                    topics_named(cluster, [topic])  # raises if the topic has been deleted
+                    require_topics(cluster, [topic])  # raises if the topic has been deleted
                 # The last record of each partition wins.
                 positions = {each.partition: each.offset + 1 for each in records}
                 records = [each for each in records if each.offset < end_offsets.get(each.partition, 0)]
@@ -89,7 +98,7 @@ def consume(
                 }
             elif source.is_reading and not records and not has_printed_hint:
                 has_printed_hint = True
-                note(f"Waiting for more records from {topic}. Press Ctrl-C to stop.")
+                print_notice(f"Waiting for more records from {topic}. Press Ctrl-C to stop.")
             records = records if remaining < 0 else records[:remaining]
             sys.stdout.buffer.writelines(
                 record_line(each, output, keys, headers, schemas) for each in records
@@ -102,7 +111,7 @@ def consume(
 
 
 def record_line(
-    received: Received, output: str, keys: bool, headers: bool, schemas: RegistryClient | None = None
+    received: ConsumedRecord, output: str, keys: bool, headers: bool, schemas: RegistryClient | None = None
 ) -> bytes:
     """Format one record. `schemas` decodes keys and values, except in the raw output."""
     topic, partition, offset, key, value, _ = received
@@ -126,16 +135,16 @@ def record_line(
         if data is None:
             return "null"
         text = decoded_text(schemas, part, data, received.headers) if schemas else None
-        return escape(text_of_bytes(data)) if text is None else text
+        return escape(decode_for_display(data)) if text is None else text
 
     parts = []
     if keys:
-        parts.append(text_of("key", key, on_one_line))
+        parts.append(text_of("key", key, escape_line))
     if headers:
         parts.append(
             ",".join(
-                on_one_line(f"{name}={text_of_bytes(content or b'')}") for name, content in shown_headers
+                escape_line(f"{name}={decode_for_display(content or b'')}") for name, content in shown_headers
             )
         )
-    parts.append(text_of("value", value, in_lines))
+    parts.append(text_of("value", value, escape_lines))
     return "\t".join(parts).encode("utf-8", "backslashreplace") + b"\n"

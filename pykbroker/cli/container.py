@@ -16,7 +16,7 @@ DEV = ("dev", "--control", "0.0.0.0:9090")
 BROKER_VARIABLES = ("KAFKA_LISTENERS", "KAFKA_ADVERTISED_LISTENERS", "KAFKA_CFG_LISTENERS")
 
 
-def arguments_of(given: Sequence[str]) -> Sequence[str]:
+def container_arguments(given: Sequence[str]) -> Sequence[str]:
     """Return the arguments for `pykbroker`. If they name another program, replace this process with it."""
     if not given or given[0].startswith("-"):
         return [*(service_command() or DEV), *given]

@@ -6,7 +6,7 @@ import sys
 from functools import partial
 from typing import TYPE_CHECKING
 
-from pykbroker.cli.zookeeper import SNAPSHOT_EVERY, until_ended
+from pykbroker.cli.zookeeper import SNAPSHOT_EVERY, run_until_stopped
 from pykbroker.log.log_dir import formatted_for, read_meta_properties
 from pykbroker.machine.announcing import SWITCH_INTERVAL_S
 from pykbroker.machine.this_process import exit_code_queue, raise_open_files_limit
@@ -60,7 +60,9 @@ def run_controller(config: BrokerConfig, plan: QuorumPlan, paths: DataPaths, rea
         config, network, paths.store_dir, world, config.text("pykbroker.cluster.id") or formatted
     )
     ready_line = "is a controller on", paths.store_dir
-    return run_loop(until_ended, ready_line, network.sockets[0], ready_fd, voter.run, None, "controller")
+    return run_loop(
+        run_until_stopped, ready_line, network.sockets[0], ready_fd, voter.run, None, "controller"
+    )
 
 
 async def _run_single(
@@ -80,6 +82,8 @@ async def _run_single(
         check_configured_cluster_id(config, committed_cluster_id(database.tree), directory)
         serve = partial(serve_only_voter, database, world, network)
         ready_line = "zookeeper is ready on", directory
-        return await until_ended(ready_line, network.sockets[0], ready_fd, maintain, serve, "controller")
+        return await run_until_stopped(
+            ready_line, network.sockets[0], ready_fd, maintain, serve, "controller"
+        )
     finally:
         await database.close()

@@ -17,7 +17,7 @@ from pykbroker.program_log import LEVELS
 from pykbroker.text.addresses import parse_host_port
 
 if TYPE_CHECKING:
-    from pykbroker.cli.web_console.answers import Answers
+    from pykbroker.cli.web_console.routes import ConsoleApi
     from pykbroker.testing.broker import Broker
     from pykbroker.testing.broker_pool import BrokerPool
 
@@ -42,7 +42,7 @@ def dev(
         "[[HOST:]PORT]",
         "Open the HTTP control port for fault injection; without a value, at 9090. It has no authentication."
         " [off]",
-        alone="9090",
+        bare_value="9090",
         callback=validate_address,
     ),
     console: str | None = option(
@@ -53,7 +53,7 @@ def dev(
     schema_registry: str | None = option(
         "[[HOST:]PORT]",
         "Start a schema registry (docs/registry.md); without a value, at 8081. [off]",
-        alone="8081",
+        bare_value="8081",
         callback=validate_address,
     ),
     data_dir: str | None = option("DIR", "Store the data in this directory instead of in memory."),
@@ -64,7 +64,7 @@ def dev(
     ),
     emulate: str | None = EMULATE,
     ready_fd: int | None = READY_FD,
-    log_level: str = option("LEVEL", usual="warning", among=LEVELS),
+    log_level: str = option("LEVEL", shown_default="warning", choices=LEVELS),
 ) -> int:
     """Run an in-memory broker for development and tests.
 
@@ -81,27 +81,29 @@ def dev(
 
 def open_console(address: str | None, broker: Broker, pool: BrokerPool | None) -> str:
     """Open the console's port and return its URL. The console itself is imported at the first request."""
-    from pykbroker.cli.web_console.entrance import PORT, Entrance
+    from pykbroker.cli.web_console.listener import DEFAULT_PORT, ConsoleListener
 
     @cache
-    def create_backend() -> Answers:
-        from pykbroker.cli.web_console.answers import Answers
-        from pykbroker.cli.web_console.clusters import Clusters
+    def create_backend() -> ConsoleApi:
+        from pykbroker.cli.web_console.client_pool import ClientPool
+        from pykbroker.cli.web_console.routes import ConsoleApi
 
         schemas = None
         if broker.has_schema_registry:
             from pykbroker.registry.values.client import RegistryClient
 
             schemas = RegistryClient(broker.schema_registry_url, keeps_ids=False)
-        clusters = Clusters(broker.bootstrap_servers)
-        return Answers(clusters, broker.requests, may_write=True, further=pool, schemas=schemas)
+        clusters = ClientPool(broker.bootstrap_servers)
+        return ConsoleApi(clusters, broker.requests, may_write=True, additional_brokers=pool, schemas=schemas)
 
     # The console shows what authenticated clients have sent, so it then requires a token.
-    entrance = partial(Entrance, has_secrets=any(each.protocol != "PLAINTEXT" for each in broker.listeners))
+    entrance = partial(
+        ConsoleListener, requires_token=any(each.protocol != "PLAINTEXT" for each in broker.listeners)
+    )
     if address is not None:
         host, port = parse_host_port(address, host=HOST)
         return entrance(create_backend, port, host or HOST).url
     try:
-        return entrance(create_backend, PORT).url
+        return entrance(create_backend, DEFAULT_PORT).url
     except StartError:
         return entrance(create_backend, 0).url

@@ -10,7 +10,7 @@ from functools import partial
 
 import trio
 
-from pykbroker.cli.zookeeper import SNAPSHOT_EVERY, until_ended
+from pykbroker.cli.zookeeper import SNAPSHOT_EVERY, run_until_stopped
 from pykbroker.config.zookeeper_plan import ZooKeeperPlan
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.machine.network import ListeningSocket
@@ -128,7 +128,7 @@ async def run_quorum_peer(
 
     try:
         ready_line = f"zookeeper is server {server_id} of {len(servers)}, on", plan.data_dir
-        return await until_ended(ready_line, port, ready_fd, maintain, poller.run)
+        return await run_until_stopped(ready_line, port, ready_fd, maintain, poller.run)
     finally:
         port.close()
         worker.close()

@@ -8,13 +8,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from typing import IO, TYPE_CHECKING, NamedTuple, TypeAlias
 
-from pykbroker.cli.asking import CLUSTER, YES, Cluster, confirm
+from pykbroker.cli.client_options import CLUSTER, YES, Cluster, confirm
 from pykbroker.cli.command_tree import command
+from pykbroker.cli.decoded_records import decoded_fields, registry_client, schema_registry
 from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.progress import Progress
-from pykbroker.cli.readable_records import decoded_fields, schema_registry, source_at
-from pykbroker.cli.tables import show
-from pykbroker.client.failure import Failed, note
+from pykbroker.cli.tables import print_rows
+from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.text.words import pluralize
 
 if TYPE_CHECKING:
@@ -47,10 +47,10 @@ class JsonLinesFile:
         self._topic = topic
         self._schemas = schemas
 
-    def take_more(self, reader: RecordReader) -> int:
+    def write_next(self, reader: RecordReader) -> int:
         from wire.records.json_lines import to_json_line
 
-        records = reader.more()
+        records = reader.poll()
         if (schemas := self._schemas) is None:
             lines = [to_json_line(self._topic, *each) for each in records]
         else:
@@ -80,14 +80,18 @@ def export(
         "--to FILE|DIR",
         "The output file, or - to print JSON Lines. Several topics, or segments, need a directory.",
     ),
-    format: str | None = option("", "The file format. [from the file's extension, or jsonl]", among=FORMATS),
+    format: str | None = option(
+        "", "The file format. [from the file's extension, or jsonl]", choices=FORMATS
+    ),
     start: str = option(
         "--from WHERE",
         "An offset, -N for the last N of each partition, or a time such as 2026-12-20T08:00.",
-        usual="beginning",
+        shown_default="beginning",
     ),
     until: str = option(
-        "WHERE", "The first offset or time that is not exported, in the same forms as --from.", usual="end"
+        "WHERE",
+        "The first offset or time that is not exported, in the same forms as --from.",
+        shown_default="end",
     ),
     partitions: tuple[int, ...] = option(
         "--partition N", "Export only this partition; may be repeated. [all]"
@@ -105,10 +109,10 @@ def export(
     JSON Lines and Parquet use one file per topic. Segments are Kafka's log files, in one directory per partition. A
     file appears only when it is complete.
     """
-    from pykbroker.cli.record_files.whole_files import is_stream
+    from pykbroker.cli.record_files.atomic_files import is_stream
 
     file_format, paths = plan_files(target, format, topics)
-    schemas = source_at(registry) if file_format == "jsonl" else None
+    schemas = registry_client(registry) if file_format == "jsonl" else None
     ranges = resolve_ranges(cluster, topics, start, until, partitions, not uncommitted)
     if dry_run:
         rows = [
@@ -116,8 +120,8 @@ def export(
             for topic, topic_ranges in ranges.items()
             for number, (begin, end) in topic_ranges.items()
         ]
-        show(rows, "table")
-        note("Nothing was written.")
+        print_rows(rows, "table")
+        print_notice("Nothing was written.")
         return
     for topic, topic_ranges in ranges.items():
         path = paths.get(topic)
@@ -128,7 +132,9 @@ def export(
                 if os.path.exists(each)
             ]
             if existing:
-                raise Failed(f"{existing[0]} already exists; give another directory, or remove it first")
+                raise CommandError(
+                    f"{existing[0]} already exists; give another directory, or remove it first"
+                )
         elif path is not None and os.path.exists(path) and not is_stream(path):
             confirm(f"{path} already exists and will be replaced. Continue?", yes)
     for topic, topic_ranges in ranges.items():
@@ -138,10 +144,10 @@ def export(
             ) as file:
                 count = copy_records(cluster, topic, topic_ranges, file, not uncommitted)
         except (KeyboardInterrupt, SystemExit):
-            note(f"Interrupted: {topic} was not exported.")
+            print_notice(f"Interrupted: {topic} was not exported.")
             raise
         destination = f" to {paths.get(topic, target)}" if target != "-" else ""
-        note(f"{pluralize(count, 'record')} exported from {topic}{destination}")
+        print_notice(f"{pluralize(count, 'record')} exported from {topic}{destination}")
 
 
 def plan_files(target: str, given: str | None, topics: Sequence[str]) -> tuple[str, dict[str, str]]:
@@ -149,11 +155,11 @@ def plan_files(target: str, given: str | None, topics: Sequence[str]) -> tuple[s
     extension = os.path.splitext(target)[1]
     is_directory = target.endswith("/") or os.path.isdir(target) or len(topics) > 1
     if target == "-" and (given not in (None, "jsonl") or len(topics) > 1):
-        raise Failed("--to -: standard output takes only JSON Lines of one topic", exit_code=2)
+        raise CommandError("--to -: standard output takes only JSON Lines of one topic", exit_code=2)
     if len(topics) > 1 and extension in EXTENSIONS and not os.path.isdir(target):
-        raise Failed(f"--to {target}: several topics need a directory, such as backup/", exit_code=2)
+        raise CommandError(f"--to {target}: several topics need a directory, such as backup/", exit_code=2)
     if given is None and extension and target != "-" and not is_directory and extension not in EXTENSIONS:
-        raise Failed(
+        raise CommandError(
             f"--to {target}: unknown extension; give --format jsonl, parquet or segments", exit_code=2
         )
     file_format = given or ("jsonl" if is_directory else EXTENSIONS.get(extension, "jsonl"))
@@ -175,19 +181,19 @@ def resolve_ranges(
     partitions: Sequence[int],
     committed_only: bool,
 ) -> dict[str, Ranges]:
-    from pykbroker.client.offset_target import spans, target_from
-    from pykbroker.client.topic_lookup import topics_named
+    from pykbroker.client.offset_target import parse_target, resolve_target
+    from pykbroker.client.topic_lookup import require_topics
 
-    metadata = topics_named(cluster, topics)
-    begins = spans(cluster, metadata, target_from(start, "--from"), None, committed_only)
-    ends = spans(cluster, metadata, target_from(until, "--until"), None, committed_only)
+    metadata = require_topics(cluster, topics)
+    begins = resolve_target(cluster, metadata, parse_target(start, "--from"), None, committed_only)
+    ends = resolve_target(cluster, metadata, parse_target(until, "--until"), None, committed_only)
     ranges: dict[str, Ranges] = {}
     for topic in metadata:
         name = topic.name or ""
         available = {number for topic_name, number in begins if topic_name == name}
         numbers = partitions or [each.partition_index for each in topic.partitions]
         if missing := sorted(set(numbers) - available):
-            raise Failed(
+            raise CommandError(
                 f"topic {name} has no partition {missing[0]} with a leader; it has {sorted(available)}"
             )
         ranges[name] = {
@@ -210,7 +216,7 @@ def export_file(
     schemas: RegistryClient | None,
 ) -> Iterator[ExportFile]:
     """Open the export of one topic. `path` is None for segments and for standard output."""
-    from pykbroker.cli.record_files.whole_files import whole
+    from pykbroker.cli.record_files.atomic_files import atomic_paths
 
     file: ExportFile
     if target == "-":
@@ -221,9 +227,12 @@ def export_file(
     try:
         os.makedirs(target if path is None else os.path.dirname(path) or ".", exist_ok=True)
     except OSError as error:
-        raise Failed(f"{target}: {error.strerror}") from error
+        raise CommandError(f"{target}: {error.strerror}") from error
     partition_dirs = partition_directories(target, topic, partitions)
-    with whole(*(partition_dirs.values() if path is None else [path])) as temporary, ExitStack() as opened:
+    with (
+        atomic_paths(*(partition_dirs.values() if path is None else [path])) as temporary,
+        ExitStack() as opened,
+    ):
         if path is None:
             from pykbroker.cli.record_files.segment_files import SegmentFiles
 
@@ -249,8 +258,8 @@ def copy_records(cluster: Cluster, topic: str, ranges: Ranges, file: ExportFile,
     total = sum(ends.values()) - sum(begins.values())
     count = 0
     with Progress() as progress:
-        while reader.open_partitions():
-            count += file.take_more(reader)
+        while reader.unfinished_partitions():
+            count += file.write_next(reader)
             done = sum(reader.positions.values()) - sum(begins.values())
-            progress.tell(f"{topic}: {count:,} records, {done * 100 // max(total, 1)} %")
+            progress.update(f"{topic}: {count:,} records, {done * 100 // max(total, 1)} %")
     return count

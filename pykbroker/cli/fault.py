@@ -15,7 +15,10 @@ if TYPE_CHECKING:
 
 class Control(Options):
     control: str = option(
-        "[HOST:]PORT", "Address of the broker's control port.", usual="9090", envvar="PYKBROKER_CONTROL_URL"
+        "[HOST:]PORT",
+        "Address of the broker's control port.",
+        shown_default="9090",
+        envvar="PYKBROKER_CONTROL_URL",
     )
     broker: str | None = option("NAME", "An additional broker of that control port (docs/faults.md).")
 
@@ -26,7 +29,9 @@ class Control(Options):
         return ControlTarget(address(self.control), self.broker)
 
 
-@command_group("pykbroker fault add disk_full", "pykbroker fault clear", "pykbroker fault list", usual="list")
+@command_group(
+    "pykbroker fault add disk_full", "pykbroker fault clear", "pykbroker fault list", default_command="list"
+)
 def fault() -> None:
     """Inject faults into `pykbroker dev --control`."""
 

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.cli.asking import CLUSTER, OUTPUT, YES, Cluster, confirm
+from pykbroker.cli.client_options import CLUSTER, OUTPUT, YES, Cluster, confirm
 from pykbroker.cli.command_tree import command_group
-from pykbroker.cli.lag import tell_of_losses
+from pykbroker.cli.lag import warn_about_lost_records
 from pykbroker.cli.options import argument, flag, option
-from pykbroker.cli.tables import say, show, show_json
-from pykbroker.client.failure import note, refusal
+from pykbroker.cli.tables import print_json, print_line, print_rows
+from pykbroker.client.errors import broker_error, print_notice
 from pykbroker.text.words import pluralize
 
 if TYPE_CHECKING:
-    from pykbroker.client.group_offsets import GroupProgress
+    from pykbroker.client.group_offsets import PartitionLag
     from pykbroker.client.group_requests import Group
 
 RESET_TARGETS = (
@@ -26,7 +26,7 @@ RESET_TARGETS = (
     "pykbroker group list",
     "pykbroker group describe readers",
     "pykbroker group reset readers --to earliest",
-    usual="list",
+    default_command="list",
 )
 def group() -> None:
     """List, describe, reset and delete consumer groups."""
@@ -35,13 +35,13 @@ def group() -> None:
 @group.command("pykbroker group list", "pykbroker group list --output json", name="list")
 def list_groups(output: str = OUTPUT, cluster: Cluster = CLUSTER) -> None:
     """List groups with their state."""
-    from pykbroker.client.group_descriptions import all_groups
+    from pykbroker.client.group_descriptions import list_all_groups
 
     rows = [
         {"name": row.name, "state": row.state or None, "type": row.type or row.protocol_type or None}
-        for row in all_groups(cluster)
+        for row in list_all_groups(cluster)
     ]
-    show(rows, output, if_none="There are no groups. A consumer with a group.id creates one.")
+    print_rows(rows, output, if_none="There are no groups. A consumer with a group.id creates one.")
 
 
 @group.command("pykbroker group describe readers", "pykbroker group describe readers --output json")
@@ -49,42 +49,42 @@ def describe(
     names: tuple[str, ...] = argument("NAME..."), output: str = OUTPUT, cluster: Cluster = CLUSTER
 ) -> None:
     """Show a group's members, committed offsets and lag."""
-    from pykbroker.client.group_descriptions import group_named
-    from pykbroker.client.group_offsets import progress
+    from pykbroker.client.group_descriptions import describe_group
+    from pykbroker.client.group_offsets import describe_lag
 
     documents = []
     for name in names:
-        description = group_named(cluster, name)
-        rows = [progress_row(each) for each in progress(cluster, description)]
+        description = describe_group(cluster, name)
+        rows = [progress_row(each) for each in describe_lag(cluster, description)]
         if output == "json":
             documents.append(group_document(description, rows))
             continue
         assignor = f", assignor {description.assignor}" if description.assignor else ""
         members = pluralize(len(description.members), "member")
-        say(
+        print_line(
             f"{name}  ({description.state.lower()}, {members}{assignor}, coordinator {description.coordinator})"
         )
-        show(rows, output, indent="  ")
-        tell_of_losses(name, [row["lag"] for row in rows])
-        idle = [f"{each.client_id}@{each.host}" for each in description.members if not each.places]
+        print_rows(rows, output, indent="  ")
+        warn_about_lost_records(name, [row["lag"] for row in rows])
+        idle = [f"{each.client_id}@{each.host}" for each in description.members if not each.partitions]
         if idle:
-            say(f"  members without partitions: {', '.join(idle)}")
+            print_line(f"  members without partitions: {', '.join(idle)}")
     if output == "json":
-        show_json(documents)
+        print_json(documents)
 
 
 @group.command("pykbroker group delete readers", "pykbroker group delete readers --yes")
 def delete(names: tuple[str, ...] = argument("NAME..."), yes: bool = YES, cluster: Cluster = CLUSTER) -> None:
     """Delete groups and their committed offsets."""
-    from pykbroker.client.group_descriptions import delete_group, group_named, require_inactive
+    from pykbroker.client.group_descriptions import delete_group, describe_group, require_inactive
 
     for name in names:
-        require_inactive(group_named(cluster, name), "a group with members cannot be deleted")
+        require_inactive(describe_group(cluster, name), "a group with members cannot be deleted")
     confirm(f"This permanently deletes the offsets of {', '.join(names)}. Continue?", yes)
     for name in names:
         if error := delete_group(cluster, name):
-            raise refusal(error.code, error.message, f"group {name}")
-        say(f"Deleted group {name}.")
+            raise broker_error(error.code, error.message, f"group {name}")
+        print_line(f"Deleted group {name}.")
 
 
 @group.command(
@@ -109,26 +109,31 @@ def reset(
     Stop the group's consumers first.
     """
     from pykbroker.client.group_offsets import set_offsets
-    from pykbroker.client.offset_reset import planned
-    from pykbroker.client.offset_target import target_from
+    from pykbroker.client.offset_reset import plan_reset
+    from pykbroker.client.offset_target import parse_target
 
-    position = target_from(target, "--to", RESET_TARGETS)
-    changes = planned(cluster, name, position, topics)
+    position = parse_target(target, "--to", RESET_TARGETS)
+    changes = plan_reset(cluster, name, position, topics)
     rows = [
-        {"topic": each.place[0], "partition": each.place[1], "committed": each.now, "new": each.new}
+        {
+            "topic": each.topic_partition[0],
+            "partition": each.topic_partition[1],
+            "committed": each.current,
+            "new": each.new,
+        }
         for each in changes
     ]
-    show(rows, output)
+    print_rows(rows, output)
     if not execute:
-        note("Nothing was changed. Add --execute to apply the reset.")
+        print_notice("Nothing was changed. Add --execute to apply the reset.")
         return
-    set_offsets(cluster, name, {each.place: each.new for each in changes})
+    set_offsets(cluster, name, {each.topic_partition: each.new for each in changes})
 
 
-def progress_row(each: GroupProgress) -> dict[str, Any]:
+def progress_row(each: PartitionLag) -> dict[str, Any]:
     return {
-        "topic": each.place[0],
-        "partition": each.place[1],
+        "topic": each.topic_partition[0],
+        "partition": each.topic_partition[1],
         "committed": each.committed,
         "end": each.end,
         "lag": each.lag,

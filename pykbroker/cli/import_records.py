@@ -12,29 +12,29 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from pykbroker.cli.asking import CLUSTER, Cluster
+from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.produce import CODECS
 from pykbroker.cli.progress import Progress
-from pykbroker.cli.tables import show
-from pykbroker.client.failure import Failed, note
+from pykbroker.cli.tables import print_rows
+from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.machine.clock import SystemClock
 from pykbroker.text.words import pluralize
 
 if TYPE_CHECKING:
-    from pykbroker.client.pieces import Piece
+    from pykbroker.client.record_chunks import RecordChunk
     from pykbroker.client.record_writer import RecordWriter
     from wire.records.record import Record
 
-    AssignedChunk = tuple[int, Piece]
+    AssignedChunk = tuple[int, RecordChunk]
     """A chunk and its target partition."""
 
 COMPARED_RECORDS = 100  # per partition
 DUPLICATE_WARNING = "importing again could duplicate them"
 
 
-class MissingPartition(Failed):
+class MissingPartition(CommandError):
     """The file has a partition that the topic lacks."""
 
 
@@ -57,7 +57,7 @@ def import_records(
     by_key: bool = flag("Partition the records by key instead of keeping the partitions in the file."),
     append: bool = flag("Append to a topic that already has records."),
     resume: bool = flag("Write only the records that an interrupted import did not write."),
-    compression: str = option("", "The codec for new batches.", usual="none", among=CODECS),
+    compression: str = option("", "The codec for new batches.", shown_default="none", choices=CODECS),
     dry_run: bool = flag("Only read the file and count its records."),
     cluster: Cluster = CLUSTER,
 ) -> None:
@@ -70,11 +70,11 @@ def import_records(
     from pykbroker.client.record_writer import RecordWriter
 
     if append and resume:
-        raise Failed(
+        raise CommandError(
             "--append writes the whole file, and --resume only the missing records; use only one", exit_code=2
         )
     if resume and source == "-":
-        raise Failed("--resume reads the file twice, so it cannot read standard input", exit_code=2)
+        raise CommandError("--resume reads the file twice, so it cannot read standard input", exit_code=2)
     writer = RecordWriter(cluster, topic, CODECS.index(compression))
     tails = {} if append else read_tails(cluster, topic)
     if tails and not resume and not dry_run:
@@ -82,7 +82,7 @@ def import_records(
             next(read_source(source, topic), None)  # Report an unreadable file first.
         count = pluralize(sum(each.end for each in tails.values()), "record")
         hint = "--resume writes only the missing records of this file, and --append writes all of them"
-        raise Failed(f"topic {topic} already has {count}, and {DUPLICATE_WARNING}; {hint}")
+        raise CommandError(f"topic {topic} already has {count}, and {DUPLICATE_WARNING}; {hint}")
 
     def read_chunks() -> Iterator[AssignedChunk]:
         return assign_partitions(read_source(source, topic), writer.partitions, by_key, topic)
@@ -91,8 +91,8 @@ def import_records(
         counts = Counter[int]()
         for number, chunk in read_chunks():
             counts[number] += 0 if chunk.is_aborted else chunk.count
-        show([{"partition": number, "records": counts[number]} for number in sorted(counts)], "table")
-        note("Nothing was written.")
+        print_rows([{"partition": number, "records": counts[number]} for number in sorted(counts)], "table")
+        print_notice("Nothing was written.")
         return
     if source != "-" and not by_key:
         require_partitions(read_chunks())
@@ -108,27 +108,27 @@ def import_records(
 
 def read_tails(cluster: Cluster, topic: str) -> dict[int, PartitionTail]:
     """Read the tail of each partition that has records."""
-    from pykbroker.client.offset_target import Target, spans
+    from pykbroker.client.offset_target import Target, resolve_target
     from pykbroker.client.record_reader import RecordReader
-    from pykbroker.client.topic_lookup import topics_named
+    from pykbroker.client.topic_lookup import require_topics
 
-    ranges = spans(cluster, topics_named(cluster, [topic]), Target(shift=-COMPARED_RECORDS), None)
+    ranges = resolve_target(cluster, require_topics(cluster, [topic]), Target(shift=-COMPARED_RECORDS), None)
     non_empty = {number: span for (_, number), span in ranges.items() if span.end > span.first}
     ends = {number: span.end for number, span in non_empty.items()}
     reader = RecordReader(cluster, topic, {number: span.target for number, span in non_empty.items()}, ends)
     last: dict[int, list[Record]] = defaultdict(list)
-    while reader.open_partitions():
-        for each in reader.more():
+    while reader.unfinished_partitions():
+        for each in reader.poll():
             last[each.partition].append(each.record)
     return {number: PartitionTail(end, last[number]) for number, end in ends.items()}
 
 
 def assign_partitions(
-    chunks: Iterable[Piece], partitions: int, by_key: bool, topic: str
+    chunks: Iterable[RecordChunk], partitions: int, by_key: bool, topic: str
 ) -> Iterator[AssignedChunk]:
     """Assign each chunk to a partition. Raise MissingPartition if the topic lacks one."""
-    from pykbroker.client.partitioner import partition_of
-    from pykbroker.client.pieces import together
+    from pykbroker.client.partitioner import partition_for_key
+    from pykbroker.client.record_chunks import to_chunks
 
     keyless_count = 0
     for chunk in chunks:
@@ -144,15 +144,17 @@ def assign_partitions(
             yield (chunk.partition, chunk)
         elif not chunk.is_aborted:
             by_partition: dict[int | None, list[Record]] = {}
-            for record in chunk.opened():
+            for record in chunk.decode():
                 # Records without a key are distributed round-robin, so that a resumed import places them alike.
                 keyless_count += record.key is None
                 number = (
-                    keyless_count % partitions if record.key is None else partition_of(record.key, partitions)
+                    keyless_count % partitions
+                    if record.key is None
+                    else partition_for_key(record.key, partitions)
                 )
                 by_partition.setdefault(number, []).append(record)
-            append_time_partitions = by_partition.keys() if chunk.has_broker_times else ()
-            for each in together(by_partition, append_time_partitions):
+            append_time_partitions = by_partition.keys() if chunk.is_append_time else ()
+            for each in to_chunks(by_partition, append_time_partitions):
                 yield (each.partition or 0, each._replace(offset=-1))
 
 
@@ -163,10 +165,10 @@ def require_partitions(chunks: Iterable[AssignedChunk]) -> None:
         try:
             for _, chunk in chunks:
                 count += chunk.count
-                progress.tell(f"{count:,} records checked")
+                progress.update(f"{count:,} records checked")
         except MissingPartition:
             raise
-        except Failed:  # The records before a malformed one can still be written.
+        except CommandError:  # The records before a malformed one can still be written.
             pass
 
 
@@ -186,7 +188,7 @@ def require_prefix(
         end, last = remaining[number]
         if passed[number] < end - COMPARED_RECORDS:
             continue  # No need to decode it.
-        records = chunk.opened()
+        records = chunk.decode()
         overlap = [each for each in last if before <= each.offset < passed[number]]
         differs = any(records[each.offset - before][2:] != each[2:] for each in overlap)
         if passed[number] >= end:
@@ -194,13 +196,15 @@ def require_prefix(
             differs |= not last or last[-1].offset != end - 1  # The last offset is a transaction marker.
         if differs:
             mismatch = f"the last records of partition {number} differ"
-            raise Failed(
+            raise CommandError(
                 f"{topic} is not a partial import of {source}: {mismatch}; --append writes the whole file"
             )
     if remaining:
         number = min(remaining)
         excess = f"partition {number} has {remaining[number].end} records, and the file has {passed[number]}"
-        raise Failed(f"{topic} is not a partial import of {source}: {excess}; --append writes the whole file")
+        raise CommandError(
+            f"{topic} is not a partial import of {source}: {excess}; --append writes the whole file"
+        )
 
 
 def skip_imported(chunks: Iterable[AssignedChunk], imported: Mapping[int, int]) -> Iterator[AssignedChunk]:
@@ -212,7 +216,7 @@ def skip_imported(chunks: Iterable[AssignedChunk], imported: Mapping[int, int]) 
         if not skipped:
             yield (number, chunk)
         elif skipped < chunk.count:
-            records: Sequence[Record] = chunk.opened()[skipped:]
+            records: Sequence[Record] = chunk.decode()[skipped:]
             yield (
                 number,
                 chunk._replace(offset=records[0].offset, count=len(records), records=records, batch=None),
@@ -236,14 +240,16 @@ def write_chunks(
                 if chunk.is_aborted:
                     aborted += chunk.count
                     continue
-                offset = writer.write_piece(number, chunk)
+                offset = writer.write_chunk(number, chunk)
                 # If another producer has written too, the offsets no longer show how far the import got.
                 can_resume &= offset == ends[number]
                 ends[number] = offset + chunk.count
-                oldest_ms = chunk.first_ms if oldest_ms is None else min(oldest_ms, chunk.first_ms)
+                oldest_ms = (
+                    chunk.first_timestamp if oldest_ms is None else min(oldest_ms, chunk.first_timestamp)
+                )
                 has_new_offsets |= chunk.offset not in (-1, offset)
-                had_append_time |= chunk.has_broker_times
-                progress.tell(f"{writer.written:,} records")
+                had_append_time |= chunk.is_append_time
+                progress.update(f"{writer.written:,} records")
     except BaseException:
         if writer.written:
             rest = "; run the same command with --resume to write the rest"
@@ -254,27 +260,33 @@ def write_chunks(
                     else "; --resume will not work, because the topic has other records too"
                 )
             sent = pluralize(writer.written, "record")
-            note(f"The import is incomplete: {sent} written to {topic}{rest}.")
+            print_notice(f"The import is incomplete: {sent} written to {topic}{rest}.")
         raise
-    note(f"{pluralize(writer.written, 'record')} written to {topic}")
+    print_notice(f"{pluralize(writer.written, 'record')} written to {topic}")
     if aborted:
-        note(f"{pluralize(aborted, 'record')} of aborted or open transactions skipped")
+        print_notice(f"{pluralize(aborted, 'record')} of aborted or open transactions skipped")
     if has_new_offsets:
-        note("The records have new offsets, so committed offsets from the original topic do not apply.")
-    if writer.has_new_times:
-        note(f"The broker replaced the timestamps, because {topic} has message.timestamp.type=LogAppendTime.")
+        print_notice(
+            "The records have new offsets, so committed offsets from the original topic do not apply."
+        )
+    if writer.has_replaced_timestamps:
+        print_notice(
+            f"The broker replaced the timestamps, because {topic} has message.timestamp.type=LogAppendTime."
+        )
     elif had_append_time:
-        note("The timestamps are unchanged, but their type is now CreateTime instead of LogAppendTime.")
-    return None if writer.has_new_times else oldest_ms
+        print_notice(
+            "The timestamps are unchanged, but their type is now CreateTime instead of LogAppendTime."
+        )
+    return None if writer.has_replaced_timestamps else oldest_ms
 
 
 def warn_about_retention(cluster: Cluster, topic: str, oldest_ms: int) -> None:
     """Warn if retention will delete imported records because of their old timestamps."""
-    from pykbroker.client.config_requests import TOPIC, configs_of
+    from pykbroker.client.config_requests import TOPIC, describe_configs
 
     try:
-        settings = {each.name: each.value or "" for each in configs_of(cluster, TOPIC, topic)}
-    except Failed:  # A producer may lack the DescribeConfigs permission.
+        settings = {each.name: each.value or "" for each in describe_configs(cluster, TOPIC, topic)}
+    except CommandError:  # A producer may lack the DescribeConfigs permission.
         return
     retention_ms = int(settings.get("retention.ms", -1))
     if (
@@ -282,4 +294,6 @@ def warn_about_retention(cluster: Cluster, topic: str, oldest_ms: int) -> None:
         and 0 <= retention_ms < SystemClock().now_ms() - oldest_ms
     ):
         keeps = f"`pykbroker topic alter {topic} --set retention.ms=-1` keeps them"
-        note(f"Some records are older than the retention.ms of {topic} and will soon be deleted; {keeps}.")
+        print_notice(
+            f"Some records are older than the retention.ms of {topic} and will soon be deleted; {keeps}."
+        )

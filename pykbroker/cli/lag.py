@@ -7,15 +7,15 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.cli.asking import CLUSTER, OUTPUT, Cluster
+from pykbroker.cli.client_options import CLUSTER, OUTPUT, Cluster
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, flag
-from pykbroker.cli.tables import say, show
-from pykbroker.client.failure import NotReached, note
+from pykbroker.cli.tables import print_line, print_rows
+from pykbroker.client.errors import BrokerUnavailable, print_notice
 from pykbroker.text.words import pluralize
 
 if TYPE_CHECKING:
-    from pykbroker.client.group_offsets import GroupProgress
+    from pykbroker.client.group_offsets import PartitionLag
     from pykbroker.client.group_requests import Group
 
 REFRESH_INTERVAL_S = 1.0
@@ -44,39 +44,41 @@ def lag(
             rows = [row for group, partitions in lags for row in lag_rows(group, partitions)]
             if rows != previous:
                 if previous is not None and output == "table":
-                    say(f"\n{time.strftime('%H:%M:%S')}")
+                    print_line(f"\n{time.strftime('%H:%M:%S')}")
                 print_lags(lags, rows, output)
             previous, last_error = rows, ""
-        except NotReached as error:  # A broker may be restarting.
+        except BrokerUnavailable as error:  # A broker may be restarting.
             if not follow or previous is None:
                 raise
             if str(error) != last_error:
                 last_error = str(error)
-                note(f"{last_error}. Retrying.")
+                print_notice(f"{last_error}. Retrying.")
         if not follow:
             return
         time.sleep(REFRESH_INTERVAL_S)
 
 
-def fetch_lags(cluster: Cluster, names: Sequence[str]) -> list[tuple[Group, list[GroupProgress]]]:
+def fetch_lags(cluster: Cluster, names: Sequence[str]) -> list[tuple[Group, list[PartitionLag]]]:
     """Return the named groups, or all consuming groups, each with the lag of its partitions."""
-    from pykbroker.client.group_descriptions import all_groups, group_named, groups_if_any
-    from pykbroker.client.group_offsets import progress_of
-    from pykbroker.client.group_requests import READERS
+    from pykbroker.client.group_descriptions import describe_group, find_groups, list_all_groups
+    from pykbroker.client.group_offsets import describe_lags
+    from pykbroker.client.group_requests import CONSUMING_TYPES
 
     if names:
-        groups = [group_named(cluster, name) for name in dict.fromkeys(names)]
+        groups = [describe_group(cluster, name) for name in dict.fromkeys(names)]
     else:
         coordinators = {
-            row.name: row.coordinator for row in all_groups(cluster) if row.protocol_type in READERS
+            row.name: row.coordinator
+            for row in list_all_groups(cluster)
+            if row.protocol_type in CONSUMING_TYPES
         }
-        described = groups_if_any(cluster, coordinators)
+        described = find_groups(cluster, coordinators)
         groups = [described[name] for name in coordinators if name in described]
-    partitions = progress_of(cluster, groups)
+    partitions = describe_lags(cluster, groups)
     return [(group, partitions[group.name]) for group in groups]
 
 
-def lag_rows(group: Group, partitions: Iterable[GroupProgress]) -> list[dict[str, Any]]:
+def lag_rows(group: Group, partitions: Iterable[PartitionLag]) -> list[dict[str, Any]]:
     """Return one table row for each topic."""
     from pykbroker.client.group_offsets import total_lag
 
@@ -87,28 +89,28 @@ def lag_rows(group: Group, partitions: Iterable[GroupProgress]) -> list[dict[str
             "topic": topic,
             "partitions": len(of_topic),
             "lag": total_lag(each.lag for each in of_topic),
-            "kafka_lag": total_lag(each.kafkas_lag for each in of_topic),
+            "kafka_lag": total_lag(each.kafka_lag for each in of_topic),
         }
         for topic, of_topic in by_topic(partitions).items()
     ]
 
 
-def by_topic(partitions: Iterable[GroupProgress]) -> Mapping[str, list[GroupProgress]]:
+def by_topic(partitions: Iterable[PartitionLag]) -> Mapping[str, list[PartitionLag]]:
     grouped = defaultdict(list)
     for each in partitions:
-        grouped[each.place[0]].append(each)
+        grouped[each.topic_partition[0]].append(each)
     return grouped
 
 
 def print_lags(
-    lags: Sequence[tuple[Group, list[GroupProgress]]], rows: Sequence[dict[str, Any]], output: str
+    lags: Sequence[tuple[Group, list[PartitionLag]]], rows: Sequence[dict[str, Any]], output: str
 ) -> None:
     """Print the lags, with a column for Kafka's figure if it differs from ours."""
     if all(row["lag"] == row["kafka_lag"] for row in rows):
         rows = [{name: value for name, value in row.items() if name != "kafka_lag"} for row in rows]
-    show(rows, output)
+    print_rows(rows, output)
     for group, partitions in lags:
-        tell_of_losses(group.name, [each.lag for each in partitions])
+        warn_about_lost_records(group.name, [each.lag for each in partitions])
         for topic, of_topic in by_topic(partitions).items():
             if uncommitted := [each for each in of_topic if each.lag and each.committed is None]:
                 count, them = (
@@ -116,20 +118,22 @@ def print_lags(
                     "that partition" if len(uncommitted) == 1 else "those partitions",
                 )
                 warning = UNCOMMITTED_WARNING.format(count=count, topic=topic, them=them)
-                note(f"Group {group.name} {warning}")
+                print_notice(f"Group {group.name} {warning}")
     unknown = sum(each.lag is None for _, partitions in lags for each in partitions)
     if unknown:
-        note(f"The sums omit {pluralize(unknown, 'partition')} without a leader, whose lag is unknown.")
+        print_notice(
+            f"The sums omit {pluralize(unknown, 'partition')} without a leader, whose lag is unknown."
+        )
     if not rows and output == "table":
-        note("No group has committed offsets or assigned partitions.")
+        print_notice("No group has committed offsets or assigned partitions.")
 
 
-def tell_of_losses(group: str, lags: Iterable[int | None]) -> None:
+def warn_about_lost_records(group: str, lags: Iterable[int | None]) -> None:
     """Warn if a group's committed offsets are after the end offsets of partitions."""
     count = sum(each is not None and each < 0 for each in lags)
     if count:
         problem = f"{pluralize(count, 'partition')} end{'s' * (count == 1)} before the committed offset of group {group}"
-        note(
+        print_notice(
             f"{problem}: records were lost. Its consumers will apply auto.offset.reset. `pykbroker group reset"
             f" {group} --to latest --execute` skips to new records, and `--to earliest` reads all remaining ones."
         )

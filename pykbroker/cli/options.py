@@ -3,7 +3,7 @@
     @topic.command("pykbroker topic create orders --partitions 3")
     def create(
         names: tuple[str, ...] = argument("NAME..."),
-        partitions: int | None = option("N", "The number of partitions.", least=1),
+        partitions: int | None = option("N", "The number of partitions.", minimum=1),
         dry_run: bool = flag("Only validate the request."),
     ) -> None: ...
 
@@ -26,11 +26,11 @@ T = TypeVar("T")
 
 
 class Declaration(NamedTuple):
-    """An option or argument, as the default value of its parameter. `words` and `more` are as in `option`."""
+    """An option or argument, as the default value of its parameter. `words` and `kwargs` are as in `option`."""
 
     is_argument: bool
     words: str
-    more: Mapping[str, Any]
+    kwargs: Mapping[str, Any]
 
     def to_parameter(self, name: str, annotation: str) -> click.Parameter:
         """Create the Click parameter. `annotation` is the source text of its type."""
@@ -38,26 +38,26 @@ class Declaration(NamedTuple):
 
         from pykbroker.cli.command_tree import ScriptOption
 
-        words, more = self.words.split(), dict(self.more)
+        words, kwargs = self.words.split(), dict(self.kwargs)
         flags = [word for word in words if word.startswith("-")]
-        more.setdefault("metavar", " ".join(words[len(flags) :]) or None)
+        kwargs.setdefault("metavar", " ".join(words[len(flags) :]) or None)
         is_repeated, is_flag = "[" in annotation, annotation == "bool"
-        least, most, among = (more.pop(each, None) for each in ("least", "most", "among"))
-        if among is not None:
-            more["type"] = click.Choice(among)
-        elif (least, most) != (None, None):
-            more["type"] = click.IntRange(least, most)
+        minimum, maximum, choices = (kwargs.pop(each, None) for each in ("minimum", "maximum", "choices"))
+        if choices is not None:
+            kwargs["type"] = click.Choice(choices)
+        elif (minimum, maximum) != (None, None):
+            kwargs["type"] = click.IntRange(minimum, maximum)
         elif "int" in annotation or "float" in annotation:
-            more.setdefault("type", int if "int" in annotation else float)
-        is_required = not (is_flag or "None" in annotation or "default" in more)
+            kwargs.setdefault("type", int if "int" in annotation else float)
+        is_required = not (is_flag or "None" in annotation or "default" in kwargs)
         if self.is_argument:
-            more.setdefault("nargs", -1 if is_repeated else 1)
-            more.setdefault("required", is_required and self.words[:1] != "[")
-            return click.Argument([name], **more)
+            kwargs.setdefault("nargs", -1 if is_repeated else 1)
+            kwargs.setdefault("required", is_required and self.words[:1] != "[")
+            return click.Argument([name], **kwargs)
         flags = flags or [f"--{name.strip('_').replace('_', '-')}"]
-        more |= {"is_flag": True} if is_flag else {"multiple": True} if is_repeated else {}
-        more.setdefault("required", is_required and not is_repeated)
-        return ScriptOption([*flags, name], **more)
+        kwargs |= {"is_flag": True} if is_flag else {"multiple": True} if is_repeated else {}
+        kwargs.setdefault("required", is_required and not is_repeated)
+        return ScriptOption([*flags, name], **kwargs)
 
 
 class Options:
@@ -66,33 +66,39 @@ class Options:
     def __init__(self, **given: Any) -> None:
         for name, kind, default in declarations(type(self)):
             empty = {"bool": False, "tuple": (), "dict": {}}.get(kind.partition("[")[0])
-            setattr(self, name, given.get(name, getattr(default, "more", {}).get("default", empty)))
+            setattr(self, name, given.get(name, getattr(default, "kwargs", {}).get("default", empty)))
 
 
-def flag(help: str | None = None, words: str = "", **more: Any) -> Any:
+def flag(help: str | None = None, words: str = "", **kwargs: Any) -> Any:
     """Declare an option without a value. `words` is its name, if that is not derived from the parameter."""
-    return Declaration(False, words, {"help": help, **more})
+    return Declaration(False, words, {"help": help, **kwargs})
 
 
 def option(
-    words: str, help: str | None = None, *, usual: object = None, alone: str | None = None, **more: Any
+    words: str,
+    help: str | None = None,
+    *,
+    shown_default: object = None,
+    bare_value: str | None = None,
+    **kwargs: Any,
 ) -> Any:
     """Declare an option with a value.
 
     Args:
         words: The metavar, such as `NAME`. Option names may precede it, as in `--topic NAME`.
-        usual: The default value, which --help shows.
-        alone: The value if the option is given without one.
-        more: `least` and `most` limit a number, and `among` lists the choices. The rest is passed to `ScriptOption`.
+        shown_default: The default value, which --help shows.
+        bare_value: The value if the option is given without one.
+        kwargs: `minimum` and `maximum` limit a number, and `choices` lists the choices. The rest is passed to
+            `ScriptOption`.
     """
-    more |= {} if usual is None else {"default": usual, "show_default": True}
-    more |= {} if alone is None else {"is_flag": False, "flag_value": alone}
-    return Declaration(False, words, {"help": help, **more})
+    kwargs |= {} if shown_default is None else {"default": shown_default, "show_default": True}
+    kwargs |= {} if bare_value is None else {"is_flag": False, "flag_value": bare_value}
+    return Declaration(False, words, {"help": help, **kwargs})
 
 
-def argument(words: str = "", **more: Any) -> Any:
+def argument(words: str = "", **kwargs: Any) -> Any:
     """Declare a positional argument. `words` is its metavar: `NAME...`, or `[NAME]...` if it is optional."""
-    return Declaration(True, words, more)
+    return Declaration(True, words, kwargs)
 
 
 def one_of(*options: Any) -> Any:

@@ -5,15 +5,15 @@ from __future__ import annotations
 import os
 import sys
 
-from pykbroker.cli.asking import CLUSTER, Cluster, pairs
+from pykbroker.cli.client_options import CLUSTER, Cluster, parse_pairs
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, option, options
 from pykbroker.cli.progress import Progress
 from pykbroker.cli.schema_options import SchemaOptions
-from pykbroker.client.failure import Failed, note
+from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.text.words import pluralize
 
-EACH = 1000
+POLL_INTERVAL_RECORDS = 1000
 """The number of records after which the producer handles its delivery reports."""
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
@@ -32,20 +32,20 @@ def produce(
     key_separator: str | None = option("TEXT", "Separates the key from the value in each line."),
     headers: tuple[str, ...] = option("--header NAME=VALUE", "A header of all records; may be repeated."),
     null: str | None = option("TEXT", "Write this value as null: a tombstone in a compacted topic."),
-    partition: int | None = option("N", "The partition of all records. [chosen by the key]", least=0),
-    compression: str = option("", usual="none", among=CODECS),
+    partition: int | None = option("N", "The partition of all records. [chosen by the key]", minimum=0),
+    compression: str = option("", shown_default="none", choices=CODECS),
     schemas: SchemaOptions = options(SchemaOptions),
     cluster: Cluster = CLUSTER,
 ) -> None:
     """Write each VALUE, or each input line, to a topic."""
-    from pykbroker.cli.record_lines import LineFormat, in_unicode, numbered
+    from pykbroker.cli.record_lines import LineFormat, numbered_lines, to_unicode
     from pykbroker.client.record_sender import ANY_PARTITION, RecordSender
-    from pykbroker.client.topic_lookup import topics_named
-    from pykbroker.client.topic_requests import may_be_made
+    from pykbroker.client.topic_lookup import require_topics
+    from pykbroker.client.topic_requests import auto_create_unless_typo
     from pykbroker.machine.standard_streams import stdin_reader
 
     if key is not None and key_separator is not None:
-        raise Failed(
+        raise CommandError(
             "--key sets one key for all records, and --key-separator reads a key from each line; use only one",
             2,
         )
@@ -55,14 +55,14 @@ def produce(
         None if key is None else os.fsencode(key),
         os.fsencode(key_separator or ""),
         None if null is None else os.fsencode(null),
-        [(in_unicode(name), os.fsencode(value)) for name, value in pairs("--header", headers)],
+        [(to_unicode(name), os.fsencode(value)) for name, value in parse_pairs("--header", headers)],
         *schemas.serializers(topic, has_keys=key is not None or bool(key_separator)),
     )
-    may_be_made(cluster, topic)
-    (metadata,) = topics_named(cluster, [topic])
+    auto_create_unless_typo(cluster, topic)
+    (metadata,) = require_topics(cluster, [topic])
     partitions = sorted(each.partition_index for each in metadata.partitions)
     if partition is not None and partition not in partitions:
-        raise Failed(f"topic {topic} has no partition {partition}; it has {partitions}")
+        raise CommandError(f"topic {topic} has no partition {partition}; it has {partitions}")
     target = ANY_PARTITION if partition is None else partition
     settings = {"compression.type": compression}
     with RecordSender(cluster, topic, settings, unit) as sender, Progress() as progress:
@@ -71,11 +71,11 @@ def produce(
                 sender.send(number, line_format.record(os.fsencode(value), number), target)
         else:
             if sys.stdin.isatty():
-                note("Each line becomes a record. Press Ctrl-D to finish.")
-            for number, line in numbered(stdin_reader(sender.serve)):
+                print_notice("Each line becomes a record. Press Ctrl-D to finish.")
+            for number, line in numbered_lines(stdin_reader(sender.poll)):
                 if not line_format.skips(line):
                     sender.send(number, line_format.record(line, number), target)
-                if number % EACH == 0:
-                    sender.serve()
-                    progress.tell(f"{sender.written:,} records")
-    note(f"{pluralize(sender.written, 'record')} written to {topic}")
+                if number % POLL_INTERVAL_RECORDS == 0:
+                    sender.poll()
+                    progress.update(f"{sender.written:,} records")
+    print_notice(f"{pluralize(sender.written, 'record')} written to {topic}")

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import sys
 
-from pykbroker.cli.terminal_text import room_on, width_of
+from pykbroker.cli.terminal_text import display_width, terminal_width
 from pykbroker.machine.clock import SystemClock
 
-EACH_MS = 1000
+UPDATE_INTERVAL_MS = 1000
 LOG_INTERVAL_MS = 15_000
 
 
@@ -20,7 +20,7 @@ class Progress:
     def __init__(self, *, in_logs: bool = False) -> None:
         self._in_logs = in_logs
         self._clock = SystemClock()
-        self._next_ms = self._clock.monotonic_ms() + EACH_MS
+        self._next_ms = self._clock.monotonic_ms() + UPDATE_INTERVAL_MS
         self._width = 0
 
     def begin(self, text: str) -> None:
@@ -30,13 +30,13 @@ class Progress:
         elif self._in_logs:
             print(text, file=sys.stderr, flush=True)
 
-    def tell(self, text: str) -> None:
+    def update(self, text: str) -> None:
         """Update the line, at most once a second on a terminal and less often in a log."""
         now_ms = self._clock.monotonic_ms()
         if now_ms < self._next_ms:
             return
         if sys.stderr.isatty():
-            self._next_ms = now_ms + EACH_MS
+            self._next_ms = now_ms + UPDATE_INTERVAL_MS
             self._show(text)
         elif self._in_logs:
             self._next_ms = now_ms + LOG_INTERVAL_MS
@@ -44,9 +44,9 @@ class Progress:
 
     def _show(self, text: str) -> None:
         """Show the text, truncated to the terminal's width, because a wrapped line could not be erased."""
-        columns = (room_on(sys.stderr) or len(text) + 1) - 1
+        columns = (terminal_width(sys.stderr) or len(text) + 1) - 1
         text = text[:columns]
-        while width_of(text) > columns:
+        while display_width(text) > columns:
             text = text[:-1]
         self._width = min(max(self._width, len(text)), columns)
         sys.stderr.write(f"\r{text.ljust(self._width)}")

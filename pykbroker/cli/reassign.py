@@ -5,18 +5,20 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping
 
-from pykbroker.cli.asking import CLUSTER, OUTPUT, Cluster
+from pykbroker.cli.client_options import CLUSTER, OUTPUT, Cluster
 from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.progress import Progress
-from pykbroker.cli.replica_placement import spread_topics
-from pykbroker.cli.tables import say, show
-from pykbroker.client import Place
-from pykbroker.client.failure import Failed, note
+from pykbroker.cli.replica_placement import place_topics
+from pykbroker.cli.tables import print_line, print_rows
+from pykbroker.client import TopicPartition
+from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.text.words import parse_list
 
 
-@command_group("pykbroker reassign move orders --brokers 1,2,3", "pykbroker reassign list", usual="list")
+@command_group(
+    "pykbroker reassign move orders --brokers 1,2,3", "pykbroker reassign list", default_command="list"
+)
 def reassign() -> None:
     """Reassign partitions to other brokers."""
 
@@ -24,13 +26,13 @@ def reassign() -> None:
 @reassign.command("pykbroker reassign list", name="list")
 def list_moves(output: str = OUTPUT, cluster: Cluster = CLUSTER) -> None:
     """List ongoing reassignments."""
-    from pykbroker.client.partition_moves import moving
+    from pykbroker.client.reassignment_requests import list_reassignments
 
     rows = [
         {"topic": topic, "partition": number, "replicas": replicas, "adding": adding, "removing": removing}
-        for (topic, number), (replicas, adding, removing) in moving(cluster).items()
+        for (topic, number), (replicas, adding, removing) in list_reassignments(cluster).items()
     ]
-    show(rows, output, if_none="There are no ongoing reassignments.")
+    print_rows(rows, output, if_none="There are no ongoing reassignments.")
 
 
 @reassign.command(
@@ -40,7 +42,7 @@ def list_moves(output: str = OUTPUT, cluster: Cluster = CLUSTER) -> None:
 def move(
     topics: tuple[str, ...] = argument("TOPIC..."),
     brokers: str | None = option("N,...", "The IDs of the target brokers. [all]"),
-    replicas: int | None = option("N", "The new replication factor. [unchanged]", least=1),
+    replicas: int | None = option("N", "The new replication factor. [unchanged]", minimum=1),
     execute: bool = flag("Start the reassignment. Without this, only show the plan."),
     wait: bool = flag("With --execute, wait until the reassignment completes."),
     output: str = OUTPUT,
@@ -50,68 +52,68 @@ def move(
 
     It moves as few replicas as possible, and respects racks if all target brokers have one.
     """
-    from pykbroker.client import partition_moves
-    from pykbroker.client.topic_lookup import partitions_in, topics_named
+    from pykbroker.client import reassignment_requests
+    from pykbroker.client.topic_lookup import partitions_by_key, require_topics
 
-    metadata = topics_named(cluster, topics)
+    metadata = require_topics(cluster, topics)
     live = list(cluster.nodes())
-    chosen = live if brokers is None else numbers_of("--brokers", brokers)
+    chosen = live if brokers is None else parse_broker_ids("--brokers", brokers)
     if missing := sorted(set(chosen) - set(live)):
-        raise Failed(
+        raise CommandError(
             f"broker {missing[0]} is not available; the live brokers are {', '.join(map(str, live))}"
         )
-    racks = partition_moves.racks_of(cluster, chosen)
-    removing = {tp: each.removing for tp, each in partition_moves.moving(cluster).items()}
+    racks = reassignment_requests.broker_racks(cluster, chosen)
+    removing = {tp: each.removing for tp, each in reassignment_requests.list_reassignments(cluster).items()}
     current = {
         tp: [node for node in each.replica_nodes if node not in removing.get(tp, ())]
-        for tp, each in partitions_in(metadata).items()
+        for tp, each in partitions_by_key(metadata).items()
     }
-    new = spread_topics(current, chosen, racks if len(racks) == len(chosen) else {}, replicas)
+    new = place_topics(current, chosen, racks if len(racks) == len(chosen) else {}, replicas)
     moves = {tp: target for tp, target in new.items() if target != current[tp]}
     rows = [
         {"topic": tp[0], "partition": tp[1], "now": current[tp], "new": target}
         for tp, target in moves.items()
     ]
-    show(rows, output)
+    print_rows(rows, output)
     if not moves:
-        note("No partition needs to be reassigned.")
+        print_notice("No partition needs to be reassigned.")
     elif execute:
-        partition_moves.move_partitions(cluster, moves)
+        reassignment_requests.alter_reassignments(cluster, moves)
         if wait:
             wait_for_reassignments(cluster, moves)
-            note("The reassignment is complete.")
+            print_notice("The reassignment is complete.")
         else:
-            note("The reassignment has started; `pykbroker reassign list` shows its progress.")
+            print_notice("The reassignment has started; `pykbroker reassign list` shows its progress.")
     else:
-        note("Nothing was changed. Add --execute to start the reassignment.")
+        print_notice("Nothing was changed. Add --execute to start the reassignment.")
 
 
 @reassign.command("pykbroker reassign cancel orders")
 def cancel(topics: tuple[str, ...] = argument("TOPIC..."), cluster: Cluster = CLUSTER) -> None:
     """Cancel the ongoing reassignments of topics."""
-    from pykbroker.client import partition_moves
+    from pykbroker.client import reassignment_requests
 
-    ongoing = [tp for tp in partition_moves.moving(cluster) if tp[0] in topics]
+    ongoing = [tp for tp in reassignment_requests.list_reassignments(cluster) if tp[0] in topics]
     if not ongoing:
-        raise Failed(f"no partition of {', '.join(topics)} is being reassigned")
-    partition_moves.move_partitions(cluster, dict.fromkeys(ongoing))
-    say(f"Cancelled the reassignment of {', '.join(f'{topic}-{number}' for topic, number in ongoing)}")
+        raise CommandError(f"no partition of {', '.join(topics)} is being reassigned")
+    reassignment_requests.alter_reassignments(cluster, dict.fromkeys(ongoing))
+    print_line(f"Cancelled the reassignment of {', '.join(f'{topic}-{number}' for topic, number in ongoing)}")
 
 
-def wait_for_reassignments(cluster: Cluster, moves: Mapping[Place, object]) -> None:
+def wait_for_reassignments(cluster: Cluster, moves: Mapping[TopicPartition, object]) -> None:
     """Wait until the reassignments of these partitions have completed."""
-    from pykbroker.client.cluster import PAUSE_S
-    from pykbroker.client.partition_moves import moving
+    from pykbroker.client.cluster import RETRY_BACKOFF_S
+    from pykbroker.client.reassignment_requests import list_reassignments
 
     with Progress() as progress:
-        while remaining := moves.keys() & moving(cluster).keys():
-            progress.tell(f"{len(remaining)} of {len(moves)} partitions are still being reassigned")
-            time.sleep(PAUSE_S)
+        while remaining := moves.keys() & list_reassignments(cluster).keys():
+            progress.update(f"{len(remaining)} of {len(moves)} partitions are still being reassigned")
+            time.sleep(RETRY_BACKOFF_S)
 
 
-def numbers_of(option: str, text: str) -> list[int]:
+def parse_broker_ids(option: str, text: str) -> list[int]:
     """Parse a list of broker IDs, such as 1,2,3."""
     parts = parse_list(text)
     if not parts or not all(part.isascii() and part.isdigit() for part in parts):
-        raise Failed(f"{option} {text}: give broker IDs, such as 1,2,3", exit_code=2)
+        raise CommandError(f"{option} {text}: give broker IDs, such as 1,2,3", exit_code=2)
     return sorted(set(map(int, parts)))

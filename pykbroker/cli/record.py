@@ -7,8 +7,8 @@ from typing import BinaryIO
 
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, option, options
-from pykbroker.cli.traffic.standing_between import Between, running_tap
-from pykbroker.client.failure import Failed
+from pykbroker.cli.traffic.proxy_options import ProxyOptions, running_tap
+from pykbroker.client.errors import CommandError
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.machine.this_process import exit_code_queue
 from pykbroker.text.words import pluralize
@@ -24,28 +24,28 @@ MAX_BUFFERED_MEGABYTES = 256
 )
 def record(
     file: str = argument(),
-    proxy_options: Between = options(Between),
+    proxy_options: ProxyOptions = options(ProxyOptions),
     capture: str | None = option(
         "--read CAPTURE", "Convert a packet capture (pcap, pcapng) instead of recording live traffic."
     ),
-    max_size: int = option("MB", "The maximum size of the file.", usual=1000, least=1),
+    max_size: int = option("MB", "The maximum size of the file.", shown_default=1000, minimum=1),
 ) -> None:
     """Record client traffic for `pykbroker replay`.
 
     Point the clients at the printed address instead of the broker, and stop with Ctrl-C. The file contains the requests
     with their timing, including produced records, but no passwords or tokens.
     """
-    from pykbroker.cli.traffic.frames import Room
-    from pykbroker.cli.traffic.reading import read_file
+    from pykbroker.cli.traffic.file_input import read_file
+    from pykbroker.cli.traffic.frames import MemoryBudget
     from pykbroker.cli.traffic.recorder import Recorder
-    from pykbroker.cli.traffic.recording import LARGEST_MESSAGE
-    from pykbroker.cli.traffic.viewer import say_of_tap
+    from pykbroker.cli.traffic.recording import MAX_MESSAGE_BYTES
+    from pykbroker.cli.traffic.viewer import print_notice
 
-    budget = Room(MAX_BUFFERED_MEGABYTES * MEGABYTE, LARGEST_MESSAGE)
-    recorder = Recorder(create_private_file(file), max_size * MEGABYTE, say_of_tap)
+    budget = MemoryBudget(MAX_BUFFERED_MEGABYTES * MEGABYTE, MAX_MESSAGE_BYTES)
+    recorder = Recorder(create_private_file(file), max_size * MEGABYTE, print_notice)
     try:
         if capture is not None:
-            read_file(capture, recorder, say_of_tap, budget)
+            read_file(capture, recorder, print_notice, budget)
         else:
             with exit_code_queue() as exit_codes, running_tap(proxy_options, recorder, budget):
                 exit_codes.get()
@@ -58,7 +58,9 @@ def record(
         recorder.close()
         if os.path.exists(file):
             requests = pluralize(recorder.requests, "request")
-            say_of_tap(f"Recorded {requests} from {pluralize(recorder.connections, 'connection')} in {file}")
+            print_notice(
+                f"Recorded {requests} from {pluralize(recorder.connections, 'connection')} in {file}"
+            )
 
 
 def create_private_file(path: str) -> BinaryIO:
@@ -66,6 +68,8 @@ def create_private_file(path: str) -> BinaryIO:
     try:
         return open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb")
     except FileExistsError:
-        raise Failed(f"{path} already exists; remove it, or give another name", ExitCode.CANTCREAT) from None
+        raise CommandError(
+            f"{path} already exists; remove it, or give another name", ExitCode.CANTCREAT
+        ) from None
     except OSError as error:
-        raise Failed(f"{path}: {error.strerror}", ExitCode.CANTCREAT) from None
+        raise CommandError(f"{path}: {error.strerror}", ExitCode.CANTCREAT) from None

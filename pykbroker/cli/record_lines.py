@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
-from pykbroker.client.failure import Failed
-from pykbroker.client.record_sender import Outgoing
+from pykbroker.client.errors import CommandError
+from pykbroker.client.record_sender import OutgoingRecord
 from pykbroker.text.lines import InputLines
 
 
@@ -37,30 +37,30 @@ class LineFormat(NamedTuple):
         """Return whether a line is blank where JSON is expected."""
         return self.serialize_value is not None and not line.strip() and line != self.null
 
-    def record(self, line: bytes, number: int) -> Outgoing:
+    def record(self, line: bytes, number: int) -> OutgoingRecord:
         key, value = self._split(line, number) if self.separator else (self.key, line)
         if key is not None and self.serialize_key is not None:
             try:
                 key = None if key == self.null else self.serialize_key(key)
             except ValueError as error:
                 hint = "keys of this topic have a schema, and --plain-key writes them as text instead"
-                raise Failed(f"{self.unit} {number}: {error} ({hint})") from None
+                raise CommandError(f"{self.unit} {number}: {error} ({hint})") from None
         if value == self.null:
-            return Outgoing(key, None, self.headers)
+            return OutgoingRecord(key, None, self.headers)
         if self.serialize_value is not None:
             try:
                 value = self.serialize_value(value)
             except ValueError as error:
-                raise Failed(f"{self.unit} {number}: {error}") from None
-        return Outgoing(key, value, self.headers)
+                raise CommandError(f"{self.unit} {number}: {error}") from None
+        return OutgoingRecord(key, value, self.headers)
 
     def _split(self, line: bytes, number: int) -> tuple[bytes, bytes]:
         # A JSON key may itself contain the separator.
         position = line.find(self.separator, 0 if self.serialize_key is None else json_length(line))
         if position < 0:
             where = f"{self.unit} {number}"
-            raise Failed(
-                f"there is no {shown(self.separator)!r} between key and value in {where}: '{shown(line)}'"
+            raise CommandError(
+                f"there is no {excerpt(self.separator)!r} between key and value in {where}: '{excerpt(line)}'"
             )
         return line[:position], line[position + len(self.separator) :]
 
@@ -74,11 +74,11 @@ def json_length(line: bytes) -> int:
     return 0
 
 
-def shown(line: bytes) -> str:
+def excerpt(line: bytes) -> str:
     return line[:60].decode(errors="replace")
 
 
-def numbered(read: Callable[[int], bytes]) -> Iterator[tuple[int, bytes]]:
+def numbered_lines(read: Callable[[int], bytes]) -> Iterator[tuple[int, bytes]]:
     """Yield the lines of standard input, numbered from 1. `read` is passed to `InputLines`."""
     lines = InputLines(read)
     while not lines.is_at_end:
@@ -86,10 +86,10 @@ def numbered(read: Callable[[int], bytes]) -> Iterator[tuple[int, bytes]]:
         try:
             batch = lines.read_lines()
         except ValueError as error:
-            raise Failed(f"standard input: {error}") from None
+            raise CommandError(f"standard input: {error}") from None
         yield from enumerate(batch, first_number)
 
 
-def in_unicode(name: str) -> str:
+def to_unicode(name: str) -> str:
     """Replace the invalid bytes in a header name, which librdkafka would reject."""
     return os.fsencode(name).decode(errors="replace")

@@ -30,7 +30,9 @@ def registry(
     config: str | None = option(
         "FILE", "Confluent's schema-registry.properties. SCHEMA_REGISTRY_* variables and options override it."
     ),
-    port: int | None = option("N", "The port to listen on; 0 picks a free one. [8081]", least=0, most=65535),
+    port: int | None = option(
+        "N", "The port to listen on; 0 picks a free one. [8081]", minimum=0, maximum=65535
+    ),
     host: str | None = option(
         "ADDRESS", "The address to listen on; 0.0.0.0 accepts remote clients. [127.0.0.1]"
     ),
@@ -43,7 +45,7 @@ def registry(
     no_authentication: bool = flag("Accept anonymous clients even if --command-config uses SASL."),
     no_login: bool = flag(hidden=True),  # the former name of --no-authentication
     ready_fd: int | None = READY_FD,
-    log_level: str = option("LEVEL", usual="info", among=LEVELS),
+    log_level: str = option("LEVEL", shown_default="info", choices=LEVELS),
     bootstrap_server: str | None = option("HOST:PORT", "Any broker of the cluster. [127.0.0.1:9092]"),
     command_config: str | None = option(
         "FILE", "Client settings for brokers that require SASL or TLS.", envvar="PYKBROKER_COMMAND_CONFIG"
@@ -94,8 +96,8 @@ def wait_for_broker(settings: RegistrySettings, exit_codes: SimpleQueue[int]) ->
     """
     from ssl import SSLEOFError, SSLError
 
-    from pykbroker.client.connection import LoginFailed
-    from pykbroker.client.failure import NotReached
+    from pykbroker.client.connection import AuthenticationFailed
+    from pykbroker.client.errors import BrokerUnavailable
     from pykbroker.machine.clock import SystemClock
 
     clock = SystemClock()
@@ -105,9 +107,11 @@ def wait_for_broker(settings: RegistrySettings, exit_codes: SimpleQueue[int]) ->
         try:
             settings.way.connect().close()
             return None
-        except NotReached as error:
+        except BrokerUnavailable as error:
             cause = error.__cause__
-            is_rejected = not isinstance(cause, OSError) or isinstance(cause, (LoginFailed, SSLError))
+            is_rejected = not isinstance(cause, OSError) or isinstance(
+                cause, (AuthenticationFailed, SSLError)
+            )
             if (
                 is_rejected and not isinstance(cause, SSLEOFError) and not reported
             ) or clock.monotonic_ms() >= deadline_ms:

@@ -6,14 +6,14 @@ from collections import Counter, defaultdict
 from collections.abc import Hashable, Mapping, Sequence
 from typing import TypeVar
 
-from pykbroker.client.failure import Failed
+from pykbroker.client.errors import CommandError
 
 Key = TypeVar("Key", bound=Hashable)
 Racks = Mapping[int, str]
 """Maps brokers to racks. If it is empty, all brokers are in one rack."""
 
 
-def spread_topics(
+def place_topics(
     current: Mapping[tuple[str, int], Sequence[int]],
     brokers: Sequence[int],
     racks: Racks,
@@ -28,14 +28,14 @@ def spread_topics(
     for partitions in by_topic.values():
         replication_factor = count or max(map(len, partitions.values()))
         if replication_factor > len(brokers):
-            raise Failed(
+            raise CommandError(
                 f"replication factor {replication_factor} exceeds the number of brokers, {len(brokers)}: {list(brokers)}"
             )
-        assignment |= spread(partitions, brokers, replication_factor, racks, total)
+        assignment |= place_replicas(partitions, brokers, replication_factor, racks, total)
     return assignment
 
 
-def spread(
+def place_replicas(
     current: Mapping[Key, Sequence[int]],
     brokers: Sequence[int],
     count: int,

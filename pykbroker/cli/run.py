@@ -23,7 +23,7 @@ PORT = click.IntRange(0, 65535)
 )
 def run(
     command_line: tuple[str, ...] = argument("[-- COMMAND...]"),
-    brokers: int | None = option("N", "Start a cluster of N brokers. [1]", least=1, most=99),
+    brokers: int | None = option("N", "Start a cluster of N brokers. [1]", minimum=1, maximum=99),
     port: int | None = option(
         "PORT",
         "Port of the first broker; other brokers take the next ports. [from `listeners`, or a free port]",
@@ -32,13 +32,13 @@ def run(
     schema_registry: int | None = option(
         "[PORT]",
         "Start a schema registry and export SCHEMA_REGISTRY_URL. Without PORT, at a free port.",
-        alone="0",
+        bare_value="0",
         type=PORT,
     ),
     control: int | None = option(
         "[PORT]",
         "Open the HTTP control port for fault injection and export PYKBROKER_CONTROL_URL. Without PORT, at a free port.",
-        alone="0",
+        bare_value="0",
         type=PORT,
     ),
     exports: tuple[str, ...] = option(
@@ -58,7 +58,7 @@ def run(
     services: tuple[str, ...] = option("--service NAME", "Start only this service and its dependencies."),
     skipped: tuple[str, ...] = option("--skip NAME", "Do not start this service."),
     ready_fd: int | None = READY_FD,
-    log_level: str = option("LEVEL", usual="warning", among=LEVELS),
+    log_level: str = option("LEVEL", shown_default="warning", choices=LEVELS),
 ) -> int:
     """Run your tests against temporary brokers.
 

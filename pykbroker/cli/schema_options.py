@@ -6,9 +6,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
+from pykbroker.cli.decoded_records import REGISTRY_VARIABLE, registry_client, schema_registry
 from pykbroker.cli.options import Options, flag, option
-from pykbroker.cli.readable_records import VARIABLE, schema_registry, source_at
-from pykbroker.client.failure import Failed
+from pykbroker.client.errors import CommandError
 
 if TYPE_CHECKING:
     from pykbroker.registry.values.client import RegistryClient
@@ -38,20 +38,20 @@ class SchemaOptions(Options):
             for name, value in vars(self).items()
             if value and name != "plain_key"
         ]
-        source = source_at(self.registry)
+        source = registry_client(self.registry)
         if source is None:
             if given:
-                raise Failed(f"{given[0]} needs --schema-registry URL or {VARIABLE}", 2)
+                raise CommandError(f"{given[0]} needs --schema-registry URL or {REGISTRY_VARIABLE}", 2)
             return None, None
         key_options = [name for name in given if name.startswith("--key-")]
         if key_options and (self.plain_key or not has_keys):
-            raise Failed(f"{key_options[0]} needs --key or --key-separator, and no --plain-key", 2)
+            raise CommandError(f"{key_options[0]} needs --key or --key-separator, and no --plain-key", 2)
         try:
             uses_key_schema = (
                 has_keys and not self.plain_key and (key_options or source.has_subject(f"{topic}-key"))
             )
         except ValueError as error:
-            raise Failed(str(error)) from None
+            raise CommandError(str(error)) from None
         keys = (
             self._serializer(source, topic, "key", self.key_schema, self.key_message)
             if uses_key_schema
@@ -73,5 +73,5 @@ class SchemaOptions(Options):
                 subject, SchemaFiles(path, name, self.schema_path).register_dependencies(source)
             )
         except ValueError as error:
-            raise Failed(f"{name} {path}: {error}") from None
+            raise CommandError(f"{name} {path}: {error}") from None
         return Serializer(lambda: schema, part, message_type).serialize

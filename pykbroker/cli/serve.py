@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 INTERRUPTED = 130
 QUORUM_SETTINGS = "process.roles", "controller.quorum.voters", "controller.quorum.bootstrap.servers"
-READY_FD = option("N", "When ready, write HOST:PORT and a newline to this file descriptor.", least=0)
+READY_FD = option("N", "When ready, write HOST:PORT and a newline to this file descriptor.", minimum=0)
 EMULATE = option("VERSION", "Behave like this Apache Kafka release, such as 3.9 (docs/emulation.md).")
 
 
@@ -50,19 +50,19 @@ class ServeOptions(Options):
     metrics: str | None = option(
         "[HOST:]PORT",
         "Serve /metrics, /ready and /live; without a host, on loopback, and without a value, at 9308. [off]",
-        alone="9308",
+        bare_value="9308",
     )
     schema_registry: str | None = option(
         "[HOST:]PORT",
         "Start a schema registry (docs/registry.md); without a host, on loopback, and without a value, at 8081. [off]",
-        alone="8081",
+        bare_value="8081",
     )
     ready_fd: int | None = READY_FD
     log_level: str = option(
         "LEVEL",
         "debug, info, warning or error. [info]",
         default="info",
-        among=("debug", "info", "warning", "error"),
+        choices=("debug", "info", "warning", "error"),
     )
 
 
@@ -71,10 +71,10 @@ def with_emulation(sets: Sequence[str], version: str | None) -> tuple[str, ...]:
     return (*sets,) if version is None else (*sets, f"pykbroker.emulate={version}")
 
 
-def read_serve(arguments: Sequence[str]) -> ServeOptions | None:
+def parse_serve_arguments(arguments: Sequence[str]) -> ServeOptions | None:
     """Parse well-formed arguments of `serve`. Return None for anything that Click has to handle."""
     known = {
-        f"--{name.replace('_', '-')}": (name, kind, declared.more)
+        f"--{name.replace('_', '-')}": (name, kind, declared.kwargs)
         for name, kind, declared in declarations(ServeOptions)
     }
     given: dict[str, Any] = {}
@@ -83,14 +83,14 @@ def read_serve(arguments: Sequence[str]) -> ServeOptions | None:
         flag, equals, value = rest.pop().partition("=")
         if flag not in known:
             return None
-        name, kind, more = known[flag]
-        if "flag_value" in more and not equals and (not rest or rest[-1].startswith("-")):
-            value = more["flag_value"]
+        name, kind, kwargs = known[flag]
+        if "flag_value" in kwargs and not equals and (not rest or rest[-1].startswith("-")):
+            value = kwargs["flag_value"]
         elif not equals:
             if not rest:
                 return None
             value = rest.pop()
-        if value not in more.get("among", (value,)):
+        if value not in kwargs.get("choices", (value,)):
             return None
         if "int" in kind:
             if not (value.isascii() and value.isdigit()):
@@ -116,7 +116,7 @@ def serve(options: ServeOptions) -> int:
         options.config, os.environ, with_emulation(options.set, options.emulate), overrides
     )
     settings.notes.log(program_log.get_logger("pykbroker.settings"))
-    tell_of_loopback(settings.config.is_set("listeners"))
+    log_loopback_hint(settings.config.is_set("listeners"))
     with loading.report_origin(settings.origins):
         return run_node(settings.config, settings.paths, options)
 
@@ -145,30 +145,30 @@ def run_node(config: BrokerConfig, paths: DataPaths, options: ServeOptions) -> i
         return process.run(config, paths, options.ready_fd, zookeeper_listen, quorum, on_ready)
 
 
-def tell_of_loopback(is_told_where: bool) -> None:
+def log_loopback_hint(has_listeners: bool) -> None:
     """Log a hint if the broker runs in a container with the default listener, which the host cannot reach."""
     from pykbroker.config.image_variables import is_a_container
     from pykbroker.program_log import get_logger
 
-    if not is_told_where and is_a_container(os.environ):
+    if not has_listeners and is_a_container(os.environ):
         text = "Only programs in this container can reach the broker; use --listen 0.0.0.0:9092 to accept other clients"
         get_logger("pykbroker.settings").info(text)
 
 
-def exit_code_of(command: Callable[[], int]) -> int:
+def run_reporting_errors(command: Callable[[], int]) -> int:
     """Run a command and return its exit code. Print a StartError as one line on standard error."""
     try:
         return command()
     except* KeyboardInterrupt:  # A nursery may wrap either in an exception group.
         exit_code = INTERRUPTED
     except* StartError as group:
-        from pykbroker.cli.terminal_text import on_one_line
+        from pykbroker.cli.terminal_text import escape_line
         from pykbroker.program_log import print_line
 
         error: BaseException = group
         while isinstance(error, BaseExceptionGroup):
             error = error.exceptions[0]
         assert isinstance(error, StartError)
-        print_line(sys.stderr, f"pykbroker: {on_one_line(str(error))}")
+        print_line(sys.stderr, f"pykbroker: {escape_line(str(error))}")
         exit_code = error.exit_code
     return exit_code

@@ -18,9 +18,9 @@ import pytest
 from pykbroker.cli.conformance import SuitePlan
 from pykbroker.cli.progress import Progress
 from pykbroker.cli.serve import INTERRUPTED
-from pykbroker.cli.tables import say_lines
+from pykbroker.cli.tables import print_lines
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.failure import OTHER_ADDRESS, Failed
+from pykbroker.client.errors import ADDRESS_HINT, CommandError
 from pykbroker.errors import ExitCode
 from pykbroker.machine.programs import quote_argument, split_command
 from pykbroker.text.addresses import format_address, parse_host_port
@@ -50,7 +50,7 @@ MAX_PRINTED_FINDINGS = 10  # in the terminal; the report has all
 def run(plan: SuitePlan) -> int:
     """Run the suite and return the exit code, which is 0 if the broker behaves like Kafka."""
     suite = suite_folder()
-    chosen = list(chosen_cases(plan, suite))
+    chosen = list(select_cases(plan, suite))
     require_libraries(plan.clients)
     if plan.start is not None:
         name, broker = program_name(plan.start), f"--start {quote_argument(plan.start)}"
@@ -61,13 +61,13 @@ def run(plan: SuitePlan) -> int:
         files = {kind: path or os.path.join(folder, kind) for kind, path in plan.reports.items()}
         printed = [files[kind] for kind, path in plan.reports.items() if not path]
         plan.reports = files
-        results, code = run_pytest(arguments(plan, suite, chosen))
+        results, code = run_pytest(pytest_arguments(plan, suite, chosen))
         if results is not None and printed:
             click.echo(Path(printed[0]).read_text())
         elif results is not None:
-            from pykbroker_conformance.frame.report.verdict import in_terminal
+            from pykbroker_conformance.frame.report.verdict import terminal_summary
 
-            say_lines(in_terminal(results, name, MAX_PRINTED_FINDINGS, broker))
+            print_lines(terminal_summary(results, name, MAX_PRINTED_FINDINGS, broker))
     return code
 
 
@@ -75,9 +75,9 @@ def program_name(command: str) -> str:
     try:
         words = split_command(command)
     except ValueError as error:
-        raise Failed(f"--start {command}: {error}", USAGE_ERROR) from None
+        raise CommandError(f"--start {command}: {error}", USAGE_ERROR) from None
     if not words:
-        raise Failed("--start: give the command that starts the broker", USAGE_ERROR)
+        raise CommandError("--start: give the command that starts the broker", USAGE_ERROR)
     return os.path.basename(words[0])
 
 
@@ -85,9 +85,9 @@ def broker_address(plan: SuitePlan) -> str:
     """Return the broker's HOST:PORT after checking that it responds."""
     try:
         return probe_broker(plan.address or "", plan.command_config)
-    except Failed as error:
+    except CommandError as error:
         hint = "give a broker's address: pykbroker conformance HOST:PORT"
-        raise Failed(str(error).replace(OTHER_ADDRESS, hint), error.exit_code) from None
+        raise CommandError(str(error).replace(ADDRESS_HINT, hint), error.exit_code) from None
 
 
 def suite_folder() -> Path:
@@ -95,7 +95,7 @@ def suite_folder() -> Path:
     for name in SUITE_DIRECTORIES:
         if (root / name / "conftest.py").exists():
             return root / name
-    raise Failed(
+    raise CommandError(
         "this installation has no conformance suite; use pykbroker's wheel or a checkout",
         ExitCode.UNAVAILABLE,
     )
@@ -106,18 +106,18 @@ def probe_broker(address: str, command_config: str | None) -> str:
     try:
         host, port = parse_host_port(address, host="127.0.0.1")
     except ValueError as error:
-        raise Failed(f"{address}: {error}", USAGE_ERROR) from None
+        raise CommandError(f"{address}: {error}", USAGE_ERROR) from None
     full_address = format_address((host or "localhost", port))
-    with Cluster.reach(full_address, command_config) as cluster:
+    with Cluster.bootstrap(full_address, command_config) as cluster:
         # Prefer an old version, where a broker has less to get wrong. The suite tests the others.
         for highest in 1, 13:
-            if cluster.serves(MetadataRequest, (0, highest)):
-                cluster.ask(MetadataRequest(topics=[]), versions=(0, highest))
+            if cluster.supports(MetadataRequest, (0, highest)):
+                cluster.send(MetadataRequest(topics=[]), versions=(0, highest))
                 break
     return full_address
 
 
-def chosen_cases(plan: SuitePlan, suite: Path) -> Iterator[str]:
+def select_cases(plan: SuitePlan, suite: Path) -> Iterator[str]:
     """Yield the selected cases as pytest node IDs, relative to the suite's directory."""
     named = list(plan.cases)
     if plan.list_file:
@@ -128,7 +128,7 @@ def chosen_cases(plan: SuitePlan, suite: Path) -> Iterator[str]:
     parts = areas(suite)
     for area in parse_list(plan.only or "", ", "):
         if area not in parts:
-            raise Failed(f"--only {area}: the areas are {', '.join(parts)}", USAGE_ERROR)
+            raise CommandError(f"--only {area}: the areas are {', '.join(parts)}", USAGE_ERROR)
         yield parts[area]
     if not named and not plan.only:
         yield CASES
@@ -143,7 +143,7 @@ def case_path(case: str, suite: Path) -> str:
     for folder in ("", f"{CASES}/", f"{BEHAVIOUR}/"):
         if file and (suite / f"{folder}{file}").exists():
             return f"{folder}{file}{colons}{test}"
-    raise Failed(f"the suite has no {case!r}; a case is named FILE::TEST, as in reports", USAGE_ERROR)
+    raise CommandError(f"the suite has no {case!r}; a case is named FILE::TEST, as in reports", USAGE_ERROR)
 
 
 def areas(suite: Path) -> dict[str, str]:
@@ -162,17 +162,19 @@ def require_libraries(clients: str | None) -> None:
     if missing := [pip for pip, package in needed.items() if find_spec(package) is None]:
         from pykbroker.machine.install_commands import install_command
 
-        raise Failed(
+        raise CommandError(
             f"--clients {clients} needs more packages: {install_command(missing)}", ExitCode.UNAVAILABLE
         )
     if "confluent-kafka" in needed:
         from pykbroker.client.librdkafka import CONSUMER_PROTOCOL_SINCE, is_at_least, upgrade_hint
 
         if not is_at_least(CONSUMER_PROTOCOL_SINCE):
-            raise Failed(upgrade_hint(f"--clients {clients}", CONSUMER_PROTOCOL_SINCE), ExitCode.UNAVAILABLE)
+            raise CommandError(
+                upgrade_hint(f"--clients {clients}", CONSUMER_PROTOCOL_SINCE), ExitCode.UNAVAILABLE
+            )
 
 
-def arguments(plan: SuitePlan, suite: Path, chosen: Sequence[str]) -> list[str]:
+def pytest_arguments(plan: SuitePlan, suite: Path, chosen: Sequence[str]) -> list[str]:
     """Return the command line for pytest."""
     args = [f"--rootdir={suite}", f"--confcutdir={suite}", "-c", os.devnull, "--import-mode=importlib"]
     args += ["--tb=no", "-p", "no:cacheprovider", "-p", "xdist", "-p", "timeout", "--timeout=300"]
@@ -220,7 +222,7 @@ class SuiteWatcher:
             self.results = reporter.results
         assert self.results is not None
         finished, failed = len(self.results.checks), len(self.results.failures())
-        self._progress.tell(f"{finished} of {self.results.collected} checks, {failed} failed")
+        self._progress.update(f"{finished} of {self.results.collected} checks, {failed} failed")
 
 
 def run_pytest(command_line: list[str]) -> tuple[Results | None, int]:
@@ -235,7 +237,7 @@ def run_pytest(command_line: list[str]) -> tuple[Results | None, int]:
         watcher = SuiteWatcher(progress)
         code = pytest.main(command_line, plugins=[watcher])
     if code == pytest.ExitCode.NO_TESTS_COLLECTED:
-        raise Failed("no case matches the selection", USAGE_ERROR)
+        raise CommandError("no case matches the selection", USAGE_ERROR)
     if watcher.results is None or code == pytest.ExitCode.INTERNAL_ERROR:
         sys.stderr.write(pytest_output.getvalue())
         return None, USAGE_ERROR if code == pytest.ExitCode.USAGE_ERROR else int(code)

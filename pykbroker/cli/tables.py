@@ -6,34 +6,38 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from pykbroker.cli.terminal_text import in_lines, on_one_line, room_on, width_of
-from pykbroker.client.failure import note
+from pykbroker.cli.terminal_text import display_width, escape_line, escape_lines, terminal_width
+from pykbroker.client.errors import print_notice
 
 GAP = "  "
 
 
-def show(rows: Sequence[Mapping[str, Any]], output: str, *, indent: str = "", if_none: str = "") -> None:
+def print_rows(
+    rows: Sequence[Mapping[str, Any]], output: str, *, indent: str = "", if_none: str = ""
+) -> None:
     """Print rows that all have the same keys. The keys are the JSON names and, in upper case, the column headings.
 
     `if_none` is printed instead of an empty table.
     """
     if output == "json":
-        show_json(rows)
+        print_json(rows)
         return
     if not rows:
         if if_none:
-            note(if_none)
+            print_notice(if_none)
         return
     headings = [key.upper().replace("_", " ") for key in rows[0]]
-    lines = [headings, *([cell(value) for value in row.values()] for row in rows)]
-    sizes = [[width_of(text) for text in column] for column in zip(*lines, strict=True)]
+    lines = [headings, *([format_cell(value) for value in row.values()] for row in rows)]
+    sizes = [[display_width(text) for text in column] for column in zip(*lines, strict=True)]
     widths = [max(column) for column in sizes]
-    if available := room_on(sys.stdout):
+    if available := terminal_width(sys.stdout):
         widths = fit_widths(sizes, available - len(indent) - len(GAP) * (len(headings) - 1)) or widths
     is_number = [all(isinstance(row[key], int | None) for row in rows) for key in rows[0]]
     for line in lines:
         aligned = (
-            " " * (width - width_of(text)) + text if number else text + " " * (width - width_of(text))
+            " " * (width - display_width(text)) + text
+            if number
+            else text + " " * (width - display_width(text))
             for text, width, number in zip(line, widths, is_number, strict=True)
         )
         print(indent + GAP.join(aligned).rstrip())
@@ -54,27 +58,27 @@ def fit_widths(sizes: Sequence[Sequence[int]], available: int) -> list[int] | No
     return [column[-1] for column in steps]
 
 
-def show_json(data: object) -> None:
+def print_json(data: object) -> None:
     import json
 
     print(json.dumps(data, indent=2))
 
 
-def cell(value: object) -> str:
+def format_cell(value: object) -> str:
     if value is None:
         return "-"
     if isinstance(value, bool):
         return "yes" if value else "no"
     if isinstance(value, list | tuple):
-        return ",".join(map(cell, value))
-    return on_one_line(str(value)) or '""'
+        return ",".join(map(format_cell, value))
+    return escape_line(str(value)) or '""'
 
 
-def say(line: str) -> None:
+def print_line(line: str) -> None:
     """Print a line that may contain untrusted text."""
-    print(on_one_line(line))
+    print(escape_line(line))
 
 
-def say_lines(text: str) -> None:
+def print_lines(text: str) -> None:
     """Print untrusted text, keeping its tabs and newlines."""
-    print(in_lines(text))
+    print(escape_lines(text))

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import Options, flag, option, options
-from pykbroker.cli.traffic.standing_between import Between, running_tap
-from pykbroker.client.failure import Failed
+from pykbroker.cli.traffic.proxy_options import ProxyOptions, running_tap
+from pykbroker.client.errors import CommandError
 
 if TYPE_CHECKING:
-    from pykbroker.cli.traffic.about import About
+    from pykbroker.cli.traffic.summary import ExchangeSummary
 
 
 class View(Options):
@@ -27,15 +27,15 @@ class View(Options):
     slower_than: float = option("MS", "Show only requests that took longer than this.", default=0)
     full: bool = flag("Print complete messages, as `python -m wire` does.")
     output: str = option(
-        "", "Print each request as a line of text or of JSON.", usual="text", among=["text", "json"]
+        "", "Print each request as a line of text or of JSON.", shown_default="text", choices=["text", "json"]
     )
 
-    def takes(self, about: About) -> bool:
+    def matches(self, about: ExchangeSummary) -> bool:
         return (
             (not self.apis or about.api.lower() in self.apis)
-            and (not self.topics or any(matches_any(place.topic, self.topics) for place in about.places))
+            and (not self.topics or any(matches_any(place.topic, self.topics) for place in about.partitions))
             and (not self.clients or matches_any(about.client_id or "", self.clients))
-            and (not self.errors or bool(about.errors or about.faults))
+            and (not self.errors or bool(about.errors or about.notes))
             and (not self.slower_than or (about.exchange.latency_ms or 0) > self.slower_than)
         )
 
@@ -53,7 +53,7 @@ def matches_any(name: str, patterns: Sequence[str]) -> bool:
     "pykbroker tap --read capture.pcap --full",
 )
 def tap(
-    proxy_options: Between = options(Between),
+    proxy_options: ProxyOptions = options(ProxyOptions),
     capture: str | None = option(
         "--read FILE",
         "Read a packet capture (pcap, pcapng) or a recording instead of live traffic; - is standard input.",
@@ -67,14 +67,14 @@ def tap(
     The tap cannot decrypt TLS. Connect the clients to it in plaintext, and give the broker's TLS settings with
     --upstream-config.
     """
-    from pykbroker.cli.traffic.reading import read_file
-    from pykbroker.cli.traffic.viewer import Printer, Viewer, say_of_tap
+    from pykbroker.cli.traffic.file_input import read_file
+    from pykbroker.cli.traffic.viewer import Printer, Viewer, print_notice
 
     view.apis = tuple(map(parse_api_name, view.apis))
     if capture is not None:
         if capture == "-" and isinstance(sys.stdout, io.TextIOWrapper):
             sys.stdout.reconfigure(line_buffering=True)  # The input may be a live capture.
-        read_file(capture, Printer(view), say_of_tap)
+        read_file(capture, Printer(view), print_notice)
         return
     viewer = Viewer(view)
     with running_tap(proxy_options, viewer) as proxy:
@@ -82,24 +82,24 @@ def tap(
             viewer.run()
         except OSError as error:  # The pager was closed, or the disk is full.
             viewer.close()
-            if proxy.is_used:
-                say_of_tap(
+            if proxy.has_clients:
+                print_notice(
                     f"Cannot print any more ({error.strerror}); forwarding continues until the clients disconnect, or Ctrl-C"
                 )
-                proxy.wait_unused()
+                proxy.wait_until_idle()
             raise
 
 
 def parse_api_name(name: str) -> str:
     from difflib import get_close_matches
 
-    from pykbroker.cli.traffic.about import name_of
+    from pykbroker.cli.traffic.summary import api_name
     from wire.catalog import apis
 
-    known = {name_of(key).lower(): name_of(key) for key in apis()}
+    known = {api_name(key).lower(): api_name(key) for key in apis()}
     normalized = name.lower().removesuffix("request")
     if normalized not in known:
         closest = get_close_matches(normalized, known, 1)
         hint = f"; did you mean {known[closest[0]]}?" if closest else ""
-        raise Failed(f"unknown API {name}{hint}", exit_code=2)
+        raise CommandError(f"unknown API {name}{hint}", exit_code=2)
     return normalized

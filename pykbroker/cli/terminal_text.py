@@ -9,18 +9,20 @@ import os
 import re
 from typing import TextIO
 
-OBEYED = re.compile("[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
+CONTROL_CHARACTERS = re.compile(
+    "[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]"
+)
 CONTROL_CHARACTERS_IN_LINES = re.compile(
     "[\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]"
 )
 
 
-def on_one_line(text: str) -> str:
+def escape_line(text: str) -> str:
     """Escape all control characters, including newlines."""
-    return text if text.isprintable() else OBEYED.sub(escape_match, text)
+    return text if text.isprintable() else CONTROL_CHARACTERS.sub(escape_match, text)
 
 
-def in_lines(text: str) -> str:
+def escape_lines(text: str) -> str:
     """Escape control characters other than tabs and newlines."""
     return text if text.isprintable() else CONTROL_CHARACTERS_IN_LINES.sub(escape_match, text)
 
@@ -29,12 +31,12 @@ def escape_match(match: re.Match[str]) -> str:
     return repr(match[0])[1:-1]
 
 
-def room_on(stream: TextIO) -> int:
+def terminal_width(stream: TextIO) -> int:
     """Return the width of the stream's terminal, or 0 if it is not a terminal or reports none."""
     return os.get_terminal_size(stream.fileno()).columns if stream.isatty() else 0
 
 
-def width_of(text: str) -> int:
+def display_width(text: str) -> int:
     """Return the number of terminal cells that the text occupies."""
     if text.isascii():
         return len(text)
@@ -43,6 +45,6 @@ def width_of(text: str) -> int:
     return sum(0 if combining(character) else 1 + (east_asian_width(character) in "FW") for character in text)
 
 
-def text_of_bytes(data: bytes) -> str:
+def decode_for_display(data: bytes) -> str:
     r"""Decode UTF-8, and write invalid bytes as \xff."""
     return data.decode("utf-8", "backslashreplace")

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from pykbroker.cli.asking import CLUSTER, DRY_RUN, OUTPUT, YES, Cluster, confirm, pairs
+from pykbroker.cli.client_options import CLUSTER, DRY_RUN, OUTPUT, YES, Cluster, confirm, parse_pairs
 from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import argument, flag, option
-from pykbroker.cli.tables import cell, say, show, show_json
-from pykbroker.client.failure import Failed, require_success
+from pykbroker.cli.tables import format_cell, print_json, print_line, print_rows
+from pykbroker.client.errors import CommandError, require_success
 from pykbroker.text.words import pluralize
 
 SETTINGS = option("--set NAME=VALUE", "Set a topic setting; may be repeated.")
@@ -18,7 +18,7 @@ SETTINGS = option("--set NAME=VALUE", "Set a topic setting; may be repeated.")
     "pykbroker topic list",
     "pykbroker topic create orders --partitions 3",
     "pykbroker topic describe orders",
-    usual="list",
+    default_command="list",
 )
 def topic() -> None:
     """List, describe, create, alter and delete topics."""
@@ -40,7 +40,7 @@ def list_topics(
         }
         for row in metadata
     ]
-    show(rows, output, if_none="There are no topics yet. `pykbroker topic create NAME` creates one.")
+    print_rows(rows, output, if_none="There are no topics yet. `pykbroker topic create NAME` creates one.")
 
 
 @topic.command("pykbroker topic describe orders", "pykbroker topic describe orders --output json")
@@ -48,28 +48,38 @@ def describe(
     names: tuple[str, ...] = argument("NAME..."), output: str = OUTPUT, cluster: Cluster = CLUSTER
 ) -> None:
     """Show partitions, replicas, offsets and settings of topics."""
-    from pykbroker.client.config_requests import TOPIC, configs_of
-    from pykbroker.client.topic_lookup import bounds, id_of, partitions_in, replicas_of, topics_named
+    from pykbroker.client.config_requests import TOPIC, describe_configs
+    from pykbroker.client.topic_lookup import (
+        format_topic_id,
+        offset_bounds,
+        partitions_by_key,
+        replica_summary,
+        require_topics,
+    )
 
-    metadata = topics_named(cluster, names)
-    first, end = bounds(cluster, metadata)
+    metadata = require_topics(cluster, names)
+    first, end = offset_bounds(cluster, metadata)
     documents: list[dict[str, Any]] = []
     for row in metadata:
         name = row.name or ""
         partitions = [
-            replicas_of(each) | {"first_offset": first.get(tp), "end_offset": end.get(tp)}
-            for tp, each in partitions_in([row]).items()
+            replica_summary(each) | {"first_offset": first.get(tp), "end_offset": end.get(tp)}
+            for tp, each in partitions_by_key([row]).items()
         ]
-        overrides = {each.name: each.value for each in configs_of(cluster, TOPIC, name) if each.is_own}
-        documents.append({"name": name, "id": id_of(row), "partitions": partitions, "settings": overrides})
+        overrides = {
+            each.name: each.value for each in describe_configs(cluster, TOPIC, name) if each.is_override
+        }
+        documents.append(
+            {"name": name, "id": format_topic_id(row), "partitions": partitions, "settings": overrides}
+        )
     if output == "json":
-        show_json(documents)
+        print_json(documents)
         return
     for each in documents:
-        say(f"{each['name']}  ({pluralize(len(each['partitions']), 'partition')})")
-        show(each["partitions"], output, indent="  ")
+        print_line(f"{each['name']}  ({pluralize(len(each['partitions']), 'partition')})")
+        print_rows(each["partitions"], output, indent="  ")
         for setting, value in each["settings"].items():
-            print(f"  {cell(setting)}={cell(value)}")
+            print(f"  {format_cell(setting)}={format_cell(value)}")
 
 
 @topic.command(
@@ -79,11 +89,13 @@ def describe(
 )
 def create(
     names: tuple[str, ...] = argument("NAME..."),
-    partitions: int | None = option("N", "The number of partitions. [the broker's num.partitions]", least=1),
+    partitions: int | None = option(
+        "N", "The number of partitions. [the broker's num.partitions]", minimum=1
+    ),
     replicas: int | None = option(
         "--replicas --replication-factor N",
         "The replication factor. [the broker's default.replication.factor]",
-        least=1,
+        minimum=1,
     ),
     sets: tuple[str, ...] = SETTINGS,
     dry_run: bool = DRY_RUN,
@@ -92,11 +104,11 @@ def create(
     """Create topics."""
     from pykbroker.client.topic_requests import create_topic
 
-    settings = pairs("--set", sets)
+    settings = parse_pairs("--set", sets)
     for name in names:
         row = create_topic(cluster, name, partitions, replicas, settings, dry_run=dry_run)
         require_success(row, f"topic {name}")
-        say(f"Topic {name} can be created." if dry_run else f"Created topic {name}.")
+        print_line(f"Topic {name} can be created." if dry_run else f"Created topic {name}.")
 
 
 @topic.command(
@@ -105,7 +117,7 @@ def create(
 )
 def alter(
     name: str = argument(),
-    partitions: int | None = option("N", "Increase the number of partitions to N.", least=1),
+    partitions: int | None = option("N", "Increase the number of partitions to N.", minimum=1),
     sets: tuple[str, ...] = SETTINGS,
     unsets: tuple[str, ...] = option(
         "--unset NAME", "Reset a topic setting to its default; may be repeated."
@@ -115,18 +127,18 @@ def alter(
     cluster: Cluster = CLUSTER,
 ) -> None:
     """Change a topic's settings, or add partitions."""
-    from pykbroker.client.config_requests import TOPIC, change_configs
-    from pykbroker.client.topic_lookup import topics_named
+    from pykbroker.client.config_requests import TOPIC, alter_configs
+    from pykbroker.client.topic_lookup import require_topics
     from pykbroker.client.topic_requests import add_partitions
 
     if partitions is None and not sets and not unsets:
-        raise Failed("nothing to change; give --partitions, --set or --unset", exit_code=2)
-    (metadata,) = topics_named(cluster, [name])
-    changes = dict(pairs("--set", sets)) | dict.fromkeys(unsets)
+        raise CommandError("nothing to change; give --partitions, --set or --unset", exit_code=2)
+    (metadata,) = require_topics(cluster, [name])
+    changes = dict(parse_pairs("--set", sets)) | dict.fromkeys(unsets)
     if partitions is not None:
         if partitions <= len(metadata.partitions):
             current = pluralize(len(metadata.partitions), "partition")
-            raise Failed(
+            raise CommandError(
                 f"{name} has {current}, and that number can only increase; create a new topic for fewer"
             )
         if not dry_run:
@@ -138,24 +150,24 @@ def alter(
         row = add_partitions(cluster, name, partitions, dry_run=dry_run)
         require_success(row, f"topic {name}")
     if changes:
-        change_configs(cluster, TOPIC, name, changes, dry_run)
-    say(f"The change to topic {name} is valid." if dry_run else f"Updated topic {name}.")
+        alter_configs(cluster, TOPIC, name, changes, dry_run)
+    print_line(f"The change to topic {name} is valid." if dry_run else f"Updated topic {name}.")
 
 
 @topic.command("pykbroker topic delete orders", "pykbroker topic delete orders --yes")
 def delete(names: tuple[str, ...] = argument("NAME..."), yes: bool = YES, cluster: Cluster = CLUSTER) -> None:
     """Delete topics with all their records."""
-    from pykbroker.client.topic_lookup import bounds, topics_named
+    from pykbroker.client.topic_lookup import offset_bounds, require_topics
     from pykbroker.client.topic_requests import delete_topics
 
-    metadata = topics_named(cluster, names)
+    metadata = require_topics(cluster, names)
     if not yes:
-        first, end = bounds(cluster, metadata)
+        first, end = offset_bounds(cluster, metadata)
         records = pluralize(sum(end.values()) - sum(first.values()), "record")
         confirm(f"This permanently deletes {', '.join(names)} with {records}. Continue?", yes)
     rows = delete_topics(cluster, [row.name or "" for row in metadata])
     for row in rows:
         if not row.error_code:
-            say(f"Deleted topic {row.name}.")
+            print_line(f"Deleted topic {row.name}.")
     for row in rows:
         require_success(row, f"topic {row.name}")

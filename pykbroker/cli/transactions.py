@@ -4,16 +4,18 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from pykbroker.cli.asking import CLUSTER, OUTPUT, YES, Cluster, confirm
+from pykbroker.cli.client_options import CLUSTER, OUTPUT, YES, Cluster, confirm
 from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import argument, flag
-from pykbroker.cli.tables import say, show
-from pykbroker.client.failure import Failed
+from pykbroker.cli.tables import print_line, print_rows
+from pykbroker.client.errors import CommandError
 
 OPEN = "Ongoing"
 
 
-@command_group("pykbroker transactions list --open", "pykbroker transactions describe shop", usual="list")
+@command_group(
+    "pykbroker transactions list --open", "pykbroker transactions describe shop", default_command="list"
+)
 def transactions() -> None:
     """List, describe and abort transactions."""
 
@@ -31,7 +33,7 @@ def list_transactions(
         {"id": each.transactional_id, "state": each.transaction_state, "producer_id": each.producer_id}
         for _, each in all_transactions(cluster, state_filters=[OPEN] if only_open else [])
     ]
-    show(sorted(rows, key=lambda row: str(row["id"])), output, if_none="There are no transactions.")
+    print_rows(sorted(rows, key=lambda row: str(row["id"])), output, if_none="There are no transactions.")
 
 
 @transactions.command("pykbroker transactions describe shop")
@@ -39,11 +41,11 @@ def describe(
     names: tuple[str, ...] = argument("ID..."), output: str = OUTPUT, cluster: Cluster = CLUSTER
 ) -> None:
     """Show a transaction's state, start time and partitions."""
-    from pykbroker.client.transaction_requests import transaction_named
+    from pykbroker.client.transaction_requests import get_transaction
 
     documents = []
     for name in names:
-        transaction = transaction_named(cluster, name)
+        transaction = get_transaction(cluster, name)
         partitions = [
             f"{topic.topic}-{number}" for topic in transaction.topics for number in topic.partitions
         ]
@@ -60,7 +62,7 @@ def describe(
             "partitions": partitions,
         }
         documents.append(row)
-    show(documents, output)
+    print_rows(documents, output)
 
 
 @transactions.command("pykbroker transactions abort shop", "pykbroker transactions abort shop --yes")
@@ -69,11 +71,11 @@ def abort(name: str = argument("ID"), yes: bool = YES, cluster: Cluster = CLUSTE
 
     This fences its producer, which has to be restarted.
     """
-    from pykbroker.client.transaction_requests import force_end, transaction_named
+    from pykbroker.client.transaction_requests import force_terminate, get_transaction
 
-    transaction = transaction_named(cluster, name)
+    transaction = get_transaction(cluster, name)
     if transaction.transaction_state != OPEN:
-        raise Failed(f"transaction {name} is not open: its state is {transaction.transaction_state}")
+        raise CommandError(f"transaction {name} is not open: its state is {transaction.transaction_state}")
     confirm(f"This aborts the transaction of {name} and fences its producer. Continue?", yes)
-    force_end(cluster, name, transaction.transaction_timeout_ms)
-    say(f"Aborted transaction {name}.")
+    force_terminate(cluster, name, transaction.transaction_timeout_ms)
+    print_line(f"Aborted transaction {name}.")

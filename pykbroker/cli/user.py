@@ -9,21 +9,23 @@ import sys
 
 import click
 
-from pykbroker.cli.asking import CLUSTER, OUTPUT, Cluster
+from pykbroker.cli.client_options import CLUSTER, OUTPUT, Cluster
 from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import argument, option
-from pykbroker.cli.tables import say, show_json
-from pykbroker.client.failure import note
+from pykbroker.cli.tables import print_json, print_line
+from pykbroker.client.errors import print_notice
 from pykbroker.core.security.scram_limits import MAX_ITERATIONS, MECHANISM_IDS, MIN_ITERATIONS
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.text.files import read_first_line
 
 MECHANISMS = option(
-    "--mechanism", "The SASL mechanism; may be repeated. [all]", among=list(MECHANISM_IDS.values())
+    "--mechanism", "The SASL mechanism; may be repeated. [all]", choices=list(MECHANISM_IDS.values())
 )
 
 
-@command_group("pykbroker user add alice", "pykbroker user list", "pykbroker user remove alice", usual="list")
+@command_group(
+    "pykbroker user add alice", "pykbroker user list", "pykbroker user remove alice", default_command="list"
+)
 def user() -> None:
     """Add, remove and list SASL/SCRAM users."""
 
@@ -38,9 +40,9 @@ def add(
     iterations: int = option(
         "",
         "More iterations slow down both authentication and password guessing.",
-        usual=MIN_ITERATIONS,
-        least=MIN_ITERATIONS,
-        most=MAX_ITERATIONS,
+        shown_default=MIN_ITERATIONS,
+        minimum=MIN_ITERATIONS,
+        maximum=MAX_ITERATIONS,
     ),
     cluster: Cluster = CLUSTER,
 ) -> None:
@@ -48,8 +50,8 @@ def add(
     from pykbroker.client import credentials
 
     password = read_password(name, password_file)
-    credentials.add_password(cluster, name, password, mechanisms, iterations)
-    say(f"Saved the credentials of user {name}.")
+    credentials.upsert_credentials(cluster, name, password, mechanisms, iterations)
+    print_line(f"Saved the credentials of user {name}.")
 
 
 @user.command("pykbroker user remove alice", "pykbroker user remove alice --mechanism SCRAM-SHA-256")
@@ -62,8 +64,8 @@ def remove(
     """
     from pykbroker.client import credentials
 
-    removed = credentials.remove_password(cluster, name, mechanisms)
-    say(f"Removed the {' and '.join(removed)} credentials of user {name}.")
+    removed = credentials.delete_credentials(cluster, name, mechanisms)
+    print_line(f"Removed the {' and '.join(removed)} credentials of user {name}.")
 
 
 @user.command("pykbroker user list", "pykbroker user list --output json", name="list")
@@ -71,14 +73,14 @@ def list_users(output: str = OUTPUT, cluster: Cluster = CLUSTER) -> None:
     """List users with their mechanisms and iteration counts."""
     from pykbroker.client import credentials
 
-    users = credentials.iterations_of(cluster)
+    users = credentials.describe_credentials(cluster)
     if output == "json":
-        show_json([{"name": name, "mechanisms": counts} for name, counts in users.items()])
+        print_json([{"name": name, "mechanisms": counts} for name, counts in users.items()])
         return
     if not users:
-        note("There are no users yet. `pykbroker user add NAME` creates one.")
+        print_notice("There are no users yet. `pykbroker user add NAME` creates one.")
     for name, counts in users.items():
-        say(f"{name}  {', '.join(f'{mechanism} ({count})' for mechanism, count in counts.items())}")
+        print_line(f"{name}  {', '.join(f'{mechanism} ({count})' for mechanism, count in counts.items())}")
 
 
 def read_password(name: str, path: str | None) -> str:

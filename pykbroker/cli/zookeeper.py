@@ -57,7 +57,7 @@ def run(plan: ZooKeeperPlan, tls: ssl.SSLContext | None, ready_fd: int | None) -
     async def serve() -> int:
         clients = partial(serve_dedicated, database, port, world, limits, tls)
         try:
-            return await until_ended(
+            return await run_until_stopped(
                 ("zookeeper is ready on", plan.data_dir), port, ready_fd, maintain, clients
             )
         finally:
@@ -120,7 +120,7 @@ def _diagnose_pem(path: str, needs_key: bool) -> str | None:
     )
 
 
-async def until_ended(
+async def run_until_stopped(
     ready_line: tuple[str, str],
     port: ListeningSocket,
     ready_fd: int | None,

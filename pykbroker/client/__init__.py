@@ -16,5 +16,5 @@ Any function may raise a StartError, such as `CommandError`, whose message ends 
 other errors.
 """
 
-Place = tuple[str, int]
+TopicPartition = tuple[str, int]
 """A topic name and a partition index."""

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.failure import require_success
+from pykbroker.client.errors import require_success
 from pykbroker.core.security.acls import (
     ALL,
     ALLOW,
@@ -26,8 +26,8 @@ CLUSTER_NAME = "kafka-cluster"
 """The name of the only resource of type CLUSTER."""
 
 OPERATIONS = {"all": ALL, **{each.name.lower().replace("_", "-"): each.value for each in AclOperation}}
-KINDS = {each.name.lower().replace("_", "-"): each.value for each in ResourceType}
-FORMS = {"literal": LITERAL, "prefix": PREFIXED}
+RESOURCE_TYPES = {each.name.lower().replace("_", "-"): each.value for each in ResourceType}
+PATTERN_TYPES = {"literal": LITERAL, "prefix": PREFIXED}
 PERMISSIONS = {"deny": DENY, "allow": ALLOW}
 """These map the words of the command line to Kafka's codes."""
 
@@ -59,9 +59,9 @@ class Acl(NamedTuple):
     entry: AclEntry
 
 
-def acls_found(cluster: Cluster, acl_filter: AclFilter) -> list[Acl]:
+def describe_acls(cluster: Cluster, acl_filter: AclFilter) -> list[Acl]:
     """Return the ACLs that match a filter, sorted by resource."""
-    response = cluster.ask(DescribeAclsRequest(**fields(FILTER_FIELDS, acl_filter)))
+    response = cluster.send(DescribeAclsRequest(**fields(FILTER_FIELDS, acl_filter)))
     require_success(response, "cannot list ACLs")
     return sorted(
         Acl(
@@ -79,19 +79,19 @@ def fields(names: Sequence[str], values: Sequence[object]) -> dict[str, Any]:
 
 def create_acls(cluster: Cluster, acls: Sequence[Acl]) -> None:
     rows = [AclCreation(**fields(CREATION_FIELDS, (*pattern, *entry))) for pattern, entry in acls]
-    for row in cluster.ask_controller(CreateAclsRequest(creations=rows)).results:
+    for row in cluster.send_to_controller(CreateAclsRequest(creations=rows)).results:
         require_success(row, "cannot create the ACL")
 
 
 def delete_acls(cluster: Cluster, acls: Iterable[Acl]) -> None:
     """Delete exactly these ACLs."""
     rows = [DeleteAclsFilter(**fields(FILTER_FIELDS, (*pattern, *entry))) for pattern, entry in acls]
-    for response in cluster.ask_controller(DeleteAclsRequest(filters=rows)).filter_results:
+    for response in cluster.send_to_controller(DeleteAclsRequest(filters=rows)).filter_results:
         require_success(response, "cannot delete the ACL")
         for row in response.matching_acls:
             require_success(row, "cannot delete the ACL")
 
 
-def word_for(codes: dict[str, int], code: int) -> str:
+def code_name(codes: dict[str, int], code: int) -> str:
     """Return the command-line word for one of Kafka's codes."""
     return next((word for word, each in codes.items() if each == code), str(code))

@@ -16,22 +16,22 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from pykbroker.client.connection import (
-    USUAL,
+    DEFAULT_OPTIONS,
+    AuthenticationFailed,
     BrokerConnection,
     Connect,
-    Habits,
-    LoginFailed,
-    way_in,
+    ConnectionOptions,
+    make_connector,
 )
-from pykbroker.client.failure import (
-    Failed,
-    NotReached,
-    NotThere,
-    no_answer,
-    not_where_it_says,
-    note,
-    refusal,
-    stopped_answering,
+from pykbroker.client.errors import (
+    AdvertisedAddressUnreachable,
+    BrokerUnavailable,
+    CommandError,
+    advertised_address_error,
+    broker_error,
+    lost_broker_error,
+    no_response_error,
+    print_notice,
 )
 from pykbroker.client.settings import ClientSettings, read_client_settings
 from pykbroker.errors import ConfigError
@@ -50,9 +50,9 @@ if TYPE_CHECKING:
 Result = TypeVar("Result")
 
 API_VERSIONS_TIMEOUT_S = 10.0
-PATIENCE_MS = 15_000  # for retriable errors
+RETRY_TIMEOUT_MS = 15_000  # for retriable errors
 RESTART_TIMEOUT_MS = 60_000  # how long a broker may take to restart
-PAUSE_S = 0.1
+RETRY_BACKOFF_S = 0.1
 GROUP, TRANSACTION = 0, 1
 """The key types of FindCoordinator."""
 
@@ -94,11 +94,15 @@ class Cluster:
     """Connections to the brokers of a cluster. Create it with `bootstrap`, and use it as a context manager."""
 
     def __init__(
-        self, servers: str, client: ClientSettings, options: Habits = USUAL, connect: Connect | None = None
+        self,
+        servers: str,
+        client: ClientSettings,
+        options: ConnectionOptions = DEFAULT_OPTIONS,
+        connect: Connect | None = None,
     ) -> None:
         self.servers = servers
         self.client = client
-        self._connect = connect or way_in(client, options)
+        self._connect = connect or make_connector(client, options)
         self._brokers: dict[tuple[str, int], ConnectedBroker] = {}
         self._addresses: dict[int, tuple[str, int]] = {}
         self._bootstrap = ("", 0)
@@ -107,11 +111,11 @@ class Cluster:
         self.controller = -1
 
     @classmethod
-    def reach(
+    def bootstrap(
         cls,
         bootstrap_server: str,
         command_config: str | ClientSettings | None,
-        options: Habits = USUAL,
+        options: ConnectionOptions = DEFAULT_OPTIONS,
         connect: Connect | None = None,
     ) -> Cluster:
         """Connect to the first bootstrap server that responds.
@@ -131,7 +135,7 @@ class Cluster:
             address = host or "localhost", port
             try:
                 cluster._broker(address)
-            except Failed as error:
+            except CommandError as error:
                 failure = failure or error
             else:
                 cluster._bootstrap = address
@@ -139,7 +143,7 @@ class Cluster:
         assert failure is not None, "there is at least one address"
         raise failure
 
-    def ask(
+    def send(
         self, request: TypedRequest[Response], node: int | None = None, versions: Versions | None = None
     ) -> Response:
         """Send a request to a node, or to the bootstrap broker. `versions` overrides the range in `USABLE_VERSIONS`."""
@@ -147,20 +151,22 @@ class Cluster:
         broker = self._broker(address)
         version = negotiate_version(request._group, broker, versions)
         if version is None:
-            raise Failed(
+            raise CommandError(
                 f"{format_address(address)}: this broker does not support {request._group.name.removesuffix('Request')}"
             )
         try:
-            response = broker.connection.ask(version, request)
+            response = broker.connection.send(version, request)
             self._responsive.add(address)
             return response
         except (OSError, FrameError) as error:
             self._brokers.pop(address).connection.close()
             if address in self._responsive:
-                raise stopped_answering(error, format_address(address)) from error
-            raise no_answer(error, format_address(address), self.client.protocol, is_first=False) from error
+                raise lost_broker_error(error, format_address(address)) from error
+            raise no_response_error(
+                error, format_address(address), self.client.protocol, is_first=False
+            ) from error
         except WireError as error:  # such as an integer that is out of range, or invalid Unicode
-            raise Failed(f"cannot encode the request: {error}", exit_code=2) from None
+            raise CommandError(f"cannot encode the request: {error}", exit_code=2) from None
         except BaseException:  # A signal arrived, and the response is still pending on this connection.
             self._brokers.pop(address).connection.close()
             raise
@@ -168,13 +174,13 @@ class Cluster:
     def _send_to_any(self, request: TypedRequest[Response]) -> Response:
         """Send a request to the bootstrap broker. If that is down, make another broker the bootstrap broker."""
         try:
-            return self.ask(request)
-        except NotReached:
+            return self.send(request)
+        except BrokerUnavailable:
             for address in self._addresses.values():
-                with suppress(NotReached):
+                with suppress(BrokerUnavailable):
                     self._broker(address)
                     self._bootstrap = address
-                    return self.ask(request)
+                    return self.send(request)
             raise
 
     def metadata(self, request: MetadataRequest) -> MetadataResponse:
@@ -189,15 +195,17 @@ class Cluster:
             self.metadata(MetadataRequest(topics=[]))
         return sorted(self._addresses)
 
-    def serves(self, request: type[TypedMessage], versions: Versions | None = None) -> bool:
+    def supports(self, request: type[TypedMessage], versions: Versions | None = None) -> bool:
         """Return whether the bootstrap broker supports the request."""
-        return self.version_of(request, versions) is not None
+        return self.negotiated_version(request, versions) is not None
 
-    def version_of(self, request: type[TypedMessage], versions: Versions | None = None) -> int | None:
+    def negotiated_version(self, request: type[TypedMessage], versions: Versions | None = None) -> int | None:
         """Return the version in which the request would be sent, or None if it is unsupported."""
         return negotiate_version(request, self._broker(self._bootstrap), versions)
 
-    def ask_controller(self, request: TypedRequest[Response], versions: Versions | None = None) -> Response:
+    def send_to_controller(
+        self, request: TypedRequest[Response], versions: Versions | None = None
+    ) -> Response:
         """Send a request to the controller, following failovers. A request that may have been applied is never retried."""
         self.nodes()
         for _ in attempts():
@@ -205,10 +213,10 @@ class Cluster:
             failure, response = None, None
             try:
                 self._broker(self._bootstrap if node is None else self._addresses[node])
-            except NotReached as error:
+            except BrokerUnavailable as error:
                 failure = error
             else:
-                response = self.ask(request, node, versions)
+                response = self.send(request, node, versions)
                 if not has_error(response, ErrorCode.NOT_CONTROLLER):
                     return response
             self.metadata(MetadataRequest(topics=[]))
@@ -227,15 +235,15 @@ class Cluster:
                 self._addresses[result.node_id] = result.host, result.port
                 return result.node_id
             if result.error_code != ErrorCode.COORDINATOR_NOT_AVAILABLE:
-                raise refusal(result.error_code, result.error_message, key)
-        raise refusal(ErrorCode.COORDINATOR_NOT_AVAILABLE, None, key)
+                raise broker_error(result.error_code, result.error_message, key)
+        raise broker_error(ErrorCode.COORDINATOR_NOT_AVAILABLE, None, key)
 
     def address(self, node: int) -> tuple[str, int]:
         """Return a broker's advertised address."""
         self.nodes()
         if node not in self._addresses:
             live = ", ".join(map(str, sorted(self._addresses)))
-            raise Failed(f"broker {node} is not available; the live brokers are {live}")
+            raise CommandError(f"broker {node} is not available; the live brokers are {live}")
         return self._addresses[node]
 
     @property
@@ -256,16 +264,16 @@ class Cluster:
             connection = None
             try:
                 connection = self._connect(*address)
-                response = connection.ask(0, ApiVersionsRequest(), API_VERSIONS_TIMEOUT_S)
+                response = connection.send(0, ApiVersionsRequest(), API_VERSIONS_TIMEOUT_S)
             except (OSError, FrameError) as error:
                 if connection is not None:
                     connection.close()
                 node = next((node for node, each in self._addresses.items() if each == address), None)
                 if node is not None and address != self._bootstrap:
-                    raise not_where_it_says(
+                    raise advertised_address_error(
                         node, format_address(address), format_address(self._bootstrap), error
                     ) from error
-                raise no_answer(
+                raise no_response_error(
                     error, format_address(address), self.client.protocol, is_first=True
                 ) from error
             versions = {row.api_key: (row.min_version, row.max_version) for row in response.api_keys}
@@ -288,16 +296,16 @@ class Cluster:
         self.close()
 
 
-class PatientCluster(Cluster):
+class RetryingCluster(Cluster):
     """A cluster that waits for unavailable brokers. Its requests may be sent twice, so they must be idempotent."""
 
     @classmethod
-    def reach(cls, *args: Any) -> Cluster:
+    def bootstrap(cls, *args: Any) -> Cluster:
         # Retry only a ConnectionError: a peer that closes the connection at once may speak another protocol.
-        return retry_while_unavailable(partial(super().reach, *args), ConnectionError)
+        return retry_while_unavailable(partial(super().bootstrap, *args), ConnectionError)
 
-    def ask(self, *args: Any, **kwargs: Any) -> Any:
-        return retry_while_unavailable(partial(super().ask, *args, **kwargs), OSError)
+    def send(self, *args: Any, **kwargs: Any) -> Any:
+        return retry_while_unavailable(partial(super().send, *args, **kwargs), OSError)
 
 
 def retry_while_unavailable(operation: Callable[[], Result], transient: type[OSError]) -> Result:
@@ -308,24 +316,28 @@ def retry_while_unavailable(operation: Callable[[], Result], transient: type[OSE
     while True:
         try:
             return operation()
-        except NotReached as error:
+        except BrokerUnavailable as error:
             cause = error.__cause__
-            is_permanent = not isinstance(cause, transient) or isinstance(cause, LoginFailed)
-            if is_permanent or isinstance(error, NotThere) or clock.monotonic_ms() > deadline_ms:
+            is_permanent = not isinstance(cause, transient) or isinstance(cause, AuthenticationFailed)
+            if (
+                is_permanent
+                or isinstance(error, AdvertisedAddressUnreachable)
+                or clock.monotonic_ms() > deadline_ms
+            ):
                 raise
             if not has_reported:
                 has_reported = True
-                note(f"{error}. Retrying for up to {RESTART_TIMEOUT_MS // 1000} s.")
-            time.sleep(PAUSE_S)
+                print_notice(f"{error}. Retrying for up to {RESTART_TIMEOUT_MS // 1000} s.")
+            time.sleep(RETRY_BACKOFF_S)
 
 
-def attempts(timeout_ms: int = PATIENCE_MS) -> Iterator[None]:
+def attempts(timeout_ms: int = RETRY_TIMEOUT_MS) -> Iterator[None]:
     """Yield once for each attempt of a retry loop, with a backoff in between, until the timeout."""
     clock = SystemClock()
     deadline_ms = clock.monotonic_ms() + timeout_ms
     yield
     while clock.monotonic_ms() < deadline_ms:
-        time.sleep(PAUSE_S)
+        time.sleep(RETRY_BACKOFF_S)
         yield
 
 

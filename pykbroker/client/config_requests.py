@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.failure import Failed, require_success
+from pykbroker.client.errors import CommandError, require_success
 from wire.errors import ErrorCode
 from wire.messages.describe_configs import (
     DescribeConfigsRequest,
@@ -26,24 +26,24 @@ if TYPE_CHECKING:
 TOPIC, BROKER, LOGGER, CLIENT_METRICS, GROUP = 2, 4, 8, 16, 32
 """Kafka's config resource types."""
 
-KINDS = {
+RESOURCE_NAMES = {
     TOPIC: "topic",
     BROKER: "broker",
     LOGGER: "broker-logger",
     GROUP: "group",
     CLIENT_METRICS: "client-metrics",
 }
-NUMBERS = {name: number for number, name in KINDS.items()}
+RESOURCE_TYPES = {name: number for number, name in RESOURCE_NAMES.items()}
 SET, DELETE = 0, 1
 
 
 DEFAULT = "default"
-OF_ALL_BROKERS = "all brokers"
+CLUSTER_DEFAULT = "all brokers"
 
 SOURCES = {
     1: "topic",
     2: "broker",
-    3: OF_ALL_BROKERS,
+    3: CLUSTER_DEFAULT,
     4: "broker's file",
     5: DEFAULT,
     6: "logger",
@@ -68,42 +68,42 @@ class Config(NamedTuple):
     name: str
     value: str | None
     source: str
-    is_own: bool
+    is_override: bool
     is_sensitive: bool
     synonyms: Sequence[tuple[str, str | None, int]]
     doc: str | None = None
 
 
-def node_of(kind: int, name: str) -> int | None:
+def target_node(kind: int, name: str) -> int | None:
     """Return the broker that must receive a request for this resource, or None if any broker can."""
     if kind not in (BROKER, LOGGER) or not name:
         return None
     if not (name.isascii() and name.isdigit()):
-        raise Failed(f"broker {name}: a broker ID is a number, such as 0", exit_code=2)
+        raise CommandError(f"broker {name}: a broker ID is a number, such as 0", exit_code=2)
     return int(name)
 
 
-def with_settings(cluster: Cluster, kind: int) -> list[str]:
+def list_config_resources(cluster: Cluster, kind: int) -> list[str]:
     """List the groups or client metrics subscriptions that have settings, including groups that do not exist yet.
 
     The list is empty if the broker does not support the request.
     """
-    version = cluster.version_of(ListConfigResourcesRequest)
+    version = cluster.negotiated_version(ListConfigResourcesRequest)
     if version is None or (version == 0 and kind != CLIENT_METRICS):
         return []
-    response = cluster.ask(ListConfigResourcesRequest(resource_types=[kind]))
-    require_success(response, f"cannot list the {KINDS[kind]} settings")
+    response = cluster.send(ListConfigResourcesRequest(resource_types=[kind]))
+    require_success(response, f"cannot list the {RESOURCE_NAMES[kind]} settings")
     return sorted(row.resource_name for row in response.config_resources if row.resource_type == kind)
 
 
-def configs_of(cluster: Cluster, kind: int, name: str, with_doc: bool = False) -> list[Config]:
+def describe_configs(cluster: Cluster, kind: int, name: str, with_doc: bool = False) -> list[Config]:
     """Return the settings of a resource, in the broker's order."""
     resource = DescribeConfigsResource(resource_type=kind, resource_name=name, configuration_keys=None)
-    node = node_of(kind, name)
+    node = target_node(kind, name)
     request = DescribeConfigsRequest(
         resources=[resource], include_synonyms=True, include_documentation=with_doc
     )
-    response = cluster.ask(request, node)
+    response = cluster.send(request, node)
     (row,) = response.results
     check_result(cluster, row, kind, name)
     return [
@@ -120,7 +120,7 @@ def configs_of(cluster: Cluster, kind: int, name: str, with_doc: bool = False) -
     ]
 
 
-def change_configs(
+def alter_configs(
     cluster: Cluster, kind: int, name: str, changes: Mapping[str, str | None], dry_run: bool = False
 ) -> None:
     """Set each setting to its value, or reset it to the default if the value is None."""
@@ -130,8 +130,8 @@ def change_configs(
     ]
     resource = AlterConfigsResource(resource_type=kind, resource_name=name, configs=rows)
     request = IncrementalAlterConfigsRequest(resources=[resource], validate_only=dry_run)
-    node = node_of(kind, name)
-    response = cluster.ask(request, node)
+    node = target_node(kind, name)
+    response = cluster.send(request, node)
     for row in response.responses:
         check_result(cluster, row, kind, name)
 
@@ -141,7 +141,7 @@ def check_result(
 ) -> None:
     """Raise CommandError if the result has an error. For an unknown topic, suggest the closest name."""
     if kind == TOPIC and row.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-        from pykbroker.client.topic_lookup import no_topic
+        from pykbroker.client.topic_lookup import unknown_topic_error
 
-        raise no_topic(cluster, name)
-    require_success(row, f"{KINDS[kind]} {name}".rstrip())
+        raise unknown_topic_error(cluster, name)
+    require_success(row, f"{RESOURCE_NAMES[kind]} {name}".rstrip())

@@ -24,43 +24,43 @@ if TYPE_CHECKING:
     from wire.typed import TypedRequest
 
 CONNECT_TIMEOUT_S = 10.0
-REST_MS = 60_000  # Brokers close idle connections after 10 minutes by default.
+MAX_IDLE_MS = 60_000  # Brokers close idle connections after 10 minutes by default.
 READ_BYTES = 256 * 1024  # Smaller and larger reads measured slower for a fetch.
 
 
-class Habits(NamedTuple):
+class ConnectionOptions(NamedTuple):
     """The client ID and the response size limit. A larger response is not read, and makes the connection unusable."""
 
     client_id: str = "pykbroker-command"
-    largest_answer: int = 128 * 1024 * 1024  # A fetch returns up to 8 MiB plus one batch.
+    max_response_bytes: int = 128 * 1024 * 1024  # A fetch returns up to 8 MiB plus one batch.
 
 
-USUAL = Habits()
+DEFAULT_OPTIONS = ConnectionOptions()
 
 
 class NoResponse(OSError):
     """The broker closed the connection, or its response is invalid."""
 
 
-class LoginFailed(NoResponse):
+class AuthenticationFailed(NoResponse):
     """The broker rejected the credentials or the SASL mechanism."""
 
 
 class BrokerConnection:
     """A connection that owns its socket."""
 
-    def __init__(self, stream: socket.socket, options: Habits) -> None:
+    def __init__(self, stream: socket.socket, options: ConnectionOptions) -> None:
         self._stream = stream
-        self._side = ClientProtocol(options.client_id, options.largest_answer)
+        self._side = ClientProtocol(options.client_id, options.max_response_bytes)
         self._clock = SystemClock()
         self._used_ms = self._clock.monotonic_ms()
 
     @property
     def is_stale(self) -> bool:
         """Whether the connection has been idle for so long that the broker may be about to close it."""
-        return self._clock.monotonic_ms() - self._used_ms > REST_MS
+        return self._clock.monotonic_ms() - self._used_ms > MAX_IDLE_MS
 
-    def ask(self, version: int, request: TypedRequest[Response], timeout_s: float = 30.0) -> Response:
+    def send(self, version: int, request: TypedRequest[Response], timeout_s: float = 30.0) -> Response:
         """Send a request and return the response. After an OSError, which includes a timeout, the connection is unusable."""
         api: Any = request._group
         self._used_ms = self._clock.monotonic_ms()
@@ -93,10 +93,10 @@ Connect = Callable[[str, int], BrokerConnection]
 """A function that connects to a host and port. It raises OSError or FrameError."""
 
 
-def way_in(settings: ClientSettings, options: Habits = USUAL) -> Connect:
+def make_connector(settings: ClientSettings, options: ConnectionOptions = DEFAULT_OPTIONS) -> Connect:
     """Return a function that connects and authenticates as the settings require."""
     context = tls_context(settings) if settings.protocol.endswith("SSL") else None
-    credentials = settings.login(SystemClock())
+    credentials = settings.sasl_credentials(SystemClock())
 
     def connect(host: str, port: int) -> BrokerConnection:
         stream = socket.create_connection((host, port), CONNECT_TIMEOUT_S)
@@ -122,8 +122,8 @@ def tls_context(settings: ClientSettings) -> SSLContext:
     from pykbroker.machine.files import DiskFiles
     from pykbroker.server.net.tls_settings import client_context
 
-    context = client_context(settings.as_of_a_listener(), DiskFiles())
-    if not settings.checks_certificate:
+    context = client_context(settings.as_listener_settings(), DiskFiles())
+    if not settings.verifies_certificate:
         context.check_hostname, context.verify_mode = False, VerifyMode.CERT_NONE
     return context
 
@@ -143,7 +143,7 @@ def authenticate(connection: BrokerConnection, credentials: SaslCredentials) -> 
     from wire.messages.sasl_handshake import SaslHandshakeRequest
 
     handshake = SaslHandshakeRequest(mechanism=credentials.mechanism)
-    offered = connection.ask(1, handshake)
+    offered = connection.send(1, handshake)
     if offered.error_code:
         fail_authentication(
             f"the broker does not offer {credentials.mechanism}; it offers {', '.join(offered.mechanisms) or 'no mechanism'}"
@@ -153,7 +153,7 @@ def authenticate(connection: BrokerConnection, credentials: SaslCredentials) -> 
     message: bytes | None = client.initial_response()
     while message is not None:
         request = SaslAuthenticateRequest(auth_bytes=message)
-        response = connection.ask(1, request)
+        response = connection.send(1, request)
         if response.error_code:
             fail_authentication(response.error_message or f"error {response.error_code}")
         try:
@@ -173,4 +173,4 @@ def wait_for_token(pending: Awaitable[SaslClient]) -> SaslClient:
 
 
 def fail_authentication(reason: str) -> NoReturn:
-    raise LoginFailed(f"authentication failed: {reason}")
+    raise AuthenticationFailed(f"authentication failed: {reason}")

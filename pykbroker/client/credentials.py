@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.failure import Failed
+from pykbroker.client.errors import CommandError
 from pykbroker.core.security.scram import make_salt, salted_password
 from pykbroker.core.security.scram_limits import MECHANISM_IDS
 from pykbroker.errors import ExitCode
@@ -27,7 +27,7 @@ MECHANISM_CODES = {name: number for number, name in MECHANISM_IDS.items()}
 SALT_BYTES = 17
 
 
-def add_password(
+def upsert_credentials(
     cluster: Cluster, name: str, password: str, mechanisms: Sequence[str], iterations: int
 ) -> None:
     """Create or replace a user's credentials for these mechanisms, or for all if none is given."""
@@ -47,9 +47,9 @@ def add_password(
     alter_credentials(cluster, AlterUserScramCredentialsRequest(upsertions=rows))
 
 
-def remove_password(cluster: Cluster, name: str, mechanisms: Sequence[str]) -> Sequence[str]:
+def delete_credentials(cluster: Cluster, name: str, mechanisms: Sequence[str]) -> Sequence[str]:
     """Delete a user's credentials for these mechanisms, or for all if none is given. Return the deleted mechanisms."""
-    mechanisms_to_delete = mechanisms or list((iterations_of(cluster, name)).get(name, ()))
+    mechanisms_to_delete = mechanisms or list((describe_credentials(cluster, name)).get(name, ()))
     rows = [
         ScramCredentialDeletion(name=name, mechanism=MECHANISM_CODES[each])
         for each in mechanisms_to_delete or MECHANISM_CODES
@@ -58,12 +58,12 @@ def remove_password(cluster: Cluster, name: str, mechanisms: Sequence[str]) -> S
     return mechanisms_to_delete
 
 
-def iterations_of(cluster: Cluster, *names: str) -> dict[str, dict[str, int]]:
+def describe_credentials(cluster: Cluster, *names: str) -> dict[str, dict[str, int]]:
     """Return the iteration count of each mechanism, for these users or for all."""
     request = DescribeUserScramCredentialsRequest(users=[UserName(name=name) for name in names])
-    response = cluster.ask(request)
+    response = cluster.send(request)
     if response.error_code:
-        raise Failed(response.error_message or f"error {response.error_code}", ExitCode.NOPERM)
+        raise CommandError(response.error_message or f"error {response.error_code}", ExitCode.NOPERM)
     return {
         row.user: {MECHANISM_IDS[each.mechanism]: each.iterations for each in row.credential_infos}
         for row in sorted(response.results, key=lambda row: row.user)
@@ -71,7 +71,7 @@ def iterations_of(cluster: Cluster, *names: str) -> dict[str, dict[str, int]]:
 
 
 def alter_credentials(cluster: Cluster, request: AlterUserScramCredentialsRequest) -> None:
-    response = cluster.ask_controller(request)
+    response = cluster.send_to_controller(request)
     for row in response.results:
         if row.error_code:
-            raise Failed(row.error_message or f"error {row.error_code}")
+            raise CommandError(row.error_message or f"error {row.error_code}")

@@ -9,19 +9,19 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from pykbroker.client import Place
+from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.failure import Failed, Missing, error_of, require_success
+from pykbroker.client.errors import CommandError, NotFound, error_of, require_success
 from pykbroker.client.group_requests import (
-    APPLICATIONS,
-    CONSUMERS,
-    SHARERS,
+    CONSUMER_TYPE,
+    SHARE_TYPE,
+    STREAMS_TYPE,
     Group,
-    ask_coordinator,
-    ask_coordinators,
-    member_of,
-    places_of,
-    was_told,
+    flatten_partitions,
+    is_described,
+    parse_member,
+    send_to_coordinator,
+    send_to_coordinators,
 )
 from pykbroker.errors import ApiError
 from pykbroker.text.words import closest_name
@@ -45,11 +45,11 @@ class ListedGroup(NamedTuple):
     coordinator: int
 
 
-def all_groups(cluster: Cluster) -> list[ListedGroup]:
+def list_all_groups(cluster: Cluster) -> list[ListedGroup]:
     """List the groups of all brokers, sorted by name."""
     groups = []
     for node in cluster.nodes():
-        response = cluster.ask(ListGroupsRequest(), node)
+        response = cluster.send(ListGroupsRequest(), node)
         require_success(response, f"cannot list the groups of broker {node}")
         groups += [
             ListedGroup(row.group_id, row.group_state, row.group_type.lower(), row.protocol_type, node)
@@ -77,15 +77,15 @@ class GroupType(NamedTuple):
 
 
 def classic_members(row: Any) -> list[Any]:
-    is_consumer = row.protocol_type == CONSUMERS
+    is_consumer = row.protocol_type == CONSUMER_TYPE
     return [
-        member_of(each, parse_assignment(bytes(each.member_assignment)) if is_consumer else ())
+        parse_member(each, parse_assignment(bytes(each.member_assignment)) if is_consumer else ())
         for each in row.members
     ]
 
 
 def members_with_partitions(row: Any) -> list[Any]:
-    return [member_of(each, places_of(each.assignment.topic_partitions)) for each in row.members]
+    return [parse_member(each, flatten_partitions(each.assignment.topic_partitions)) for each in row.members]
 
 
 def members_with_tasks(row: Any) -> list[Any]:
@@ -96,7 +96,7 @@ def members_with_tasks(row: Any) -> list[Any]:
         for each in parts
     }
     return [
-        member_of(
+        parse_member(
             each,
             [
                 (topic, number)
@@ -111,34 +111,34 @@ def members_with_tasks(row: Any) -> list[Any]:
 
 GROUP_TYPES = (
     GroupType("", DescribeGroupsRequest, "groups", classic_members),
-    GroupType(CONSUMERS, ConsumerGroupDescribeRequest, "group_ids", members_with_partitions),
-    GroupType(APPLICATIONS, StreamsGroupDescribeRequest, "group_ids", members_with_tasks),
-    GroupType(SHARERS, ShareGroupDescribeRequest, "group_ids", members_with_partitions),
+    GroupType(CONSUMER_TYPE, ConsumerGroupDescribeRequest, "group_ids", members_with_partitions),
+    GroupType(STREAMS_TYPE, StreamsGroupDescribeRequest, "group_ids", members_with_tasks),
+    GroupType(SHARE_TYPE, ShareGroupDescribeRequest, "group_ids", members_with_partitions),
 )
 
 
-def group_named(cluster: Cluster, name: str) -> Group:
+def describe_group(cluster: Cluster, name: str) -> Group:
     """Describe a group. If it does not exist, raise NotFound with the closest name."""
-    group = group_if_any(cluster, name)
+    group = find_group(cluster, name)
     if group is None:
         raise unknown_group_error(cluster, name)
     return group
 
 
-def group_if_any(cluster: Cluster, name: str) -> Group | None:
+def find_group(cluster: Cluster, name: str) -> Group | None:
     """Describe a group, or return None if it does not exist."""
-    return groups_if_any(cluster, {name: cluster.coordinator(name)}).get(name)
+    return find_groups(cluster, {name: cluster.coordinator(name)}).get(name)
 
 
-def groups_if_any(cluster: Cluster, names: Mapping[str, int]) -> dict[str, Group]:
+def find_groups(cluster: Cluster, names: Mapping[str, int]) -> dict[str, Group]:
     """Describe those of the groups that exist. `names` maps each group to its coordinator."""
     groups: dict[str, Group] = {}
     for protocol in GROUP_TYPES:
         remaining = {name: node for name, node in names.items() if name not in groups}
         # A broker that has disabled a group type still advertises its request, and responds with an error.
-        if remaining and cluster.serves(protocol.request):
-            for name, (node, row) in ask_coordinators(cluster, remaining, protocol.build_request).items():
-                if was_told(row, name):
+        if remaining and cluster.supports(protocol.request):
+            for name, (node, row) in send_to_coordinators(cluster, remaining, protocol.build_request).items():
+                if is_described(row, name):
                     groups[name] = parse_group(row, node, protocol)
     return groups
 
@@ -146,18 +146,18 @@ def groups_if_any(cluster: Cluster, names: Mapping[str, int]) -> dict[str, Group
 def parse_group(row: Any, node: int, protocol: GroupType) -> Group:
     members = protocol.members_of(row)
     if not protocol.name:
-        kind = row.protocol_type or CONSUMERS
+        kind = row.protocol_type or CONSUMER_TYPE
         return Group(row.group_id, row.group_state, row.protocol_data, node, members, kind, row)
     return Group(row.group_id, row.group_state, row.assignor_name or "", node, members, protocol.name, row)
 
 
-def unknown_group_error(cluster: Cluster, name: str) -> Missing:
-    closest = closest_name(name, [group.name for group in all_groups(cluster)])
+def unknown_group_error(cluster: Cluster, name: str) -> NotFound:
+    closest = closest_name(name, [group.name for group in list_all_groups(cluster)])
     hint = f"did you mean {closest}?" if closest else "`pykbroker group list` lists the groups"
-    return Missing(f"group {name} does not exist; {hint}")
+    return NotFound(f"group {name} does not exist; {hint}")
 
 
-def parse_assignment(data: bytes) -> list[Place]:
+def parse_assignment(data: bytes) -> list[TopicPartition]:
     """Parse the assignment of a member of a classic group. An unreadable one counts as empty."""
     if len(data) < 2:
         return []
@@ -172,16 +172,16 @@ def parse_assignment(data: bytes) -> list[Place]:
 def delete_group(cluster: Cluster, name: str) -> ApiError | None:
     """Delete a group. Return the broker's error, or None on success."""
     request = DeleteGroupsRequest(groups_names=[name])
-    (row,) = ask_coordinator(cluster, name, request).results
+    (row,) = send_to_coordinator(cluster, name, request).results
     return ApiError(error_of(row.error_code), row.error_message) if row.error_code else None
 
 
-def who_is_in(group: Group) -> str:
+def format_members(group: Group) -> str:
     return ", ".join(sorted({f"{each.client_id}@{each.host}" for each in group.members}))
 
 
 def require_inactive(group: Group, reason: str) -> None:
     """Raise CommandError, naming the members, if the group has any."""
     if group.members:
-        members = who_is_in(group)
-        raise Failed(f"group {group.name} is active: {reason}; stop its consumers first: {members}")
+        members = format_members(group)
+        raise CommandError(f"group {group.name} is active: {reason}; stop its consumers first: {members}")

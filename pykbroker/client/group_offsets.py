@@ -7,12 +7,18 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import islice
 from typing import NamedTuple
 
-from pykbroker.client import Place
+from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.failure import require_success
-from pykbroker.client.group_descriptions import group_if_any
-from pykbroker.client.group_requests import SHARERS, Group, GroupReader, ask_coordinator, ask_coordinators
-from pykbroker.client.topic_lookup import EARLIEST, LATEST, of_topics, offsets_at, topics_told
+from pykbroker.client.errors import require_success
+from pykbroker.client.group_descriptions import find_group
+from pykbroker.client.group_requests import (
+    SHARE_TYPE,
+    Group,
+    GroupMember,
+    send_to_coordinator,
+    send_to_coordinators,
+)
+from pykbroker.client.topic_lookup import EARLIEST, LATEST, group_by_topic, list_offsets, topic_metadata
 from wire.messages.metadata import MetadataResponseTopic
 from wire.messages.offset_commit import (
     OffsetCommitRequest,
@@ -26,15 +32,15 @@ from wire.messages.offset_delete import (
 )
 from wire.messages.offset_fetch import OffsetFetchRequest, OffsetFetchRequestGroup
 
-COMMITTED_AT_ONCE = 1000
+MAX_OFFSETS_PER_COMMIT = 1000
 """The coordinator writes all offsets of a request as one batch, so their number is limited."""
 
 
-NOWHERE: Place = "", -1
+NO_PARTITION: TopicPartition = "", -1
 """A placeholder for a member without partitions."""
 
 
-class GroupProgress(NamedTuple):
+class PartitionLag(NamedTuple):
     """A group's position in one partition.
 
     Attributes:
@@ -44,41 +50,43 @@ class GroupProgress(NamedTuple):
             negative if the log ends before the committed offset, which means that records were lost.
     """
 
-    place: Place
+    topic_partition: TopicPartition
     committed: int | None
     end: int | None
     lag: int | None
-    members: Sequence[GroupReader]
+    members: Sequence[GroupMember]
     leader_epoch: int | None = None
 
     @property
-    def kafkas_lag(self) -> int | None:
+    def kafka_lag(self) -> int | None:
         """The lag as Kafka's tools report it: None without a committed offset."""
         return None if self.committed is None else self.lag
 
 
-def committed(cluster: Cluster, name: str) -> dict[Place, int]:
+def committed_offsets(cluster: Cluster, name: str) -> dict[TopicPartition, int]:
     commits = fetch_offsets(cluster, {name: cluster.coordinator(name)})[name]
     return {tp: commit.offset for tp, commit in commits.items()}
 
 
-class Commit(NamedTuple):
+class CommittedOffset(NamedTuple):
     """A committed offset. `lag` is set only where the coordinator counts it. Kafka counterpart: OffsetAndMetadata."""
 
     offset: int
     leader_epoch: int | None = None
-    left: int | None = None
+    lag: int | None = None
 
 
-def fetch_offsets(cluster: Cluster, groups: Mapping[str, int]) -> dict[str, dict[Place, Commit]]:
+def fetch_offsets(
+    cluster: Cluster, groups: Mapping[str, int]
+) -> dict[str, dict[TopicPartition, CommittedOffset]]:
     """Fetch the committed offsets of several groups. `groups` maps each group to its coordinator."""
-    if cluster.serves(OffsetFetchRequest):
-        rows = ask_coordinators(cluster, groups, offset_fetch_request)
+    if cluster.supports(OffsetFetchRequest):
+        rows = send_to_coordinators(cluster, groups, offset_fetch_request)
     else:  # Before Kafka 3.0, OffsetFetch takes one group.
         rows = {
             name: (
                 node,
-                ask_coordinator(cluster, name, OffsetFetchRequest(group_id=name, topics=None), (2, 7)),
+                send_to_coordinator(cluster, name, OffsetFetchRequest(group_id=name, topics=None), (2, 7)),
             )
             for name, node in groups.items()
         }
@@ -86,7 +94,7 @@ def fetch_offsets(cluster: Cluster, groups: Mapping[str, int]) -> dict[str, dict
     for name, (_, row) in rows.items():
         require_success(row, f"cannot fetch the offsets of group {name}")
         commits[name] = {
-            (topic.name, each.partition_index): Commit(
+            (topic.name, each.partition_index): CommittedOffset(
                 each.committed_offset, epoch if (epoch := each.committed_leader_epoch) >= 0 else None
             )
             for topic in row.topics
@@ -100,19 +108,21 @@ def offset_fetch_request(names: Sequence[str]) -> OffsetFetchRequest:
     return OffsetFetchRequest(groups=[OffsetFetchRequestGroup(group_id=name, topics=None) for name in names])
 
 
-def stands(cluster: Cluster, group: Group) -> dict[Place, int]:
+def current_offsets(cluster: Cluster, group: Group) -> dict[TopicPartition, int]:
     """Return a group's committed offsets, or the start offsets of a share group."""
-    if group.protocol_type != SHARERS:
-        return committed(cluster, group.name)
+    if group.protocol_type != SHARE_TYPE:
+        return committed_offsets(cluster, group.name)
     from pykbroker.client.share_group_requests import start_offsets
 
     return {tp: start.offset for tp, start in start_offsets(cluster, group.name).items()}
 
 
-def set_offsets(cluster: Cluster, name: str, offsets: Mapping[Place, int], kind: str | None = None) -> None:
+def set_offsets(
+    cluster: Cluster, name: str, offsets: Mapping[TopicPartition, int], kind: str | None = None
+) -> None:
     """Set the offsets of an empty group of any type. `kind` is the protocol type to use if the group does not exist."""
-    group = group_if_any(cluster, name)
-    if (kind if group is None else group.protocol_type) == SHARERS:
+    group = find_group(cluster, name)
+    if (kind if group is None else group.protocol_type) == SHARE_TYPE:
         from pykbroker.client.share_group_requests import set_start_offsets
 
         set_start_offsets(cluster, name, offsets)
@@ -120,43 +130,43 @@ def set_offsets(cluster: Cluster, name: str, offsets: Mapping[Place, int], kind:
         commit(cluster, name, offsets)
 
 
-def progress(cluster: Cluster, group: Group) -> list[GroupProgress]:
+def describe_lag(cluster: Cluster, group: Group) -> list[PartitionLag]:
     """Return `describe_lags` for one group."""
-    return progress_of(cluster, [group])[group.name]
+    return describe_lags(cluster, [group])[group.name]
 
 
-def progress_of(cluster: Cluster, groups: Sequence[Group]) -> dict[str, list[GroupProgress]]:
+def describe_lags(cluster: Cluster, groups: Sequence[Group]) -> dict[str, list[PartitionLag]]:
     """Return each group's position in all partitions of the topics that it has committed offsets for or is assigned.
 
     For a share group, only its assigned and initialized partitions are included.
     """
-    commits: dict[str, dict[Place, Commit]] = {}
+    commits: dict[str, dict[TopicPartition, CommittedOffset]] = {}
     for group in groups:
-        if group.protocol_type == SHARERS:
+        if group.protocol_type == SHARE_TYPE:
             from pykbroker.client.share_group_requests import start_offsets
 
             commits[group.name] = start_offsets(cluster, group.name)
     consumers = {group.name: group.coordinator for group in groups if group.name not in commits}
     if consumers:
         commits |= fetch_offsets(cluster, consumers)
-    owners: dict[str, dict[Place, list[GroupReader]]] = {}
+    owners: dict[str, dict[TopicPartition, list[GroupMember]]] = {}
     for group in groups:
         owners[group.name] = defaultdict(list)
         for member in group.members:
-            for tp in member.places:
+            for tp in member.partitions:
                 owners[group.name][tp].append(member)
     group_partitions = {name: {*commits[name], *owners[name]} for name in commits}
-    topics = topics_there(
+    topics = existing_topics(
         cluster, {topic for partitions in group_partitions.values() for topic, _ in partitions}
     )
     for name in consumers:
         for topic in {topic for topic, _ in group_partitions[name]} & topics.keys():
             group_partitions[name] |= {(topic, each.partition_index) for each in topics[topic].partitions}
-    ends = offsets_at(cluster, [*topics.values()], LATEST)
+    ends = list_offsets(cluster, [*topics.values()], LATEST)
     uncommitted_topics = {
         topic for name in consumers for topic, _ in group_partitions[name] - commits[name].keys()
     }
-    starts = offsets_at(
+    starts = list_offsets(
         cluster, [each for name, each in topics.items() if name in uncommitted_topics], EARLIEST
     )
     return {
@@ -175,15 +185,19 @@ def progress_of(cluster: Cluster, groups: Sequence[Group]) -> dict[str, list[Gro
 
 
 def partition_lag(
-    tp: Place, commit: Commit | None, end: int | None, log_start: int | None, members: Sequence[GroupReader]
-) -> GroupProgress:
+    tp: TopicPartition,
+    commit: CommittedOffset | None,
+    end: int | None,
+    log_start: int | None,
+    members: Sequence[GroupMember],
+) -> PartitionLag:
     position = log_start if commit is None else commit.offset
-    lag = None if commit is None else commit.left
+    lag = None if commit is None else commit.lag
     if lag is None and position is not None and end is not None:
         lag = end - position
     if commit is None:
-        return GroupProgress(tp, None, end, lag, members)
-    return GroupProgress(tp, commit.offset, end, lag, members, commit.leader_epoch)
+        return PartitionLag(tp, None, end, lag, members)
+    return PartitionLag(tp, commit.offset, end, lag, members, commit.leader_epoch)
 
 
 def total_lag(lags: Iterable[int | None]) -> int | None:
@@ -192,23 +206,23 @@ def total_lag(lags: Iterable[int | None]) -> int | None:
     return sum(known) if known else None
 
 
-def topics_there(cluster: Cluster, names: Iterable[str]) -> dict[str, MetadataResponseTopic]:
+def existing_topics(cluster: Cluster, names: Iterable[str]) -> dict[str, MetadataResponseTopic]:
     """Return the metadata of those of the topics that exist."""
     sorted_names = sorted(names)
     return (
-        {name: topic for name, topic in topics_told(cluster, sorted_names).items() if not topic.error_code}
+        {name: topic for name, topic in topic_metadata(cluster, sorted_names).items() if not topic.error_code}
         if sorted_names
         else {}
     )
 
 
 def commit(
-    cluster: Cluster, name: str, offsets: Mapping[Place, int], generation: int = -1, member: str = ""
+    cluster: Cluster, name: str, offsets: Mapping[TopicPartition, int], generation: int = -1, member: str = ""
 ) -> None:
     """Commit offsets as the given member, or without a member if the group is empty."""
     node = cluster.coordinator(name)
     remaining = iter(offsets.items())
-    while chunk := [*islice(remaining, COMMITTED_AT_ONCE)]:
+    while chunk := [*islice(remaining, MAX_OFFSETS_PER_COMMIT)]:
         by_topic = defaultdict(list)
         for (topic, number), offset in chunk:
             row = OffsetCommitRequestPartition(partition_index=number, committed_offset=offset)
@@ -217,22 +231,24 @@ def commit(
         request = OffsetCommitRequest(
             group_id=name, generation_id_or_member_epoch=generation, member_id=member, topics=rows
         )
-        for topic_row in cluster.ask(request, node).topics:
+        for topic_row in cluster.send(request, node).topics:
             for each in topic_row.partitions:
                 require_success(each, f"{topic_row.name}-{each.partition_index}")
 
 
-def delete_offsets(cluster: Cluster, name: str, partitions: Iterable[Place]) -> tuple[int, dict[Place, int]]:
+def delete_offsets(
+    cluster: Cluster, name: str, partitions: Iterable[TopicPartition]
+) -> tuple[int, dict[TopicPartition, int]]:
     """Delete committed offsets. Return the error code of the group and those of the partitions."""
     rows = [
         OffsetDeleteRequestTopic(
             name=topic,
             partitions=[OffsetDeleteRequestPartition(partition_index=number) for number in numbers],
         )
-        for topic, numbers in of_topics(partitions).items()
+        for topic, numbers in group_by_topic(partitions).items()
     ]
     request = OffsetDeleteRequest(group_id=name, topics=rows)
-    response = ask_coordinator(cluster, name, request)
+    response = send_to_coordinator(cluster, name, request)
     return response.error_code, {
         (topic.name, each.partition_index): each.error_code
         for topic in response.topics

@@ -6,9 +6,9 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pykbroker.client import Place
+from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster, Versions, attempts
-from pykbroker.client.failure import refusal, require_success
+from pykbroker.client.errors import broker_error, require_success
 from wire.client_protocol import Response
 from wire.errors import ErrorCode
 from wire.schema import has_error
@@ -22,37 +22,37 @@ FAILOVER_ERRORS = (
     ErrorCode.NOT_COORDINATOR,
 )
 
-GROUPS_AT_ONCE = 100
+MAX_GROUPS_PER_REQUEST = 100
 """The members and offsets of that many groups have to fit into one response."""
 
 DEAD = "Dead"
 """The state that a coordinator reports for an unknown group."""
 
-CONSUMERS = "consumer"
+CONSUMER_TYPE = "consumer"
 """The protocol type of consumer groups."""
 
-APPLICATIONS = "streams"
+STREAMS_TYPE = "streams"
 """The protocol type of Kafka Streams groups."""
 
-SHARERS = "share"
+SHARE_TYPE = "share"
 """The protocol type of share groups (KIP-932)."""
 
-READERS = (CONSUMERS, APPLICATIONS, SHARERS, "")
+CONSUMING_TYPES = (CONSUMER_TYPE, STREAMS_TYPE, SHARE_TYPE, "")
 """The protocol types of groups that can have lag. The empty string stands for an unreported type."""
 
 
-class GroupReader(NamedTuple):
+class GroupMember(NamedTuple):
     """A group member and its assignment. `row` is its entry in the response, whose class depends on the group type."""
 
     member_id: str
     instance_id: str | None
     client_id: str
     host: str
-    places: Sequence[Place]
+    partitions: Sequence[TopicPartition]
     row: Any = None
 
     @property
-    def told_host(self) -> str:
+    def kafka_host(self) -> str:
         """The host as Kafka's scripts print it."""
         return f"/{self.host}"
 
@@ -64,12 +64,12 @@ class Group(NamedTuple):
     state: str
     assignor: str
     coordinator: int
-    members: Sequence[GroupReader]
-    protocol_type: str = CONSUMERS
+    members: Sequence[GroupMember]
+    protocol_type: str = CONSUMER_TYPE
     row: Any = None
 
 
-def ask_coordinators(
+def send_to_coordinators(
     cluster: Cluster, groups: Mapping[str, int], build_request: Callable[[Sequence[str]], Any]
 ) -> dict[str, tuple[int, Any]]:
     """Send batched requests about groups, and return each group's coordinator and response entry.
@@ -83,29 +83,29 @@ def ask_coordinators(
         for name, node in remaining.items():
             by_node[node].append(name)
         for node, names in by_node.items():
-            for start in range(0, len(names), GROUPS_AT_ONCE):
-                response = cluster.ask(build_request(names[start : start + GROUPS_AT_ONCE]), node)
+            for start in range(0, len(names), MAX_GROUPS_PER_REQUEST):
+                response = cluster.send(build_request(names[start : start + MAX_GROUPS_PER_REQUEST]), node)
                 results |= {row.group_id: (node, row) for row in response.groups}
         retriable = [name for name in remaining if results[name][1].error_code in FAILOVER_ERRORS]
         if not retriable:
             return results
         remaining = {name: cluster.coordinator(name) for name in retriable}
-    raise refusal(results[retriable[0]][1].error_code, None, f"group {retriable[0]}")
+    raise broker_error(results[retriable[0]][1].error_code, None, f"group {retriable[0]}")
 
 
-def ask_coordinator(
+def send_to_coordinator(
     cluster: Cluster, name: str, request: TypedRequest[Response], versions: Versions | None = None
 ) -> Response:
     """Send a request to a group's coordinator, retrying during a coordinator failover."""
     for _ in attempts():
-        response = cluster.ask(request, cluster.coordinator(name), versions)
+        response = cluster.send(request, cluster.coordinator(name), versions)
         code = next((code for code in FAILOVER_ERRORS if has_error(response, code)), None)
         if code is None:
             return response
-    raise refusal(code or 0, None, f"group {name}")
+    raise broker_error(code or 0, None, f"group {name}")
 
 
-def was_told(row: Any, name: str) -> bool:
+def is_described(row: Any, name: str) -> bool:
     """Return whether the group exists with the type that the request was for. Raise CommandError for other errors."""
     if (
         row.error_code in (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.UNSUPPORTED_VERSION)
@@ -116,13 +116,13 @@ def was_told(row: Any, name: str) -> bool:
     return True
 
 
-def member_of(row: Any, partitions: Sequence[Place]) -> GroupReader:
+def parse_member(row: Any, partitions: Sequence[TopicPartition]) -> GroupMember:
     """Convert a member entry of any group type. Members of share groups have no instance ID."""
     instance_id = getattr(row, "instance_id", None) or getattr(row, "group_instance_id", None)
-    return GroupReader(
+    return GroupMember(
         row.member_id, instance_id, row.client_id, row.client_host.lstrip("/"), partitions, row
     )
 
 
-def places_of(topics: Iterable[Any]) -> list[Place]:
+def flatten_partitions(topics: Iterable[Any]) -> list[TopicPartition]:
     return [(topic.topic_name, number) for topic in topics for number in topic.partitions]

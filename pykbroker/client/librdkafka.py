@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any
 from confluent_kafka import KafkaError, KafkaException, libversion
 
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.failure import Failed, note, refusal
-from pykbroker.client.setting_names import for_library
-from pykbroker.client.settings import CHECKS_CERTIFICATE, CHECKS_HOST, JAAS
+from pykbroker.client.errors import CommandError, broker_error, print_notice
+from pykbroker.client.setting_names import to_librdkafka
+from pykbroker.client.settings import CERTIFICATE_VERIFICATION, HOSTNAME_VERIFICATION, JAAS
 from pykbroker.config.jaas import PLAIN_MODULE, SCRAM_MODULE, module_options
 
 if TYPE_CHECKING:
@@ -48,41 +48,41 @@ def upgrade_hint(feature: str, release: tuple[int, int]) -> str:
     return f"{feature} needs confluent-kafka {needed} or later, and {libversion()[0]} is installed: {fix}"
 
 
-class Outage:
+class OutageNotifier:
     """Prints one notice when all brokers are down, and one when the outage ends."""
 
     def __init__(self, consequence: str) -> None:
         """`consequence` is a sentence that says what the command does during an outage."""
         self._consequence = consequence
-        self.is_on = False
+        self.is_down = False
 
     def on_error(self, error: KafkaError) -> None:
         """Handle an error as librdkafka's `error_cb`."""
-        if error.code() == KafkaError._ALL_BROKERS_DOWN and not self.is_on:
-            self.is_on = True
-            note(f"All brokers are down. {self._consequence}")
+        if error.code() == KafkaError._ALL_BROKERS_DOWN and not self.is_down:
+            self.is_down = True
+            print_notice(f"All brokers are down. {self._consequence}")
         elif error.code() in (KafkaError._AUTHENTICATION, KafkaError._SSL):
-            note(f"A broker rejected the connection: {error.str()}")
+            print_notice(f"A broker rejected the connection: {error.str()}")
 
     def end(self) -> None:
-        if self.is_on:
-            self.is_on = False
-            note("Reconnected to a broker.")
+        if self.is_down:
+            self.is_down = False
+            print_notice("Reconnected to a broker.")
 
 
-def made(client_class: Callable[[dict[str, Any]], Any], settings: dict[str, Any]) -> Any:
+def create_client(client_class: Callable[[dict[str, Any]], Any], settings: dict[str, Any]) -> Any:
     """Create a librdkafka client. Raise CommandError if it rejects a setting."""
     if not is_at_least(CONSUMER_PROTOCOL_SINCE):
         settings = dict(settings)
         if settings.pop("group.protocol", "classic").lower() != "classic":
-            raise Failed(upgrade_hint("group.protocol=consumer", CONSUMER_PROTOCOL_SINCE), exit_code=2)
+            raise CommandError(upgrade_hint("group.protocol=consumer", CONSUMER_PROTOCOL_SINCE), exit_code=2)
     try:
         return client_class(settings)
     except KafkaException as error:
-        raise Failed(error.args[0].str(), exit_code=2) from None
+        raise CommandError(error.args[0].str(), exit_code=2) from None
 
 
-def settings_for_library(
+def librdkafka_settings(
     cluster: Cluster, defaults: Mapping[str, Any], overrides: Mapping[str, str]
 ) -> dict[str, Any]:
     """Build librdkafka's settings. `overrides`, under Kafka's names, win over --command-config, which wins over
@@ -92,7 +92,7 @@ def settings_for_library(
         "log_level": QUIET,
         "client.id": "pykbroker-command",
         **defaults,
-        **for_library({**cluster.client.values, **overrides}),
+        **to_librdkafka({**cluster.client.values, **overrides}),
         "bootstrap.servers": ",".join(cluster.servers.replace(";", ",").split()),
         **security_settings(cluster.client),
     }
@@ -112,7 +112,7 @@ def security_settings(client: ClientSettings) -> dict[str, Any]:
             module = PLAIN_MODULE if client.mechanism == "PLAIN" else SCRAM_MODULE
             options = module_options(client.values[JAAS], JAAS, module)
         if options.get("tokenauth") == "true":
-            raise Failed(
+            raise CommandError(
                 "delegation tokens work for administrative commands, but not for producing or consuming"
             )
         settings["sasl.username"] = options.get("username") or client.values.get("sasl.username")
@@ -127,10 +127,10 @@ def tls_settings(client: ClientSettings) -> dict[str, Any]:
     from pykbroker.machine.keystores import to_pem
     from pykbroker.server.net.tls_settings import read_key_store, read_trust_store
 
-    settings, files = client.as_of_a_listener(), DiskFiles()
+    settings, files = client.as_listener_settings(), DiskFiles()
     converted: dict[str, Any] = {
-        CHECKS_CERTIFICATE: client.checks_certificate,
-        CHECKS_HOST: "https" if settings.text(CHECKS_HOST) else "none",
+        CERTIFICATE_VERIFICATION: client.verifies_certificate,
+        HOSTNAME_VERIFICATION: "https" if settings.text(HOSTNAME_VERIFICATION) else "none",
     }
     if suites := settings.listing("ssl.cipher.suites"):
         converted["ssl.cipher.suites"] = ":".join(map(openssl_name, suites))
@@ -150,21 +150,21 @@ def fetch_token(client: ClientSettings) -> tuple[str, float]:
     from pykbroker.machine.world import real_world
     from pykbroker.server.peers.oauth_tokens import create_token_cache
 
-    token, expiry_ms = trio.run(create_token_cache(client.as_of_a_listener(), real_world()).current)
+    token, expiry_ms = trio.run(create_token_cache(client.as_listener_settings(), real_world()).current)
     return token, expiry_ms / 1000
 
 
-def failure_of(error: KafkaError, subject: str) -> Failed:
+def convert_error(error: KafkaError, subject: str) -> CommandError:
     """Convert librdkafka's error. `subject` begins the message."""
     if error.code() > 0:
-        return refusal(error.code(), None, subject)
-    return Failed(f"{subject}: {ERROR_MESSAGES.get(error.code()) or error.str()}")
+        return broker_error(error.code(), None, subject)
+    return CommandError(f"{subject}: {ERROR_MESSAGES.get(error.code()) or error.str()}")
 
 
-def require_passing(error: KafkaError, subject: str) -> None:
+def raise_unless_transient(error: KafkaError, subject: str) -> None:
     """Raise CommandError for an error that a consumer has polled, unless the error is transient."""
     code = error.code()
     if code == KafkaError.UNKNOWN_TOPIC_OR_PART:
         return  # The topic may still be created.
     if error.fatal() or code == KafkaError._AUTO_OFFSET_RESET or (code > 0 and not error.retriable()):
-        raise failure_of(error, subject)
+        raise convert_error(error, subject)

@@ -7,10 +7,10 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, NamedTuple
 
-from pykbroker.client import Place
+from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.failure import Failed, note
-from pykbroker.client.topic_lookup import EARLIEST, LATEST, offsets_at
+from pykbroker.client.errors import CommandError, print_notice
+from pykbroker.client.topic_lookup import EARLIEST, LATEST, list_offsets
 from pykbroker.machine.clock import SystemClock
 from pykbroker.text.times import EXAMPLE, AmbiguousTime, parse_time
 
@@ -42,10 +42,10 @@ class OffsetRange(NamedTuple):
     first: int
     end: int
     target: int
-    is_behind_all: bool = False
+    is_after_last_record: bool = False
 
 
-def target_from(text: str, option: str, expected: str = POSITIONS) -> Target:
+def parse_target(text: str, option: str, expected: str = POSITIONS) -> Target:
     """Parse the value of an option such as `--from`. `expected` lists its valid values for the error message."""
     if text in KEYWORDS:
         return Target(time=KEYWORDS[text])
@@ -56,7 +56,7 @@ def target_from(text: str, option: str, expected: str = POSITIONS) -> Target:
     try:
         time = parse_time(text, SystemClock().now_ms())
     except AmbiguousTime as error:
-        raise Failed(f"{option} {text}: {error}", exit_code=2) from None
+        raise CommandError(f"{option} {text}: {error}", exit_code=2) from None
     except ValueError:
         time = None
     if re.fullmatch("[0-9]{1,18}", text):
@@ -64,47 +64,50 @@ def target_from(text: str, option: str, expected: str = POSITIONS) -> Target:
             Target(offset=int(text)) if time is None else Target(time, int(text), argument=f"{option} {text}")
         )
     if time is None:
-        raise Failed(f"{option} {text}: give {expected}", exit_code=2)
+        raise CommandError(f"{option} {text}: give {expected}", exit_code=2)
     return Target(time=time)
 
 
-def meant(target: Target, ends: Mapping[Place, int]) -> Target:
+def disambiguate(target: Target, ends: Mapping[TopicPartition, int]) -> Target:
     """Treat an ambiguous number as a time if it exceeds every end offset. Otherwise raise CommandError."""
     if not target.argument or target.time is None or target.offset is None:
         return target
     time = datetime.fromtimestamp(target.time / 1000).astimezone().isoformat(timespec="seconds")
     for (topic, number), end in ends.items():
         if target.offset <= end:
-            raise Failed(
+            raise CommandError(
                 f"{target.argument}: this could be an offset of {topic}-{number} or the time {time}; write"
                 f" offset:{target.offset} or {time}",
                 exit_code=2,
             )
-    note(f"Treating {target.argument} as the time {time}, because no partition has such an offset.")
+    print_notice(f"Treating {target.argument} as the time {time}, because no partition has such an offset.")
     return Target(time=target.time)
 
 
-def spans(
+def resolve_target(
     cluster: Cluster,
     topics: Sequence[MetadataResponseTopic],
     target: Target,
-    current: Mapping[Place, int] | None,
+    current: Mapping[TopicPartition, int] | None,
     committed_only: bool = False,
-) -> dict[Place, OffsetRange]:
+) -> dict[TopicPartition, OffsetRange]:
     """Resolve a target in each partition that has a leader.
 
     Args:
         current: The offsets from which a shift counts. For other partitions it counts from the end.
         committed_only: Use the last stable offset as the end.
     """
-    first, end = offsets_at(cluster, topics, EARLIEST), offsets_at(cluster, topics, LATEST, committed_only)
-    target = meant(target, end)
-    offsets: Mapping[Place, int] = {}
+    first, end = (
+        list_offsets(cluster, topics, EARLIEST),
+        list_offsets(cluster, topics, LATEST, committed_only),
+    )
+    target = disambiguate(target, end)
+    offsets: Mapping[TopicPartition, int] = {}
     if target.offset is not None:
         offsets = dict.fromkeys(end, target.offset)
     elif target.shift is not None:
         if current is None and target.shift > 0:
-            raise Failed(
+            raise CommandError(
                 f"+{target.shift} would be after the end offset; use -{target.shift} to count back from the end",
                 2,
             )
@@ -113,7 +116,7 @@ def spans(
     elif target.time == EARLIEST:
         offsets = first
     elif target.time is not None and target.time != LATEST:
-        later = offsets_at(cluster, topics, target.time)
+        later = list_offsets(cluster, topics, target.time)
         offsets = {tp: offset for tp, offset in later.items() if offset >= 0}
     ranges = {}
     for tp, last in end.items():

@@ -9,7 +9,7 @@ MULTIPLIER = 0x5BD1E995
 MASK = 0xFFFF_FFFF
 
 
-def partition_of(key: bytes | None, partitions: int) -> int:
+def partition_for_key(key: bytes | None, partitions: int) -> int:
     """Return the partition for a key, or a random one without a key."""
     hashed = int.from_bytes(SystemClock().random_bytes(4), "big") if key is None else murmur2(key)
     return (hashed & 0x7FFF_FFFF) % partitions

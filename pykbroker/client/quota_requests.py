@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.failure import Failed, require_success
+from pykbroker.client.errors import CommandError, require_success
 from wire.messages.alter_client_quotas import (
     AlterClientQuotasRequest,
     EntityData,
@@ -18,7 +18,7 @@ from wire.messages.describe_client_quotas import (
     DescribeClientQuotasRequest,
 )
 
-TYPES = {"user": "user", "client": "client-id", "ip": "ip"}
+ENTITY_TYPES = {"user": "user", "client": "client-id", "ip": "ip"}
 """Maps the words of the command line to Kafka's entity types."""
 
 EXACT, DEFAULT, ANY = 0, 1, 2
@@ -34,11 +34,13 @@ Entity = dict[str, str | None]
 def quota_rows(cluster: Cluster, kind: str, entity: Entity | None) -> list[dict[str, Any]]:
     """Return a table row for each quota of an entity, or of all entities of this kind if `entity` is None."""
     rows: list[dict[str, Any]] = []
-    for names, values in quotas_of(
-        cluster, {TYPES[kind]: ""} if entity is None else entity, entity is not None
+    for names, values in describe_client_quotas(
+        cluster, {ENTITY_TYPES[kind]: ""} if entity is None else entity, entity is not None
     ):
         entity_names = {
-            word: names.get(type, ABSENT) for word, type in TYPES.items() if word != "ip" or type in names
+            word: names.get(type, ABSENT)
+            for word, type in ENTITY_TYPES.items()
+            if word != "ip" or type in names
         }
         entity_columns: dict[str, Any] = {
             word: "(default)" if name is None else name or None for word, name in entity_names.items()
@@ -47,7 +49,9 @@ def quota_rows(cluster: Cluster, kind: str, entity: Entity | None) -> list[dict[
     return sorted(rows, key=lambda row: [str(each) for each in row.values()])
 
 
-def quotas_of(cluster: Cluster, entity: Entity, strict: bool = True) -> list[tuple[Entity, dict[str, float]]]:
+def describe_client_quotas(
+    cluster: Cluster, entity: Entity, strict: bool = True
+) -> list[tuple[Entity, dict[str, float]]]:
     """Describe quotas. An empty name matches all names. `strict` excludes entities that have further components."""
     components = [
         ComponentData(
@@ -57,7 +61,7 @@ def quotas_of(cluster: Cluster, entity: Entity, strict: bool = True) -> list[tup
         )
         for type, name in entity.items()
     ]
-    response = cluster.ask(DescribeClientQuotasRequest(components=components, strict=strict))
+    response = cluster.send(DescribeClientQuotasRequest(components=components, strict=strict))
     require_success(response, "quotas")
     return [
         (
@@ -72,7 +76,7 @@ def as_number(value: float) -> int | float:
     return int(value) if value.is_integer() else value  # Kafka accepts infinite quotas.
 
 
-def set_quotas(
+def alter_quotas(
     cluster: Cluster, entity: Entity, changes: Mapping[str, str | None], dry_run: bool = False
 ) -> None:
     """Set each quota to its value, or remove it if the value is None."""
@@ -84,7 +88,7 @@ def set_quotas(
     request = AlterClientQuotasRequest(
         entries=[RequestEntryData(entity=names, ops=operations)], validate_only=dry_run
     )
-    response = cluster.ask_controller(request)
+    response = cluster.send_to_controller(request)
     for row in response.entries:
         require_success(row, "quota")
 
@@ -93,4 +97,4 @@ def parse_quota(name: str, text: str) -> float:
     try:
         return float(text)
     except ValueError:
-        raise Failed(f"{name}={text}: give a number", exit_code=2) from None
+        raise CommandError(f"{name}={text}: give a number", exit_code=2) from None

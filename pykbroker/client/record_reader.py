@@ -11,9 +11,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
-from pykbroker.client.cluster import PAUSE_S, Cluster
-from pykbroker.client.failure import Failed, Missing, NotReached, error_of, refusal
-from pykbroker.client.topic_lookup import EARLIEST, offsets_at, topics_named
+from pykbroker.client.cluster import RETRY_BACKOFF_S, Cluster
+from pykbroker.client.errors import BrokerUnavailable, CommandError, NotFound, broker_error, error_of
+from pykbroker.client.topic_lookup import EARLIEST, list_offsets, require_topics
 from pykbroker.machine.clock import SystemClock
 from wire.errors import ErrorCode, WireError
 from wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic, PartitionData
@@ -31,7 +31,7 @@ UNAVAILABLE_TIMEOUT_MS = (
 )
 
 
-class Found(NamedTuple):
+class FetchedRecord(NamedTuple):
     """A record and its partition. `is_append_time` means that the broker set the timestamp."""
 
     partition: int
@@ -78,18 +78,18 @@ class RecordReader:
         self._clock = SystemClock()
         self._retry_deadline_ms = 0  # Do not wait for a broker that has never responded.
 
-    def open_partitions(self) -> list[int]:
+    def unfinished_partitions(self) -> list[int]:
         """Return the partitions that have not been read to their end."""
         if self._ends is None:
             return list(self.positions)
         return [number for number, offset in self.positions.items() if offset < self._ends[number]]
 
-    def go_on(self, partition: int) -> None:
+    def extend_end(self, partition: int) -> None:
         """Move a partition's end so that at least one more batch is read."""
         if self._ends is not None:
             self._ends[partition] = max(self._ends[partition], self.positions[partition] + 1)
 
-    def more(self) -> list[Found]:
+    def poll(self) -> list[FetchedRecord]:
         """Return the next records, or none after waiting for half a second."""
         return [record for fetched in self.fetch() for record in self._visible_records(fetched)]
 
@@ -98,7 +98,7 @@ class RecordReader:
         if not self._leaders:
             self._find_leaders()
         by_leader = defaultdict(list)
-        for number in self.open_partitions():
+        for number in self.unfinished_partitions():
             by_leader[self._leaders.get(number, -1)].append(number)
         leaderless = by_leader.pop(-1, [])
         fetched = []
@@ -115,7 +115,7 @@ class RecordReader:
                     self._committed_only,
                     self._topic_id,
                 )
-            except NotReached:
+            except BrokerUnavailable:
                 if self._clock.monotonic_ms() > self._retry_deadline_ms:
                     raise
                 leaderless += numbers  # Other brokers will take over these partitions.
@@ -127,16 +127,16 @@ class RecordReader:
                 else:
                     fetched.append(self._process_partition(row))
         if leaderless:
-            time.sleep(PAUSE_S)  # Give the leader election some time.
-            with suppress(NotReached):
+            time.sleep(RETRY_BACKOFF_S)  # Give the leader election some time.
+            with suppress(BrokerUnavailable):
                 self._find_leaders()
         return fetched
 
     def _find_leaders(self) -> None:
-        (topic,) = topics_named(self._cluster, [self._topic])
+        (topic,) = require_topics(self._cluster, [self._topic])
         topic_id = bytes(topic.topic_id)
         if self._topic_id not in (NO_TOPIC_ID, topic_id):
-            raise Missing(f"topic {self._topic} was deleted and recreated while it was being read")
+            raise NotFound(f"topic {self._topic} was deleted and recreated while it was being read")
         self._topic_id = topic_id
         self._leaders = {each.partition_index: each.leader_id for each in topic.partitions}
 
@@ -150,7 +150,7 @@ class RecordReader:
             self.positions[number] = first  # The earlier records have been deleted meanwhile.
             return FetchedBatches(number, first, b"", ())
         if row.error_code:
-            raise refusal(row.error_code, None, f"{self._topic}-{number} at offset {fetch_offset}")
+            raise broker_error(row.error_code, None, f"{self._topic}-{number} at offset {fetch_offset}")
         data = bytes(row.records or b"")
         try:
             self.positions[number] = max(fetch_offset, next_fetch_offset(data))
@@ -160,10 +160,10 @@ class RecordReader:
         return FetchedBatches(number, fetch_offset, data, aborted)
 
     def _first_offset(self, number: int) -> int:
-        offsets = offsets_at(self._cluster, topics_named(self._cluster, [self._topic]), EARLIEST)
+        offsets = list_offsets(self._cluster, require_topics(self._cluster, [self._topic]), EARLIEST)
         return offsets.get((self._topic, number), -1)
 
-    def _visible_records(self, fetched: FetchedBatches) -> Iterator[Found]:
+    def _visible_records(self, fetched: FetchedBatches) -> Iterator[FetchedRecord]:
         """Yield the records in the requested range. The broker returns whole batches, which may extend beyond it."""
         number, fetch_offset, data, aborted = fetched
         end = None if self._ends is None else self._ends[number]
@@ -171,12 +171,12 @@ class RecordReader:
             for is_append_time, records in visible_batches(data, aborted):
                 for record in records:
                     if record.offset >= fetch_offset and (end is None or record.offset < end):
-                        yield Found(number, record, is_append_time)
+                        yield FetchedRecord(number, record, is_append_time)
         except WireError as error:
             raise self._decode_error(number, error) from error
 
-    def _decode_error(self, number: int, error: WireError) -> Failed:
-        return Failed(f"{self._topic}-{number}: cannot decode the records: {error}")
+    def _decode_error(self, number: int, error: WireError) -> CommandError:
+        return CommandError(f"{self._topic}-{number}: cannot decode the records: {error}")
 
 
 def fetch(
@@ -200,7 +200,7 @@ def fetch(
         isolation_level=int(committed_only),
         topics=[FetchTopic(topic=topic, topic_id=topic_id, partitions=rows)],
     )
-    response = cluster.ask(request, leader, None if topic_id == NO_TOPIC_ID else TOPIC_ID_VERSIONS)
+    response = cluster.send(request, leader, None if topic_id == NO_TOPIC_ID else TOPIC_ID_VERSIONS)
     if response.error_code:  # The error applies to the whole request.
         return [PartitionData(partition_index=number, error_code=response.error_code) for number in positions]
     return [row for topic_row in response.responses for row in topic_row.partitions]

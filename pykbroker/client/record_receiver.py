@@ -23,17 +23,17 @@ from confluent_kafka import (
 )
 from confluent_kafka import TopicPartition as LibraryPartition
 
-from pykbroker.client import Place
+from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster, attempts
-from pykbroker.client.failure import Failed, note
-from pykbroker.client.group_requests import ask_coordinator
+from pykbroker.client.errors import CommandError, print_notice
+from pykbroker.client.group_requests import send_to_coordinator
 from pykbroker.client.librdkafka import (
     CONSUMER_PROTOCOL_SINCE,
-    Outage,
+    OutageNotifier,
+    create_client,
     is_at_least,
-    made,
-    require_passing,
-    settings_for_library,
+    librdkafka_settings,
+    raise_unless_transient,
 )
 from pykbroker.machine.clock import SystemClock
 from pykbroker.machine.standard_streams import has_reader
@@ -42,7 +42,7 @@ from wire.messages.api_versions import ApiVersionsRequest
 from wire.messages.describe_groups import DescribeGroupsRequest
 
 MAX_POLL_RECORDS = 10_000
-LOOK_S = 0.5
+POLL_TIMEOUT_S = 0.5
 STANDARD_OUTPUT = 1
 LINGER_S = 0.02  # How long to wait for further records after the first, to process them together.
 FIRST_LINGER_S = 0.2  # The first poll waits longer, because partitions start at different times.
@@ -67,7 +67,7 @@ IGNORED_WITHOUT_GROUP = (KafkaError.GROUP_AUTHORIZATION_FAILED,)
 """A standalone consumer needs no group ACL, although librdkafka looks up a coordinator."""
 
 
-class Received(NamedTuple):
+class ConsumedRecord(NamedTuple):
     """A consumed record. `message` is librdkafka's object, which provides the other fields."""
 
     topic: str
@@ -93,7 +93,7 @@ class Received(NamedTuple):
         return self.message.leader_epoch()
 
     @property
-    def deliveries(self) -> int | None:
+    def delivery_count(self) -> int | None:
         """The delivery count in a share group, or None for other consumers."""
         counted = getattr(self.message, "delivery_count", None)  # Added in confluent-kafka 2.16.
         return None if counted is None else counted()
@@ -105,17 +105,19 @@ class Received(NamedTuple):
         except SystemError:
             position = f"{self.topic}-{self.partition} at offset {self.offset}"
             hint = f"use `pykbroker export {self.topic}` instead"
-            raise Failed(f"{position}: the client library cannot decode a header name; {hint}") from None
+            raise CommandError(
+                f"{position}: the client library cannot decode a header name; {hint}"
+            ) from None
 
 
-def received(message: Message) -> Received:
+def to_consumed_record(message: Message) -> ConsumedRecord:
     untyped: Any = message
-    return Received(
+    return ConsumedRecord(
         untyped.topic(), untyped.partition(), untyped.offset(), untyped.key(), untyped.value(), message
     )
 
 
-class Wanted:
+class TopicSubscription:
     """The topics to read: one by name, or all whose whole name matches a regular expression."""
 
     def __init__(self, topic: str | None, pattern: str = "", with_internal: bool = False) -> None:
@@ -126,9 +128,9 @@ class Wanted:
             # Kafka's older scripts accepted a comma-separated list.
             self._pattern = compile_pattern(re.sub(r",(?![^{]*\})", "|", pattern))
         except ValueError as error:
-            raise Failed(f"--include {pattern}: {error}", exit_code=2) from None
+            raise CommandError(f"--include {pattern}: {error}", exit_code=2) from None
 
-    def chosen(self, names: Iterable[str]) -> list[str]:
+    def select(self, names: Iterable[str]) -> list[str]:
         if self.topic is not None:
             return [name for name in names if name == self.topic]
         return sorted(
@@ -138,18 +140,18 @@ class Wanted:
         )
 
 
-class Source(Protocol):
+class RecordSource(Protocol):
     """A consumer. `is_reading` becomes true once it has started to fetch, so that an empty poll means no records."""
 
     is_reading: bool
 
-    def more(self) -> list[Received]:
+    def poll(self) -> list[ConsumedRecord]:
         """Return the next records, or none after waiting for half a second."""
 
-    def done(self, records: Sequence[Received]) -> None:
+    def acknowledge(self, records: Sequence[ConsumedRecord]) -> None:
         """Mark records as processed."""
 
-    def give_back(self, records: Sequence[Received]) -> None:
+    def release(self, records: Sequence[ConsumedRecord]) -> None:
         """Return records that were polled but not processed."""
 
     def close(self) -> None:
@@ -167,38 +169,40 @@ class Receiver:
     def __init__(
         self,
         cluster: Cluster,
-        subscription: Wanted,
+        subscription: TopicSubscription,
         defaults: Mapping[str, Any],
         overrides: Mapping[str, str],
     ) -> None:
         self._subscription = subscription
-        self._outage = Outage("Consuming resumes when one is back.")
+        self._outage = OutageNotifier("Consuming resumes when one is back.")
         self._clock = SystemClock()
         self._next_refresh_ms = 0
         self._linger_s = FIRST_LINGER_S
         self._has_reported_missing = False
         self._waits_for_topic = True
         self.is_reading = self.is_missing = False
-        self.ended: set[Place] = set()
-        settings = settings_for_library(cluster, defaults, {**overrides, "enable.partition.eof": "true"})
+        self.ended: set[TopicPartition] = set()
+        settings = librdkafka_settings(cluster, defaults, {**overrides, "enable.partition.eof": "true"})
         self._refresh_interval_ms = int(
             ({**cluster.client.values, **overrides}).get(MAX_AGE, METADATA_REFRESH_MS)
         )
-        self._consumer: Consumer = made(Consumer, settings | {"error_cb": self._outage.on_error})
+        self._consumer: Consumer = create_client(Consumer, settings | {"error_cb": self._outage.on_error})
 
-    def more(self) -> list[Received]:
+    def poll(self) -> list[ConsumedRecord]:
         if self._clock.monotonic_ms() >= self._next_refresh_ms:
             self._refresh_metadata()
-        first = self._consumer.poll(LOOK_S)
+        first = self._consumer.poll(POLL_TIMEOUT_S)
         if first is None:
             require_reader()
             return []
         messages = [first, *self._consumer.consume(MAX_POLL_RECORDS, self._linger_s)]
-        records = [received(each) for each in messages if each.error() is None or self._handle_error(each)]
+        records = [
+            to_consumed_record(each) for each in messages if each.error() is None or self._handle_error(each)
+        ]
         if records:
             self.is_reading = True
             self._linger_s = LINGER_S
-            if self._outage.is_on:
+            if self._outage.is_down:
                 self._outage.end()
         return sorted(records, key=BY_PARTITION)  # Group them by partition, as Kafka's scripts do.
 
@@ -213,7 +217,7 @@ class Receiver:
         elif code == KafkaError.UNKNOWN_TOPIC_OR_PART:
             self._next_refresh_ms = 0
         else:
-            require_passing(error, f"topic {message.topic()}" if message.topic() else "reading")
+            raise_unless_transient(error, f"topic {message.topic()}" if message.topic() else "reading")
         return False
 
     def _refresh_metadata(self) -> None:
@@ -225,7 +229,7 @@ class Receiver:
             existing = {
                 name: sorted(topic.partitions) for name, topic in topics.items() if topic.error is None
             }
-            subscribed = {name: existing[name] for name in self._subscription.chosen(existing)}
+            subscribed = {name: existing[name] for name in self._subscription.select(existing)}
             self.is_missing = not subscribed
         self._next_refresh_ms = self._clock.monotonic_ms() + (
             self._refresh_interval_ms if subscribed else MISSING_TOPIC_REFRESH_MS
@@ -234,29 +238,29 @@ class Receiver:
             self._on_metadata(subscribed)
         elif self.is_missing and self._waits_for_topic and not self._has_reported_missing:
             self._has_reported_missing = True
-            note("The topic does not exist yet. Waiting for it.")
+            print_notice("The topic does not exist yet. Waiting for it.")
 
     def _on_metadata(self, topics: Mapping[str, Sequence[int]]) -> None:
         """React to new metadata. `topics` holds the partitions of every subscribed topic that exists."""
 
-    def give_back(self, records: Sequence[Received]) -> None:
+    def release(self, records: Sequence[ConsumedRecord]) -> None:
         """Do nothing: records whose offsets are not committed are delivered again."""
 
     def close(self) -> None:
         self._consumer.close()
 
 
-class Alone(Receiver):
+class StandaloneReceiver(Receiver):
     """A consumer without a group."""
 
     def __init__(
         self,
         cluster: Cluster,
-        subscription: Wanted,
-        offsets: Mapping[Place, int],
+        subscription: TopicSubscription,
+        offsets: Mapping[TopicPartition, int],
         overrides: Mapping[str, str] = {},
-        is_all: bool = True,
-        waits: bool = True,
+        adds_partitions: bool = True,
+        waits_for_topic: bool = True,
     ) -> None:
         """Start reading at `offsets`.
 
@@ -266,14 +270,14 @@ class Alone(Receiver):
         """
         defaults = {"group.id": UNUSED_GROUP, "isolation.level": "read_uncommitted"}
         super().__init__(cluster, subscription, defaults, {**overrides, "enable.auto.commit": "false"})
-        self._waits_for_topic, self._adds_partitions = waits, is_all
+        self._waits_for_topic, self._adds_partitions = waits_for_topic, adds_partitions
         self._next_refresh_ms = self._clock.monotonic_ms() + self._refresh_interval_ms
-        if not offsets and is_all:
+        if not offsets and adds_partitions:
             self._next_refresh_ms = 0
         self._assign(offsets)
 
-    def more(self) -> list[Received]:
-        records = super().more()
+    def poll(self) -> list[ConsumedRecord]:
+        records = super().poll()
         for each in records:
             self._positions[each.topic, each.partition] = each.offset + 1
         return records
@@ -290,11 +294,11 @@ class Alone(Receiver):
             # All records of a new partition were written after the consumer started.
             self._assign(self._positions | dict.fromkeys(new, OFFSET_BEGINNING))
 
-    def _assign(self, offsets: Mapping[Place, int]) -> None:
+    def _assign(self, offsets: Mapping[TopicPartition, int]) -> None:
         self._positions = dict(offsets)
         self._consumer.assign([LibraryPartition(*tp, offset) for tp, offset in offsets.items()])
 
-    def done(self, records: Sequence[Received]) -> None:
+    def acknowledge(self, records: Sequence[ConsumedRecord]) -> None:
         """Do nothing, because there is no group to commit to."""
 
 
@@ -304,15 +308,15 @@ class GroupReceiver(Receiver):
     def __init__(
         self,
         cluster: Cluster,
-        subscription: Wanted,
+        subscription: TopicSubscription,
         group: str,
         overrides: Mapping[str, str],
-        is_brief: bool = False,
+        is_short_lived: bool = False,
     ) -> None:
         """`is_short_lived` means that the consumer will leave the group soon."""
         defaults = {"isolation.level": "read_uncommitted", "enable.auto.offset.store": False}
         given = {**cluster.client.values, **overrides}
-        membership = membership_settings(cluster, group, given, is_brief)
+        membership = membership_settings(cluster, group, given, is_short_lived)
         self._is_incremental = (
             membership.get("group.protocol") == "consumer" or membership.get(STRATEGY) == COOPERATIVE[0]
         )
@@ -347,40 +351,46 @@ class GroupReceiver(Receiver):
             with suppress(KafkaException):
                 consumer.store_offsets(offsets=new)
 
-    def done(self, records: Sequence[Received]) -> None:
+    def acknowledge(self, records: Sequence[ConsumedRecord]) -> None:
         last = {(each.topic, each.partition): each.message for each in records}
         for message in last.values():
             with suppress(KafkaException):  # The partition has been revoked.
                 self._consumer.store_offsets(message)
 
 
-def alone(
-    cluster: Cluster, subscription: Wanted, position: str, partition: int | None, overrides: Mapping[str, str]
-) -> Alone:
+def create_standalone_receiver(
+    cluster: Cluster,
+    subscription: TopicSubscription,
+    position: str,
+    partition: int | None,
+    overrides: Mapping[str, str],
+) -> StandaloneReceiver:
     """Create a consumer at `position`, a value of --offset. Without a partition, it reads all, including new ones."""
-    from pykbroker.client.offset_target import spans, target_from
-    from pykbroker.client.topic_lookup import all_topics, topics_named
-    from pykbroker.client.topic_requests import may_be_made
+    from pykbroker.client.offset_target import parse_target, resolve_target
+    from pykbroker.client.topic_lookup import all_topics, require_topics
+    from pykbroker.client.topic_requests import auto_create_unless_typo
 
     if subscription.topic is not None:
         topics = (
-            topics_named(cluster, [subscription.topic]) if may_be_made(cluster, subscription.topic) else []
+            require_topics(cluster, [subscription.topic])
+            if auto_create_unless_typo(cluster, subscription.topic)
+            else []
         )
     else:
         existing = {topic.name or "": topic for topic in all_topics(cluster)}
-        topics = [existing[name] for name in subscription.chosen(existing)]
+        topics = [existing[name] for name in subscription.select(existing)]
     offsets = {
         tp: span.target
-        for tp, span in spans(cluster, topics, target_from(position, "--offset"), None).items()
+        for tp, span in resolve_target(cluster, topics, parse_target(position, "--offset"), None).items()
     }
     if partition is not None:
         numbers = sorted(number for _, number in offsets)
         if partition not in numbers:
-            raise Failed(
+            raise CommandError(
                 f"topic {subscription.topic} has no partition {partition} with a leader; it has {numbers}"
             )
         offsets = {tp: offset for tp, offset in offsets.items() if tp[1] == partition}
-    return Alone(cluster, subscription, offsets, overrides, is_all=partition is None)
+    return StandaloneReceiver(cluster, subscription, offsets, overrides, adds_partitions=partition is None)
 
 
 def membership_settings(
@@ -398,7 +408,7 @@ def membership_settings(
     try:
         request = DescribeGroupsRequest(groups=[group])
         for _ in attempts():
-            response = ask_coordinator(cluster, group, request)
+            response = send_to_coordinator(cluster, group, request)
             row = response.groups[0]
             if row.protocol_data or not row.members:  # Otherwise a rebalance has yet to choose the assignor.
                 break
@@ -411,17 +421,18 @@ def membership_settings(
             and supports_consumer_protocol(cluster)
         ):
             return {"group.protocol": "consumer"}
-    except Failed:  # Joining the group reports the problem more clearly.
+    except CommandError:  # Joining the group reports the problem more clearly.
         pass
     return {STRATEGY: "range,roundrobin"}
 
 
 def supports_consumer_protocol(cluster: Cluster) -> bool:
-    if not is_at_least(CONSUMER_PROTOCOL_SINCE) or not cluster.serves(ApiVersionsRequest, (3, 3)):
+    if not is_at_least(CONSUMER_PROTOCOL_SINCE) or not cluster.supports(ApiVersionsRequest, (3, 3)):
         return False
     request = ApiVersionsRequest(client_software_name="pykbroker", client_software_version="1")
     levels = {
-        each.name: each.max_version_level for each in cluster.ask(request, versions=(3, 3)).finalized_features
+        each.name: each.max_version_level
+        for each in cluster.send(request, versions=(3, 3)).finalized_features
     }
     return levels.get("group.version", 0) > 0
 

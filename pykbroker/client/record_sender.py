@@ -16,8 +16,14 @@ from typing import NamedTuple
 from confluent_kafka import KafkaError, KafkaException, Producer
 
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.failure import Failed, note
-from pykbroker.client.librdkafka import Outage, failure_of, made, settings_for_library, upgrade_hint
+from pykbroker.client.errors import CommandError, print_notice
+from pykbroker.client.librdkafka import (
+    OutageNotifier,
+    convert_error,
+    create_client,
+    librdkafka_settings,
+    upgrade_hint,
+)
 from pykbroker.machine.clock import SystemClock
 from pykbroker.text.words import pluralize
 
@@ -30,7 +36,7 @@ DEFAULT_SETTINGS = {
 BATCH_BYTES = 500_000
 POLL_TIMEOUT_S = 0.5
 ABORT_FLUSH_TIMEOUT_MS = 5000  # for buffered records after Ctrl-C
-SILENT_MS = 5000  # after which a notice says that the broker accepts no records
+STALL_NOTICE_MS = 5000  # after which a notice says that the broker accepts no records
 MAX_REPORTED_FAILURES = 10
 ANY_PARTITION = -1
 SAME_BATCH_AS_INVALID = getattr(KafkaError, "_INVALID_DIFFERENT_RECORD", None)
@@ -46,7 +52,7 @@ RECORD_ERRORS = (
 """Errors that concern one record, after which others can still succeed."""
 
 
-class Outgoing(NamedTuple):
+class OutgoingRecord(NamedTuple):
     """A record to send. librdkafka requires header names to be valid Unicode, and truncates them at a zero byte."""
 
     key: bytes | None
@@ -66,14 +72,14 @@ class RecordSender:
         self, cluster: Cluster, topic: str, overrides: Mapping[str, str] = {}, unit: str = "line"
     ) -> None:
         """`overrides` are producer settings under Kafka's names. `unit` is what messages call one input."""
-        self.written = self.refused = 0
+        self.written = self.rejected = 0
         self._topic, self._unit = topic, unit
-        self._outage = Outage("Unsent records are kept until one is back.")
+        self._outage = OutageNotifier("Unsent records are kept until one is back.")
         self._clock = SystemClock()
         self._last_progress_ms = self._clock.monotonic_ms()  # when a record was last acknowledged
         self._has_reported_stall = False
-        self._failure: Failed | None = None
-        self._to_resend: deque[tuple[int, Outgoing, int]] = deque()
+        self._failure: CommandError | None = None
+        self._to_resend: deque[tuple[int, OutgoingRecord, int]] = deque()
         configured = {**cluster.client.values, **overrides}
         # Idempotence prevents duplicates after a disconnect, but requires acks=all and retries.
         is_idempotent = configured.get("acks", "all") in ("all", "-1") and configured.get("retries") != "0"
@@ -82,17 +88,17 @@ class RecordSender:
             "enable.idempotence": is_idempotent,
             "batch.size": batch_bytes(cluster, topic),
         }
-        settings = settings_for_library(cluster, defaults, overrides)
-        self._producer = made(Producer, settings | {"error_cb": self._outage.on_error})
+        settings = librdkafka_settings(cluster, defaults, overrides)
+        self._producer = create_client(Producer, settings | {"error_cb": self._outage.on_error})
 
-    def send(self, number: int, record: Outgoing, partition: int = ANY_PARTITION) -> None:
+    def send(self, number: int, record: OutgoingRecord, partition: int = ANY_PARTITION) -> None:
         """Queue a record, blocking while the buffer is full. Raise CommandError if an earlier one failed fatally."""
 
         def delivered(error: KafkaError | None, _: object) -> None:
             if error is None:
                 self.written += 1
                 self._last_progress_ms = self._clock.monotonic_ms()
-                if self._outage.is_on:
+                if self._outage.is_down:
                     self._outage.end()
             elif error.code() == SAME_BATCH_AS_INVALID:
                 self._to_resend.append((number, record, partition))
@@ -113,18 +119,18 @@ class RecordSender:
             except KafkaException as error:
                 return self._on_failure(number, error.args[0])
 
-    def serve(self) -> None:
+    def poll(self) -> None:
         """Handle delivery reports, and resend the valid records of rejected batches."""
         self._wait(self._producer.poll, 0)
         self._raise_if_failed()
         while self._to_resend:
             self.send(*self._to_resend.popleft())
 
-    def finish(self) -> None:
+    def flush(self) -> None:
         """Wait until every record is acknowledged or has failed."""
         self._last_progress_ms = self._clock.monotonic_ms()
         while self._wait(self._producer.flush, POLL_TIMEOUT_S) or self._to_resend:
-            self.serve()
+            self.poll()
             self._check_progress()
         self._raise_if_failed()
 
@@ -142,38 +148,38 @@ class RecordSender:
             self._failure = self._convert(cause.args[0], f"cannot write to {self._topic}")
             return 0
 
-    def _convert(self, error: KafkaError, subject: str) -> Failed:
+    def _convert(self, error: KafkaError, subject: str) -> CommandError:
         """Convert an error. InitProducerId reports a missing WRITE permission as CLUSTER_AUTHORIZATION_FAILED."""
         if error.code() in (KafkaError.CLUSTER_AUTHORIZATION_FAILED, KafkaError.TOPIC_AUTHORIZATION_FAILED):
             fix = f"`pykbroker acl allow USER write --topic {self._topic}` grants it"
-            return Failed(
+            return CommandError(
                 f"{subject}: the user needs the WRITE permission on the topic ({error.name()}); {fix}"
             )
-        return failure_of(error, subject)
+        return convert_error(error, subject)
 
     def _check_progress(self) -> None:
         """Report a stall once. librdkafka retries silently if a disk is full or too few replicas are in sync."""
-        is_stalled = self._clock.monotonic_ms() - self._last_progress_ms > SILENT_MS
-        if is_stalled and not self._has_reported_stall and not self._outage.is_on:
+        is_stalled = self._clock.monotonic_ms() - self._last_progress_ms > STALL_NOTICE_MS
+        if is_stalled and not self._has_reported_stall and not self._outage.is_down:
             self._has_reported_stall = True
-            note(
-                f"The broker is reachable but has accepted no record for {SILENT_MS // 1000} s; retrying. Its log shows"
-                " the cause, such as a full disk or too few in-sync replicas."
+            print_notice(
+                f"The broker is reachable but has accepted no record for {STALL_NOTICE_MS // 1000} s; retrying."
+                " Its log shows the cause, such as a full disk or too few in-sync replicas."
             )
 
     def _on_failure(self, number: int, error: KafkaError) -> None:
-        self.refused += 1
+        self.rejected += 1
         failure = self._convert(error, f"{self._unit} {number} was not written")
         if error.code() not in RECORD_ERRORS:
             self._failure = self._failure or failure
-        elif self.refused <= MAX_REPORTED_FAILURES:
-            note(str(failure))
+        elif self.rejected <= MAX_REPORTED_FAILURES:
+            print_notice(str(failure))
             if (
-                self.refused == 1
+                self.rejected == 1
                 and SAME_BATCH_AS_INVALID is None
                 and error.code() == KafkaError.INVALID_RECORD
             ):
-                note(upgrade_hint("Resending the valid records of a rejected batch", (2, 4)))
+                print_notice(upgrade_hint("Resending the valid records of a rejected batch", (2, 4)))
 
     def _raise_if_failed(self) -> None:
         if self._failure is not None:
@@ -186,12 +192,14 @@ class RecordSender:
         """Raise CommandError if a record was not written."""
         if error is None:
             try:
-                self.finish()
+                self.flush()
             except BaseException:
                 self._abort()
                 raise
-            if self.refused:
-                raise Failed(f"{pluralize(self.refused, 'record')} not written, and {self.written} written")
+            if self.rejected:
+                raise CommandError(
+                    f"{pluralize(self.rejected, 'record')} not written, and {self.written} written"
+                )
         else:
             self._abort()
 
@@ -204,21 +212,21 @@ class RecordSender:
             and self._clock.monotonic_ms() < deadline_ms
         ):
             pass
-        lost = len(self._producer) + len(self._to_resend) + self.refused
+        lost = len(self._producer) + len(self._to_resend) + self.rejected
         self._producer.purge()
         if self.written or lost:
             rest = f", and {lost} not written" if lost else ""
-            note(f"Stopped: {pluralize(self.written, 'record')} written to {self._topic}{rest}")
+            print_notice(f"Stopped: {pluralize(self.written, 'record')} written to {self._topic}{rest}")
 
 
 def batch_bytes(cluster: Cluster, topic: str) -> int:
     """Return a batch size within the topic's max.message.bytes, because a broker rejects a batch as a whole."""
-    from pykbroker.client.config_requests import TOPIC, configs_of
+    from pykbroker.client.config_requests import TOPIC, describe_configs
 
     try:
         max_bytes = next(
-            each.value for each in configs_of(cluster, TOPIC, topic) if each.name == "max.message.bytes"
+            each.value for each in describe_configs(cluster, TOPIC, topic) if each.name == "max.message.bytes"
         )
-    except (Failed, StopIteration):  # A producer may lack the DescribeConfigs permission.
+    except (CommandError, StopIteration):  # A producer may lack the DescribeConfigs permission.
         return BATCH_BYTES
     return max(min(int(max_bytes or 0), BATCH_BYTES), 1)

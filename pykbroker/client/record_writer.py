@@ -11,9 +11,15 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from pykbroker.client.cluster import Cluster, attempts
-from pykbroker.client.failure import Failed, NotReached, NotThere, error_of, refusal
-from pykbroker.client.pieces import Piece
-from pykbroker.client.topic_lookup import topics_named
+from pykbroker.client.errors import (
+    AdvertisedAddressUnreachable,
+    BrokerUnavailable,
+    CommandError,
+    broker_error,
+    error_of,
+)
+from pykbroker.client.record_chunks import RecordChunk
+from pykbroker.client.topic_lookup import require_topics
 from wire.errors import ErrorCode
 from wire.messages.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
 from wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
@@ -28,7 +34,7 @@ BATCH_BYTES = 512 * 1024
 RECORD_OVERHEAD_BYTES = 20  # an estimate of the bytes around the key and the value
 
 
-class BatchTooLarge(Failed):
+class BatchTooLarge(CommandError):
     """A batch exceeds the topic's max.message.bytes."""
 
 
@@ -41,23 +47,27 @@ class RecordWriter:
     """
 
     def __init__(
-        self, cluster: Cluster, topic: str, codec: int = Codec.NONE, patience_ms: int = DELIVERY_TIMEOUT_MS
+        self,
+        cluster: Cluster,
+        topic: str,
+        codec: int = Codec.NONE,
+        delivery_timeout_ms: int = DELIVERY_TIMEOUT_MS,
     ) -> None:
         self._cluster = cluster
         self._topic = topic
         self._codec = Codec(codec)
-        self._delivery_timeout_ms = patience_ms
+        self._delivery_timeout_ms = delivery_timeout_ms
         self._producer: InitProducerIdResponse | None = None
         self._sequences: dict[int, int] = {}  # the next sequence number of each partition
         self.written = 0
-        self.has_new_times = False
+        self.has_replaced_timestamps = False
         self._find_leaders()
 
     @property
     def partitions(self) -> int:
         return len(self._leaders)
 
-    def write_piece(self, partition: int, chunk: Piece) -> int:
+    def write_chunk(self, partition: int, chunk: RecordChunk) -> int:
         """Write a chunk, as its stored batch unless that is too large. Return the offset of its first record."""
         if chunk.batch is not None:
             try:
@@ -65,9 +75,9 @@ class RecordWriter:
             except BatchTooLarge:
                 if chunk.count == 1:
                     raise
-        return self.write_to(partition, chunk.opened())
+        return self.write_records(partition, chunk.decode())
 
-    def write_to(self, partition: int, records: Sequence[Record]) -> int:
+    def write_records(self, partition: int, records: Sequence[Record]) -> int:
         """Write records to a partition, and return the offset of the first."""
         offset, *_ = [self._write(partition, batch) for batch in split_batches(records)]
         return offset
@@ -96,18 +106,18 @@ class RecordWriter:
         ]
         request = ProduceRequest(acks=ACKS_ALL, timeout_ms=REQUEST_TIMEOUT_MS, topic_data=data)
         name = f"{self._topic}-{partition}"
-        failure, is_retry = refusal(ErrorCode.LEADER_NOT_AVAILABLE, None, name), False
+        failure, is_retry = broker_error(ErrorCode.LEADER_NOT_AVAILABLE, None, name), False
         for _ in attempts(self._delivery_timeout_ms):
             if partition not in self._leaders:
-                raise Failed(
+                raise CommandError(
                     f"topic {self._topic} has no partition {partition}; it has {sorted(self._leaders)}"
                 )
             leader = self._leaders[partition]
             if leader >= 0:
                 try:
-                    response = self._cluster.ask(request, leader)
-                except NotReached as error:
-                    if not is_idempotent and not isinstance(error, NotThere):
+                    response = self._cluster.send(request, leader)
+                except BrokerUnavailable as error:
+                    if not is_idempotent and not isinstance(error, AdvertisedAddressUnreachable):
                         raise
                     failure = error  # Retry until the broker is back or has been replaced as the leader.
                 else:
@@ -118,23 +128,23 @@ class RecordWriter:
                             self._sequences.get(partition, 0), count
                         )
                         # For a duplicate batch, a broker returns a timestamp whatever the timestamp type.
-                        self.has_new_times |= row.log_append_time_ms >= 0 and not is_retry
+                        self.has_replaced_timestamps |= row.log_append_time_ms >= 0 and not is_retry
                         return row.base_offset
-                    failure = refusal(row.error_code, row.error_message, name)
+                    failure = broker_error(row.error_code, row.error_message, name)
                     if row.error_code == ErrorCode.MESSAGE_TOO_LARGE:
                         raise BatchTooLarge(str(failure))
                     expects_failover = is_idempotent and row.error_code == ErrorCode.KAFKA_STORAGE_ERROR
                     if row.error_code not in NO_LEADER and not expects_failover:
                         break
             is_retry = True
-            with suppress(NotReached):
+            with suppress(BrokerUnavailable):
                 self._find_leaders()
         raise failure
 
     def _is_idempotent(self) -> bool:
         if self._producer is None:
             for _ in attempts():
-                self._producer = self._cluster.ask(InitProducerIdRequest(transactional_id=None))
+                self._producer = self._cluster.send(InitProducerIdRequest(transactional_id=None))
                 if not self._producer.error_code or not error_of(self._producer.error_code).retriable:
                     break
         # An error means that it is not authorized.
@@ -152,7 +162,7 @@ class RecordWriter:
         return pack_header(header, [records]) + records
 
     def _find_leaders(self) -> None:
-        (topic,) = topics_named(self._cluster, [self._topic])
+        (topic,) = require_topics(self._cluster, [self._topic])
         self._leaders = {each.partition_index: each.leader_id for each in topic.partitions}
 
 

@@ -80,7 +80,7 @@ topic.metadata.refresh.fast.interval.ms topic.metadata.refresh.interval.ms topic
 """
 JAVA_ONLY = frozenset(JAVA_NAMES.split())
 PLUGIN_PREFIX = "plugin."  # librdkafka validates the settings of its plugins itself.
-KNOWN = JAVA_ONLY | frozenset(COMMON_NAMES.split()) | frozenset(LIBRDKAFKA_NAMES.split())
+CLIENT_SETTING_NAMES = JAVA_ONLY | frozenset(COMMON_NAMES.split()) | frozenset(LIBRDKAFKA_NAMES.split())
 
 ALIASES = {
     "metadata.broker.list": "bootstrap.servers",
@@ -114,7 +114,7 @@ LIBRDKAFKA_EQUIVALENTS = {
 IGNORED = frozenset(["max.poll.records"])
 """librdkafka supports this only for share groups."""
 
-ENTRANCE = "ssl.", "sasl.", "security.", "enable.ssl.", "bootstrap.servers"
+CONNECTION_PREFIXES = "ssl.", "sasl.", "security.", "enable.ssl.", "bootstrap.servers"
 """The prefixes of the address and security settings."""
 
 ASSIGNORS = {
@@ -125,20 +125,20 @@ ASSIGNORS = {
 KIBIBYTE = 1024
 
 
-def kafkas_name(name: str) -> str | None:
+def canonical_name(name: str) -> str | None:
     """Return the canonical name of a setting, or None if no client has it."""
     for form in (name, name.lower().replace("_", ".").removeprefix("kafka.")):
         canonical = ALIASES.get(form, form)
-        if canonical in KNOWN or canonical.startswith(PLUGIN_PREFIX):
+        if canonical in CLIENT_SETTING_NAMES or canonical.startswith(PLUGIN_PREFIX):
             return canonical
     return None
 
 
-def for_library(values: Mapping[str, str]) -> dict[str, str]:
+def to_librdkafka(values: Mapping[str, str]) -> dict[str, str]:
     """Convert settings from Kafka's names. Omit those that librdkafka lacks, and the address and security settings."""
     converted = {}
     for name, value in values.items():
-        if name in IGNORED or name.startswith(ENTRANCE):
+        if name in IGNORED or name.startswith(CONNECTION_PREFIXES):
             continue
         if name == "buffer.memory":
             converted["queue.buffering.max.kbytes"] = str(max(int(value) // KIBIBYTE, 1))

@@ -17,8 +17,13 @@ import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from pykbroker.client.failure import note
-from pykbroker.client.setting_names import ENTRANCE, KNOWN, for_library, kafkas_name
+from pykbroker.client.errors import print_notice
+from pykbroker.client.setting_names import (
+    CLIENT_SETTING_NAMES,
+    CONNECTION_PREFIXES,
+    canonical_name,
+    to_librdkafka,
+)
 from pykbroker.config.listeners import PROTOCOLS
 from pykbroker.errors import ConfigError, ExitCode, StartError
 from pykbroker.text.files import read_text
@@ -37,9 +42,9 @@ FILE_SETTINGS = {
 """Maps librdkafka's settings for a file path to Kafka's settings for the file's content."""
 
 JAAS = "sasl.jaas.config"
-CHECKS_HOST = "ssl.endpoint.identification.algorithm"
-CHECKS_CERTIFICATE = "enable.ssl.certificate.verification"
-ADDRESS = "bootstrap.servers"
+HOSTNAME_VERIFICATION = "ssl.endpoint.identification.algorithm"
+CERTIFICATE_VERIFICATION = "enable.ssl.certificate.verification"
+BOOTSTRAP_SERVERS = "bootstrap.servers"
 ADDRESS_VARIABLE = "PYKBROKER_BOOTSTRAP_SERVER"
 DEFAULT_ADDRESS = "127.0.0.1:9092"
 EXPORT = re.compile(r"^[ \t]*export[ \t]+", re.MULTILINE)
@@ -55,7 +60,7 @@ class ClientSettings:
         self.values: dict[str, str] = {}
         self.unknown: list[str] = []
         for name, value in values.items():
-            known = kafkas_name(name)
+            known = canonical_name(name)
             if VARIABLE.fullmatch(name) or not SECRET_NAME.search(known or name):
                 value = strip_quotes(value)
             if known is not None and known.endswith(".location"):
@@ -63,14 +68,14 @@ class ClientSettings:
             if known is not None:
                 self.values[known] = value.strip()
             elif name.lower().endswith("ssl_check_hostname"):  # kafka-python uses a boolean.
-                self.values[CHECKS_HOST] = "https" if value.strip().lower() == "true" else ""
+                self.values[HOSTNAME_VERIFICATION] = "https" if value.strip().lower() == "true" else ""
             else:
                 self.unknown.append(name)
         for name, content_name in FILE_SETTINGS.items():
             if name in self.values:
                 self.values[content_name] = read_setting_file(name, self.values.pop(name))
-        if self.values.get(CHECKS_HOST, "").lower() == "none":  # librdkafka's spelling
-            self.values[CHECKS_HOST] = ""
+        if self.values.get(HOSTNAME_VERIFICATION, "").lower() == "none":  # librdkafka's spelling
+            self.values[HOSTNAME_VERIFICATION] = ""
         self.protocol = self.values.get("security.protocol", "PLAINTEXT").upper()
         if self.protocol not in PROTOCOLS:
             raise ConfigError("security.protocol", self.protocol, f"give one of {', '.join(PROTOCOLS)}")
@@ -80,15 +85,20 @@ class ClientSettings:
         return self.values.get("sasl.mechanism", "GSSAPI")
 
     @property
-    def checks_certificate(self) -> bool:
+    def verifies_certificate(self) -> bool:
         """Whether the broker's certificate must be signed by a trusted CA."""
-        return self.values.get(CHECKS_CERTIFICATE, "true").lower() != "false"
+        return self.values.get(CERTIFICATE_VERIFICATION, "true").lower() != "false"
 
     def servers(self, option: str | None) -> str:
         """Return the bootstrap servers from the option, these settings, the environment or the default, in that order."""
-        return option or self.values.get(ADDRESS) or os.environ.get(ADDRESS_VARIABLE) or DEFAULT_ADDRESS
+        return (
+            option
+            or self.values.get(BOOTSTRAP_SERVERS)
+            or os.environ.get(ADDRESS_VARIABLE)
+            or DEFAULT_ADDRESS
+        )
 
-    def login(self, clock: Clock) -> SaslCredentials | None:
+    def sasl_credentials(self, clock: Clock) -> SaslCredentials | None:
         """Return the SASL credentials, or None if the protocol does not use SASL."""
         if not self.protocol.startswith("SASL"):
             return None
@@ -98,13 +108,13 @@ class ClientSettings:
             from pykbroker.machine.world import real_world
             from pykbroker.server.peers.oauth_tokens import oauth_credentials
 
-            return oauth_credentials(self.as_of_a_listener(), real_world())
+            return oauth_credentials(self.as_listener_settings(), real_world())
         user, password = self.values.get("sasl.username"), self.values.get("sasl.password")
         if user and password and JAAS not in self.values:
             return password_credentials(self.mechanism, user, password, clock)
         return credentials_from_jaas(self.values.get(JAAS), JAAS, self.mechanism, clock)
 
-    def as_of_a_listener(self) -> ListenerSettings:
+    def as_listener_settings(self) -> ListenerSettings:
         """Return these settings in the form that the broker's TLS and SASL code reads."""
         from pykbroker.config.broker import BrokerConfig
         from pykbroker.config.listener_settings import ListenerSettings
@@ -124,14 +134,18 @@ def read_client_settings(path: str | None, overrides: Mapping[str, str] = {}) ->
             raise StartError(f"--command-config {path}: {error}", ExitCode.CONFIG) from None
     settings = ClientSettings({**from_file, **overrides})
     for name in settings.unknown:
-        closest = closest_name(name.lower().replace("_", "."), sorted(KNOWN))
+        closest = closest_name(name.lower().replace("_", "."), sorted(CLIENT_SETTING_NAMES))
         hint = f"; did you mean {closest}?" if closest else ""
         where = f"--command-config {path}" if name in from_file else "--command-property"
-        note(f"{where}: ignoring {name[:100]}, which is not a Kafka client setting{hint}")
+        print_notice(f"{where}: ignoring {name[:100]}, which is not a Kafka client setting{hint}")
     for name in overrides:
-        known = kafkas_name(name)
-        if known and not known.startswith(ENTRANCE) and not for_library({known: overrides[name]}):
-            note(f"{name} has no effect in this command")
+        known = canonical_name(name)
+        if (
+            known
+            and not known.startswith(CONNECTION_PREFIXES)
+            and not to_librdkafka({known: overrides[name]})
+        ):
+            print_notice(f"{name} has no effect in this command")
     return settings
 
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from pykbroker.client import Place
+from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.failure import error_of, require_success
-from pykbroker.client.group_offsets import Commit
-from pykbroker.client.group_requests import ask_coordinator
-from pykbroker.client.topic_lookup import of_topics
+from pykbroker.client.errors import error_of, require_success
+from pykbroker.client.group_offsets import CommittedOffset
+from pykbroker.client.group_requests import send_to_coordinator
+from pykbroker.client.topic_lookup import group_by_topic
 from wire.messages.alter_share_group_offsets import (
     AlterShareGroupOffsetsRequest,
     AlterShareGroupOffsetsRequestPartition,
@@ -25,18 +25,18 @@ from wire.messages.describe_share_group_offsets import (
 )
 
 
-def start_offsets(cluster: Cluster, name: str) -> dict[Place, Commit]:
+def start_offsets(cluster: Cluster, name: str) -> dict[TopicPartition, CommittedOffset]:
     """Return the start offsets of the group's initialized partitions. The group has finished all earlier records.
 
     `lag` is None if the coordinator has not counted it, as after a reset.
     """
     group = DescribeShareGroupOffsetsRequestGroup(group_id=name, topics=None)
     request = DescribeShareGroupOffsetsRequest(groups=[group])
-    response = ask_coordinator(cluster, name, request)
+    response = send_to_coordinator(cluster, name, request)
     (row,) = response.groups
     require_success(row, f"cannot fetch the offsets of group {name}")
     return {
-        (topic.topic_name, each.partition_index): Commit(
+        (topic.topic_name, each.partition_index): CommittedOffset(
             each.start_offset, each.leader_epoch, each.lag if each.lag >= 0 else None
         )
         for topic in row.topics
@@ -45,7 +45,7 @@ def start_offsets(cluster: Cluster, name: str) -> dict[Place, Commit]:
     }
 
 
-def set_start_offsets(cluster: Cluster, name: str, offsets: Mapping[Place, int]) -> None:
+def set_start_offsets(cluster: Cluster, name: str, offsets: Mapping[TopicPartition, int]) -> None:
     """Set the start offsets of an empty share group."""
     topics = [
         AlterShareGroupOffsetsRequestTopic(
@@ -57,10 +57,10 @@ def set_start_offsets(cluster: Cluster, name: str, offsets: Mapping[Place, int])
                 for number in sorted(numbers)
             ],
         )
-        for topic, numbers in of_topics(offsets).items()
+        for topic, numbers in group_by_topic(offsets).items()
     ]
     request = AlterShareGroupOffsetsRequest(group_id=name, topics=topics)
-    response = ask_coordinator(cluster, name, request)
+    response = send_to_coordinator(cluster, name, request)
     require_success(response, f"group {name}")
     for row in response.responses:
         for each in row.partitions:
@@ -72,7 +72,7 @@ def delete_start_offsets(cluster: Cluster, name: str, topics: Iterable[str]) -> 
     """Delete the start offsets of topics. Return each topic's error message, or None on success."""
     rows = [DeleteShareGroupOffsetsRequestTopic(topic_name=topic) for topic in topics]
     request = DeleteShareGroupOffsetsRequest(group_id=name, topics=rows)
-    response = ask_coordinator(cluster, name, request)
+    response = send_to_coordinator(cluster, name, request)
     require_success(response, f"group {name}")
     return {
         row.topic_name: (row.error_message or error_of(row.error_code).meaning) if row.error_code else None

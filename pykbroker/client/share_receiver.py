@@ -8,38 +8,51 @@ from contextlib import suppress
 from confluent_kafka import AcknowledgeType, KafkaException, ShareConsumer
 
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.librdkafka import Outage, failure_of, made, require_passing, settings_for_library
-from pykbroker.client.record_receiver import LOOK_S, Received, received, require_reader
-from pykbroker.client.topic_requests import may_be_made
+from pykbroker.client.librdkafka import (
+    OutageNotifier,
+    convert_error,
+    create_client,
+    librdkafka_settings,
+    raise_unless_transient,
+)
+from pykbroker.client.record_receiver import (
+    POLL_TIMEOUT_S,
+    ConsumedRecord,
+    require_reader,
+    to_consumed_record,
+)
+from pykbroker.client.topic_requests import auto_create_unless_typo
 
 
-class Sharing:
+class ShareReceiver:
     """A `RecordSource` that is a member of a share group."""
 
     def __init__(self, cluster: Cluster, topic: str, group: str, outcome: AcknowledgeType) -> None:
         """`outcome` is the acknowledgement type for processed records."""
-        may_be_made(cluster, topic)
+        auto_create_unless_typo(cluster, topic)
         self.is_reading = False
         self._outcome = outcome
-        self._rejected: list[Received] = []
-        self._outage = Outage("Consuming resumes when one is back.")
+        self._rejected: list[ConsumedRecord] = []
+        self._outage = OutageNotifier("Consuming resumes when one is back.")
         overrides = {"group.id": group, "share.acknowledgement.mode": "explicit"}
-        settings = settings_for_library(cluster, {}, overrides)
-        self._consumer: ShareConsumer = made(ShareConsumer, settings | {"error_cb": self._outage.on_error})
+        settings = librdkafka_settings(cluster, {}, overrides)
+        self._consumer: ShareConsumer = create_client(
+            ShareConsumer, settings | {"error_cb": self._outage.on_error}
+        )
         self._consumer.subscribe([topic])
 
-    def more(self) -> list[Received]:
+    def poll(self) -> list[ConsumedRecord]:
         try:
-            messages = self._consumer.poll(LOOK_S)
+            messages = self._consumer.poll(POLL_TIMEOUT_S)
         except KafkaException as error:
-            raise failure_of(error.args[0], "reading") from None
+            raise convert_error(error.args[0], "reading") from None
         records = []
         for message in messages:
             message_error = message.error()
             if message_error is None:
-                records.append(received(message))
+                records.append(to_consumed_record(message))
             else:
-                require_passing(message_error, "reading")
+                raise_unless_transient(message_error, "reading")
         if records:
             self.is_reading = True
             self._outage.end()
@@ -47,25 +60,25 @@ class Sharing:
             require_reader()
         return records
 
-    def done(self, records: Sequence[Received]) -> None:
+    def acknowledge(self, records: Sequence[ConsumedRecord]) -> None:
         """Acknowledge the records that were not rejected. The next poll or `close` sends the acknowledgements."""
         self._acknowledge([each for each in records if each not in self._rejected], self._outcome)
         self._rejected = []
 
-    def reject(self, record: Received) -> None:
+    def reject(self, record: ConsumedRecord) -> None:
         """Reject a record that cannot be printed."""
         self._acknowledge([record], AcknowledgeType.REJECT)
         self._rejected.append(record)
 
-    def give_back(self, records: Sequence[Received]) -> None:
+    def release(self, records: Sequence[ConsumedRecord]) -> None:
         self._acknowledge(records, AcknowledgeType.RELEASE)
 
-    def _acknowledge(self, records: Sequence[Received], outcome: AcknowledgeType) -> None:
+    def _acknowledge(self, records: Sequence[ConsumedRecord], outcome: AcknowledgeType) -> None:
         for each in records:
             self._consumer.acknowledge(each.message, outcome)
 
     def close(self) -> None:
         # If no broker is available, the records are redelivered when their acquisition locks expire.
         with suppress(KafkaException):
-            self._consumer.commit_sync(LOOK_S * 10)
+            self._consumer.commit_sync(POLL_TIMEOUT_S * 10)
         self._consumer.close()

@@ -6,9 +6,9 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.client import Place
+from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.failure import Missing, refusal
+from pykbroker.client.errors import NotFound, broker_error
 from pykbroker.text.words import closest_name
 from wire.errors import ErrorCode
 from wire.messages.describe_topic_partitions import (
@@ -27,11 +27,11 @@ if TYPE_CHECKING:
     from wire.messages.list_offsets import ListOffsetsPartitionResponse
     from wire.messages.metadata import MetadataResponsePartition, MetadataResponseTopic
 
-LATEST, EARLIEST, NEWEST = -1, -2, -3
+LATEST, EARLIEST, MAX_TIMESTAMP = -1, -2, -3
 """The special timestamps of ListOffsets. MAX_TIMESTAMP selects the record with the largest timestamp (KIP-734)."""
 
 
-def of_topics(partitions: Iterable[Place]) -> dict[str, list[int]]:
+def group_by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
     """Group partition indexes by topic, with both sorted."""
     by_topic = defaultdict(list)
     for topic, number in sorted(partitions):
@@ -45,19 +45,21 @@ def all_topics(cluster: Cluster) -> list[MetadataResponseTopic]:
     return sorted(response.topics, key=lambda topic: topic.name or "")
 
 
-def topics_named(cluster: Cluster, names: Collection[str]) -> list[MetadataResponseTopic]:
+def require_topics(cluster: Cluster, names: Collection[str]) -> list[MetadataResponseTopic]:
     """Return the metadata of each named topic once, in order. For an unknown topic, raise NotFound with the closest name."""
-    topics = topics_told(cluster, names)
+    topics = topic_metadata(cluster, names)
     for name in names:
         code = topics[name].error_code if name in topics else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         if code in (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.INVALID_TOPIC_EXCEPTION):
-            raise no_topic(cluster, name)
+            raise unknown_topic_error(cluster, name)
         if code and code != ErrorCode.LEADER_NOT_AVAILABLE:
-            raise refusal(code, None, name)
+            raise broker_error(code, None, name)
     return [topics[name] for name in dict.fromkeys(names)]
 
 
-def partitions_in(topics: Iterable[MetadataResponseTopic]) -> dict[Place, MetadataResponsePartition]:
+def partitions_by_key(
+    topics: Iterable[MetadataResponseTopic],
+) -> dict[TopicPartition, MetadataResponsePartition]:
     """Return the partitions of the topics, sorted by index within each topic."""
     return {
         (topic.name or "", each.partition_index): each
@@ -66,35 +68,35 @@ def partitions_in(topics: Iterable[MetadataResponseTopic]) -> dict[Place, Metada
     }
 
 
-def topics_told(cluster: Cluster, names: Iterable[str]) -> dict[str, MetadataResponseTopic]:
+def topic_metadata(cluster: Cluster, names: Iterable[str]) -> dict[str, MetadataResponseTopic]:
     """Return the metadata of topics without creating any. An entry may have an error code."""
     topics = [MetadataRequestTopic(name=name) for name in names]
     response = cluster.metadata(MetadataRequest(topics=topics, allow_auto_topic_creation=False))
     return {topic.name or "": topic for topic in response.topics}
 
 
-def no_topic(cluster: Cluster, name: str) -> Missing:
+def unknown_topic_error(cluster: Cluster, name: str) -> NotFound:
     from pykbroker.core.cluster.topics import invalid_topic_name
 
     closest = closest_name(name, [topic.name or "" for topic in all_topics(cluster)])
     if not closest and (reason := invalid_topic_name(name)):
-        return Missing(reason)
+        return NotFound(reason)
     listing = "`pykbroker topic list` lists the topics, and `pykbroker topic create` creates one"
     hint = f"did you mean {closest}?" if closest else listing
-    return Missing(f"topic {name} does not exist; {hint}")
+    return NotFound(f"topic {name} does not exist; {hint}")
 
 
 def eligible_leaders(
     cluster: Cluster, names: Sequence[str]
-) -> dict[Place, tuple[Sequence[int], Sequence[int]]]:
+) -> dict[TopicPartition, tuple[Sequence[int], Sequence[int]]]:
     """Return each partition's eligible leader replicas and last known ELR (KIP-966), if the broker supports them."""
-    result: dict[Place, tuple[Sequence[int], Sequence[int]]] = {}
-    if not names or not cluster.serves(DescribeTopicPartitionsRequest):
+    result: dict[TopicPartition, tuple[Sequence[int], Sequence[int]]] = {}
+    if not names or not cluster.supports(DescribeTopicPartitionsRequest):
         return result
     topics = [TopicRequest(name=name) for name in names]
     request = DescribeTopicPartitionsRequest(topics=topics)
     while True:
-        response = cluster.ask(request)
+        response = cluster.send(request)
         for topic in response.topics:
             for each in topic.partitions:
                 replicas = each.eligible_leader_replicas or (), each.last_known_elr or ()
@@ -107,13 +109,13 @@ def eligible_leaders(
         request = DescribeTopicPartitionsRequest(topics=topics, cursor=cursor)
 
 
-def offsets_at(
+def list_offsets(
     cluster: Cluster,
     topics: Sequence[MetadataResponseTopic],
     time: int,
     committed_only: bool = False,
-    leaves_out: bool = False,
-) -> dict[Place, int]:
+    skip_errors: bool = False,
+) -> dict[TopicPartition, int]:
     """Return each partition's first offset at or after a time in milliseconds, or -1 if there is none.
 
     Partitions without a leader are omitted.
@@ -124,22 +126,22 @@ def offsets_at(
         skip_errors: Also omit the partitions for which the leader returns an error.
     """
     offsets = {}
-    for (name, number), row in answers_at(cluster, topics, time, committed_only).items():
+    for (name, number), row in list_offsets_entries(cluster, topics, time, committed_only).items():
         if not row.error_code:
             offsets[name, number] = row.offset
-        elif not leaves_out:
-            raise refusal(row.error_code, None, f"{name}-{number}")
+        elif not skip_errors:
+            raise broker_error(row.error_code, None, f"{name}-{number}")
     return offsets
 
 
-def id_of(topic: MetadataResponseTopic) -> str | None:
+def format_topic_id(topic: MetadataResponseTopic) -> str | None:
     """Return the topic ID as a UUID string, or None if the broker assigns none."""
     import uuid
 
     return str(uuid.UUID(bytes=bytes(topic.topic_id))) if any(topic.topic_id) else None
 
 
-def replicas_of(partition: MetadataResponsePartition) -> dict[str, Any]:
+def replica_summary(partition: MetadataResponsePartition) -> dict[str, Any]:
     """Return a partition's leader, replicas and ISR, for JSON output."""
     return {
         "partition": partition.partition_index,
@@ -149,19 +151,19 @@ def replicas_of(partition: MetadataResponsePartition) -> dict[str, Any]:
     }
 
 
-def bounds(
-    cluster: Cluster, topics: Sequence[MetadataResponseTopic], leaves_out: bool = False
-) -> tuple[dict[Place, int], dict[Place, int]]:
+def offset_bounds(
+    cluster: Cluster, topics: Sequence[MetadataResponseTopic], skip_errors: bool = False
+) -> tuple[dict[TopicPartition, int], dict[TopicPartition, int]]:
     """Return the start offsets and the end offsets of the partitions. `skip_errors` is as for `list_offsets`."""
     return (
-        offsets_at(cluster, topics, EARLIEST, leaves_out=leaves_out),
-        offsets_at(cluster, topics, LATEST, leaves_out=leaves_out),
+        list_offsets(cluster, topics, EARLIEST, skip_errors=skip_errors),
+        list_offsets(cluster, topics, LATEST, skip_errors=skip_errors),
     )
 
 
-def answers_at(
+def list_offsets_entries(
     cluster: Cluster, topics: Sequence[MetadataResponseTopic], time: int, committed_only: bool = False
-) -> dict[Place, ListOffsetsPartitionResponse]:
+) -> dict[TopicPartition, ListOffsetsPartitionResponse]:
     """Send ListOffsets to the leaders, and return each partition's entry, which may have an error code."""
     by_leader: dict[int, dict[str, list[ListOffsetsPartition]]] = defaultdict(lambda: defaultdict(list))
     for topic in topics:
@@ -169,10 +171,10 @@ def answers_at(
             row = ListOffsetsPartition(partition_index=partition.partition_index, timestamp=time)
             if partition.leader_id >= 0:
                 by_leader[partition.leader_id][topic.name or ""].append(row)
-    entries: dict[Place, ListOffsetsPartitionResponse] = {}
+    entries: dict[TopicPartition, ListOffsetsPartitionResponse] = {}
     for leader, by_topic in by_leader.items():
         rows = [ListOffsetsTopic(name=name, partitions=partitions) for name, partitions in by_topic.items()]
         request = ListOffsetsRequest(replica_id=-1, isolation_level=int(committed_only), topics=rows)
-        for entry in cluster.ask(request, leader).topics:
+        for entry in cluster.send(request, leader).topics:
             entries |= {(entry.name, each.partition_index): each for each in entry.partitions}
     return entries

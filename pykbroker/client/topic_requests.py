@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from pykbroker.client.cluster import Cluster, attempts
-from pykbroker.client.failure import note
-from pykbroker.client.topic_lookup import all_topics, no_topic, topics_told
+from pykbroker.client.errors import print_notice
+from pykbroker.client.topic_lookup import all_topics, topic_metadata, unknown_topic_error
 from wire.errors import ErrorCode
 from wire.messages.create_partitions import (
     CreatePartitionsAssignment,
@@ -62,7 +62,7 @@ def create_topic(
         ],
     )
     request = CreateTopicsRequest(topics=[topic], timeout_ms=REQUEST_TIMEOUT_MS, validate_only=dry_run)
-    return cluster.ask_controller(request).topics[0]
+    return cluster.send_to_controller(request).topics[0]
 
 
 def add_partitions(
@@ -76,44 +76,44 @@ def add_partitions(
     assignments = None if brokers is None else [CreatePartitionsAssignment(broker_ids=ids) for ids in brokers]
     topic = CreatePartitionsTopic(name=name, count=count, assignments=assignments)
     request = CreatePartitionsRequest(topics=[topic], timeout_ms=REQUEST_TIMEOUT_MS, validate_only=dry_run)
-    return cluster.ask_controller(request).results[0]
+    return cluster.send_to_controller(request).results[0]
 
 
 def delete_topics(cluster: Cluster, names: Sequence[str]) -> Sequence[DeletableTopicResult]:
     """Delete topics. Each result may have an error code."""
     request = DeleteTopicsRequest(topic_names=list(names), timeout_ms=REQUEST_TIMEOUT_MS)
-    return cluster.ask_controller(request).responses
+    return cluster.send_to_controller(request).responses
 
 
-def have_made(cluster: Cluster, name: str) -> bool:
+def auto_create(cluster: Cluster, name: str) -> bool:
     """Let the broker create a missing topic if auto.create.topics.enable allows it. Return whether the topic exists.
 
     The response does not say whether the topic is being created, so this polls for a while.
     """
-    if is_there(cluster, name):
+    if topic_exists(cluster, name):
         return True
     request = MetadataRequest(topics=[MetadataRequestTopic(name=name)], allow_auto_topic_creation=True)
     for number, _ in enumerate(attempts()):
         code = cluster.metadata(request).topics[0].error_code
         if code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION or number == MAX_AUTO_CREATE_POLLS:
             break
-    is_created = is_there(cluster, name)
+    is_created = topic_exists(cluster, name)
     if is_created:
-        note(f"Topic {name} did not exist, so the broker created it.")
+        print_notice(f"Topic {name} did not exist, so the broker created it.")
     return is_created
 
 
-def may_be_made(cluster: Cluster, name: str) -> bool:
+def auto_create_unless_typo(cluster: Cluster, name: str) -> bool:
     """Like `auto_create`, but raise NotFound if the name looks like a misspelling of an existing topic."""
-    if is_there(cluster, name):
+    if topic_exists(cluster, name):
         return True
     if any(is_typo(name, topic.name or "") for topic in all_topics(cluster)):
-        raise no_topic(cluster, name)
-    return have_made(cluster, name)
+        raise unknown_topic_error(cluster, name)
+    return auto_create(cluster, name)
 
 
-def is_there(cluster: Cluster, name: str) -> bool:
-    (topic,) = topics_told(cluster, [name]).values()
+def topic_exists(cluster: Cluster, name: str) -> bool:
+    (topic,) = topic_metadata(cluster, [name]).values()
     return topic.error_code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 

@@ -15,7 +15,7 @@ from threading import Condition
 from typing import Any, NamedTuple
 
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.failure import error_of
+from pykbroker.client.errors import error_of
 from pykbroker.errors import StartError
 from pykbroker.machine.daemon_thread import DaemonThread
 from pykbroker.program_log import get_logger
@@ -137,7 +137,7 @@ class GroupElection:
             return "" if code == ErrorCode.UNKNOWN_MEMBER_ID else member_id
         membership = Membership(node, joined.member_id, joined.generation_id)
         assignments = self._assign(joined) if joined.leader == joined.member_id else []
-        synced = cluster.ask(
+        synced = cluster.send(
             SyncGroupRequest(
                 group_id=self._group_id,
                 generation_id=membership.generation,
@@ -164,7 +164,7 @@ class GroupElection:
             protocol_type=PROTOCOL_TYPE,
             protocols=[JoinGroupRequestProtocol(name=PROTOCOL_NAME, metadata=metadata)],
         )
-        return cluster.ask(request, node)
+        return cluster.send(request, node)
 
     def _assign(self, joined: JoinGroupResponse) -> list[SyncGroupRequestAssignment]:
         """Compute the assignments, as the group leader."""
@@ -201,14 +201,14 @@ class GroupElection:
             self._sleep(HEARTBEAT_INTERVAL_S)
             if self._is_stopped:
                 member = MemberIdentity(member_id=membership.member_id)
-                cluster.ask(
+                cluster.send(
                     LeaveGroupRequest(
                         group_id=self._group_id, member_id=membership.member_id, members=[member]
                     ),
                     membership.node,
                 )
                 return ""
-            code = cluster.ask(request, membership.node).error_code
+            code = cluster.send(request, membership.node).error_code
             if code == ErrorCode.REBALANCE_IN_PROGRESS:
                 return membership.member_id
             if code:

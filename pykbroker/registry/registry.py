@@ -16,7 +16,7 @@ from threading import Lock
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.connection import Connect, Habits
+from pykbroker.client.connection import Connect, ConnectionOptions
 from pykbroker.client.settings import ClientSettings
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.machine.lazy_port import LazyPort
@@ -43,12 +43,12 @@ class ClusterAccess(NamedTuple):
     servers: str
     client: ClientSettings
     client_id: str = "pykbroker-registry"
-    connector: Callable[[Habits], Connect] | None = None
+    connector: Callable[[ConnectionOptions], Connect] | None = None
 
     def connect(self) -> Cluster:
         """Connect to the cluster. Raises: StartError."""
-        habits = Habits(self.client_id)
-        return Cluster.reach(
+        habits = ConnectionOptions(self.client_id)
+        return Cluster.bootstrap(
             self.servers, self.client, habits, self.connector(habits) if self.connector else None
         )
 

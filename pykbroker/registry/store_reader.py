@@ -11,10 +11,10 @@ from threading import Condition
 from typing import NamedTuple
 
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.failure import Failed, Missing
+from pykbroker.client.errors import CommandError, NotFound
 from pykbroker.client.record_reader import RecordReader
-from pykbroker.client.topic_lookup import LATEST, offsets_at, topics_named
-from pykbroker.client.topic_requests import is_there
+from pykbroker.client.topic_lookup import LATEST, list_offsets, require_topics
+from pykbroker.client.topic_requests import topic_exists
 from pykbroker.errors import StartError
 from pykbroker.machine.clock import SystemClock
 from pykbroker.machine.daemon_thread import DaemonThread
@@ -123,7 +123,7 @@ class StoreReader:
                 with self._connect() as cluster:
                     self._cluster = cluster
                     self._read_topic(cluster)
-            except Missing:
+            except NotFound:
                 if self._is_stopped:
                     return
                 logger.warning(
@@ -136,7 +136,7 @@ class StoreReader:
                         "The schema registry cannot read topic %s and keeps trying: %s", self.topic, error
                     )
                 self.failure = str(error)
-                self._has_fatal_error = isinstance(error, Failed) and error.is_final
+                self._has_fatal_error = isinstance(error, CommandError) and error.is_final
                 with self._progress:
                     self._progress.notify_all()
                 self.sleep(RETRY_BACKOFF_S)
@@ -152,17 +152,17 @@ class StoreReader:
     def _read_topic(self, cluster: Cluster) -> None:
         """Create or check the topic, then read it until `stop`. Raises: Failed, Missing."""
         is_new = False
-        if not is_there(cluster, self.topic):
+        if not topic_exists(cluster, self.topic):
             self.end, self.failure = 0, None  # read requests need not wait for the topic's creation
             with self._progress:
                 self._progress.notify_all()
             is_new = try_create_topic(cluster, self._topic_spec)
         if not is_new:
             ensure_compacted(cluster, self.topic)
-        (topic,) = topics_named(cluster, [self.topic])
-        end = 0 if is_new else offsets_at(cluster, [topic], LATEST).get((self.topic, 0))
+        (topic,) = require_topics(cluster, [self.topic])
+        end = 0 if is_new else list_offsets(cluster, [topic], LATEST).get((self.topic, 0))
         if end is None:
-            raise Failed(f"the topic {self.topic} has no leader")
+            raise CommandError(f"the topic {self.topic} has no leader")
         previous_id, self._topic_id = self._topic_id, bytes(topic.topic_id)
         if self.position and (end < self.position or previous_id != self._topic_id):
             logger.warning("Topic %s was recreated or truncated; the schema registry reloads it", self.topic)

@@ -32,8 +32,8 @@ from typing import Any, NamedTuple
 
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.connection import BrokerConnection
-from pykbroker.client.failure import Failed, error_of, refusal
-from pykbroker.client.topic_lookup import topics_named
+from pykbroker.client.errors import CommandError, broker_error, error_of
+from pykbroker.client.topic_lookup import require_topics
 from pykbroker.errors import StartError
 from pykbroker.machine.clock import SystemClock
 from pykbroker.program_log import get_logger
@@ -148,7 +148,7 @@ class StoreWriter:
                     raise schema_too_large() from None
                 if ended.error == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
                     raise store_unavailable(
-                        str(refusal(ended.error, None, f"the topic {self._follower.topic}"))
+                        str(broker_error(ended.error, None, f"the topic {self._follower.topic}"))
                     ) from None
                 if ended.error in FENCED_ERRORS:
                     self._election.confirm_leader()
@@ -189,7 +189,7 @@ class StoreWriter:
             return
         self._end_term()
         if not self._follower.wait_ready(WRITE_TIMEOUT_MS / 1000):
-            raise Failed(self._follower.failure or "timed out while loading the topic")
+            raise CommandError(self._follower.failure or "timed out while loading the topic")
         with self._connect() as cluster:
             self._leader = connect_to_leader(cluster, self._follower.topic)
         name = self._clock.random_bytes(8).hex()
@@ -233,7 +233,7 @@ class StoreWriter:
         topics = [TopicProduceData(name=self._follower.topic, partition_data=partitions)]
         request = ProduceRequest(acks=ACKS_ALL, timeout_ms=PRODUCE_TIMEOUT_MS, topic_data=topics)
         try:
-            (response,) = connection.ask(version, request).responses[0].partition_responses
+            (response,) = connection.send(version, request).responses[0].partition_responses
         except (OSError, FrameError, ValueError) as error:
             logger.info("The schema registry got no response to a Produce request: %s", error)
             raise TermEnded(None) from None
@@ -245,17 +245,17 @@ class StoreWriter:
 
 def connect_to_leader(cluster: Cluster, topic_name: str) -> LeaderConnection:
     """Connect to the leader of the topic's partition 0, or raise Failed."""
-    (topic,) = topics_named(cluster, [topic_name])
+    (topic,) = require_topics(cluster, [topic_name])
     leader = topic.partitions[0].leader_id
     if leader < 0:
-        raise Failed(f"the topic {topic_name} has no leader")
-    version = cluster.version_of(ProduceRequest, PRODUCE_VERSIONS)
+        raise CommandError(f"the topic {topic_name} has no leader")
+    version = cluster.negotiated_version(ProduceRequest, PRODUCE_VERSIONS)
     if version is None:
-        raise Failed("the broker supports none of the Produce versions 3 to 12")
+        raise CommandError("the broker supports none of the Produce versions 3 to 12")
     try:
         return LeaderConnection(cluster.connect(cluster.address(leader)), version)
     except (OSError, FrameError) as error:
-        raise Failed(f"cannot connect to the leader of {topic_name}: {error}") from error
+        raise CommandError(f"cannot connect to the leader of {topic_name}: {error}") from error
 
 
 def split_into_batches(records: Sequence[Record]) -> Iterator[list[Record]]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.failure import Failed, Missing, NotReached, refusal
+from pykbroker.client.errors import BrokerUnavailable, CommandError, NotFound, broker_error
 from pykbroker.client.topic_requests import create_topic
 from pykbroker.program_log import get_logger
 from pykbroker.registry.records import TOPIC
@@ -28,7 +28,7 @@ def try_create_topic(cluster: Cluster, topic: SchemasTopic) -> bool:
     replicas = min(topic.replication_factor, len(cluster.nodes()))
     result = create_topic(cluster, topic.name, 1, replicas, [(POLICY, COMPACT)])
     if result.error_code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
-        raise refusal(result.error_code, result.error_message, f"the topic {topic.name}")
+        raise broker_error(result.error_code, result.error_message, f"the topic {topic.name}")
     return not result.error_code
 
 
@@ -42,20 +42,20 @@ def ensure_compacted(cluster: Cluster, topic: str) -> None:
     from pykbroker.client import config_requests  # not needed when the registry has just created the topic
 
     try:
-        configs = config_requests.configs_of(cluster, config_requests.TOPIC, topic)
+        configs = config_requests.describe_configs(cluster, config_requests.TOPIC, topic)
         policy = next((each.value for each in configs if each.name == POLICY), COMPACT)
-    except (NotReached, Missing):
+    except (BrokerUnavailable, NotFound):
         raise
-    except Failed as error:
+    except CommandError as error:
         logger.info("Cannot check the %s of topic %s: %s", POLICY, topic, error)
         return
     if policy == COMPACT:
         return
     try:
-        config_requests.change_configs(cluster, config_requests.TOPIC, topic, {POLICY: COMPACT})
-    except Failed as error:
+        config_requests.alter_configs(cluster, config_requests.TOPIC, topic, {POLICY: COMPACT})
+    except CommandError as error:
         cause = f"the topic {topic} has {POLICY}={policy} and would lose schemas; set {POLICY}={COMPACT}"
-        failed = Failed(f"{cause} (the registry could not change it: {error})")
+        failed = CommandError(f"{cause} (the registry could not change it: {error})")
         failed.is_final = error.is_final
         raise failed from error
     logger.warning(

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker_conformance.harness.process import ask_to_end, heard, inherited
+from pykbroker_conformance.harness.process import pass_descriptor, request_shutdown, shutdown_popen_arguments
 
 # Ours, without settings for another broker, and with compiled modules kept, as an installed one has them.
 ENVIRON = {
@@ -65,12 +65,12 @@ class Serve:
         """Start the process; the descriptor on which it will say that it is ready."""
         self.work_dir.mkdir(parents=True, exist_ok=True)
         read_fd, write_fd = os.pipe()
-        number, given = inherited(write_fd)
+        number, given = pass_descriptor(write_fd)
         is_fed = self.stdin != subprocess.DEVNULL
         length, count = self.limit_file_bytes, self.limit_open_files
         # Under a file size limit Python would leave truncated .pyc files, which break every later import.
         environ = self.environ if length is None else self.environ | {"PYTHONDONTWRITEBYTECODE": "1"}
-        given |= {"stdin": self.stdin, "env": environ} if is_fed else heard(environ)
+        given |= {"stdin": self.stdin, "env": environ} if is_fed else shutdown_popen_arguments(environ)
         is_limited = (length, count) != (None, None)
         if is_limited:
             resource = pytest.importorskip("resource", reason="Windows has no such limits")
@@ -150,7 +150,7 @@ class Serve:
 
     def stop(self) -> int:
         """In order."""
-        ask_to_end(self.process)
+        request_shutdown(self.process)
         return self.wait()
 
     def kill(self) -> None:

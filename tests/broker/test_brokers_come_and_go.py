@@ -10,7 +10,13 @@ from typing import Any
 import pytest
 
 from pykbroker_conformance.clients import drivers
-from pykbroker_conformance.clients.traffic import PARTITIONS, PATIENCE_S, Traffic, all_get_on, started
+from pykbroker_conformance.clients.traffic import (
+    PARTITIONS,
+    PROGRESS_TIMEOUT_S,
+    Traffic,
+    started,
+    wait_for_progress,
+)
 from pykbroker_conformance.frame import Kafka, Subject, eventually
 from pykbroker_conformance.harness.cluster import PykbrokerCluster
 from wire.messages.alter_partition_reassignments import (
@@ -49,7 +55,7 @@ def spread(kafka: Kafka, brokers: list[int]) -> Counter[int]:
         there = replicas(kafka)
         return all(sorted(there[place].isr_nodes) == sorted(chosen) for place, chosen in wanted.items())
 
-    eventually(moved, PATIENCE_S)
+    eventually(moved, PROGRESS_TIMEOUT_S)
     return Counter(broker for row in replicas(kafka).values() for broker in row.replica_nodes)
 
 
@@ -62,20 +68,20 @@ def test_clients_notice_nothing_but_time(tmp_path: Path) -> None:
         driver = stack.enter_context(contextlib.closing(drivers.make("confluent-kafka", cluster.bootstrap)))
         traffic = [Traffic(driver, kafka.topic(PARTITIONS, replicas=REPLICAS), kafka.group())]
         stack.enter_context(started(traffic))
-        all_get_on(traffic)
+        wait_for_progress(traffic)
 
         cluster.add()
         shares = spread(kafka, [LEAVING, 1, 2, JOINING])
         assert max(shares.values()) - min(shares.values()) <= 1
-        all_get_on(traffic)
+        wait_for_progress(traffic)
 
         assert LEAVING not in spread(kafka, [1, 2, JOINING])
         assert cluster.nodes[LEAVING].stop() == 0
-        all_get_on(traffic)
+        wait_for_progress(traffic)
         kafka.close()
 
         def left() -> bool:
-            subject.moved(cluster.nodes[JOINING].bootstrap)
+            subject.reset_after_restart(cluster.nodes[JOINING].bootstrap)
             return set(subject.nodes) == {1, 2, JOINING}
 
         eventually(left)

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.cli.cluster.running import known_cluster_id
+from pykbroker.cli.cluster.supervisor import known_cluster_id
 from pykbroker.log.checkpoints import format_meta_properties
 from pykbroker.testing.disk import MemoryDisk
-from pykbroker_conformance.harness.process import ask_to_end
+from pykbroker_conformance.harness.process import request_shutdown
 from tests.broker.client import Client, batch
 from tests.broker.process import Serve, eventually
 
@@ -146,7 +146,7 @@ def test_the_brokers_hold_nothing_that_the_parent_has_open(tmp_path: Path) -> No
     with open(cluster.launch()) as ready:
         try:
             assert len(ready.read().split(",")) == 2
-            ask_to_end(cluster.process)
+            request_shutdown(cluster.process)
             assert cluster.process.wait(50) == 0
         finally:
             cluster.kill()

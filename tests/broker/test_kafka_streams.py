@@ -35,7 +35,7 @@ def test_words_are_counted_once_though_the_broker_dies(tmp_path: Path) -> None:
     try:
         with count.instance(tmp_path / "state") as counting, closing(count):
             for _ in range(DEATHS):
-                before = count.truth.total()
+                before = count.expected_counts.total()
                 count.write(LINES)
                 count.read_until(before + 1)
                 while not count.has_open_transaction():

@@ -16,8 +16,8 @@ from urllib.parse import urlsplit
 import pytest
 
 from pykbroker.cli.console import console
-from pykbroker.cli.traffic import standing_between
-from pykbroker.cli.web_console.entrance import Entrance
+from pykbroker.cli.traffic import proxy_options
+from pykbroker.cli.web_console.listener import ConsoleListener
 from pykbroker.config.jaas import PLAIN_MODULE
 from pykbroker.config.loading import broker_listeners, load
 from pykbroker.testing import Broker, Cluster, control
@@ -215,10 +215,10 @@ def test_console() -> None:
     def no_backend() -> Any:
         raise AssertionError("the request was not rejected")
 
-    with Entrance(no_backend, 0) as site:
+    with ConsoleListener(no_backend, 0) as site:
         assert is_loopback_only(site.port.number)
         assert site.token is None
-    with Entrance(no_backend, 0, has_secrets=True) as site:
+    with ConsoleListener(no_backend, 0, requires_token=True) as site:
         assert get(f"{site.port.url}/api/topics") == 401
 
 
@@ -250,19 +250,19 @@ def test_tap_and_record(
     from pykbroker.cli.tap import View
     from pykbroker.cli.traffic.viewer import Viewer
 
-    assert standing_between.Between().listen == f"{LOOPBACK}:19092"
+    assert proxy_options.ProxyOptions().listen == f"{LOOPBACK}:19092"
     monkeypatch.setattr(sys, "setswitchinterval", lambda seconds: None)
-    monkeypatch.setattr(standing_between, "is_loopback", lambda host: False)
+    monkeypatch.setattr(proxy_options, "is_loopback", lambda host: False)
     file = tmp_path / "client.properties"
     with Broker(sasl="PLAIN") as broker:
         file.write_text(
             "".join(f"{name}={value}\n" for name, value in broker.client_settings("java").items())
         )
-        options = standing_between.Between(
+        options = proxy_options.ProxyOptions(
             upstream=broker.bootstrap_servers, listen=":0", upstream_config=str(file)
         )
         with (
-            standing_between.running_tap(options, Viewer(View())) as tap,
+            proxy_options.running_tap(options, Viewer(View())) as tap,
             Client((LOOPBACK, tap.port)) as client,
         ):
             assert is_loopback_only(tap.port)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker_conformance.harness.process import ask_to_end, heard
+from pykbroker_conformance.harness.process import request_shutdown, shutdown_popen_arguments
 from tests.broker.process import Serve
 
 OF_SIGNALS = pytest.mark.skipif(sys.platform == "win32", reason="there no process sends another one a signal")
@@ -83,8 +83,8 @@ sys.exit(run(loaded.config, loaded.paths))
 def test_a_start_whose_session_ends_begins_again(tmp_path: Path) -> None:
     """A service manager would do that, and not everybody has one."""
     command = [sys.executable, "-c", LOSES_ITS_SESSION, str(tmp_path)]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, **heard(os.environ)) as broker:
+    with subprocess.Popen(command, stdout=subprocess.PIPE, **shutdown_popen_arguments(os.environ)) as broker:
         assert broker.stdout is not None
         assert broker.stdout.readline().startswith(b"pykbroker is ready on 127.0.0.1:")
-        ask_to_end(broker)
+        request_shutdown(broker)
         assert broker.wait() == 0

@@ -18,7 +18,7 @@ from pykbroker.errors import StartError
 from pykbroker.late_imports import import_codecs, import_remaining
 from pykbroker.machine.announcing import report_ready
 from pykbroker.testing.threads import InlineThreads
-from pykbroker_conformance.harness.process import ask_to_end, heard, inherited
+from pykbroker_conformance.harness.process import pass_descriptor, request_shutdown, shutdown_popen_arguments
 from tests.broker.process import ENVIRON, Serve
 
 ROOT = Path(__file__).parents[2]
@@ -38,14 +38,14 @@ def test_nobody_has_to_hear_that_a_broker_is_ready(tmp_path: Path) -> None:
     ]
     ready_fd, told_fd = os.pipe()
     os.close(read_fd)
-    number, given = inherited(told_fd)
+    number, given = pass_descriptor(told_fd)
     command += ["--ready-fd", str(number)]
-    broker = subprocess.Popen(command, stdout=write_fd, **given, **heard(os.environ))
+    broker = subprocess.Popen(command, stdout=write_fd, **given, **shutdown_popen_arguments(os.environ))
     os.close(write_fd)
     os.close(told_fd)
     with open(ready_fd) as ready:
         assert ready.readline()
-    ask_to_end(broker)
+    request_shutdown(broker)
     assert broker.wait(30) == 0
 
 

@@ -12,7 +12,7 @@ from pykbroker import cli
 from pykbroker.testing import Broker
 
 if TYPE_CHECKING:
-    from pykbroker.cli.web_console.entrance import Entrance
+    from pykbroker.cli.web_console.listener import ConsoleListener
 
 
 class Done(NamedTuple):
@@ -70,18 +70,18 @@ def run(anywhere: Run, broker: Broker) -> Run:
 
 
 @pytest.fixture(scope="module")
-def one_site(one_broker: Broker) -> Iterator[Entrance]:
+def one_site(one_broker: Broker) -> Iterator[ConsoleListener]:
     """The console in the browser, which may change things."""
-    from pykbroker.cli.web_console.answers import Answers
-    from pykbroker.cli.web_console.clusters import Clusters
-    from pykbroker.cli.web_console.entrance import Entrance
+    from pykbroker.cli.web_console.client_pool import ClientPool
+    from pykbroker.cli.web_console.listener import ConsoleListener
+    from pykbroker.cli.web_console.routes import ConsoleApi
 
-    with Clusters(one_broker.bootstrap_servers) as asked:
-        answers = Answers(asked, one_broker.requests, may_write=True)
-        with Entrance(lambda: answers, 0) as site:
+    with ClientPool(one_broker.bootstrap_servers) as asked:
+        answers = ConsoleApi(asked, one_broker.requests, may_write=True)
+        with ConsoleListener(lambda: answers, 0) as site:
             yield site
 
 
 @pytest.fixture
-def site(one_site: Entrance, broker: Broker) -> Entrance:
+def site(one_site: ConsoleListener, broker: Broker) -> ConsoleListener:
     return one_site

@@ -9,9 +9,9 @@ import json
 import tempfile
 from pathlib import Path
 
-from pykbroker.cli.web_console.answers import Answers
-from pykbroker.cli.web_console.clusters import Clusters
-from pykbroker.cli.web_console.entrance import Entrance
+from pykbroker.cli.web_console.client_pool import ClientPool
+from pykbroker.cli.web_console.listener import ConsoleListener
+from pykbroker.cli.web_console.routes import ConsoleApi
 from pykbroker.machine.clock import SystemClock
 from pykbroker.testing import Broker
 from tests.cli.chromium import Page
@@ -23,7 +23,7 @@ ARTICLES = "lamp", "desk", "chair", "shelf"
 
 
 def main() -> None:
-    with Broker() as broker, Clusters(broker.bootstrap_servers) as asked:
+    with Broker() as broker, ClientPool(broker.bootstrap_servers) as asked:
         broker.create_topic("orders", 3)
         now_ms = SystemClock().now_ms()
         for number in range(COUNT):
@@ -40,7 +40,7 @@ def main() -> None:
                 "orders", json.dumps(order), key=customer, partition=number % 3, timestamp_ms=at_ms
             )
         with (
-            Entrance(lambda: Answers(asked, None, may_write=True), 0) as site,
+            ConsoleListener(lambda: ConsoleApi(asked, None, may_write=True), 0) as site,
             tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder,
         ):
             page = Page(Path(folder))

@@ -9,7 +9,7 @@ import shlex
 from pathlib import Path
 
 from pykbroker.testing import Broker
-from pykbroker_conformance.reference.scripts import KafkasScripts
+from pykbroker_conformance.reference.scripts import KafkaScripts
 
 VERSION = "3.9.2"
 FILE = Path(__file__).with_name("kafka_scripts.txt")
@@ -27,7 +27,7 @@ def taken_apart(line: str) -> tuple[list[str], bytes]:
 
 def main() -> None:
     lines = []
-    with Broker(SETTINGS) as broker, KafkasScripts(VERSION, FILE.parent) as scripts:
+    with Broker(SETTINGS) as broker, KafkaScripts(VERSION, FILE.parent) as scripts:
         for line in FILE.read_text().splitlines():
             if not line.startswith("$ "):
                 continue

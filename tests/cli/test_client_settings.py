@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.client.setting_names import for_library, kafkas_name
+from pykbroker.client.setting_names import canonical_name, to_librdkafka
 from pykbroker.client.settings import ClientSettings
 from pykbroker.testing import Broker
 from tests.cli.conftest import Run
@@ -16,7 +16,7 @@ from tests.cli.conftest import Run
     "name", ["sasl.mechanism", "sasl.mechanisms", "sasl_mechanism", "SASL.MECHANISM", "KAFKA_SASL_MECHANISM"]
 )
 def test_one_setting_has_many_names(name: str) -> None:
-    assert kafkas_name(name) == "sasl.mechanism"
+    assert canonical_name(name) == "sasl.mechanism"
 
 
 @pytest.mark.parametrize(
@@ -73,7 +73,7 @@ def test_what_librdkafka_calls_them() -> None:
         "key.serializer": "org.apache.kafka.common.serialization.StringSerializer",
         "linger.ms": "5",
     }
-    assert for_library(given) == {
+    assert to_librdkafka(given) == {
         "fetch.wait.max.ms": "9",
         "queue.buffering.max.kbytes": "32768",
         "auto.offset.reset": "error",

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.cli.conformance import PRINTED, SuitePlan, report_files
+from pykbroker.cli.conformance import STDOUT, SuitePlan, report_files
 from pykbroker.cli.progress import Progress
-from pykbroker.cli.suite_run import arguments, chosen_cases, suite_folder
-from pykbroker.client.failure import Failed
+from pykbroker.cli.suite_run import pytest_arguments, select_cases, suite_folder
+from pykbroker.client.errors import CommandError
 from pykbroker.testing import Broker
 from tests.cli.conftest import Run
 
@@ -34,7 +34,7 @@ CASE = "groups/test_offset_commit.py::test_any_offset"
     ],
 )
 def test_the_cases_that_are_meant(plan: SuitePlan, asked: list[str]) -> None:
-    assert list(chosen_cases(plan, SUITE)) == asked
+    assert list(select_cases(plan, SUITE)) == asked
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
@@ -42,7 +42,7 @@ def test_a_list_of_cases(tmp_path: Path, encoding: str) -> None:
     (tmp_path / "cases").write_text(
         f"{CASE}\n# of last week\n\nhostile/test_frames.py  # all of them\n", encoding, newline="\r\n"
     )
-    found = list(chosen_cases(SuitePlan(address="", list_file=str(tmp_path / "cases")), SUITE))
+    found = list(select_cases(SuitePlan(address="", list_file=str(tmp_path / "cases")), SUITE))
     assert found == [f"cases/behaviour/{CASE}", "cases/hostile/test_frames.py"]
 
 
@@ -55,14 +55,14 @@ def test_a_list_of_cases(tmp_path: Path, encoding: str) -> None:
     ],
 )
 def test_what_the_suite_does_not_have(plan: SuitePlan, said: str) -> None:
-    with pytest.raises(Failed, match=said):
-        list(chosen_cases(plan, SUITE))
+    with pytest.raises(CommandError, match=said):
+        list(select_cases(plan, SUITE))
 
 
 def test_few_cases_need_no_workers() -> None:
-    assert "-n" not in arguments(SuitePlan(address=""), SUITE, [CASE])
-    assert "-n" in arguments(SuitePlan(address=""), SUITE, ["cases"])
-    assert "-n" in arguments(SuitePlan(address="", workers=2), SUITE, [CASE])
+    assert "-n" not in pytest_arguments(SuitePlan(address=""), SUITE, [CASE])
+    assert "-n" in pytest_arguments(SuitePlan(address=""), SUITE, ["cases"])
+    assert "-n" in pytest_arguments(SuitePlan(address="", workers=2), SUITE, [CASE])
 
 
 def test_nobody_answers(anywhere: Run) -> None:
@@ -77,7 +77,7 @@ def test_nobody_answers(anywhere: Run) -> None:
 def test_reports(anywhere: Run) -> None:
     """A file's name tells its format; a format alone has it printed."""
     found = report_files(None, None, ["a.html", "json"])
-    assert found == {"html": str(Path("a.html").resolve()), "json": PRINTED}
+    assert found == {"html": str(Path("a.html").resolve()), "json": STDOUT}
     assert "--output': 'pdf'" in anywhere("conformance", "localhost:1", "--output", "pdf").err
     assert "only one" in anywhere("conformance", "localhost:1", "--output", "json", "--output", "junit").err
 
@@ -109,12 +109,12 @@ def test_how_far_a_run_is_stands_in_logs_too(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Where no terminal is. Other commands say nothing there."""
-    monkeypatch.setattr("pykbroker.cli.progress.EACH_MS", 0)
+    monkeypatch.setattr("pykbroker.cli.progress.UPDATE_INTERVAL_MS", 0)
     for in_logs, said in ((True, "reading\n1 of 9\n"), (False, "")):
         with Progress(in_logs=in_logs) as progress:
             progress.begin("reading")
             for number in range(1, 10):
-                progress.tell(f"{number} of 9")
+                progress.update(f"{number} of 9")
         assert capsys.readouterr().err == said
 
 

@@ -12,18 +12,18 @@ from typing import Any
 import pytest
 
 from pykbroker.cli.dev import open_console
-from pykbroker.cli.web_console import clusters, groups, records
-from pykbroker.cli.web_console.answers import LOOKS, Answers
-from pykbroker.cli.web_console.clusters import Clusters
-from pykbroker.cli.web_console.entrance import Entrance
-from pykbroker.cli.web_console.lag_history import MOST_POINTS, SILENCE_MS, Point, add_point
-from pykbroker.cli.web_console.record_course import Course, PartitionCourse
-from pykbroker.cli.web_console.record_pieces import ReadPiece
-from pykbroker.cli.web_console.site import PAGE
+from pykbroker.cli.web_console import client_pool, groups, records
+from pykbroker.cli.web_console.chunk_reader import RecordChunk
+from pykbroker.cli.web_console.client_pool import ClientPool
+from pykbroker.cli.web_console.lag_history import MAX_GAP_MS, MAX_POINTS, Point, add_point
+from pykbroker.cli.web_console.listener import ConsoleListener
+from pykbroker.cli.web_console.routes import GET_ROUTES, ConsoleApi
+from pykbroker.cli.web_console.server import PAGE_DIR
+from pykbroker.cli.web_console.topic_scan import PartitionScan, TopicScan
 from pykbroker.client import group_offsets
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.failure import Failed
-from pykbroker.client.group_offsets import GroupProgress
+from pykbroker.client.errors import CommandError
+from pykbroker.client.group_offsets import PartitionLag
 from pykbroker.client.group_requests import Group
 from pykbroker.machine.clock import SystemClock
 from pykbroker.testing import Broker
@@ -34,7 +34,7 @@ from wire.records.record import Record
 PATIENCE_S = 30.0
 
 
-def ask(site: Entrance, path: str, body: Any = None, /, **headers: str) -> tuple[int, Any]:
+def ask(site: ConsoleListener, path: str, body: Any = None, /, **headers: str) -> tuple[int, Any]:
     """Status and answer. body: of a POST."""
     connection = HTTPConnection("127.0.0.1", site.port.number, timeout=PATIENCE_S)
     try:
@@ -53,7 +53,7 @@ def places(answer: Any) -> list[tuple[int, int]]:
     return [(row["partition"], row["offset"]) for row in answer["rows"]]
 
 
-def test_records_of_all_partitions_in_the_order_of_time(site: Entrance, broker: Broker) -> None:
+def test_records_of_all_partitions_in_the_order_of_time(site: ConsoleListener, broker: Broker) -> None:
     broker.create_topic("orders", 3)
     for number in range(9):
         broker.produce("orders", str(number), partition=number % 3, timestamp_ms=1000 * number)
@@ -68,9 +68,9 @@ def test_records_of_all_partitions_in_the_order_of_time(site: Entrance, broker: 
 
 
 def test_of_many_partitions_the_last_written_are_shown(
-    site: Entrance, broker: Broker, monkeypatch: pytest.MonkeyPatch
+    site: ConsoleListener, broker: Broker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(records, "MOST_PARTITIONS", 1)
+    monkeypatch.setattr(records, "MAX_PARTITIONS", 1)
     broker.create_topic("wide", 3)
     for number, time in enumerate((2000, 3000, 1000)):
         broker.produce("wide", "a", "b", partition=number, timestamp_ms=time)
@@ -79,7 +79,7 @@ def test_of_many_partitions_the_last_written_are_shown(
     assert places(ask(site, f"/api/records?topic=wide&cursor={found['cursor']}")[1]) == [(1, 0)]
 
 
-def test_records_are_found_by_their_text(site: Entrance, broker: Broker) -> None:
+def test_records_are_found_by_their_text(site: ConsoleListener, broker: Broker) -> None:
     broker.produce("t", "a Book", "a pen", key="k")
     broker.produce("t", b"\x00\xff", headers=[("trace", "BOOK-7")])
     _, found = ask(site, "/api/records?topic=t&search=book")
@@ -96,48 +96,54 @@ def test_records_are_found_by_their_text(site: Entrance, broker: Broker) -> None
 
 def test_a_large_record_is_shown_in_part(broker: Broker, monkeypatch: pytest.MonkeyPatch) -> None:
     """And one that is larger than an answer may be hides no others."""
-    monkeypatch.setattr(clusters, "HABITS", clusters.HABITS._replace(largest_answer=1_000_000))
+    monkeypatch.setattr(
+        client_pool,
+        "CONNECTION_OPTIONS",
+        client_pool.CONNECTION_OPTIONS._replace(max_response_bytes=1_000_000),
+    )
     broker.create_topic("large", config={"max.message.bytes": 2_000_000})
     broker.produce("large", "small")
     broker.produce("large", "ä" * 600_000)
     broker.produce("large", "ä" * 400_000)
     with (
-        Clusters(broker.bootstrap_servers) as asked,
-        Entrance(lambda: Answers(asked, None, False), 0) as site,
+        ClientPool(broker.bootstrap_servers) as asked,
+        ConsoleListener(lambda: ConsoleApi(asked, None, False), 0) as site,
     ):
         _, found = ask(site, "/api/records?topic=large")
         assert [row.get("trouble") for row in found["rows"]] == [None, "too large to be shown here", None]
         assert len(json.dumps(found)) < 5000
         status, one = ask(site, "/api/record?topic=large&partition=0&offset=2")
         assert (status, one["value"]["size"]) == (200, 800_000)
-        assert len(one["value"]["text"]) == records.MOST_SHOWN // 2
+        assert len(one["value"]["text"]) == records.MAX_VALUE_BYTES // 2
         assert ask(site, "/api/record?topic=large&partition=0&offset=1")[0] == 404
 
 
 class Damaged:
     """A partition in which offset 5 cannot be read, nor what is read together with it."""
 
-    size = 0
+    bytes_read = 0
 
-    def read(self, spans: dict[int, tuple[int, int]], is_beginning_enough: bool) -> dict[int, ReadPiece]:
+    def read(self, spans: dict[int, tuple[int, int]], is_beginning_enough: bool) -> dict[int, RecordChunk]:
         return {number: self.piece(*span) for number, span in spans.items()}
 
-    def piece(self, start: int, end: int) -> ReadPiece:
+    def piece(self, start: int, end: int) -> RecordChunk:
         if start <= 5 < end:
-            return ReadPiece(start, end, start, trouble="damaged")
-        return ReadPiece(start, end, end, [Record(offset, offset, None, b"") for offset in range(start, end)])
+            return RecordChunk(start, end, start, error="damaged")
+        return RecordChunk(
+            start, end, end, [Record(offset, offset, None, b"") for offset in range(start, end)]
+        )
 
 
 @pytest.mark.parametrize("newest_first", [True, False])
 def test_a_damaged_record_hides_no_other(newest_first: bool) -> None:
-    course = Course([PartitionCourse(0, 0, 100, newest_first)], Damaged(), newest_first, SystemClock())
+    course = TopicScan([PartitionScan(0, 0, 100, newest_first)], Damaged(), newest_first, SystemClock())
     rows = course.rows(lambda number, record: {}, 200)
     offsets = list(range(100))
     assert [row.offset for row in rows] == (offsets[::-1] if newest_first else offsets)
     assert [row.offset for row in rows if row.document] == [5]
 
 
-def test_changes(site: Entrance, broker: Broker) -> None:
+def test_changes(site: ConsoleListener, broker: Broker) -> None:
     made = {"name": "new", "partitions": 2, "settings": [["retention.ms", "1000"]]}
     assert ask(site, "/api/create-topic", made)[0] == 200
     assert broker.topics["new"].config == {"retention.ms": "1000"}
@@ -173,7 +179,7 @@ def test_changes(site: Entrance, broker: Broker) -> None:
 ORIGINAL = {"like": {"topic": "t", "partition": 0, "offset": 0}}
 
 
-def test_a_record_again_as_it_was(site: Entrance, broker: Broker) -> None:
+def test_a_record_again_as_it_was(site: ConsoleListener, broker: Broker) -> None:
     """To the last byte, also where it is too large to be shown; or to another topic."""
     headers = [("a", b"\xff\r"), ("a", None), ("b\udcff", "x" * 3000)]
     broker.produce("t", b"\x00\xff" * 300_000, key="a\r\nb\r", headers=headers, timestamp_ms=1000)
@@ -186,7 +192,7 @@ def test_a_record_again_as_it_was(site: Entrance, broker: Broker) -> None:
         assert each.timestamp_ms > first.timestamp_ms
 
 
-def test_a_record_again_with_other_parts(site: Entrance, broker: Broker) -> None:
+def test_a_record_again_with_other_parts(site: ConsoleListener, broker: Broker) -> None:
     broker.produce("t", b"\xff", key="k", headers=[("a", "b")])
     for part in (
         {"value": {"hex": "00 fe"}},
@@ -216,13 +222,13 @@ def test_a_record_again_with_other_parts(site: Entrance, broker: Broker) -> None
         {},
     ],
 )
-def test_what_is_no_record_is_refused(site: Entrance, broker: Broker, wrong: dict[str, Any]) -> None:
+def test_what_is_no_record_is_refused(site: ConsoleListener, broker: Broker, wrong: dict[str, Any]) -> None:
     broker.create_topic("t")
     assert ask(site, "/api/produce", {"topic": "t"} | wrong)[0] == 400
     assert broker.records("t") == []
 
 
-def test_settings_are_changed_when_the_broker_agrees(site: Entrance, broker: Broker) -> None:
+def test_settings_are_changed_when_the_broker_agrees(site: ConsoleListener, broker: Broker) -> None:
     broker.create_topic("t", config={"retention.ms": "1000"})
     new = {"topic": "t", "setting": "cleanup.policy", "value": "compact"}
     assert ask(site, "/api/change-setting", new)[0] == 200  # would be possible
@@ -237,7 +243,7 @@ def test_settings_are_changed_when_the_broker_agrees(site: Entrance, broker: Bro
     assert (own["value"], own["otherwise"], "compact" in own["doc"]) == ("compact", "delete", True)
 
 
-def test_the_lag_of_a_group_is_remembered(site: Entrance, broker: Broker) -> None:
+def test_the_lag_of_a_group_is_remembered(site: ConsoleListener, broker: Broker) -> None:
     broker.produce("t", "a", "b")
     reset = {"name": "readers", "to": "earliest", "topic": "t", "execute": 1}
     assert ask(site, "/api/reset-group", reset)[0] == 200
@@ -246,7 +252,7 @@ def test_the_lag_of_a_group_is_remembered(site: Entrance, broker: Broker) -> Non
 
 
 def test_a_group_that_is_refused_hides_no_other(
-    site: Entrance, broker: Broker, monkeypatch: pytest.MonkeyPatch
+    site: ConsoleListener, broker: Broker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     broker.produce("t", "a")
     for name in "abcde":
@@ -255,12 +261,12 @@ def test_a_group_that_is_refused_hides_no_other(
             == 200
         )
 
-    def progress_of(cluster: Cluster, asked: Sequence[Group]) -> dict[str, list[GroupProgress]]:
+    def progress_of(cluster: Cluster, asked: Sequence[Group]) -> dict[str, list[PartitionLag]]:
         if "c" in {group.name for group in asked}:
-            raise Failed("no right to this group")
-        return group_offsets.progress_of(cluster, asked)
+            raise CommandError("no right to this group")
+        return group_offsets.describe_lags(cluster, asked)
 
-    monkeypatch.setattr(groups, "progress_of", progress_of)
+    monkeypatch.setattr(groups, "describe_lags", progress_of)
     rows = ask(site, "/api/groups")[1]["rows"]
     assert [row.get("lag") for row in rows] == [1, 1, None, 1, 1]
     assert rows[2]["trouble"] == "no right to this group"
@@ -269,24 +275,24 @@ def test_a_group_that_is_refused_hides_no_other(
 
 def test_a_long_history_keeps_its_peaks() -> None:
     points: list[Point] = []
-    for number in range(10 * MOST_POINTS):
-        lag = {700: 99, 10 * MOST_POINTS - 9: None}.get(number, number % 5)
+    for number in range(10 * MAX_POINTS):
+        lag = {700: 99, 10 * MAX_POINTS - 9: None}.get(number, number % 5)
         add_point(points, 10_000 * number, lag)
-        assert len(points) <= MOST_POINTS
+        assert len(points) <= MAX_POINTS
     assert max(lag for _, lag in points if lag is not None) == 99
     assert [lag for _, lag in points].count(None) == 1
     assert points == sorted(points, key=lambda point: point[0])
-    add_point(points, 10_000 * 10 * MOST_POINTS + SILENCE_MS, 1)  # nobody has looked for a while
+    add_point(points, 10_000 * 10 * MAX_POINTS + MAX_GAP_MS, 1)  # nobody has looked for a while
     assert [lag for _, lag in points[-2:]] == [None, 1]
 
 
-def test_whoever_looks_on_changes_no_test(site: Entrance, broker: Broker) -> None:
+def test_whoever_looks_on_changes_no_test(site: ConsoleListener, broker: Broker) -> None:
     fault = broker.faults.on(api="Metadata").fail("REQUEST_TIMED_OUT")
     assert ask(site, "/api/topics")[0] == 200
     assert (len(broker.requests), fault.hits) == (0, 0)
 
 
-def test_what_cannot_be_answered(site: Entrance) -> None:
+def test_what_cannot_be_answered(site: ConsoleListener) -> None:
     assert ask(site, "/api/topic?name=gone")[1]["kind"] == "missing"
     assert ask(site, "/api/group?name=gone")[1]["kind"] == "missing"
     for path in (
@@ -304,7 +310,7 @@ def test_what_cannot_be_answered(site: Entrance) -> None:
     assert ask(site, "//[")[0] == 404
 
 
-def test_no_other_page_gets_in(site: Entrance) -> None:
+def test_no_other_page_gets_in(site: ConsoleListener) -> None:
     """A page of another site can send simple requests to the loopback, and by DNS rebinding any."""
     body = {"name": "t"}
     for origin in ("http://example.com", "http://127.0.0.1:1", "null"):
@@ -317,8 +323,11 @@ def test_no_other_page_gets_in(site: Entrance) -> None:
 
 
 def test_only_who_has_the_link_and_only_to_read(broker: Broker) -> None:
-    asked = Clusters(broker.bootstrap_servers)
-    with asked, Entrance(lambda: Answers(asked, None, may_write=False), 0, has_secrets=True) as site:
+    asked = ClientPool(broker.bootstrap_servers)
+    with (
+        asked,
+        ConsoleListener(lambda: ConsoleApi(asked, None, may_write=False), 0, requires_token=True) as site,
+    ):
         token = site.url.partition("#token=")[2]
         assert ask(site, "/api/topics")[0] == 401
         assert ask(site, "/api/topics", None, Authorization=f"Bearer {token[:-1]}")[0] == 401
@@ -327,7 +336,7 @@ def test_only_who_has_the_link_and_only_to_read(broker: Broker) -> None:
         assert ask(site, "/api/requests", None, Authorization=f"Bearer {token}")[0] == 404
 
 
-def test_a_slow_answer_holds_up_nobody(site: Entrance, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_slow_answer_holds_up_nobody(site: ConsoleListener, monkeypatch: pytest.MonkeyPatch) -> None:
     begun, over = threading.Event(), threading.Event()
 
     def wait(*_: object) -> dict[str, str]:
@@ -335,7 +344,7 @@ def test_a_slow_answer_holds_up_nobody(site: Entrance, monkeypatch: pytest.Monke
         assert over.wait(PATIENCE_S)
         return {}
 
-    monkeypatch.setattr("pykbroker.cli.web_console.answers.LOOKS", {**LOOKS, "topic": wait})
+    monkeypatch.setattr("pykbroker.cli.web_console.routes.GET_ROUTES", {**GET_ROUTES, "topic": wait})
     slow = threading.Thread(target=ask, args=(site, "/api/topic"))
     slow.start()
     assert begun.wait(PATIENCE_S)
@@ -350,8 +359,8 @@ def test_a_wrong_login_is_told_from_a_missing_broker(tmp_path: Path) -> None:
     )
     (tmp_path / "client.properties").write_text(settings)
     with Broker(sasl="PLAIN", users={"alice": "right"}) as broker:
-        asked = Clusters(broker.bootstrap_servers, str(tmp_path / "client.properties"))
-        with Entrance(lambda: Answers(asked, None, False), 0) as site:
+        asked = ClientPool(broker.bootstrap_servers, str(tmp_path / "client.properties"))
+        with ConsoleListener(lambda: ConsoleApi(asked, None, False), 0) as site:
             status, told = ask(site, "/api/topics")
             assert (status, told["kind"]) == (502, "login")
             broker.stop()
@@ -383,8 +392,8 @@ def test_what_somebody_may_not_do_is_refused_with_the_reason(anywhere: Run, tmp_
         allow = ["acl", "allow", "alice", "describe", "--topic", "orders"]
         where = ["--bootstrap-server", broker.bootstrap_servers, "--command-config", files["admin"]]
         assert anywhere(*allow, *where).code == 0
-        asked = Clusters(broker.bootstrap_servers, files["alice"])
-        with asked, Entrance(lambda: Answers(asked, None, may_write=True), 0) as site:
+        asked = ClientPool(broker.bootstrap_servers, files["alice"])
+        with asked, ConsoleListener(lambda: ConsoleApi(asked, None, may_write=True), 0) as site:
             assert ask(site, "/api/topics")[1]["rows"][0]["name"] == "orders"
             answers = [ask(site, f"/api/{path}", body) for path, body in REFUSED]
         assert [(status, told["kind"]) for status, told in answers] == [(409, "refused")] * len(REFUSED)
@@ -396,9 +405,9 @@ def test_a_broker_that_a_test_has_asked_for(broker: Broker) -> None:
     further = BrokerPool()
     name = further.start("Test$Late", sasl="SCRAM-SHA-256", tls=True)
     further.named(name).create_topic("its-own")
-    with Clusters(broker.bootstrap_servers) as asked:
-        answers = Answers(asked, broker.requests, False, further)
-        with Entrance(lambda: answers, 0) as site:
+    with ClientPool(broker.bootstrap_servers) as asked:
+        answers = ConsoleApi(asked, broker.requests, False, further)
+        with ConsoleListener(lambda: answers, 0) as site:
             assert ask(site, "/api/cluster")[1]["further"] == [name]
             assert ask(site, "/api/topics")[1]["rows"] == []
             assert ask(site, "/brokers/Test%24Late/api/cluster")[1]["name"] == name
@@ -419,16 +428,16 @@ def test_dev_lets_its_page_change_things(broker: Broker) -> None:
 
 def test_the_next_console_has_the_same_port(broker: Broker) -> None:
     port = 0
-    with Clusters(broker.bootstrap_servers) as asked:
+    with ClientPool(broker.bootstrap_servers) as asked:
         for _ in range(2):
-            with Entrance(lambda: Answers(asked, None, may_write=False), port) as site:
+            with ConsoleListener(lambda: ConsoleApi(asked, None, may_write=False), port) as site:
                 assert ask(site, "/api/topics")[0] == 200
                 port = site.port.number
 
 
 def test_the_page_is_small_and_names_its_files() -> None:
     """So a browser loads them at once, and not each when another one asks for it."""
-    files = {file.name: file.read_text() for file in PAGE.iterdir()}
+    files = {file.name: file.read_text() for file in PAGE_DIR.iterdir()}
     assert sum(map(len, files.values())) < 150_000
     assert [name for name in files if f'"{name}"' not in files["index.html"]] == ["index.html"]
 

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Consumer
 
-from pykbroker.cli.kafka_scripts.console_formatter import PRINTED, Formatter
-from pykbroker.client.failure import Failed
-from pykbroker.client.record_receiver import Received
+from pykbroker.cli.kafka_scripts.console_formatter import DEFAULT_PROPERTIES, MessageFormatter
+from pykbroker.client.errors import CommandError
+from pykbroker.client.record_receiver import ConsumedRecord
 from pykbroker.testing import Broker
 from tests.cli.conftest import Run
 
@@ -104,13 +104,13 @@ def test_several_topics(run: Run, broker: Broker) -> None:
     ],
 )
 def test_deserializers(name: str, data: bytes, shown: bytes) -> None:
-    formatter = Formatter(PRINTED | {"value.deserializer": name}, to_terminal=False)
-    assert formatter.line_of(Received("orders", 0, 0, None, data, None)) == shown + b"\n"
+    formatter = MessageFormatter(DEFAULT_PROPERTIES | {"value.deserializer": name}, to_terminal=False)
+    assert formatter.format(ConsumedRecord("orders", 0, 0, None, data, None)) == shown + b"\n"
 
 
 def test_a_deserializer_that_does_not_fit(run: Run, broker: Broker) -> None:
-    with pytest.raises(Failed, match="ListDeserializer: not supported; use one of StringDeserializer,"):
-        Formatter(PRINTED | {"key.deserializer": "ListDeserializer"}, to_terminal=False)
+    with pytest.raises(CommandError, match="ListDeserializer: not supported; use one of StringDeserializer,"):
+        MessageFormatter(DEFAULT_PROPERTIES | {"key.deserializer": "ListDeserializer"}, to_terminal=False)
     broker.produce("orders", "text", struct.pack(">q", 8))
     consume = ["kafka-console-consumer", "--topic", "orders", "--from-beginning", "--max-messages", "2"]
     consume += ["--value-deserializer", "LongDeserializer"]

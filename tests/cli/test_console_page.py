@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from pykbroker.cli.web_console.answers import Answers
-from pykbroker.cli.web_console.clusters import Clusters
-from pykbroker.cli.web_console.entrance import Entrance
+from pykbroker.cli.web_console.client_pool import ClientPool
+from pykbroker.cli.web_console.listener import ConsoleListener
+from pykbroker.cli.web_console.routes import ConsoleApi
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.group_offsets import commit
 from pykbroker.testing import Broker
@@ -28,7 +28,7 @@ def one_page(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Page]:
 
 
 @pytest.fixture
-def page(one_page: Page, site: Entrance) -> Iterator[Page]:
+def page(one_page: Page, site: ConsoleListener) -> Iterator[Page]:
     """On a phone, at the list of topics. Nothing may go wrong in its scripts."""
     one_page.said.clear()
     one_page.look(*PHONE)
@@ -51,14 +51,14 @@ def refresh(page: Page) -> None:
 
 def commit_as(broker: Broker, group: str, offset: int) -> None:
     """In the first partition of orders."""
-    with Cluster.reach(broker.bootstrap_servers, None) as cluster:
+    with Cluster.bootstrap(broker.bootstrap_servers, None) as cluster:
         commit(cluster, group, {("orders", 0): offset})
 
 
 def test_what_goes_wrong_is_seen_on_a_phone(page: Page, broker: Broker) -> None:
     broker.create_topic("orders")
     broker.faults.on(api="Metadata", times=1).fail("NOT_CONTROLLER")
-    with Cluster.reach(broker.bootstrap_servers, None) as cluster:
+    with Cluster.bootstrap(broker.bootstrap_servers, None) as cluster:
         cluster.nodes()
     go(page, "#/requests")
     page.wait("document.querySelector('.errors span')?.offsetHeight > 0")
@@ -196,9 +196,9 @@ def test_reading_by_keys_and_deleting(one_page: Page, broker: Broker) -> None:
     broker.produce("orders", MARKUP, key=MARKUP, headers=[(MARKUP, MARKUP)], timestamp_ms=2000)
     broker.produce("orders", None, partition=1, timestamp_ms=3000)
     commit_as(broker, MARKUP, 0)
-    with Clusters(broker.bootstrap_servers) as asked:
-        answers = Answers(asked, broker.requests, may_write=True)
-        with Entrance(lambda: answers, 0, has_secrets=True) as site:
+    with ClientPool(broker.bootstrap_servers) as asked:
+        answers = ConsoleApi(asked, broker.requests, may_write=True)
+        with ConsoleListener(lambda: answers, 0, requires_token=True) as site:
             page.said.clear()
             page.look(*PHONE)
             page.open(site.port.url)

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from pykbroker.cli.commands import KAFKA_SCRIPTS
-from pykbroker.cli.container import DEV, arguments_of
-from pykbroker.cli.web_console.entrance import PORT
+from pykbroker.cli.container import DEV, container_arguments
+from pykbroker.cli.web_console.listener import DEFAULT_PORT
 
 FOLDER = Path(__file__).parents[2] / "docs" / "container"
 
@@ -28,23 +28,23 @@ FOLDER = Path(__file__).parents[2] / "docs" / "container"
     ],
 )
 def test_entry_point_arguments(given: list[str], arguments: list[str]) -> None:
-    assert arguments_of(given) == arguments
+    assert container_arguments(given) == arguments
 
 
 def test_registry_variables_select_the_registry(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert arguments_of(["confluent-run"]) == ["serve"]
+    assert container_arguments(["confluent-run"]) == ["serve"]
     monkeypatch.setenv("SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS", "kafka:9092")
-    assert arguments_of([]) == arguments_of(["confluent-run"]) == ["registry"]
+    assert container_arguments([]) == container_arguments(["confluent-run"]) == ["registry"]
     monkeypatch.setenv("KAFKA_LISTENERS", "PLAINTEXT://:9092")  # an env_file that both services share
-    assert arguments_of([]) == [*DEV]
+    assert container_arguments([]) == [*DEV]
 
 
 @pytest.mark.parametrize("variable", ["ZOOKEEPER_CLIENT_PORT", "ZOO_MY_ID", "ALLOW_ANONYMOUS_LOGIN"])
 def test_zookeeper_variables_select_zookeeper(variable: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv(variable, "1")
-    assert arguments_of([]) == arguments_of(["confluent-run"]) == ["zookeeper"]
+    assert container_arguments([]) == container_arguments(["confluent-run"]) == ["zookeeper"]
     monkeypatch.setenv("KAFKA_CFG_ZOOKEEPER_CONNECT", "zookeeper:2181")
-    assert arguments_of([]) == [*DEV]
+    assert container_arguments([]) == [*DEV]
 
 
 def test_image_supports_all_schema_types() -> None:
@@ -87,4 +87,4 @@ def test_dockerfile_copies_existing_files() -> None:
 
 
 def test_health_check_uses_the_console_port() -> None:
-    assert f"/dev/tcp/127.0.0.1/{PORT}]" in (FOLDER / "compose.yaml").read_text()
+    assert f"/dev/tcp/127.0.0.1/{DEFAULT_PORT}]" in (FOLDER / "compose.yaml").read_text()

@@ -35,7 +35,7 @@ def test_the_next_attempt_succeeds(api: str, error: str, words: str, run: Run, b
 
 def test_a_record_waits_while_a_disk_fails(run: Run, broker: Broker, monkeypatch: pytest.MonkeyPatch) -> None:
     """Another broker may take over, or the disk gets room again. Whoever waits is told."""
-    monkeypatch.setattr(record_sender, "SILENT_MS", -1)
+    monkeypatch.setattr(record_sender, "STALL_NOTICE_MS", -1)
     broker.produce("orders", b"a book")
     fault = broker.faults.on(api="Produce", times=20).fail("KAFKA_STORAGE_ERROR")
     done = run("produce", "orders", "x")

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from pykbroker.cli.record_files.segment_files import read_segments
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.pieces import Piece
+from pykbroker.client.record_chunks import RecordChunk
 from pykbroker.testing import Broker
 from tests.cli.conftest import Run
 from wire.records.batch import TRANSACTIONAL_BIT, Codec, read_header
@@ -157,12 +157,12 @@ def test_nothing_half_looks_whole(
             assert run("export", "orders", "--to", str(tmp_path / target), *format).code == 1
     assert {each.name for each in tmp_path.rglob("*")} <= {"segments", "stdin"}
     with monkeypatch.context() as patch:
-        patch.setattr("pykbroker.client.record_reader.RecordReader.more", interrupt)
+        patch.setattr("pykbroker.client.record_reader.RecordReader.poll", interrupt)
         stopped = run("export", "orders", "--to", str(tmp_path / "orders.jsonl"))
     assert (stopped.code, stopped.err.strip()) == (130, "Interrupted: orders was not exported.")
     assert {each.name for each in tmp_path.rglob("*")} <= {"segments", "stdin"}
     with monkeypatch.context() as patch:
-        patch.setattr("pykbroker.client.record_reader.RecordReader.more", terminate)
+        patch.setattr("pykbroker.client.record_reader.RecordReader.poll", terminate)
         with pytest.raises(SystemExit, match="143"):
             run("export", "orders", "--to", str(tmp_path / "orders.jsonl"))
     assert {each.name for each in tmp_path.rglob("*")} <= {"segments", "stdin"}
@@ -289,19 +289,19 @@ def test_segments_of_a_compacted_topic(tmp_path: Path) -> None:
     )
     first, second, third = read_segments(str(tmp_path), "orders")
     assert first.partition == 3
-    assert [each[1:4] for each in first.opened()] == [each[1:4] for each in records if each.key != b"1"]
+    assert [each[1:4] for each in first.decode()] == [each[1:4] for each in records if each.key != b"1"]
     for piece in (first, second):
         sent = read_header(piece.batch or b"")
         assert (sent.last_offset_delta + 1, sent.producer_id, sent.attributes >> 3) == (piece.count, -1, 0)
     assert read_header(first.batch or b"").codec == Codec.GZIP
-    assert third == Piece(3, 16, 1, is_aborted=True)
+    assert third == RecordChunk(3, 16, 1, is_aborted=True)
 
 
 def test_mistakes(run: Run, broker: Broker, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setitem(sys.modules, "pyarrow", None)
     monkeypatch.setattr("pykbroker.cli.record_files.import_source.READ_BYTES", 100)
-    monkeypatch.setattr("pykbroker.cli.record_files.import_source.LONGEST_LINE", 200)
+    monkeypatch.setattr("pykbroker.cli.record_files.import_source.MAX_LINE_BYTES", 200)
     broker.create_topic("orders")
     files = {
         "typo.jsonl": b'{"value": "1"}\n\n{"vlaue": "2"}',

@@ -14,10 +14,10 @@ from confluent_kafka import Consumer
 
 from pykbroker.cli import lag
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.failure import Failed
-from pykbroker.client.group_offsets import COMMITTED_AT_ONCE, commit
-from pykbroker.client.group_requests import GROUPS_AT_ONCE, ask_coordinator
-from pykbroker.client.offset_target import Target, meant, target_from
+from pykbroker.client.errors import CommandError
+from pykbroker.client.group_offsets import MAX_OFFSETS_PER_COMMIT, commit
+from pykbroker.client.group_requests import MAX_GROUPS_PER_REQUEST, send_to_coordinator
+from pykbroker.client.offset_target import Target, disambiguate, parse_target
 from pykbroker.testing import Broker
 from tests.cli.conftest import Run
 from wire.messages.streams_group_heartbeat import (
@@ -124,8 +124,8 @@ def test_a_lag_is_followed(run: Run, broker: Broker, monkeypatch: pytest.MonkeyP
 
 def test_many_groups_are_asked_about_together(run: Run, broker: Broker) -> None:
     consumed(run, broker)
-    with closing(Cluster.reach(broker.bootstrap_servers, None)) as cluster:
-        for number in range(GROUPS_AT_ONCE + 5):
+    with closing(Cluster.bootstrap(broker.bootstrap_servers, None)) as cluster:
+        for number in range(MAX_GROUPS_PER_REQUEST + 5):
             commit(cluster, f"g{number:03}", {("orders", 0): number % 5})
     broker.requests.clear()
     rows = run("lag", "--output", "json").json
@@ -194,17 +194,17 @@ def test_a_reset_to_a_number_that_may_be_a_time(run: Run, broker: Broker) -> Non
         assert ("as the time 2026-0" in done.err) == text.isdigit()
     ends = {("orders", 0): 20_260_201}
     with pytest.raises(
-        Failed, match=r"an offset of orders-0 or the time 2026-02-01.* write offset:20260201 or"
+        CommandError, match=r"an offset of orders-0 or the time 2026-02-01.* write offset:20260201 or"
     ):
-        meant(target_from("20260201", "--to"), ends)
-    assert meant(target_from("offset:20260201", "--to"), ends) == Target(offset=20_260_201)
+        disambiguate(parse_target("20260201", "--to"), ends)
+    assert disambiguate(parse_target("offset:20260201", "--to"), ends) == Target(offset=20_260_201)
 
 
 def test_more_partitions_are_reset_than_a_commit_takes(run: Run, broker: Broker) -> None:
-    broker.create_topic("wide", partitions=COMMITTED_AT_ONCE + 1)
+    broker.create_topic("wide", partitions=MAX_OFFSETS_PER_COMMIT + 1)
     broker.requests.clear()
     assert run("group", "reset", "readers", "--topic", "wide", "--to", "latest", "--execute").code == 0
-    assert len(broker.groups["readers"].offsets) == COMMITTED_AT_ONCE + 1
+    assert len(broker.groups["readers"].offsets) == MAX_OFFSETS_PER_COMMIT + 1
     assert len(broker.requests.of("OffsetCommit")) == 2
 
 
@@ -280,8 +280,8 @@ def test_applications_of_kafka_streams(run: Run, broker: Broker) -> None:
         standby_tasks=[],
         warmup_tasks=[],
     )
-    with closing(Cluster.reach(broker.bootstrap_servers, None)) as cluster:
-        answer = ask_coordinator(cluster, "application", request)
+    with closing(Cluster.bootstrap(broker.bootstrap_servers, None)) as cluster:
+        answer = send_to_coordinator(cluster, "application", request)
     assert answer.error_code == 0
     (told,) = run("group", "describe", "application", "--output", "json").json
     assert (told["state"], told["assignor"], len(told["members"])) == ("Stable", "sticky", 1)

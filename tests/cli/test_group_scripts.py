@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.group_requests import ask_coordinator
+from pykbroker.client.group_requests import send_to_coordinator
 from pykbroker.testing import Broker
 from tests.cli.conftest import Done, Run
 from tests.cli.test_group import consumed, consumer
@@ -182,8 +182,8 @@ def test_applications_of_kafka_streams(run: Run, broker: Broker) -> None:
         standby_tasks=[],
         warmup_tasks=[],
     )
-    with closing(Cluster.reach(broker.bootstrap_servers, None)) as cluster:
-        answer = ask_coordinator(cluster, "app", request)
+    with closing(Cluster.bootstrap(broker.bootstrap_servers, None)) as cluster:
+        answer = send_to_coordinator(cluster, "app", request)
         assert answer.error_code == 0, answer.error_message
     script = "kafka-streams-groups"
     assert run(script, "--list").out == "app\n"

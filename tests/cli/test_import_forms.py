@@ -109,7 +109,7 @@ def test_documents_that_follow_each_other(made: Any) -> None:
 def test_an_array_is_read_piece_by_piece(made: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pykbroker.text.json_text.MIN_READ_CHARS", 100)
     monkeypatch.setattr("pykbroker.cli.record_files.import_source.READ_BYTES", 64)
-    monkeypatch.setattr("pykbroker.cli.record_files.import_source.AT_ONCE", 7)
+    monkeypatch.setattr("pykbroker.cli.record_files.import_source.RECORDS_PER_CHUNK", 7)
     assert made(json.dumps([PLAIN] * 50, indent=1).encode())[1] == ONE * 50
 
 
@@ -155,7 +155,7 @@ def test_an_input_of_which_a_part_was_read(tmp_path: Path) -> None:
     with open(tmp_path / "r.jsonl", "rb") as file:
         file.readline()
         pieces = [*read_records_file(file, "-", "orders")]
-    assert [record.value for piece in pieces for record in piece.opened()] == [b"a"]
+    assert [record.value for piece in pieces for record in piece.decode()] == [b"a"]
 
 
 def test_a_mistake_near_the_end_is_told_before_anything_is_written(made: Any) -> None:

@@ -9,9 +9,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from pykbroker.cli.kafka_scripts.console_formatter import PRINTED, Formatter
+from pykbroker.cli.kafka_scripts.console_formatter import DEFAULT_PROPERTIES, MessageFormatter
 from pykbroker.cli.kafka_scripts.kafka_broker_api_versions import api_lines as lines_of_versions
-from pykbroker.client.record_receiver import Received
+from pykbroker.client.record_receiver import ConsumedRecord
 from pykbroker.testing import Broker
 from tests.cli.conftest import Run
 from tests.cli.record_scripts import FILE, SETTINGS, taken_apart
@@ -76,10 +76,10 @@ def test_options_that_are_not_served_are_refused(run: Run) -> None:
 def test_a_terminal_gets_text_and_a_pipe_gets_bytes() -> None:
     escapes = b"\x1b[2J\xff"
     message = Mock(headers=lambda: [("\x1b", escapes)])
-    found = Received("orders", 0, 0, escapes, escapes, message)
-    printed = PRINTED | {"print.key": "true", "print.headers": "true"}
-    assert b"\x1b" not in Formatter(printed, to_terminal=True).line_of(found)
-    assert Formatter(printed, to_terminal=False).line_of(found).count(escapes) == 3
+    found = ConsumedRecord("orders", 0, 0, escapes, escapes, message)
+    printed = DEFAULT_PROPERTIES | {"print.key": "true", "print.headers": "true"}
+    assert b"\x1b" not in MessageFormatter(printed, to_terminal=True).format(found)
+    assert MessageFormatter(printed, to_terminal=False).format(found).count(escapes) == 3
 
 
 def test_what_a_broker_serves(run: Run, broker: Broker) -> None:

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from pykbroker.cli.kafka_scripts.kafka_topics import problems_of
+from pykbroker.cli.kafka_scripts.kafka_topics import partition_problems
 from pykbroker.testing import Broker
 from tests.cli.conftest import Run
 from wire.messages.metadata import MetadataResponsePartition
@@ -122,5 +122,5 @@ def test_options_as_kafkas_scripts_take_them(anywhere: Run, broker: Broker) -> N
 
 def test_a_replica_on_its_way_is_not_missed() -> None:
     partition = MetadataResponsePartition(leader_id=1, replica_nodes=[1, 2, 3], isr_nodes=[1, 2])
-    assert problems_of(partition, 1) == {"under_replicated_partitions"}
-    assert problems_of(partition, 1, adding=[3]) == set()
+    assert partition_problems(partition, 1) == {"under_replicated_partitions"}
+    assert partition_problems(partition, 1, adding=[3]) == set()

@@ -32,7 +32,9 @@ def test_an_open_transaction(run: Run, broker: Broker, monkeypatch: pytest.Monke
 
     hanging = ["kafka-transactions", "find-hanging", "--topic", "orders", "--max-transaction-timeout", "-1"]
     assert not rows(run(*hanging)), "the coordinator knows of it"
-    monkeypatch.setattr("pykbroker.cli.kafka_scripts.kafka_transactions.open_places", lambda cluster: set())
+    monkeypatch.setattr(
+        "pykbroker.cli.kafka_scripts.kafka_transactions.open_transaction_partitions", lambda cluster: set()
+    )
     assert [each["StartOffset"] for each in rows(run(*hanging))] == ["1"]
 
     wrong = run("kafka-transactions", "abort", *of_partition, "--start-offset", "0")

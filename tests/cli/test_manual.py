@@ -14,7 +14,7 @@ import pytest
 
 from pykbroker import cli
 from pykbroker.cli import suite_run
-from pykbroker.cli.command_tree import Command, Commands
+from pykbroker.cli.command_tree import Command, CommandGroup
 from pykbroker.cli.commands import MODULES, commands
 from pykbroker.errors import StartError
 from pykbroker.registry.settings import CommandLine
@@ -55,9 +55,9 @@ def test_each_command_has_examples_that_it_understands(monkeypatch: pytest.Monke
     asked = [name for name in commands.list_commands(context) if name in MODULES]
     for top in asked:
         command = commands.get_command(context, top)
-        assert isinstance(command, Command | Commands)
+        assert isinstance(command, Command | CommandGroup)
         for each in [command, *(leaves(command, context) if isinstance(command, click.Group) else ())]:
-            assert isinstance(each, Command | Commands)
+            assert isinstance(each, Command | CommandGroup)
             assert each.examples, f"{top} {each.name}"
             assert "Examples:" in each.get_help(click.Context(each, context, each.name))
             for example in each.examples:
@@ -169,6 +169,8 @@ def test_no_login_is_an_alias(option: str, anywhere: Run, monkeypatch: pytest.Mo
 @pytest.mark.parametrize("option", ["--timeout", "--patience"])
 def test_patience_is_an_alias(option: str, anywhere: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     passed: list[str] = []
-    monkeypatch.setattr(suite_run, "run", lambda plan: passed.extend(suite_run.arguments(plan, ROOT, [])))
+    monkeypatch.setattr(
+        suite_run, "run", lambda plan: passed.extend(suite_run.pytest_arguments(plan, ROOT, []))
+    )
     assert anywhere("conformance", "127.0.0.1:1", option, "7").err == ""
     assert any(each.endswith("=7.0") for each in passed)

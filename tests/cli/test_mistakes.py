@@ -10,8 +10,8 @@ import shlex
 
 import pytest
 
-from pykbroker.cli.serve import INTERRUPTED, exit_code_of
-from pykbroker.client.failure import no_answer
+from pykbroker.cli.serve import INTERRUPTED, run_reporting_errors
+from pykbroker.client.errors import no_response_error
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.testing import Broker
 from tests.cli.conftest import Run
@@ -98,7 +98,9 @@ def test_what_a_broker_refuses(run: Run, broker: Broker) -> None:
 
 
 def test_zookeeper_is_no_broker() -> None:
-    said = str(no_answer(ConnectionResetError("closed"), "127.0.0.1:2181", "PLAINTEXT", is_first=True))
+    said = str(
+        no_response_error(ConnectionResetError("closed"), "127.0.0.1:2181", "PLAINTEXT", is_first=True)
+    )
     assert said == "127.0.0.1:2181: closed; 2181 is ZooKeeper's port, and brokers usually listen on 9092"
 
 
@@ -109,7 +111,7 @@ def test_an_error_or_ctrl_c_in_a_nursery_ends_a_command_as_elsewhere(
         def command() -> int:
             raise BaseExceptionGroup("outer", [BaseExceptionGroup("inner", [error])])
 
-        return exit_code_of(command)
+        return run_reporting_errors(command)
 
     assert ends_with(KeyboardInterrupt()) == INTERRUPTED
     assert ends_with(StartError("no server took us", ExitCode.TEMPFAIL)) == ExitCode.TEMPFAIL

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pykbroker.cli.kafka_scripts.reset_offsets import read_offsets
-from pykbroker.client.failure import Failed
+from pykbroker.client.errors import CommandError
 
 
 def read(tmp_path: Path, text: str, group: str = "g") -> object:
@@ -44,5 +44,5 @@ def test_group_id_can_contain_a_separator_and_a_topic_can_be_a_number(tmp_path: 
     ],
 )
 def test_error_names_the_line_and_the_cause(tmp_path: Path, text: str, cause: str) -> None:
-    with pytest.raises(Failed, match=cause):
+    with pytest.raises(CommandError, match=cause):
         read(tmp_path, text)

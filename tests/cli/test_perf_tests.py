@@ -7,7 +7,7 @@ import re
 from pathlib import Path
 from typing import Any
 
-from pykbroker.cli.kafka_scripts.load_report import quantiles
+from pykbroker.cli.kafka_scripts.perf_report import quantiles
 from pykbroker.testing import Broker
 from tests.cli.conftest import Run
 

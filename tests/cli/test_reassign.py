@@ -12,12 +12,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pykbroker.cli.kafka_scripts.kafka_reassign_partitions import current
-from pykbroker.cli.kafka_scripts.log_dir_moves import Replica, Where, move_in_words
-from pykbroker.cli.kafka_scripts.reassignment_throttles import moves_of
-from pykbroker.cli.replica_placement import spread, spread_topics
+from pykbroker.cli.kafka_scripts.kafka_reassign_partitions import current_assignment_json
+from pykbroker.cli.kafka_scripts.log_dir_moves import Replica, ReplicaLocation, format_move_status
+from pykbroker.cli.kafka_scripts.reassignment_throttles import plan_moves
+from pykbroker.cli.replica_placement import place_replicas, place_topics
 from pykbroker.client.cluster import Cluster as Asked
-from pykbroker.client.partition_moves import Moving, moving
+from pykbroker.client.reassignment_requests import PartitionReassignment, list_reassignments
 from pykbroker.testing import Broker, Cluster
 from tests.cli.conftest import Run
 from wire.errors import ErrorCode
@@ -31,21 +31,21 @@ def test_replicas_are_spread(data: st.DataObject) -> None:
     count = data.draw(st.integers(1, len(brokers)))
     old = st.lists(st.integers(0, 9), min_size=1, max_size=4, unique=True)
     now = dict(enumerate(data.draw(st.lists(old, min_size=1, max_size=12))))
-    placed = spread(now, brokers, count)
+    placed = place_replicas(now, brokers, count)
     assert placed.keys() == now.keys()
     for replicas in placed.values():
         assert len(set(replicas)) == len(replicas) == count
         assert set(replicas) <= set(brokers)
     load = Counter(each for replicas in placed.values() for each in replicas)
     assert max(load.values()) <= -(-len(now) * count // len(brokers)) + 1
-    assert spread(placed, brokers, count).keys() == placed.keys()
+    assert place_replicas(placed, brokers, count).keys() == placed.keys()
 
 
 def test_what_is_well_spread_stays() -> None:
     now = {0: [1, 2], 1: [2, 3], 2: [3, 1]}
-    assert spread(now, [1, 2, 3], 2) == now
-    assert spread({0: [1], 1: [1]}, [1, 2], 1) == {0: [1], 1: [2]}
-    assert spread(now, [1, 2, 4], 2)[0] == [1, 2]
+    assert place_replicas(now, [1, 2, 3], 2) == now
+    assert place_replicas({0: [1], 1: [1]}, [1, 2], 1) == {0: [1], 1: [2]}
+    assert place_replicas(now, [1, 2, 4], 2)[0] == [1, 2]
 
 
 @settings(max_examples=50)
@@ -57,7 +57,7 @@ def test_replicas_are_in_different_racks(data: st.DataObject) -> None:
     count = data.draw(st.integers(1, len(brokers)))
     old = st.lists(st.integers(0, 9), min_size=1, max_size=4, unique=True)
     now = dict(enumerate(data.draw(st.lists(old, min_size=1, max_size=12))))
-    for replicas in spread(now, brokers, count, racks).values():
+    for replicas in place_replicas(now, brokers, count, racks).values():
         assert len({*replicas}) == len(replicas) == count
         assert len({racks[each] for each in replicas}) == min(count, len({*racks.values()}))
 
@@ -65,7 +65,7 @@ def test_replicas_are_in_different_racks(data: st.DataObject) -> None:
 def test_topics_keep_their_number_of_replicas() -> None:
     """And those with one partition do not all go to the same broker."""
     now = {("a", 0): [8, 9], ("b", 0): [9], ("c", 0): [9]}
-    new = spread_topics(now, [1, 2, 3, 4], {})
+    new = place_topics(now, [1, 2, 3, 4], {})
     assert {place: len(replicas) for place, replicas in new.items()} == {
         ("a", 0): 2,
         ("b", 0): 1,
@@ -93,8 +93,8 @@ def test_a_topic_moves(anywhere: Run, cluster: Cluster, monkeypatch: pytest.Monk
     assert [len(each["replicas"]) for each in told["partitions"]] == [2, 2]
     assert anywhere(*move).err == "No partition needs to be reassigned.\n"
     with monkeypatch.context() as patch:
-        unfinished = {("orders", number): Moving([0, 1], [1], [0]) for number in (0, 1)}
-        patch.setattr("pykbroker.client.partition_moves.moving", lambda _: unfinished)
+        unfinished = {("orders", number): PartitionReassignment([0, 1], [1], [0]) for number in (0, 1)}
+        patch.setattr("pykbroker.client.reassignment_requests.list_reassignments", lambda _: unfinished)
         again = anywhere("reassign", "move", "orders", "--output", "json", *where).json
         assert {len(each["new"]) for each in again} == {1}, "those that are on their way out do not count"
     assert (
@@ -111,26 +111,26 @@ def test_a_topic_moves(anywhere: Run, cluster: Cluster, monkeypatch: pytest.Monk
 
 def test_another_broker_has_become_the_controller(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """Our brokers ask that one themselves; others refuse."""
-    with Asked.reach(cluster.bootstrap_servers, None) as asked:
+    with Asked.bootstrap(cluster.bootstrap_servers, None) as asked:
         here, found = asked.nodes(), asked.controller
         other = next(node for node in here if node != found)
-        ask = asked.ask
+        ask = asked.send
 
         def refused(request: Any, node: int | None = None, versions: Any = None) -> Any:
             if node == other:
                 return ListPartitionReassignmentsResponse(error_code=ErrorCode.NOT_CONTROLLER)
             return ask(request, node, versions)
 
-        monkeypatch.setattr(asked, "ask", refused)
+        monkeypatch.setattr(asked, "send", refused)
         asked.controller = other
-        assert moving(asked) == {}
+        assert list_reassignments(asked) == {}
         assert asked.controller == found
 
 
 def test_a_broker_that_is_away_holds_up_no_plan(cluster: Cluster) -> None:
     """Its partitions are to go elsewhere."""
-    with Asked.reach(cluster.bootstrap_servers, None) as asked:
-        (row,) = json.loads(current({("orders", 0): [77]}, asked))["partitions"]
+    with Asked.bootstrap(cluster.bootstrap_servers, None) as asked:
+        (row,) = json.loads(current_assignment_json({("orders", 0): [77]}, asked))["partitions"]
     assert row == {"topic": "orders", "partition": 0, "replicas": [77], "log_dirs": ["any"]}
 
 
@@ -165,8 +165,11 @@ def test_a_plan_of_the_script(anywhere: Run, cluster: Cluster, tmp_path: Path) -
 def test_what_a_throttle_holds_for() -> None:
     """Partition 0 is on its way from 1 to 3 already, and is to go to 4; partition 1 gets one replica more."""
     plan = {("orders", 0): [2, 4], ("orders", 1): [1, 2]}
-    now = {("orders", 0): Moving([1, 2, 3], [3], [1]), ("other", 0): Moving([5, 6], [6], [5])}
-    assert moves_of(plan, {("orders", 0): [1, 2, 3], ("orders", 1): [1]}, now) == {
+    now = {
+        ("orders", 0): PartitionReassignment([1, 2, 3], [3], [1]),
+        ("other", 0): PartitionReassignment([5, 6], [6], [5]),
+    }
+    assert plan_moves(plan, {("orders", 0): [1, 2, 3], ("orders", 1): [1]}, now) == {
         ("orders", 0): ({1, 2}, {4}),
         ("orders", 1): ({1}, {2}),
         ("other", 0): ({5}, {6}),
@@ -187,12 +190,16 @@ def test_where_replicas_are_on_their_disks(run: Run, broker: Broker, tmp_path: P
     assert "Clearing broker-level throttles on broker 0" in said
     replica = Replica("orders", 0, 1)
     assert (
-        move_in_words(replica, "/b", Where("/a", "/b"))
+        format_move_status(replica, "/b", ReplicaLocation("/a", "/b"))
         == "Reassignment of replica orders-0-1 is still in progress."
     )
-    assert "is being moved to log dir /c instead of /b." in move_in_words(replica, "/b", Where("/a", "/c"))
-    assert "is not being moved from log dir /a to /b." in move_in_words(replica, "/b", Where("/a"))
-    assert "is not found in any live log dir" in move_in_words(replica, "/b", Where())
+    assert "is being moved to log dir /c instead of /b." in format_move_status(
+        replica, "/b", ReplicaLocation("/a", "/c")
+    )
+    assert "is not being moved from log dir /a to /b." in format_move_status(
+        replica, "/b", ReplicaLocation("/a")
+    )
+    assert "is not found in any live log dir" in format_move_status(replica, "/b", ReplicaLocation())
 
 
 def config_of(anywhere: Run, node: int, where: tuple[str, str]) -> str:

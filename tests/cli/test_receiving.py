@@ -18,9 +18,15 @@ import pytest
 from confluent_kafka import Consumer, KafkaError, Message, Producer
 
 from pykbroker.client import record_receiver
-from pykbroker.client.cluster import Cluster, PatientCluster
+from pykbroker.client.cluster import Cluster, RetryingCluster
 from pykbroker.client.librdkafka import CONSUMER_PROTOCOL_SINCE, is_at_least
-from pykbroker.client.record_receiver import Alone, GroupReceiver, Received, Source, Wanted
+from pykbroker.client.record_receiver import (
+    ConsumedRecord,
+    GroupReceiver,
+    RecordSource,
+    StandaloneReceiver,
+    TopicSubscription,
+)
 from pykbroker.client.settings import ClientSettings
 from pykbroker.testing import Broker
 from tests.cli.conftest import Run
@@ -28,12 +34,12 @@ from tests.cli.conftest import Run
 QUICKLY = ClientSettings({"metadata.max.age.ms": "100"})
 
 
-def values(source: Source, count: int) -> list[bytes]:
+def values(source: RecordSource, count: int) -> list[bytes]:
     """Waits for so many records."""
     found: list[bytes] = []
     while len(found) < count:
-        records = source.more()
-        source.done(records)
+        records = source.poll()
+        source.acknowledge(records)
         found += [each.value or b"" for each in records]
     return found
 
@@ -42,8 +48,10 @@ def values(source: Source, count: int) -> list[bytes]:
 def member(broker: Broker, where: str, client: ClientSettings = QUICKLY) -> Iterator[GroupReceiver]:
     """It asks as `kafka-console-consumer --group` does."""
     with (
-        PatientCluster.reach(broker.bootstrap_servers, client) as cluster,
-        closing(GroupReceiver(cluster, Wanted("orders"), "readers", {"auto.offset.reset": where})) as source,
+        RetryingCluster.bootstrap(broker.bootstrap_servers, client) as cluster,
+        closing(
+            GroupReceiver(cluster, TopicSubscription("orders"), "readers", {"auto.offset.reset": where})
+        ) as source,
     ):
         yield source
 
@@ -51,8 +59,8 @@ def member(broker: Broker, where: str, client: ClientSettings = QUICKLY) -> Iter
 def test_it_reads_new_partitions_and_outlives_a_restart(broker: Broker, run: Run) -> None:
     broker.produce("orders", "before")
     with (
-        Cluster.reach(broker.bootstrap_servers, QUICKLY) as cluster,
-        closing(Alone(cluster, Wanted("orders"), {("orders", 0): 0})) as source,
+        Cluster.bootstrap(broker.bootstrap_servers, QUICKLY) as cluster,
+        closing(StandaloneReceiver(cluster, TopicSubscription("orders"), {("orders", 0): 0})) as source,
     ):
         assert values(source, 1) == [b"before"]
         broker.faults.restart()
@@ -63,10 +71,10 @@ def test_it_reads_new_partitions_and_outlives_a_restart(broker: Broker, run: Run
 
 def test_it_waits_for_a_topic(broker: Broker, capsys: pytest.CaptureFixture[str]) -> None:
     with (
-        Cluster.reach(broker.bootstrap_servers, QUICKLY) as cluster,
-        closing(Alone(cluster, Wanted(None, "ord.*,x"), {})) as source,
+        Cluster.bootstrap(broker.bootstrap_servers, QUICKLY) as cluster,
+        closing(StandaloneReceiver(cluster, TopicSubscription(None, "ord.*,x"), {})) as source,
     ):
-        assert source.more() == []
+        assert source.poll() == []
         assert "The topic does not exist yet. Waiting for it." in capsys.readouterr().err
         broker.produce("orders", "a")
         assert values(source, 1) == [b"a"]
@@ -78,12 +86,12 @@ def test_what_ends_does_not_wait_for_a_deleted_topic(
 ) -> None:
     broker.produce("orders", "a")
 
-    class Late(Alone):
+    class Late(StandaloneReceiver):
         def __init__(self, *args: Any, **options: Any) -> None:
             assert run("topic", "delete", "orders", "--yes").code == 0
             super().__init__(*args, **options)
 
-    monkeypatch.setattr(record_receiver, "Alone", Late)
+    monkeypatch.setattr(record_receiver, "StandaloneReceiver", Late)
     (tmp_path / "quickly").write_text("metadata.max.age.ms=100")
     settings = "--command-config", str(tmp_path / "quickly")
     found = run("consume", "orders", "--stop-at-end", *partitions, *settings)
@@ -102,14 +110,14 @@ def test_what_ends_does_not_follow_a_busy_writer(
     producer.produce("orders", "a")
     producer.commit_transaction(10)
 
-    class Busy(Alone):
-        def more(self) -> list[Received]:
+    class Busy(StandaloneReceiver):
+        def poll(self) -> list[ConsumedRecord]:
             broker.produce("orders", "later")
-            found = super().more()
+            found = super().poll()
             self.ended.clear()
             return found
 
-    monkeypatch.setattr(record_receiver, "Alone", Busy)
+    monkeypatch.setattr(record_receiver, "StandaloneReceiver", Busy)
     assert run("consume", "orders", "--stop-at-end").out == "a\n"
 
 
@@ -118,10 +126,14 @@ def test_one_partition_stays_alone(broker: Broker) -> None:
     broker.create_topic("orders", 2)
     broker.produce("orders", "other", partition=1)
     with (
-        Cluster.reach(broker.bootstrap_servers, QUICKLY) as cluster,
-        closing(Alone(cluster, Wanted("orders"), {("orders", 0): 0}, is_all=False)) as source,
+        Cluster.bootstrap(broker.bootstrap_servers, QUICKLY) as cluster,
+        closing(
+            StandaloneReceiver(
+                cluster, TopicSubscription("orders"), {("orders", 0): 0}, adds_partitions=False
+            )
+        ) as source,
     ):
-        assert [source.more() for _ in range(5)] == [[]] * 5
+        assert [source.poll() for _ in range(5)] == [[]] * 5
 
 
 def test_a_group_misses_nothing_between_two_runs(broker: Broker) -> None:
@@ -129,7 +141,7 @@ def test_a_group_misses_nothing_between_two_runs(broker: Broker) -> None:
     broker.produce("orders", "old")
     with member(broker, "latest") as source:
         while not source.is_reading:
-            source.more()
+            source.poll()
     broker.produce("orders", "new")
     with member(broker, "latest") as source:
         assert values(source, 1) == [b"new"]
@@ -149,10 +161,10 @@ def test_members_of_all_kinds_share_a_group(is_first: bool, strategy: str, broke
             other.poll(0.1)
         with member(broker, "earliest") as source:
             while not source.is_reading:
-                source.more()
+                source.poll()
                 require_health(other.poll(0.1))
             while len(other.assignment()) != 1:
-                source.more()
+                source.poll()
                 require_health(other.poll(0.1))
 
 

@@ -146,14 +146,14 @@ def test_only_what_was_committed(run: Run, broker: Broker) -> None:
 
 def test_records_that_are_deleted_while_they_are_read(run: Run, broker: Broker, tmp_path: Path) -> None:
     broker.produce("orders", "a", "b", "c")
-    with Cluster.reach(broker.bootstrap_servers, None) as cluster:
+    with Cluster.bootstrap(broker.bootstrap_servers, None) as cluster:
         reader = RecordReader(cluster, "orders", {0: 0}, {0: 3})
         plan = {"partitions": [{"topic": "orders", "partition": 0, "offset": 2}]}
         (tmp_path / "plan.json").write_text(json.dumps(plan))
         assert run("kafka-delete-records", "--offset-json-file", str(tmp_path / "plan.json")).code == 0
-        assert not reader.more()
-        assert [found.record.value for found in reader.more()] == [b"c"]
-        assert not reader.open_partitions()
+        assert not reader.poll()
+        assert [found.record.value for found in reader.poll()] == [b"c"]
+        assert not reader.unfinished_partitions()
 
 
 def test_a_topic_that_is_not_there(run: Run, broker: Broker) -> None:
@@ -168,12 +168,12 @@ def test_a_topic_that_is_not_there(run: Run, broker: Broker) -> None:
 
 def test_progress_is_for_terminals(monkeypatch: pytest.MonkeyPatch) -> None:
     keyboard, terminal = os.openpty()
-    monkeypatch.setattr("pykbroker.cli.progress.EACH_MS", 0)
+    monkeypatch.setattr("pykbroker.cli.progress.UPDATE_INTERVAL_MS", 0)
     for is_shown, target in ((True, terminal), (False, os.open(os.devnull, os.O_WRONLY))):
         with open(target, "w") as stderr:
             monkeypatch.setattr("sys.stderr", stderr)
             with Progress() as progress:
-                progress.tell("7 records")
+                progress.update("7 records")
                 if is_shown:
                     assert os.read(keyboard, 100) == b"\r7 records"
                 assert bool(progress._width) is is_shown

@@ -16,9 +16,9 @@ from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSe
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 
-from pykbroker.cli.web_console.answers import Answers
-from pykbroker.cli.web_console.clusters import Clusters
-from pykbroker.cli.web_console.entrance import Entrance
+from pykbroker.cli.web_console.client_pool import ClientPool
+from pykbroker.cli.web_console.listener import ConsoleListener
+from pykbroker.cli.web_console.routes import ConsoleApi
 from pykbroker.client.settings import ClientSettings
 from pykbroker.registry.registry import ClusterAccess, HttpListener, Registry
 from pykbroker.registry.schemas import parse
@@ -280,16 +280,16 @@ def test_console_producer_finds_registered_schemas(
 
 
 @pytest.fixture
-def console(broker: Broker, registry: str) -> Iterator[Entrance]:
+def console(broker: Broker, registry: str) -> Iterator[ConsoleListener]:
     """A web console that uses the registry."""
-    with Clusters(broker.bootstrap_servers) as asked:
-        answers = Answers(asked, None, may_write=True, schemas=RegistryClient(registry))
-        with Entrance(lambda: answers, 0) as site:
+    with ClientPool(broker.bootstrap_servers) as asked:
+        answers = ConsoleApi(asked, None, may_write=True, schemas=RegistryClient(registry))
+        with ConsoleListener(lambda: answers, 0) as site:
             yield site
 
 
 def test_web_console_shows_and_writes_decoded_records(
-    broker: Broker, client: SchemaRegistryClient, console: Entrance
+    broker: Broker, client: SchemaRegistryClient, console: ConsoleListener
 ) -> None:
     broker.create_topic("orders")
     client.register_schema("orders-value", StockSchema(AVRO, "AVRO"))
@@ -306,7 +306,7 @@ def test_web_console_shows_and_writes_decoded_records(
 
 @pytest.mark.skipif(PATH is None, reason="needs Chromium on the PATH")
 def test_web_page_edits_a_decoded_record(
-    broker: Broker, client: SchemaRegistryClient, console: Entrance, tmp_path: Path
+    broker: Broker, client: SchemaRegistryClient, console: ConsoleListener, tmp_path: Path
 ) -> None:
     write, _ = serializers("AVRO", client)
     broker.produce("orders", write(ORDER, SerializationContext("orders", MessageField.VALUE)))

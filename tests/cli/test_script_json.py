@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.cli.kafka_scripts.json_files import CURRENT, PROPOSED, rows_in_file
-from pykbroker.client.failure import Failed
+from pykbroker.cli.kafka_scripts.json_files import CURRENT, PROPOSED, read_rows
+from pykbroker.client.errors import CommandError
 
 ROW = {"topic": "orders", "partition": 0, "replicas": [0, 1]}
 PLAN = json.dumps({"version": 1, "partitions": [ROW]})
@@ -16,7 +16,7 @@ PLAN = json.dumps({"version": 1, "partitions": [ROW]})
 
 def read(path: Path, data: str | bytes) -> list[dict[str, object]]:
     path.write_bytes(data if isinstance(data, bytes) else data.encode())
-    return rows_in_file("--plan", str(path), "partitions", topic="orders", partition=0, replicas=[0])
+    return read_rows("--plan", str(path), "partitions", topic="orders", partition=0, replicas=[0])
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
@@ -58,12 +58,12 @@ def test_any_encoding(tmp_path: Path, encoding: str) -> None:
 )
 def test_a_mistake_has_its_line(tmp_path: Path, text: str, line: int, cause: str) -> None:
     path = tmp_path / "plan.json"
-    with pytest.raises(Failed) as raised:
+    with pytest.raises(CommandError) as raised:
         read(path, text)
     assert str(raised.value).startswith(f"--plan {path}, line {line}: ")
     assert cause in str(raised.value)
 
 
 def test_another_version(tmp_path: Path) -> None:
-    with pytest.raises(Failed, match="version 2 is not supported; use 1"):
+    with pytest.raises(CommandError, match="version 2 is not supported; use 1"):
         read(tmp_path / "plan.json", '{"version": 2, "partitions": []}')

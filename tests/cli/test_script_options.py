@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 import pytest
 
-from pykbroker.cli import typing_mistakes
+from pykbroker.cli import suggestions
 from pykbroker.cli.commands import commands
 
 ASKING = "--bootstrap-server --command-config --help "
@@ -58,8 +58,6 @@ def test_none_is_passed_over(script: str) -> None:
     own = {name for option in command.get_params(click.Context(command)) for name in option.opts}
     own |= {*command.context_settings.get("help_option_names", ())}
     unknown = [
-        each
-        for each in OPTIONS[script].split()
-        if each not in own and not typing_mistakes.of_option(each, own)
+        each for each in OPTIONS[script].split() if each not in own and not suggestions.option_hint(each, own)
     ]
     assert not unknown

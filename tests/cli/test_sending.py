@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from pykbroker.cli.kafka_scripts.kafka_console_producer import READ
-from pykbroker.cli.kafka_scripts.producer_lines import KafkasForm
+from pykbroker.cli.kafka_scripts.kafka_console_producer import LINE_READER_DEFAULTS
+from pykbroker.cli.kafka_scripts.line_parser import LineParser
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.failure import Failed
+from pykbroker.client.errors import CommandError
 from pykbroker.client.librdkafka import is_at_least
-from pykbroker.client.record_sender import Outgoing, RecordSender
+from pykbroker.client.record_sender import OutgoingRecord, RecordSender
 from pykbroker.testing import Broker
 from tests.cli.conftest import Run
 
@@ -40,15 +40,15 @@ def test_a_record_is_not_refused_for_another_one(run: Run, broker: Broker) -> No
 def test_it_waits_for_a_broker_that_is_away(broker: Broker, capsys: pytest.CaptureFixture[str]) -> None:
     broker.create_topic("orders")
     with (
-        Cluster.reach(broker.bootstrap_servers, None) as cluster,
+        Cluster.bootstrap(broker.bootstrap_servers, None) as cluster,
         RecordSender(cluster, "orders", {"queue.buffering.max.messages": "1"}) as sender,
     ):
-        sender.send(1, Outgoing(None, b"1"))
+        sender.send(1, OutgoingRecord(None, b"1"))
         with broker.faults.down():
             while "All brokers are down." not in capsys.readouterr().err:
-                sender.serve()
+                sender.poll()
         for number in (2, 3):
-            sender.send(number, Outgoing(None, b"%d" % number))
+            sender.send(number, OutgoingRecord(None, b"%d" % number))
     assert [record.value for record in broker.records("orders")] == [b"1", b"2", b"3"]
 
 
@@ -98,18 +98,20 @@ def test_options_of_the_producer(run: Run, broker: Broker) -> None:
 @pytest.mark.parametrize(
     ("given", "line", "record"),
     [
-        ({"parse.key": " TRUE "}, b"k\tv", Outgoing(b"k", b"v", [])),
-        ({"parse.key": "true", "ignore.error": "true"}, b"v", Outgoing(None, b"v", [])),
-        ({"parse.headers": "true", "parse.key": "true"}, b"a:1,b:\tk\tv", Outgoing(b"k", b"v", [("a", b"1"), ("b", b"")])),
-        ({"parse.headers": "true", "ignore.error": "true"}, b"a,b:1\tv", Outgoing(None, b"v", [("a", None), ("b", b"1")])),
-        ({"parse.headers": "true", "null.marker": "-"}, b"a:-\t-", Outgoing(None, None, [("a", None)])),
-        ({"parse.headers": "true", "null.marker": "-"}, b"-\tv", Outgoing(None, b"v", [])),
-        ({"null.marker": ""}, b"", Outgoing(None, None, [])),
-        ({}, b"", Outgoing(None, b"", [])),
+        ({"parse.key": " TRUE "}, b"k\tv", OutgoingRecord(b"k", b"v", [])),
+        ({"parse.key": "true", "ignore.error": "true"}, b"v", OutgoingRecord(None, b"v", [])),
+        ({"parse.headers": "true", "parse.key": "true"}, b"a:1,b:\tk\tv",
+         OutgoingRecord(b"k", b"v", [("a", b"1"), ("b", b"")])),
+        ({"parse.headers": "true", "ignore.error": "true"}, b"a,b:1\tv",
+         OutgoingRecord(None, b"v", [("a", None), ("b", b"1")])),
+        ({"parse.headers": "true", "null.marker": "-"}, b"a:-\t-", OutgoingRecord(None, None, [("a", None)])),
+        ({"parse.headers": "true", "null.marker": "-"}, b"-\tv", OutgoingRecord(None, b"v", [])),
+        ({"null.marker": ""}, b"", OutgoingRecord(None, None, [])),
+        ({}, b"", OutgoingRecord(None, b"", [])),
     ],
 )  # fmt: skip
-def test_how_lines_are_read(given: dict[str, str], line: bytes, record: Outgoing) -> None:
-    assert KafkasForm(READ | given).record(line, 1) == record
+def test_how_lines_are_read(given: dict[str, str], line: bytes, record: OutgoingRecord) -> None:
+    assert LineParser(LINE_READER_DEFAULTS | given).parse(line, 1) == record
 
 
 @pytest.mark.parametrize(
@@ -126,5 +128,5 @@ def test_how_lines_are_read(given: dict[str, str], line: bytes, record: Outgoing
     ],
 )
 def test_lines_and_properties_that_are_wrong(given: dict[str, str], line: bytes, told: str) -> None:
-    with pytest.raises(Failed, match=told):
-        KafkasForm(READ | given).record(line, 7)
+    with pytest.raises(CommandError, match=told):
+        LineParser(LINE_READER_DEFAULTS | given).parse(line, 7)

@@ -14,7 +14,7 @@ from fcntl import ioctl
 import pytest
 
 from pykbroker.cli.progress import Progress
-from pykbroker.cli.tables import show
+from pykbroker.cli.tables import print_rows
 
 COLUMNS = 40
 LONG = "a-long-name." * 20
@@ -48,7 +48,7 @@ ROWS = [{"name": "orders", "partitions": 3}, {"name": LONG, "partitions": 1}, {"
 
 def test_one_long_name_moves_no_other_row(terminal: Terminal) -> None:
     with redirect_stdout(terminal):
-        show(ROWS, "table")
+        print_rows(ROWS, "table")
     assert terminal.getvalue().splitlines() == [
         "NAME    PARTITIONS",
         "orders           3",
@@ -59,18 +59,18 @@ def test_one_long_name_moves_no_other_row(terminal: Terminal) -> None:
 
 def test_columns_are_as_wide_as_all_names_where_nothing_can_fit(terminal: Terminal) -> None:
     with redirect_stdout(terminal):
-        show([{"name": LONG, "partitions": 1}, {"name": f"{LONG}b", "partitions": 2}], "table")
+        print_rows([{"name": LONG, "partitions": 1}, {"name": f"{LONG}b", "partitions": 2}], "table")
     first, second = terminal.getvalue().splitlines()[1:]
     assert len(first) == len(second)
 
 
 def test_in_a_pipe_all_rows_are_aligned(capsys: pytest.CaptureFixture[str]) -> None:
-    show(ROWS, "table")
+    print_rows(ROWS, "table")
     assert len({len(line) for line in capsys.readouterr().out.splitlines()}) == 1
 
 
 def test_wide_signs_take_two_places(capsys: pytest.CaptureFixture[str]) -> None:
-    show(
+    print_rows(
         [{"user": "漢字", "quota": "a"}, {"user": "e\u0301va", "quota": "a"}, {"user": "anna", "quota": "a"}],
         "table",
     )

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.record_reader import Found, RecordReader
+from pykbroker.client.record_reader import FetchedRecord, RecordReader
 from pykbroker.testing import Broker
 from pykbroker.testing import Cluster as Brokers
 from tests.cli.conftest import Run
@@ -128,10 +128,10 @@ def test_a_broker_that_tells_a_wrong_address(anywhere: Run) -> None:
 
 def test_whoever_types_slowly_is_heard(monkeypatch: pytest.MonkeyPatch) -> None:
     """The broker has closed the connection in the meantime."""
-    monkeypatch.setattr("pykbroker.client.connection.REST_MS", -1)
+    monkeypatch.setattr("pykbroker.client.connection.MAX_IDLE_MS", -1)
     with (
         Broker() as broker,
-        Cluster.reach(broker.bootstrap_servers, None) as cluster,
+        Cluster.bootstrap(broker.bootstrap_servers, None) as cluster,
     ):
         assert cluster.nodes() == [0]
         broker.faults.disconnect()
@@ -144,7 +144,7 @@ def test_whoever_interrupts_can_still_ask(broker: Broker, monkeypatch: pytest.Mo
     def interrupt(*_: object) -> None:
         raise KeyboardInterrupt
 
-    with Cluster.reach(broker.bootstrap_servers, None) as cluster:
+    with Cluster.bootstrap(broker.bootstrap_servers, None) as cluster:
         with monkeypatch.context() as patch:
             patch.setattr("wire.client_protocol.ClientProtocol.receive_response", interrupt)
             with pytest.raises(KeyboardInterrupt):
@@ -158,15 +158,15 @@ def test_another_broker_takes_over(anywhere: Run) -> None:
         where = cluster.bootstrap_servers.split(",")[0]
         assert anywhere("topic", "create", "orders", "--replicas", "3", "--bootstrap-server", where).code == 0
         cluster.leader("orders").produce("orders", "a")
-        with Cluster.reach(where, None) as asked:
+        with Cluster.bootstrap(where, None) as asked:
             reader = RecordReader(asked, "orders", {0: 0}, None)
-            assert [found.record.value for found in reader.more()] == [b"a"]
+            assert [found.record.value for found in reader.poll()] == [b"a"]
             cluster.kill(cluster.leader("orders"))
             alive = next(each.bootstrap_servers for each in cluster.brokers if each.is_running)
             assert anywhere("produce", "orders", "b", "--bootstrap-server", alive).code == 0
-            found: list[Found] = []
+            found: list[FetchedRecord] = []
             while not found:
-                found = reader.more()
+                found = reader.poll()
             assert [each.record.value for each in found] == [b"b"]
             if cluster.brokers[0].is_running:
                 cluster.kill(cluster.brokers[0])

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.cli.record_files.whole_files import whole
-from pykbroker.client.failure import Failed
+from pykbroker.cli.record_files.atomic_files import atomic_paths
+from pykbroker.client.errors import CommandError
 from pykbroker.log.log_names import parse_log_name
 
 
@@ -17,7 +17,7 @@ def test_a_pipe_stays_one(tmp_path: Path) -> None:
     path = str(tmp_path / "pipe")
     os.mkfifo(path)
     reader = os.open(path, os.O_RDWR)
-    with whole(path) as (target,), open(target, "wb") as file:
+    with atomic_paths(path) as (target,), open(target, "wb") as file:
         file.write(b"a book")
     assert os.read(reader, 100) == b"a book"
     os.close(reader)
@@ -26,7 +26,7 @@ def test_a_pipe_stays_one(tmp_path: Path) -> None:
 
 def test_a_link_stays_one(tmp_path: Path) -> None:
     (tmp_path / "link").symlink_to(tmp_path / "file")
-    with whole(str(tmp_path / "link")) as (target,):
+    with atomic_paths(str(tmp_path / "link")) as (target,):
         Path(target).write_text("a book")
     assert (tmp_path / "link").is_symlink()
     assert (tmp_path / "file").read_text() == "a book"
@@ -34,7 +34,7 @@ def test_a_link_stays_one(tmp_path: Path) -> None:
 
 def test_what_a_killed_export_leaves_is_no_log(tmp_path: Path) -> None:
     """People copy all of the directory into a broker's."""
-    with whole(str(tmp_path / ("x" * 249 + "-0"))) as (beside,):
+    with atomic_paths(str(tmp_path / ("x" * 249 + "-0"))) as (beside,):
         os.mkdir(beside)
         assert parse_log_name(os.path.basename(beside)) is None
         assert not [*tmp_path.glob("[!.]*")]
@@ -42,11 +42,11 @@ def test_what_a_killed_export_leaves_is_no_log(tmp_path: Path) -> None:
 
 def test_some_partitions_do_not_look_like_all(tmp_path: Path) -> None:
     def export() -> None:
-        with whole(str(tmp_path / "orders-0"), str(tmp_path / "orders-1")) as beside:
+        with atomic_paths(str(tmp_path / "orders-0"), str(tmp_path / "orders-1")) as beside:
             for each in beside:
                 os.mkdir(each)
             (tmp_path / "orders-1" / "of-somebody-else").mkdir(parents=True)
 
-    with pytest.raises(Failed, match="not empty"):
+    with pytest.raises(CommandError, match="not empty"):
         export()
     assert os.listdir(tmp_path) == ["orders-1"]

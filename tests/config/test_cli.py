@@ -14,8 +14,8 @@ import pytest
 
 from pykbroker import cli
 from pykbroker.cli import commands
-from pykbroker.cli.cluster.member import Plan
-from pykbroker.cli.serve import ServeOptions, read_serve
+from pykbroker.cli.cluster.member import ClusterPlan
+from pykbroker.cli.serve import ServeOptions, parse_serve_arguments
 from pykbroker.config.loading import load
 from pykbroker.errors import ConfigError, ExitCode
 from pykbroker.program_log import LEVELS
@@ -74,8 +74,8 @@ FOR_CLICK = [
 
 def test_each_broker_of_a_cluster_has_its_own_port_of_metrics() -> None:
     def ports(metrics: str | None) -> list[str | None]:
-        plan = Plan(2, "127.0.0.1:0", "d", metrics=metrics)
-        return [plan.metrics_of(number) for number in range(2)]
+        plan = ClusterPlan(2, "127.0.0.1:0", "d", metrics=metrics)
+        return [plan.metrics_address(number) for number in range(2)]
 
     assert ports("9308") == ["9308", "9309"]
     assert ports("[::]:9308") == ["[::]:9308", "[::]:9309"]
@@ -96,7 +96,7 @@ def test_both_readers_understand_the_same(arguments: list[str], monkeypatch: pyt
 
     monkeypatch.setattr(commands, "serve", take)
     assert cli.run_click(["serve", *arguments]) == 7
-    read = read_serve(arguments)
+    read = parse_serve_arguments(arguments)
     assert read is not None
     assert vars(read) == vars(seen[0])
 
@@ -110,17 +110,17 @@ def test_what_is_not_well_formed_goes_to_click(
 
     for module in (cli, commands):
         monkeypatch.setattr(module, "serve", not_reached)
-    assert read_serve(arguments) is None
+    assert parse_serve_arguments(arguments) is None
     assert cli.main(["serve", *arguments]) == (0 if arguments == ["--help"] else 2)
     told = "".join(capsys.readouterr())
     assert "Usage: pykbroker serve" in told or "requires an argument" in told
 
 
 def test_options_are_typed() -> None:
-    options = read_serve(["--ready-fd", "3", "--set", "a=b", "--log-level", "error"])
+    options = parse_serve_arguments(["--ready-fd", "3", "--set", "a=b", "--log-level", "error"])
     assert options is not None
     assert vars(options) == vars(ServeOptions(ready_fd=3, set=("a=b",), log_level="error"))
-    assert all(read_serve(["--log-level", level]) for level in LEVELS)
+    assert all(parse_serve_arguments(["--log-level", level]) for level in LEVELS)
 
 
 def test_serve_does_not_import_click() -> None:

@@ -25,7 +25,7 @@ def test_both_ways_to_say_who_logs_in(tmp_path: Path) -> None:
         (tmp_path / "client.properties").write_text(common + text)
         settings = read_client_settings(str(tmp_path / "client.properties"))
         assert settings.protocol == "SASL_SSL"
-        login = settings.login(CountingClock())
+        login = settings.sasl_credentials(CountingClock())
         assert login is not None
         first.append((login.mechanism, login.create_client().initial_response()))
     assert first[0] == first[1]
@@ -41,7 +41,7 @@ def test_files_of_tls(tmp_path: Path) -> None:
     settings = ClientSettings(given)
     assert settings.values["ssl.truststore.location"] == "ca.pem"
     assert settings.values["ssl.keystore.key"] == "a key"
-    assert settings.login(CLOCK) is None
+    assert settings.sasl_credentials(CLOCK) is None
 
 
 def test_without_a_file_a_broker_is_asked_in_the_clear() -> None:
@@ -55,4 +55,4 @@ def test_what_is_wrong_is_told() -> None:
         read_client_settings("missing.properties")
     login = {"security.protocol": "SASL_SSL", "sasl.mechanism": "SCRAM-SHA-256"}
     with pytest.raises(ConfigError, match="SCRAM-SHA-256 user name or password is missing"):
-        ClientSettings(login).login(CLOCK)
+        ClientSettings(login).sasl_credentials(CLOCK)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.cli.serve import tell_of_loopback
+from pykbroker.cli.serve import log_loopback_hint
 from pykbroker.config import image_variables, loading
 from pykbroker.config.image_variables import default_listeners
 from pykbroker.config.loading import load
@@ -72,9 +72,9 @@ def test_default_listener_in_a_container(
 ) -> None:
     caplog.set_level("INFO")
     monkeypatch.setenv("container", "docker")
-    tell_of_loopback(is_told_where=True)
+    log_loopback_hint(has_listeners=True)
     assert caplog.messages == []
-    tell_of_loopback(is_told_where=False)
+    log_loopback_hint(has_listeners=False)
     assert "--listen 0.0.0.0:9092" in caplog.text
 
 

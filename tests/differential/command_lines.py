@@ -39,15 +39,15 @@ from pathlib import Path
 
 from pykbroker import cli
 from pykbroker.client.cluster import Cluster as Asked
-from pykbroker.client.config_requests import BROKER, change_configs, configs_of
-from pykbroker.client.failure import Failed
+from pykbroker.client.config_requests import BROKER, alter_configs, describe_configs
+from pykbroker.client.errors import CommandError
 from pykbroker_conformance.harness.cluster import Cluster, PykbrokerCluster
 from pykbroker_conformance.harness.fetched import Unavailable
 from pykbroker_conformance.harness.process import BrokerProcess, PykbrokerProcess, StartFailed
 from pykbroker_conformance.reference.cluster import KafkaCluster
 from pykbroker_conformance.reference.kafka import COMMON, NEWEST, VERSIONS
 from pykbroker_conformance.reference.observable import ACL_AUTHORIZER
-from pykbroker_conformance.reference.scripts import CLASSES, Done, KafkasScripts
+from pykbroker_conformance.reference.scripts import CLASSES, KafkaScripts, ScriptResult
 from tests.differential.cluster_state import state_of
 
 LISTS = Path(__file__).with_name("lines")
@@ -154,7 +154,7 @@ class Side:
     def begin(self, script: str, words: Sequence[str], stdin: bytes) -> None:
         raise NotImplementedError
 
-    def end(self) -> Done:
+    def end(self) -> ScriptResult:
         raise NotImplementedError
 
     def shell(self, command: str, stdin: bytes = b"") -> str:
@@ -188,24 +188,24 @@ class Ours(Side):
                 sys.stderr.flush()
                 os._exit(code)
 
-    def end(self) -> Done:
+    def end(self) -> ScriptResult:
         _, status = os.waitpid(self._pid, 0)
         said = []
         for file in self._files:
             file.seek(0)
             said.append(file.read().decode(errors="replace"))
             file.close()
-        return Done(os.waitstatus_to_exitcode(status), said[1], said[2])
+        return ScriptResult(os.waitstatus_to_exitcode(status), said[1], said[2])
 
 
 @dataclass
 class Theirs(Side):
-    scripts: KafkasScripts
+    scripts: KafkaScripts
 
     def begin(self, script: str, words: Sequence[str], stdin: bytes) -> None:
         self.scripts.begin(script, words, stdin)
 
-    def end(self) -> Done:
+    def end(self) -> ScriptResult:
         return self.scripts.end()
 
 
@@ -222,12 +222,12 @@ def taken_apart(line: str) -> tuple[str, str, list[str], str]:
     return line, "", [], ""
 
 
-def run(line: str, sides: Sequence[Side]) -> list[Done]:
+def run(line: str, sides: Sequence[Side]) -> list[ScriptResult]:
     """On both at once."""
     before, script, words, behind = taken_apart(line)
     given = [side.shell(before).encode() if before else b"" for side in sides]
     if not script:
-        return [Done(0, "", "")] * len(sides)
+        return [ScriptResult(0, "", "")] * len(sides)
     for side, stdin in zip(sides, given, strict=True):
         side.begin(script, [word.replace(ADDRESS, side.bootstrap) for word in words], stdin)
     found = []
@@ -254,7 +254,7 @@ def in_order(settings: re.Match[str]) -> str:
     return ",".join(sorted(map(str.strip, settings[0].split(","))))
 
 
-def before_its_failure(done: Done, text: str) -> str:
+def before_its_failure(done: ScriptResult, text: str) -> str:
     """What is told of a failure is in each tool's own words."""
     if not done.code:
         return text
@@ -265,7 +265,7 @@ def state_if_ready(bootstrap: str) -> list[str]:
     """A partition may have no leader yet, or a topic may just be deleted."""
     try:
         return state_of(bootstrap)
-    except Failed as error:
+    except CommandError as error:
         return [str(error)]
 
 
@@ -341,11 +341,11 @@ def brokers(lines: List, reference: str, folder: Path) -> Iterator[tuple[str, st
 
 def take_over_defaults(ours: str, theirs: str) -> None:
     """Kafka 4 is born with a setting for all brokers. Raises: Failed."""
-    with contextlib.closing(Asked.reach(theirs, None)) as cluster:
-        found = {each.name: each.value for each in configs_of(cluster, BROKER, "") if each.is_own}
+    with contextlib.closing(Asked.bootstrap(theirs, None)) as cluster:
+        found = {each.name: each.value for each in describe_configs(cluster, BROKER, "") if each.is_override}
     if found:
-        with contextlib.closing(Asked.reach(ours, None)) as cluster:
-            change_configs(cluster, BROKER, "", found)
+        with contextlib.closing(Asked.bootstrap(ours, None)) as cluster:
+            alter_configs(cluster, BROKER, "", found)
 
 
 def unknown(
@@ -356,7 +356,7 @@ def unknown(
         folder = Path(name)
         for side in ("ours", "theirs"):
             (folder / side).mkdir()
-        scripts = stack.enter_context(KafkasScripts(reference, folder / "theirs"))
+        scripts = stack.enter_context(KafkaScripts(reference, folder / "theirs"))
         for each in names:
             lines = read_list(LISTS / f"{each}.txt")
             with (

@@ -17,7 +17,7 @@ import threading
 from collections.abc import Iterator
 from typing import Any
 
-from pykbroker_conformance.harness.process import ForeignBroker
+from pykbroker_conformance.harness.process import ExternalBroker
 from pykbroker_conformance.harness.rawwire import parse_address, read_frame
 from pykbroker_conformance.reference.kafka import NEWEST, VERSIONS, ApacheKafka
 from tests.differential import scenarios
@@ -153,9 +153,9 @@ def kept(rows: list[list[Any]]) -> list[Exchange]:
 
 
 @contextlib.contextmanager
-def started(bootstrap: str | None, reference: str) -> Iterator[ForeignBroker | ApacheKafka]:
+def started(bootstrap: str | None, reference: str) -> Iterator[ExternalBroker | ApacheKafka]:
     """A broker for one scenario: fresh, so that an answer does not show what another scenario left."""
-    broker = ForeignBroker(bootstrap) if bootstrap else VERSIONS[reference](settings=SETTINGS)
+    broker = ExternalBroker(bootstrap) if bootstrap else VERSIONS[reference](settings=SETTINGS)
     try:
         broker.start()
         warm_up(broker.bootstrap)
@@ -164,7 +164,7 @@ def started(bootstrap: str | None, reference: str) -> Iterator[ForeignBroker | A
         broker.close()
 
 
-def record(name: str, scenario: Scenario, broker: ForeignBroker | ApacheKafka) -> Recording:
+def record(name: str, scenario: Scenario, broker: ExternalBroker | ApacheKafka) -> Recording:
     """Run the scenario through a proxy."""
     proxy = RecordingProxy(broker.bootstrap)
     try:

@@ -24,7 +24,7 @@ from pathlib import Path
 
 from pykbroker_conformance.harness import rawwire
 from pykbroker_conformance.harness.fetched import Unavailable
-from pykbroker_conformance.harness.process import ForeignBroker, PykbrokerProcess, StartFailed
+from pykbroker_conformance.harness.process import ExternalBroker, PykbrokerProcess, StartFailed
 from pykbroker_conformance.reference.kafka import COMMON, NEWEST, RECEIVER, VERSIONS, ApacheKafka
 from pykbroker_conformance.reference.observable import ACL_AUTHORIZER
 from tests.differential import report
@@ -36,7 +36,7 @@ from tests.differential.replay import USERS, Connections, Outcome, Side, ask, pl
 from tests.differential.translation import Translation
 
 Served = dict[int, tuple[int, int]]
-Broker = PykbrokerProcess | ApacheKafka | ForeignBroker
+Broker = PykbrokerProcess | ApacheKafka | ExternalBroker
 
 OURS = {**COMMON, **SETTINGS, "broker.id": "0"}  # what makes one pykbroker like the reference's one node
 LOGINS = "SASL_PLAINTEXT"  # the protocol of the listener where the users of random requests log in
@@ -132,7 +132,7 @@ def paired(left: Broker, right: Broker, reference: str) -> Pair:
 
 def log_dirs_of(broker: Broker) -> list[str]:
     """Those that it was given."""
-    settings = {} if isinstance(broker, ForeignBroker) else broker.settings
+    settings = {} if isinstance(broker, ExternalBroker) else broker.settings
     return settings["log.dirs"].split(",") if "log.dirs" in settings else []
 
 
@@ -194,14 +194,14 @@ def brokers(arguments: argparse.Namespace, is_administered: bool = False) -> Ite
         ours, theirs = {**OURS, **more, **(TAKES_METRICS if is_administered else {})}, {**SETTINGS, **more}
         if arguments.reference == "3.9.2" and "authorizer.class.name" in theirs:
             theirs["authorizer.class.name"] = ACL_AUTHORIZER
-        left = ForeignBroker(arguments.left) if arguments.left else PykbrokerProcess(settings=ours)
+        left = ExternalBroker(arguments.left) if arguments.left else PykbrokerProcess(settings=ours)
         right = (
-            ForeignBroker(arguments.right)
+            ExternalBroker(arguments.right)
             if arguments.right
             else VERSIONS[arguments.reference](settings=theirs)
         )
         for broker in (left, right):
-            if is_administered and not isinstance(broker, ForeignBroker):
+            if is_administered and not isinstance(broker, ExternalBroker):
                 broker.protocols = (LOGINS,)
                 broker.settings["log.dirs"] = f"{broker.data_dir},{broker.work_dir / 'second'}"
             stack.callback(broker.close)

@@ -127,14 +127,14 @@ def shares(driver: Driver, prefix: str) -> None:
     topic, name = topic_with_leaders(driver, f"{prefix}-topic", 4), f"{prefix}-group"
     with Group(driver, name, topic, "range") as group:
         group.join()
-        group.wait_shares(4)
+        group.wait_assignment_sizes(4)
         group.join(f"{prefix}-instance")
-        group.wait_shares(2, 2)
+        group.wait_assignment_sizes(2, 2)
         driver.produce(topic, [Message(b"%d" % i, None, i, NOW_MS) for i in range(4)])
-        group.wait_taken(4)
+        group.wait_processed(4)
         driver.describe_group(name)
         group.leave(group.members[0])
-        group.wait_shares(4)
+        group.wait_assignment_sizes(4)
     driver.committed(name, topic, range(4))
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker_conformance.reference.scripts import CLASSES, Done
+from pykbroker_conformance.reference.scripts import CLASSES, ScriptResult
 from tests.differential.command_lines import (
     Finding,
     Known,
@@ -50,8 +50,8 @@ def test_what_differs_in_each_run(tmp_path: Path) -> None:
 
 def test_each_tool_has_its_own_words_for_a_failure() -> None:
     text = "Current plan\nError: no such topic\njava.lang.Exception: x"
-    assert before_its_failure(Done(1, "", ""), text) == "Current plan"
-    assert before_its_failure(Done(0, "", ""), text) == text
+    assert before_its_failure(ScriptResult(1, "", ""), text) == "Current plan"
+    assert before_its_failure(ScriptResult(0, "", ""), text) == text
 
 
 def test_a_known_difference() -> None:

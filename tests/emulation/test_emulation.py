@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from confluent_kafka import Producer
 
-from pykbroker.cli.serve import read_serve, with_emulation
+from pykbroker.cli.serve import parse_serve_arguments, with_emulation
 from pykbroker.config.behavior import Behavior
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.loading import load
@@ -260,7 +260,7 @@ def test_unknown_release_fails_with_the_known_ones(version: str) -> None:
 
 
 def test_flag_overrides_the_setting() -> None:
-    options = read_serve(["--emulate", "3.9", "--set", "pykbroker.emulate=4.0"])
+    options = parse_serve_arguments(["--emulate", "3.9", "--set", "pykbroker.emulate=4.0"])
     assert options is not None
     config = load(sets=with_emulation(options.set, options.emulate)).config
     assert str(config.release) == "Kafka 3.9 in ZooKeeper mode"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from pykbroker.cli.container import arguments_of
+from pykbroker.cli.container import container_arguments
 from pykbroker.cli.dev import dev
 from pykbroker.testing.broker_faults import BROKER_FAULTS
 from pykbroker.testing.kinds import REQUEST_FAULTS
@@ -21,6 +21,6 @@ def test_the_page_names_all_kinds() -> None:
 def test_the_container_opens_the_control_port() -> None:
     words = (PAGE.parent / "container" / "Dockerfile").read_text().rpartition("ENTRYPOINT")[2]
     assert json.loads(words) == ["pykbroker", "container"]
-    command, *arguments = arguments_of([])
+    command, *arguments = container_arguments([])
     assert command == dev.name
     assert dev.make_context(command, arguments).params["control"] == "0.0.0.0:9090"

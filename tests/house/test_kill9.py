@@ -23,7 +23,7 @@ from typing import Any
 import pytest
 
 from pykbroker_conformance.harness.process import PykbrokerProcess
-from pykbroker_conformance.harness.proxy import SwallowingProxy
+from pykbroker_conformance.harness.proxy import DroppingProxy
 
 confluent_kafka = pytest.importorskip("confluent_kafka")
 
@@ -112,14 +112,14 @@ class Counter:
 
 
 @pytest.fixture
-def proxy() -> Iterator[SwallowingProxy]:
-    made = SwallowingProxy()
+def proxy() -> Iterator[DroppingProxy]:
+    made = DroppingProxy()
     yield made
     made.close()
 
 
 @pytest.fixture
-def broker(tmp_path: Path, proxy: SwallowingProxy) -> Iterator[PykbrokerProcess]:
+def broker(tmp_path: Path, proxy: DroppingProxy) -> Iterator[PykbrokerProcess]:
     """A broker that clients reach through the proxy."""
     made = PykbrokerProcess(
         tmp_path / "broker", {"advertised.listeners": f"PLAINTEXT://127.0.0.1:{proxy.port}"}
@@ -198,7 +198,7 @@ def check(records: list[list[Any]], counter: Counter) -> None:
 
 @pytest.mark.slow
 def test_kill_rounds_lose_double_and_reorder_nothing(
-    broker: PykbrokerProcess, proxy: SwallowingProxy, thorough: bool
+    broker: PykbrokerProcess, proxy: DroppingProxy, thorough: bool
 ) -> None:
     """KIP-98's idempotence through crashes: the last five batches of a producer are known after recovery."""
     create_topic(broker.bootstrap)
@@ -212,8 +212,8 @@ def test_kill_rounds_lose_double_and_reorder_nothing(
             commit(broker.bootstrap, offsets)
             counter.wait_acknowledged(max(200 + 37 * (round_number % 7), RECORDS // rounds))
             if round_number % 2:
-                proxy.swallow()
-                assert proxy.wait_swallowed(IN_FLIGHT), "the producer has less in flight than it may"
+                proxy.drop_responses()
+                assert proxy.wait_dropped(IN_FLIGHT), "the producer has less in flight than it may"
             broker.kill9()
             proxy.forward()
             broker.start()

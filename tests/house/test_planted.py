@@ -31,9 +31,9 @@ def test_a_bug_applies_and_compiles(bug: Bug) -> None:
 @pytest.mark.parametrize("bug", BUGS, ids=lambda bug: bug.name)
 def test_a_bug_says_what_it_is(bug: Bug) -> None:
     assert re.fullmatch(r"[a-z0-9-]+", bug.name)
-    assert bug.says.endswith(".")
+    assert bug.symptom.endswith(".")
     assert set(bug.apis) <= {api.name for api in APIS}
-    assert bug.stands_for is None or ISSUE.fullmatch(bug.stands_for)
+    assert bug.similar_issue is None or ISSUE.fullmatch(bug.similar_issue)
 
 
 def test_names_and_edits_are_unique() -> None:

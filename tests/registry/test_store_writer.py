@@ -95,10 +95,10 @@ def test_last_epoch_switches_to_the_next_producer_id(two: TwoLeaders) -> None:
     topic = TopicProduceData(name=TOPIC, partition_data=[PartitionProduceData(records=batch)])
     with ClusterAccess(two.broker.bootstrap_servers, ClientSettings({})).connect() as cluster:
         request = ProduceRequest(acks=-1, timeout_ms=1000, topic_data=[topic])
-        response = cluster.ask(request)
+        response = cluster.send(request)
         assert response.responses[0].partition_responses[0].error_code == 0
         assert register(two.first.url, "a", record("A")) == 1
-        response = cluster.ask(request)
+        response = cluster.send(request)
         assert response.responses[0].partition_responses[0].error_code == 47  # INVALID_PRODUCER_EPOCH
     assert register(two.second.url, "b", record("B")) == 2
 

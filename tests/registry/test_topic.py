@@ -8,7 +8,7 @@ import pytest
 
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.config_requests import TOPIC as KIND
-from pykbroker.client.config_requests import configs_of
+from pykbroker.client.config_requests import describe_configs
 from pykbroker.client.settings import ClientSettings
 from pykbroker.registry import store_writer
 from pykbroker.registry.records import TOPIC, Version, serialize_key, serialize_value
@@ -31,8 +31,8 @@ def test_cleanup_policy_is_changed_to_compact(kafka_broker: Broker, policy: str)
     kafka_broker.produce(TOPIC, "no JSON", key="{", partition=0)
     with registry_of(kafka_broker) as registry:
         assert register(registry.url, "orders", '"int"') == 1
-        with Cluster.reach(kafka_broker.bootstrap_servers, None) as cluster:
-            values = {each.name: each.value for each in configs_of(cluster, KIND, TOPIC)}
+        with Cluster.bootstrap(kafka_broker.bootstrap_servers, None) as cluster:
+            values = {each.name: each.value for each in describe_configs(cluster, KIND, TOPIC)}
         assert values["cleanup.policy"] == "compact"
 
 

@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Any
 
 from pykbroker_conformance.brokers import PEERS, Unavailable
-from pykbroker_conformance.frame.needs import FEW_BROKERS
+from pykbroker_conformance.frame.needs import TOO_FEW_BROKERS
 from pykbroker_conformance.frame.report.comparison import Entry, Run, comparison, entries_on
 from pykbroker_conformance.frame.report.results import NOT_OBSERVABLE
 from pykbroker_conformance.harness.process import BrokerProcess, PykbrokerProcess, StartFailed
@@ -136,7 +136,7 @@ def checks_needing_cluster(data: dict[str, Any]) -> list[str]:
     return [
         check["id"]
         for check in data["checks"]
-        if check["verdict"] == NOT_OBSERVABLE and check["reason"].startswith(FEW_BROKERS)
+        if check["verdict"] == NOT_OBSERVABLE and check["reason"].startswith(TOO_FEW_BROKERS)
     ]
 
 

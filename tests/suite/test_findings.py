@@ -7,14 +7,14 @@ from pathlib import Path
 from typing import Any
 
 from pykbroker_conformance.frame import all_requests, api_name
-from pykbroker_conformance.frame.exchanges import COLUMNS, LINES, WHOLE_BYTES, Exchange, Trace
+from pykbroker_conformance.frame.exchanges import COLUMNS, LINES, MAX_KEPT_BYTES, Exchange, Trace
 from pykbroker_conformance.frame.messages import frame
 from pykbroker_conformance.frame.plugin import statement_at
-from pykbroker_conformance.frame.report.findings import in_short, problems
+from pykbroker_conformance.frame.report.findings import problems, shorten_reason
+from pykbroker_conformance.frame.report.impact import IMPACT_RANKS
 from pykbroker_conformance.frame.report.page import page
 from pykbroker_conformance.frame.report.results import NO_TOPIC, Result, Results
-from pykbroker_conformance.frame.report.verdict import in_terminal, verdict
-from pykbroker_conformance.frame.report.who import PLACES
+from pykbroker_conformance.frame.report.verdict import terminal_summary, verdict
 from wire.messages.list_groups import ListedGroup, ListGroupsRequest, ListGroupsResponse
 from wire.tool.cli import main as wire_tool
 
@@ -147,10 +147,12 @@ def test_rerun_command_selects_highest_version() -> None:
 
 
 def test_failure_message_is_shortened() -> None:
-    assert in_short("assert NONE (0) == ILLEGAL_GENERATION (22)") == "NONE (0) == ILLEGAL_GENERATION (22)"
-    assert in_short("AssertionError: assert 0 == 7\n +  where 0 = f()") == "0 == 7"
-    assert in_short("AssertionError: Fetch: <ErrorCode.NONE: 0>\nassert -1 == 0") == "Fetch: NONE (0)"
-    assert in_short("conformance.connection.Closed: the broker closed it") == "the broker closed it"
+    assert (
+        shorten_reason("assert NONE (0) == ILLEGAL_GENERATION (22)") == "NONE (0) == ILLEGAL_GENERATION (22)"
+    )
+    assert shorten_reason("AssertionError: assert 0 == 7\n +  where 0 = f()") == "0 == 7"
+    assert shorten_reason("AssertionError: Fetch: <ErrorCode.NONE: 0>\nassert -1 == 0") == "Fetch: NONE (0)"
+    assert shorten_reason("conformance.connection.Closed: the broker closed it") == "the broker closed it"
 
 
 def test_multiline_statement_is_joined(tmp_path: Path) -> None:
@@ -182,7 +184,7 @@ def test_long_responses_are_truncated() -> None:
     groups = [ListedGroup(group_id="x" * 5000) for _ in range(100)]
     (found,) = shown(exchange(ListGroupsResponse(groups=groups)))
     assert len(found["response"]) < LINES * (COLUMNS + 10)
-    assert len(found["received_hex"]) < WHOLE_BYTES
+    assert len(found["received_hex"]) < MAX_KEPT_BYTES
     assert found["received"] == ""
     assert "<h3>Response</h3>" in page(results(check("groups/a.py::test_x", exchanges=[found])))
 
@@ -191,8 +193,8 @@ def test_many_problems_do_not_make_a_huge_page() -> None:
     found = shown(*[exchange(ListGroupsResponse(groups=[ListedGroup(group_id="x" * 300)] * 12))] * 8)
     many = results(*(check(f"groups/a.py::test_{number}", exchanges=found) for number in range(3000)))
     assert len(page(many)) < 3_000_000
-    assert len(in_terminal(many, "kafka:9092", 10).splitlines()) < 80
+    assert len(terminal_summary(many, "kafka:9092", 10).splitlines()) < 80
 
 
 def test_every_api_has_an_impact_description() -> None:
-    assert {api_name(request) for request in all_requests()} == PLACES.keys()
+    assert {api_name(request) for request in all_requests()} == IMPACT_RANKS.keys()

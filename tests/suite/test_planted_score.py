@@ -75,11 +75,11 @@ def test_timed_out_run_is_incomplete(tmp_path: Path) -> None:
 def test_first_and_last_results_are_kept(tmp_path: Path) -> None:
     file, (one, other) = tmp_path / "score.json", BUGS[:2]
     scores = score.read(file)
-    score.note(scores, one, Result(None, 9, 1.0), {"date": "2001-01-01"})
-    score.note(scores, other, Result("c.py::test_b", 2, 1.0), {"date": "2001-01-01"})
+    score.add_result(scores, one, Result(None, 9, 1.0), {"date": "2001-01-01"})
+    score.add_result(scores, other, Result("c.py::test_b", 2, 1.0), {"date": "2001-01-01"})
     score.write(file, scores, BUGS)
     scores = score.read(file)
-    score.note(scores, one, Result("c.py::test_a[v3]", 1, 1.0), {"date": "2002-02-02"})
+    score.add_result(scores, one, Result("c.py::test_a[v3]", 1, 1.0), {"date": "2002-02-02"})
     assert [scores[one.name][which]["date"] for which in ("first", "last")] == ["2001-01-01", "2002-02-02"]
     table = score.table(scores, BUGS)
     assert table.startswith("First run: 1 of 2 (50 %). Last run: 2 of 2 (100 %).")
@@ -89,7 +89,7 @@ def test_first_and_last_results_are_kept(tmp_path: Path) -> None:
 def test_removed_mutant_is_dropped_from_the_score(tmp_path: Path) -> None:
     file = tmp_path / "score.json"
     scores: dict[str, dict[str, Any]] = {"gone": {}}
-    score.note(scores, BUGS[0], Result("c.py::test_a", 1, 1.0), {})
+    score.add_result(scores, BUGS[0], Result("c.py::test_a", 1, 1.0), {})
     score.write(file, scores, BUGS)
     assert list(score.read(file)) == [BUGS[0].name]
 

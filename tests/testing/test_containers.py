@@ -10,7 +10,7 @@ import pytest
 from confluent_kafka.admin import AdminClient
 
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.failure import NotReached
+from pykbroker.client.errors import BrokerUnavailable
 from pykbroker.client.settings import ClientSettings
 from pykbroker.errors import StartError
 from pykbroker.testing import KafkaContainer, RedpandaContainer
@@ -42,9 +42,9 @@ def test_sasl_from_a_mounted_jaas_file_is_enforced(tmp_path: Path) -> None:
     alice = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "alice"}
     with container:
         address = container.broker.bootstrap_servers
-        Cluster.reach(address, ClientSettings(alice | {"sasl.password": "secret"})).close()
-        with pytest.raises(NotReached):
-            Cluster.reach(address, ClientSettings(alice | {"sasl.password": "wrong"}))
+        Cluster.bootstrap(address, ClientSettings(alice | {"sasl.password": "secret"})).close()
+        with pytest.raises(BrokerUnavailable):
+            Cluster.bootstrap(address, ClientSettings(alice | {"sasl.password": "wrong"}))
 
 
 def test_invalid_variable_fails_the_start() -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker_conformance.harness.process import heard
+from pykbroker_conformance.harness.process import shutdown_popen_arguments
 
 if sys.platform != "win32":
     pytest.skip("only Windows has such consoles", allow_module_level=True)
@@ -58,5 +58,7 @@ def test_a_start_that_fails_ends_while_its_standard_input_is_open(tmp_path: Path
         str(tmp_path),
     ]
     command += ["--zookeeper", "127.0.0.1:1", "--set", "zookeeper.connection.timeout.ms=500"]
-    with subprocess.Popen(command, stderr=subprocess.DEVNULL, **heard(os.environ)) as broker:
+    with subprocess.Popen(
+        command, stderr=subprocess.DEVNULL, **shutdown_popen_arguments(os.environ)
+    ) as broker:
         assert broker.wait() == 75

@@ -13,7 +13,7 @@ NAMES = ("kafka-python", "confluent-kafka", "aiokafka")
 PROGRAMS = ("java", "franz-go", "sarama", "kafka-go", "kafkajs", "platformatic", "rskafka")
 
 
-def chosen(words: str) -> Sequence[str]:
+def select_drivers(words: str) -> Sequence[str]:
     """Return the libraries that a `--clients` value selects, or raise ValueError."""
     groups = {"python": NAMES, "all": (*NAMES, *PROGRAMS)}
     names = [name for word in words.split(",") for name in groups.get(word, (word,))]

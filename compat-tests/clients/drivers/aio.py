@@ -281,15 +281,15 @@ class AiokafkaDriver(base.Driver):
             consumer.subscribe([member.topic], listener=_RebalanceListener(member, busy))
             while not member.leaving.is_set():
                 if not consumer.assignment():  # getmany would block.
-                    member.holds(())
+                    member.set_assignment(())
                     await asyncio.sleep(0.02)
                     continue
                 # Poll outside the lock: getmany waits for a rebalance to end, which waits for the listener.
                 member.polled(_received(await consumer.getmany(timeout_ms=50)))
                 async with busy:
-                    if member.owes_a_commit:
+                    if member.has_uncommitted:
                         await _try_commit(consumer, member)
-                member.holds(tp.partition for tp in consumer.assignment())
+                member.set_assignment(tp.partition for tp in consumer.assignment())
                 await asyncio.sleep(0)
 
     def commit(self, group: str, topic: str, offsets: dict[int, int]) -> None:

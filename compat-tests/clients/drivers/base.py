@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from pykbroker_conformance.frame.cases import ClientCannot
+from pykbroker_conformance.frame.cases import ClientLimitation
 
 if TYPE_CHECKING:
     from pykbroker_conformance.clients.members import Member
@@ -57,7 +57,7 @@ class BrokerError(Exception):
         self.code = code
 
 
-class Cannot(ClientCannot):
+class Cannot(ClientLimitation):
     """The library lacks a feature or is unavailable, which skips the scenario."""
 
 

@@ -11,17 +11,17 @@ import shutil
 from collections.abc import Callable
 from pathlib import Path
 
-from pykbroker_conformance.harness.fetched import alone, cache_of, step
+from pykbroker_conformance.harness.fetched import build_lock, cache_dir, run_build_step
 
 CLIENTS = Path(__file__).parents[1]
-SOURCES, CACHE = CLIENTS / "programs", cache_of(CLIENTS) / "programs"
+SOURCES, CACHE = CLIENTS / "programs", cache_dir(CLIENTS) / "programs"
 BUILD_TIMEOUT_S = 1200
 QUICK_START = ["-Xmx256m", "-Xshare:auto", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
 QUIET = ["-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
 
 
 def _run(folder: Path, *command: str) -> None:
-    step(list(command), folder, BUILD_TIMEOUT_S)
+    run_build_step(list(command), folder, BUILD_TIMEOUT_S)
 
 
 def _copy(language: str, target: Path) -> None:
@@ -76,7 +76,7 @@ def command(language: str, program: str) -> tuple[str, ...]:
     """Return the command that starts a program, building it if its sources changed, or raise Unavailable."""
     target = CACHE / language
     stamp = CACHE / f"{language}-{program}.built"
-    with alone(target):
+    with build_lock(target):
         digest, words = _digest(language), stamp.read_text().split("\n") if stamp.exists() else []
         if words[:1] != [digest]:
             words = [digest, *_BUILDERS[language](target, program)]

@@ -207,9 +207,9 @@ class ConfluentDriver(base.Driver):
                     if message.error():
                         raise BrokerError(message.error().code(), str(message.error()))
                 member.polled(map(_received, messages))
-                if member.owes_a_commit:
+                if member.has_uncommitted:
                     _try_commit(consumer, member)
-                member.holds(tp.partition for tp in consumer.assignment())
+                member.set_assignment(tp.partition for tp in consumer.assignment())
 
     def commit(self, group: str, topic: str, offsets: dict[int, int]) -> None:
         with self._consumer(group) as consumer:

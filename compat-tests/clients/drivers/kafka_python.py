@@ -123,7 +123,7 @@ class _RebalanceListener(ConsumerRebalanceListener):
         self._member.revoked(tp.partition for tp in revoked)
 
     def on_partitions_assigned(self, assigned: Iterable[TopicPartition]) -> None:
-        self._member.holds(tp.partition for tp in self._consumer.assignment())
+        self._member.set_assignment(tp.partition for tp in self._consumer.assignment())
 
 
 class KafkaPythonDriver(base.Driver):
@@ -227,9 +227,9 @@ class KafkaPythonDriver(base.Driver):
                 except KafkaConnectionError:
                     member.leaving.wait(0.05)
                     continue
-                if member.owes_a_commit:
+                if member.has_uncommitted:
                     _try_commit(consumer, member)
-                member.holds(tp.partition for tp in consumer.assignment())
+                member.set_assignment(tp.partition for tp in consumer.assignment())
 
     def commit(self, group: str, topic: str, offsets: dict[int, int]) -> None:
         with self._consumer(group) as consumer:

@@ -283,7 +283,7 @@ class ProgramDriver(base.Driver):
             leave_thread.start()
             while "ok" not in (event := process.read()):
                 if "holds" in event:
-                    member.holds(event["holds"])
+                    member.set_assignment(event["holds"])
                 else:
                     member.polled(_received(record) for record in event["taken"])
                     member.committed()

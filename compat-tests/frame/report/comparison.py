@@ -12,12 +12,12 @@ from dataclasses import dataclass, field
 from itertools import groupby
 from typing import Any
 
-from pykbroker_conformance.frame.report.findings import ASKED, versions
+from pykbroker_conformance.frame.report.findings import RAN, versions
 from pykbroker_conformance.frame.report.results import (
     FAIL,
     KNOWN,
-    NOT_ASKED,
     NOT_OBSERVABLE,
+    NOT_RUN,
     PASS,
     VERDICTS,
     Result,
@@ -100,7 +100,7 @@ class Run:
     def counts(self) -> Counter[str]:
         """Count the verdicts. Checks that the run never reached count as not run."""
         counts = Counter(check.verdict for check in self.checks)
-        counts[NOT_ASKED] += max(0, self.collected - len(self.checks))
+        counts[NOT_RUN] += max(0, self.collected - len(self.checks))
         return counts
 
 
@@ -128,7 +128,7 @@ class Entry:
         return cls(run.name, _totals(run), "", _features(run), "\n".join(_failures(run)))
 
 
-def comparison(entries: Sequence[Entry], planted: str | None) -> str:
+def comparison(entries: Sequence[Entry], mutation_score: str | None) -> str:
     """Render the page. `planted` is the mutation score in Markdown, if there is one."""
     tested = [entry for entry in entries if entry.totals]
     absent = [entry.absent for entry in entries if entry.absent]
@@ -140,8 +140,8 @@ def comparison(entries: Sequence[Entry], planted: str | None) -> str:
     parts += [FEATURES, "Each cell shows how many checks passed, of those that ran. It is empty if none ran."]
     parts.append(_table(_feature_rows(tested)))
     parts += [f"## {entry.name}{FAILURES_SUFFIX}\n\n{entry.failures}" for entry in tested]
-    if planted is not None:
-        parts += [MUTATION_TESTING, planted]
+    if mutation_score is not None:
+        parts += [MUTATION_TESTING, mutation_score]
     parts.append(UNDOCUMENTED)
     return "\n\n".join(part.strip("\n") for part in parts) + "\n"
 
@@ -180,7 +180,7 @@ def _cells(row: str) -> list[str]:
 
 def pass_rate(counts: Counter[str]) -> str:
     """Format the pass rate, rounded down so that 100 % means all."""
-    tested = sum(counts[verdict] for verdict in ASKED)
+    tested = sum(counts[verdict] for verdict in RAN)
     if not tested:
         return "-"
     tenths = 1000 * counts[PASS] // tested
@@ -226,7 +226,7 @@ def _feature_rows(entries: Sequence[Entry]) -> list[str]:
 
 
 def _cell(counts: Counter[str]) -> str:
-    tested = sum(counts[verdict] for verdict in ASKED)
+    tested = sum(counts[verdict] for verdict in RAN)
     if not tested:
         return ""
     return str(tested) if counts[PASS] == tested else f"**{counts[PASS]}** of {tested}"

@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from itertools import groupby
 
 from pykbroker.machine.programs import quote_argument
+from pykbroker_conformance.frame.report.impact import describe_impact, rank
 from pykbroker_conformance.frame.report.results import FAIL, KNOWN, NO_TOPIC, PASS, Result, Results
-from pykbroker_conformance.frame.report.who import rank, who_is_hit
 
-ASKED = PASS, FAIL, KNOWN
+RAN = PASS, FAIL, KNOWN
 SERVER_ERROR = "error_code: -1 UNKNOWN_SERVER_ERROR"
 EXCEPTION_PREFIX = re.compile(r"(\w+\.)*[A-Z]\w+: ")  # The exception type before a message.
 RESPONSE_ERROR = re.compile(r"\berror_code: (-?[1-9]\d*) (\w+)")
@@ -49,7 +49,7 @@ class Finding:
 
     @property
     def hits(self) -> str:
-        return who_is_hit(self.example)
+        return describe_impact(self.example)
 
     @property
     def checked(self) -> str:
@@ -57,11 +57,11 @@ class Finding:
 
     @property
     def found(self) -> str:
-        return self.example.ended or in_short(self.example.reason)
+        return self.example.ended or shorten_reason(self.example.reason)
 
     def command(self, broker: str) -> str:
         """Return the command that reruns the check. `broker` is the shell text that selects the broker."""
-        return f"pykbroker conformance {broker} {quote_argument(short(self.example.id))}"
+        return f"pykbroker conformance {broker} {quote_argument(short_id(self.example.id))}"
 
 
 @dataclass(frozen=True)
@@ -98,7 +98,7 @@ def findings(results: Results) -> list[Finding]:
 
     found = []
     for case, group in groupby(sorted(results.checks.values(), key=sort_key), key=case_of):
-        asked = [check for check in group if check.verdict in ASKED]
+        asked = [check for check in group if check.verdict in RAN]
         if failed := [check for check in asked if check.verdict != PASS]:
             found.append(Finding(case, failed, len(asked)))
     return sorted(found, key=lambda each: (each.is_known, rank(each.example), -len(each.failed)))
@@ -120,12 +120,12 @@ def symptom(check: Result) -> str:
     if check.exchanges:  # Look for an unexpected error code in the last response.
         last = check.exchanges[-1]
         error = RESPONSE_ERROR.search(last["response"])
-        if error and re.search(rf"(?<![\w-]){error[1]}\b", in_short(check.reason)):
+        if error and re.search(rf"(?<![\w-]){error[1]}\b", shorten_reason(check.reason)):
             return f"{last['request'].partition('Request')[0]} returns {error[2]}."
     return f"{NO_TOPIC.capitalize()}." if NO_TOPIC in check.reason else ""
 
 
-def in_short(reason: str) -> str:
+def shorten_reason(reason: str) -> str:
     """Reduce pytest's failure message to the failed comparison or the assertion's own message."""
     text = ERROR_CODE.sub(
         r"\1 (\2)", reason.removeprefix(raised[0] if (raised := EXCEPTION_PREFIX.match(reason)) else "")
@@ -138,7 +138,7 @@ def case_of(check: Result) -> str:
     return check.id.partition("[")[0]
 
 
-def short(check: str) -> str:
+def short_id(check: str) -> str:
     """Remove the common directory prefixes from a check ID."""
     for folder in ("compat-tests/", "cases/", "behaviour/"):
         check = check.removeprefix(folder)
@@ -149,7 +149,7 @@ def by_area(results: Results) -> dict[str, list[Result]]:
     """Group the results by area, as `--only` names them."""
     found: dict[str, list[Result]] = {}
     for check in results.checks.values():
-        found.setdefault(short(check.id).partition("/")[0], []).append(check)
+        found.setdefault(short_id(check.id).partition("/")[0], []).append(check)
     return dict(sorted(found.items()))
 
 
@@ -159,11 +159,13 @@ def versions(checks: Iterable[Result]) -> str:
     for check in checks:
         if check.api is not None and check.version is not None:
             by_api.setdefault(check.api, set()).add(check.version)
-    parts = [(f"{api} " if len(by_api) > 1 else "") + spans(found) for api, found in sorted(by_api.items())]
+    parts = [
+        (f"{api} " if len(by_api) > 1 else "") + format_ranges(found) for api, found in sorted(by_api.items())
+    ]
     return ", ".join(parts)
 
 
-def spans(numbers: set[int]) -> str:
+def format_ranges(numbers: set[int]) -> str:
     """Format {0, 1, 2, 7} as `v0-2, v7`."""
     found: list[list[int]] = []
     for number in sorted(numbers):

@@ -16,21 +16,26 @@ from pykbroker_conformance.frame.report.results import (
     KNOWN,
     NOT_OBSERVABLE,
     PASS,
+    SKIP_REASONS,
     VERDICTS,
-    WHY_NOT,
     Result,
     Results,
     label,
 )
 from pykbroker_conformance.frame.report.verdict import verdict
-from pykbroker_conformance.frame.report.wire_text import WireText, answer_text, request_text, telling
+from pykbroker_conformance.frame.report.wire_text import (
+    WireText,
+    find_full_exchange,
+    request_text,
+    response_text,
+)
 
 MAX_PROBLEMS = 60  # Further problems are listed without their requests.
 MAX_EXCHANGES = 5
 MAX_LIST_ITEMS = 200
 
 # A cell takes the color of the first of these verdicts that it contains.
-COLOUR_ORDER = FAIL, KNOWN, PASS, NOT_OBSERVABLE, *WHY_NOT
+COLOUR_ORDER = FAIL, KNOWN, PASS, NOT_OBSERVABLE, *SKIP_REASONS
 CLASSES = {verdict: verdict.replace(" ", "-") for verdict in VERDICTS}
 
 
@@ -66,10 +71,10 @@ class FailedExchange:
 
 def exchange_of(check: Result) -> FailedExchange | None:
     """Return None if nothing was sent or the request is too large for a report."""
-    found = telling(check.exchanges)
+    found = find_full_exchange(check.exchanges)
     if found is None:
         return None
-    return FailedExchange(request_text(found), answer_text(found), found["response"], found["note"])
+    return FailedExchange(request_text(found), response_text(found), found["response"], found["note"])
 
 
 def page(results: Results) -> str:
@@ -103,7 +108,7 @@ def page(results: Results) -> str:
         versions=range(last + 1),
         apis=[row(name, found, last) for name, found in apis],
         others=_others([check for check in checks if check.api is None]),
-        skipped=[(label(verdict), _reasons(checks, verdict)) for verdict in WHY_NOT],
+        skipped=[(label(verdict), _reasons(checks, verdict)) for verdict in SKIP_REASONS],
     )
 
 

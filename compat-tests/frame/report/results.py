@@ -11,29 +11,29 @@ from typing import Any
 PASS = "pass"
 FAIL = "fail"
 KNOWN = "known failure"
-NOT_SERVED = "not served"
+UNSUPPORTED = "not served"
 NOT_OBSERVABLE = "not observable"
 OTHER_LINE = "other line"
-NOT_ASKED = "not asked"
+NOT_RUN = "not asked"
 CLIENT_CANNOT = "client cannot"
 
 LABELS = {
-    NOT_SERVED: "unsupported",
+    UNSUPPORTED: "unsupported",
     OTHER_LINE: "other Kafka version",
-    NOT_ASKED: "not run",
+    NOT_RUN: "not run",
     CLIENT_CANNOT: "client limitation",
 }
 
-WHY_NOT = {
-    NOT_SERVED: "for APIs or features that the broker does not advertise",
+SKIP_REASONS = {
+    UNSUPPORTED: "for APIs or features that the broker does not advertise",
     NOT_OBSERVABLE: "for lack of a broker setting or a command-line option (most often: {most})",
     OTHER_LINE: "for another Kafka version",
     CLIENT_CANNOT: "for features that a client library lacks",
-    NOT_ASKED: "because of a time limit",
+    NOT_RUN: "because of a time limit",
 }
 """The verdicts of skipped checks, with the words that follow their count in the summary."""
 
-VERDICTS = PASS, FAIL, KNOWN, *WHY_NOT  # In column order.
+VERDICTS = PASS, FAIL, KNOWN, *SKIP_REASONS  # In column order.
 
 NO_TOPIC = "cannot create the topic for the check"
 CANNOT_RESTART = "the suite cannot restart a broker given with --bootstrap"

@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Iterator
 
 from pykbroker.machine.programs import quote_argument
-from pykbroker_conformance.frame.report.findings import ASKED, Problem, by_area, findings, problems, short
-from pykbroker_conformance.frame.report.results import FAIL, KNOWN, PASS, WHY_NOT, Results
+from pykbroker_conformance.frame.report.findings import RAN, Problem, by_area, findings, problems, short_id
+from pykbroker_conformance.frame.report.results import FAIL, KNOWN, PASS, SKIP_REASONS, Results
 
 MAX_LINE_CHARS = 200
 
@@ -17,9 +17,9 @@ def verdict(results: Results, name: str) -> list[str]:
     areas = {area: Counter(check.verdict for check in checks) for area, checks in by_area(results).items()}
     cases = sum(not finding.is_known for finding in findings(results))
     counts: Counter[str] = sum(areas.values(), Counter())
-    asked, failed = sum(counts[each] for each in ASKED), counts[FAIL]
+    asked, failed = sum(counts[each] for each in RAN), counts[FAIL]
     failing = ", ".join(
-        f"{area} ({found[FAIL]:,} of {sum(found[each] for each in ASKED):,})"
+        f"{area} ({found[FAIL]:,} of {sum(found[each] for each in RAN):,})"
         for area, found in areas.items()
         if found[FAIL]
     )
@@ -43,7 +43,7 @@ def verdict(results: Results, name: str) -> list[str]:
 
 
 def skip_summaries(results: Results) -> Iterator[str]:
-    for verdict, why in WHY_NOT.items():
+    for verdict, why in SKIP_REASONS.items():
         reasons = Counter(check.reason for check in results.checks.values() if check.verdict == verdict)
         if reasons:
             most = shorten(reasons.most_common(1)[0][0])
@@ -52,7 +52,7 @@ def skip_summaries(results: Results) -> Iterator[str]:
 
 
 def unreachable_notice(results: Results) -> str:
-    case = short(results.ended_by)
+    case = short_id(results.ended_by)
     name = case.rpartition("::")[2].partition("[")[0]
     remaining = results.collected - len(results.checks)
     return (
@@ -65,7 +65,7 @@ def count_cases(count: int) -> str:
     return f"{count:,} case{'' if count == 1 else 's'}"
 
 
-def in_terminal(results: Results, name: str, shown: int, broker: str | None = None) -> str:
+def terminal_summary(results: Results, name: str, shown: int, broker: str | None = None) -> str:
     """Return the summary and the first `shown` problems. `broker` is the shell text that selects the broker."""
     broker = broker or quote_argument(name)
     new = [problem for problem in problems(results) if not problem.findings[0].is_known]

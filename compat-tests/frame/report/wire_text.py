@@ -27,17 +27,17 @@ class WireText:
         return f"python -m wire decode {self.arguments}{self.hex}"
 
 
-def telling(exchanges: Iterable[dict[str, Any]]) -> dict[str, Any] | None:
+def find_full_exchange(exchanges: Iterable[dict[str, Any]]) -> dict[str, Any] | None:
     """Return the exchange whose full bytes the trace kept."""
     return next((exchange for exchange in exchanges if exchange.get("sent")), None)
 
 
 def request_text(exchange: dict[str, Any]) -> WireText:
     data = bytes.fromhex(exchange["sent"])
-    return WireText(exchange["sent"], "", "\n".join(printed(decode_request(data, framed=True))))
+    return WireText(exchange["sent"], "", "\n".join(format_decoded(decode_request(data, framed=True))))
 
 
-def answer_text(exchange: dict[str, Any]) -> WireText | None:
+def response_text(exchange: dict[str, Any]) -> WireText | None:
     """Return None if there is no response or the request's API key is unknown."""
     sent, received = bytes.fromhex(exchange["sent"]), exchange.get("received")
     known = apis().get(int.from_bytes(sent[4:6], "big", signed=True))
@@ -46,10 +46,10 @@ def answer_text(exchange: dict[str, Any]) -> WireText | None:
     version = int.from_bytes(sent[6:8], "big", signed=True)
     decoded = decode_response(bytes.fromhex(received), known[1], version, framed=False)
     name = known[1].name.removesuffix("Response")
-    return WireText(received, f"--response {name} --version {version} ", "\n".join(printed(decoded)))
+    return WireText(received, f"--response {name} --version {version} ", "\n".join(format_decoded(decoded)))
 
 
-def printed(decoded: Decoded) -> Iterator[str]:
+def format_decoded(decoded: Decoded) -> Iterator[str]:
     lines = message_table(decoded)
     yield from islice(lines, MAX_LINES)
     if next(lines, None) is not None:

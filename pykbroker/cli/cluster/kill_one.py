@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 import trio
 
-from pykbroker.cli.cluster.member import ClusterProcess, Lines
-from pykbroker.cli.cluster.view import LOOK_AGAIN_S, ClusterView
+from pykbroker.cli.cluster.member import ClusterProcess, LineReader
+from pykbroker.cli.cluster.view import POLL_INTERVAL_S, ClusterView
 from pykbroker.machine.announcing import print_status
 from pykbroker.machine.children import Child
 from pykbroker.machine.standard_streams import read_stdin
@@ -16,9 +16,9 @@ from wire.messages.metadata import MetadataResponse
 
 async def kill_on_demand(members: Sequence[ClusterProcess], view: ClusterView) -> None:
     print_status("Press Enter to kill the controller, or type a broker ID and Enter to kill that broker")
-    lines = Lines(read_stdin)
+    lines = LineReader(read_stdin)
     while (line := await lines.next()) is not None:
-        broker_id = line.strip() or str(await view.present_controller())
+        broker_id = line.strip() or str(await view.wait_for_controller())
         victim = next((each for each in members if str(each.id) == broker_id), None)
         if victim is None or victim.process is None or len(members) == 1:
             print_status(f"Cannot kill broker {broker_id[:20]!r}: it does not exist, or it is the only one")
@@ -27,12 +27,12 @@ async def kill_on_demand(members: Sequence[ClusterProcess], view: ClusterView) -
 
 
 async def kill(victim: ClusterProcess, process: Child, view: ClusterView) -> None:
-    led = leader_epochs(await view.without(victim), victim.id)
+    led = leader_epochs(await view.metadata_without(victim), victim.id)
     start_time = trio.current_time()
     process.kill()
     print_status(f"Killed broker {victim.id}, which led {len(led)} partitions")
-    while led.items() & leader_epochs(await view.without(victim)).items():  # noqa: ASYNC110 - polls another process
-        await trio.sleep(LOOK_AGAIN_S)
+    while led.items() & leader_epochs(await view.metadata_without(victim)).items():  # noqa: ASYNC110 - polls another process
+        await trio.sleep(POLL_INTERVAL_S)
     print_status(f"Its partitions have new leaders after {trio.current_time() - start_time:.1f} s")
 
 

@@ -19,7 +19,7 @@ REPLICATION_FACTOR = 3  # the default, if there are enough brokers
 MAX_LINE_BYTES = 64 * 1024
 
 
-class Plan(NamedTuple):
+class ClusterPlan(NamedTuple):
     """The command-line options. `sets` holds NAME=VALUE settings for all brokers."""
 
     brokers: int
@@ -32,7 +32,7 @@ class Plan(NamedTuple):
     metrics: str | None = None
     schema_registry: str | None = None
 
-    def metrics_of(self, number: int) -> str | None:
+    def metrics_address(self, number: int) -> str | None:
         """Return a broker's metrics address. Brokers use consecutive ports."""
         if self.metrics is None:
             return None
@@ -66,7 +66,7 @@ class ClusterProcess:
     """
 
     def __init__(
-        self, plan: Plan, name: str, listen: str, arguments: Callable[[str], list[str]], id: int = -1
+        self, plan: ClusterPlan, name: str, listen: str, arguments: Callable[[str], list[str]], id: int = -1
     ) -> None:
         self.name, self.listen, self.id = name, listen, id
         self.process: Child | None = None
@@ -78,7 +78,7 @@ class ClusterProcess:
             }
         self._is_forked = False  # forked, but not yet awaited by `start`
 
-    def begin(self, fork: Fork) -> None:
+    def fork_early(self, fork: Fork) -> None:
         """Fork the process for its first start. This must happen before an event loop runs."""
         arguments = self._arguments(self.listen)
         self.process = fork(
@@ -103,12 +103,12 @@ class ClusterProcess:
         self.listen = address
         return process
 
-    async def end(self, longest_s: float = STOP_TIMEOUT_S) -> None:
+    async def stop(self, timeout_s: float = STOP_TIMEOUT_S) -> None:
         """Terminate the process, and kill it after the timeout."""
         process = self.process
         if process is None or process.returncode is not None:
             return
-        with trio.move_on_after(longest_s) as scope:
+        with trio.move_on_after(timeout_s) as scope:
             process.terminate()
             await process.wait()
         if scope.cancelled_caught:
@@ -116,7 +116,7 @@ class ClusterProcess:
             await process.wait()
 
 
-class Lines:
+class LineReader:
     """Splits the data that `read` returns into lines."""
 
     def __init__(self, read: Callable[[], Awaitable[bytes | bytearray]]) -> None:

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import trio
 
-from pykbroker.cli.cluster.member import ClusterProcess, Plan
+from pykbroker.cli.cluster.member import ClusterPlan, ClusterProcess
 from pykbroker.config.inter_broker import inter_broker_listener
 from pykbroker.config.loading import NamedOptions, load
 from pykbroker.machine.world import World
@@ -18,19 +18,19 @@ from wire.messages.metadata import MetadataRequest, MetadataResponse
 
 METADATA = PeerRequest(MetadataRequest, MetadataResponse, 9)  # every emulated release accepts this version
 CLIENT_ID = "pykbroker-cluster"
-LOOK_AGAIN_S = 0.03
+POLL_INTERVAL_S = 0.03
 
 
 class ClusterView:
     """The cluster as its brokers report it."""
 
-    def __init__(self, members: Sequence[ClusterProcess], plan: Plan, world: World) -> None:
+    def __init__(self, members: Sequence[ClusterProcess], plan: ClusterPlan, world: World) -> None:
         self._members = members
         self._plan = plan
         self._world = world
         self._network: PeerNetwork | None = None  # created for the first request
 
-    async def of(self, member: ClusterProcess) -> MetadataResponse:
+    async def metadata_from(self, member: ClusterProcess) -> MetadataResponse:
         """Fetch the metadata from one broker. Raise OSError if it does not respond."""
         address = split_address(member.listen)
         assert address is not None
@@ -46,28 +46,28 @@ class ClusterView:
         """Return the controller's ID according to the first broker that responds, or -1."""
         for member in self._members:
             try:
-                return (await self.of(member)).controller_id
+                return (await self.metadata_from(member)).controller_id
             except OSError:
                 continue
         return -1
 
-    async def present_controller(self) -> int:
+    async def wait_for_controller(self) -> int:
         """Wait until there is a controller, and return its ID. A new one is elected when the old one's session expires."""
         while (controller := await self.controller()) < 0:  # noqa: ASYNC110 - polls another process
-            await trio.sleep(LOOK_AGAIN_S)
+            await trio.sleep(POLL_INTERVAL_S)
         return controller
 
-    async def without(self, victim: ClusterProcess) -> MetadataResponse:
+    async def metadata_without(self, victim: ClusterProcess) -> MetadataResponse:
         """Fetch the metadata from any broker except `victim`. Another broker may still be restarting, so retry."""
         while True:
             for other in self._members:
                 if other is not victim:
                     with suppress(OSError):
-                        return await self.of(other)
-            await trio.sleep(LOOK_AGAIN_S)
+                        return await self.metadata_from(other)
+            await trio.sleep(POLL_INTERVAL_S)
 
 
-def inter_broker_network(plan: Plan, world: World) -> PeerNetwork:
+def inter_broker_network(plan: ClusterPlan, world: World) -> PeerNetwork:
     """Return a network that connects as the brokers connect to each other. They have already validated the settings."""
     config = load(None, plan.environ(), plan.sets, NamedOptions(plan.listen)).config
     inter_broker = inter_broker_listener(config)

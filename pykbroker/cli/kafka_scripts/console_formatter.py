@@ -10,14 +10,14 @@ import uuid
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
-from pykbroker.cli.kafka_scripts.script import java_number, said_yes
-from pykbroker.cli.terminal_text import in_lines, text_of_bytes
-from pykbroker.client.failure import Failed
+from pykbroker.cli.kafka_scripts.script import java_number, parse_bool_property
+from pykbroker.cli.terminal_text import decode_for_display, escape_lines
+from pykbroker.client.errors import CommandError
 
 if TYPE_CHECKING:
-    from pykbroker.client.record_receiver import Received
+    from pykbroker.client.record_receiver import ConsumedRecord
 
-PRINTED = {
+DEFAULT_PROPERTIES = {
     "print.timestamp": "false",
     "print.partition": "false",
     "print.offset": "false",
@@ -70,21 +70,21 @@ DESERIALIZERS: dict[str, Deserialize] = {
 """The supported deserializers, by their unqualified Java class name."""
 
 
-class Formatter:
+class MessageFormatter:
     """Formats records according to `properties`, which must have every key of DEFAULT_PROPERTIES."""
 
     def __init__(self, properties: Mapping[str, str], to_terminal: bool) -> None:
-        parts: dict[str, Callable[[Received], bytes]] = {
+        parts: dict[str, Callable[[ConsumedRecord], bytes]] = {
             "print.timestamp": format_timestamp,
             "print.partition": lambda record: b"Partition:%d" % record.partition,
             "print.offset": lambda record: b"Offset:%d" % record.offset,
-            "print.delivery": lambda record: b"Delivery:%b" % format_optional(record.deliveries),
+            "print.delivery": lambda record: b"Delivery:%b" % format_optional(record.delivery_count),
             "print.epoch": lambda record: b"Epoch:%b" % format_optional(record.leader_epoch),
             "print.headers": self._headers,
             "print.key": self._key_text,
             "print.value": self._value_text,
         }
-        self._parts = [part for name, part in parts.items() if said_yes(name, properties[name])]
+        self._parts = [part for name, part in parts.items() if parse_bool_property(name, properties[name])]
         self._to_terminal = to_terminal
         self._null = properties["null.literal"].encode()
         self._key_separator, self._line_separator, self._headers_separator = (
@@ -96,18 +96,18 @@ class Formatter:
         )
         self._header = deserializer(headers)
 
-    def line_of(self, record: Received) -> bytes:
-        """Return a record's line. Raise `Failed` if a deserializer rejects the record."""
+    def format(self, record: ConsumedRecord) -> bytes:
+        """Return a record's line. Raise `CommandError` if a deserializer rejects the record."""
         parts = [part(record) for part in self._parts]
         return self._key_separator.join(parts) + self._line_separator if parts else b""
 
-    def _key_text(self, record: Received) -> bytes:
+    def _key_text(self, record: ConsumedRecord) -> bytes:
         return self._text(self._key, record.key)
 
-    def _value_text(self, record: Received) -> bytes:
+    def _value_text(self, record: ConsumedRecord) -> bytes:
         return self._text(self._value, record.value)
 
-    def _headers(self, record: Received) -> bytes:
+    def _headers(self, record: ConsumedRecord) -> bytes:
         headers = [
             self._text(bytes, key.encode()) + b":" + self._text(self._header, value)
             for key, value in record.headers
@@ -120,13 +120,13 @@ class Formatter:
         try:
             data = deserialize(data)
         except (struct.error, ValueError) as error:
-            raise Failed(f"cannot deserialize {data[:20]!r}: {error}") from None
+            raise CommandError(f"cannot deserialize {data[:20]!r}: {error}") from None
         if self._to_terminal:
-            return in_lines(text_of_bytes(data)).encode("utf-8", "backslashreplace")
+            return escape_lines(decode_for_display(data)).encode("utf-8", "backslashreplace")
         return data
 
 
-def format_timestamp(record: Received) -> bytes:
+def format_timestamp(record: ConsumedRecord) -> bytes:
     kind = b"LogAppendTime" if record.is_append_time else b"CreateTime"
     return b"%b:%d" % (kind, record.timestamp) if record.timestamp >= 0 else b"NO_TIMESTAMP"
 
@@ -138,5 +138,5 @@ def format_optional(number: int | None) -> bytes:
 def deserializer(name: str) -> Deserialize:
     deserialize = DESERIALIZERS.get(name.rpartition(".")[2])
     if deserialize is None:
-        raise Failed(f"{name}: not supported; use one of {', '.join(filter(None, DESERIALIZERS))}")
+        raise CommandError(f"{name}: not supported; use one of {', '.join(filter(None, DESERIALIZERS))}")
     return deserialize

@@ -11,7 +11,7 @@ Columns = Mapping[str, Callable[[Any, Any], object]]
 """For each column heading, a function that computes a cell from the group and a partition or member."""
 
 
-class Kind(NamedTuple):
+class GroupKind(NamedTuple):
     """What distinguishes the script for one type of group.
 
     Attributes:
@@ -28,13 +28,13 @@ class Kind(NamedTuple):
     protocol_types: Sequence[str]
     offsets: Columns
     members: Columns
-    more: Container[str]
+    verbose_columns: Container[str]
     assignor: str = ""
     epoch: str = "TARGET-ASSIGNMENT-EPOCH"
-    is_newer: bool = True
+    is_kafka_4_tool: bool = True
 
 
-class Given(Options):
+class GroupOptions(Options):
     """The options of all three scripts."""
 
     groups: tuple[str, ...] = option(
@@ -46,14 +46,14 @@ class Given(Options):
     state: str | None = option(
         "[STATE,...]",
         "With --describe or --list: show the state. --list can filter by it.",
-        alone="",
+        bare_value="",
         only_for="describe list",
     )
     verbose: bool = flag("With --describe: show more columns.", only_for="describe")
     to_earliest: bool = flag("Reset to the log start offset.")
     to_latest: bool = flag("Reset to the log end offset.")
     to_current: bool = flag("Reset to the committed offset.")
-    to_offset: int | None = option("N", "Reset to this offset.", least=0)
+    to_offset: int | None = option("N", "Reset to this offset.", minimum=0)
     to_datetime: str | None = option(
         "TIME", "Reset to a time such as 2026-12-20T08:00:00.000 (UTC unless it has a zone)."
     )
@@ -64,7 +64,7 @@ class Given(Options):
     timeout: int | None = option("MS", hidden=True)
 
 
-class ForTopics(Given):
+class TopicGroupOptions(GroupOptions):
     """The options for consumer groups and share groups, which have no internal topics."""
 
     topics: tuple[str, ...] = option(

@@ -5,13 +5,19 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.cli.asking import Cluster
-from pykbroker.cli.kafka_scripts.group_options import Columns, ForTopics, Given, Kind
+from pykbroker.cli.client_options import Cluster
+from pykbroker.cli.kafka_scripts.group_options import Columns, GroupKind, GroupOptions, TopicGroupOptions
 from pykbroker.cli.kafka_scripts.reset_offsets import check_reset, reset_offsets
-from pykbroker.cli.kafka_scripts.script import WIDTH, cell_of, java_error, print_rows, told_as
-from pykbroker.cli.tables import say_lines
-from pykbroker.client import Place
-from pykbroker.client.failure import Failed, note
+from pykbroker.cli.kafka_scripts.script import (
+    MIN_COLUMN_WIDTH,
+    format_cell,
+    java_error,
+    print_failure,
+    print_rows,
+)
+from pykbroker.cli.tables import print_lines
+from pykbroker.client import TopicPartition
+from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
@@ -34,9 +40,9 @@ TYPES = ("Consumer", "Classic")
 
 def run(
     cluster: Cluster,
-    kind: Kind,
+    kind: GroupKind,
     action: str,
-    opts: ForTopics,
+    opts: TopicGroupOptions,
     delete_offsets: Callable[[Cluster, str, Sequence[str]], int],
 ) -> int:
     """Run an action of kafka-consumer-groups or kafka-share-groups, and return the exit code."""
@@ -44,13 +50,13 @@ def run(
     if action == "list":
         print_groups(cluster, kind, opts)
         return 0
-    check_groups(action, opts)
+    check_group_options(action, opts)
     if action == "delete-offsets" and (len(groups) != 1 or not topics):
-        raise Failed("--delete-offsets needs exactly one --group, and --topic")
+        raise CommandError("--delete-offsets needs exactly one --group, and --topic")
     if action == "reset-offsets":
         check_reset(kind, opts, {"--all-topics": opts.all_topics, "--topic": topics})
-    with told_as("\nError: ") as outcome:
-        names = chosen_groups(cluster, kind, opts)
+    with print_failure("\nError: ") as outcome:
+        names = select_groups(cluster, kind, opts)
         if action == "describe":
             describe_groups(cluster, kind, names, opts)
         elif action == "delete":
@@ -65,31 +71,31 @@ def run(
 # --- Selecting groups -------------------------------------------------------------------------------------------------
 
 
-def list_groups_of_kind(cluster: Cluster, kind: Kind) -> list[ListedGroup]:
-    from pykbroker.client.group_descriptions import all_groups
+def list_groups_of_kind(cluster: Cluster, kind: GroupKind) -> list[ListedGroup]:
+    from pykbroker.client.group_descriptions import list_all_groups
 
-    return [row for row in all_groups(cluster) if row.protocol_type in kind.protocol_types]
+    return [row for row in list_all_groups(cluster) if row.protocol_type in kind.protocol_types]
 
 
-def chosen_groups(cluster: Cluster, kind: Kind, opts: Given) -> dict[str, int]:
+def select_groups(cluster: Cluster, kind: GroupKind, opts: GroupOptions) -> dict[str, int]:
     """Return the selected group names with their coordinators."""
     if opts.all_groups:
         return {row.name: row.coordinator for row in list_groups_of_kind(cluster, kind)}
     return {name: cluster.coordinator(name) for name in opts.groups}
 
 
-def described_groups(cluster: Cluster, kind: Kind, names: Mapping[str, int]) -> list[Group]:
+def fetch_groups(cluster: Cluster, kind: GroupKind, names: Mapping[str, int]) -> list[Group]:
     """Describe the groups, and warn about those that are empty or rebalancing."""
-    from pykbroker.client.group_descriptions import groups_if_any
+    from pykbroker.client.group_descriptions import find_groups
 
-    groups = groups_if_any(cluster, names)
+    groups = find_groups(cluster, names)
     for name in names:
         if name not in groups or groups[name].protocol_type not in kind.protocol_types:
-            raise Failed(f"{kind.noun} group '{name}' does not exist.")
+            raise CommandError(f"{kind.noun} group '{name}' does not exist.")
         if not groups[name].members:
-            note(f"\n{kind.noun} group '{name}' has no active members.")
+            print_notice(f"\n{kind.noun} group '{name}' has no active members.")
         elif groups[name].state != "Stable":
-            note(f"\nWarning: {kind.noun} group '{name}' is rebalancing.")
+            print_notice(f"\nWarning: {kind.noun} group '{name}' is rebalancing.")
     return [groups[name] for name in sorted(names)]
 
 
@@ -97,11 +103,13 @@ def parse_filter(text: str, known: Sequence[str], what: str) -> set[str]:
     """Parse a comma-separated filter into lower-case words. An empty filter selects all known words."""
     words = {word.strip().lower() for word in text.split(",")} - {""}
     if not words <= {word.lower() for word in known}:
-        raise Failed(f"Invalid {what} list '{text}'. Valid {what.removesuffix('s')}s are: {', '.join(known)}")
+        raise CommandError(
+            f"Invalid {what} list '{text}'. Valid {what.removesuffix('s')}s are: {', '.join(known)}"
+        )
     return words or {word.lower() for word in known}
 
 
-def print_groups(cluster: Cluster, kind: Kind, opts: Given) -> None:
+def print_groups(cluster: Cluster, kind: GroupKind, opts: GroupOptions) -> None:
     """List the groups. --state and --type each add a column, and filter by their value if they have one."""
     state, type_ = opts.state, getattr(opts, "type_", None)
     states = parse_filter(state or "", kind.states, "state")
@@ -117,64 +125,70 @@ def print_groups(cluster: Cluster, kind: Kind, opts: Given) -> None:
     if state is not None:
         columns["STATE"] = [row.state for row in rows]
     if len(columns) == 1:
-        say_lines("\n".join(columns["GROUP"]))
+        print_lines("\n".join(columns["GROUP"]))
         return
-    width = max([WIDTH, *map(len, columns["GROUP"])]) + 10
+    width = max([MIN_COLUMN_WIDTH, *map(len, columns["GROUP"])]) + 10
     for name, *cells in zip(*([heading, *column] for heading, column in columns.items()), strict=True):
-        say_lines(" ".join([name.ljust(width), *(cell.ljust(20) for cell in cells)]))
+        print_lines(" ".join([name.ljust(width), *(cell.ljust(20) for cell in cells)]))
 
 
-def check_groups(action: str, opts: Given) -> None:
+def check_group_options(action: str, opts: GroupOptions) -> None:
     if not opts.groups and not opts.all_groups:
-        raise Failed(f"--{action} needs --group NAME or --all-groups")
+        raise CommandError(f"--{action} needs --group NAME or --all-groups")
     if opts.groups and opts.all_groups:
-        raise Failed("--group and --all-groups are mutually exclusive")
+        raise CommandError("--group and --all-groups are mutually exclusive")
     if sum([opts.members, opts.offsets, opts.state is not None]) > 1:
-        raise Failed("--describe takes at most one of these options: --members, --offsets, --state")
+        raise CommandError("--describe takes at most one of these options: --members, --offsets, --state")
     if opts.state:
-        raise Failed("--describe takes no value for --state")
+        raise CommandError("--describe takes no value for --state")
 
 
-def partitions_in_words(partitions: Iterable[Place]) -> str:
+def format_assignment(partitions: Iterable[TopicPartition]) -> str:
     """Format partitions as `orders:0,1;payments:0`."""
-    from pykbroker.client.topic_lookup import of_topics
+    from pykbroker.client.topic_lookup import group_by_topic
 
     return ";".join(
-        f"{topic}:{','.join(map(str, numbers))}" for topic, numbers in of_topics(partitions).items()
+        f"{topic}:{','.join(map(str, numbers))}" for topic, numbers in group_by_topic(partitions).items()
     )
 
 
 # --- describe ---------------------------------------------------------------------------------------------------------
 
 
-def describe_groups(cluster: Cluster, kind: Kind, names: Mapping[str, int], opts: Given) -> None:
-    from pykbroker.client.group_offsets import NOWHERE, GroupProgress, progress_of
+def describe_groups(cluster: Cluster, kind: GroupKind, names: Mapping[str, int], opts: GroupOptions) -> None:
+    from pykbroker.client.group_offsets import NO_PARTITION, PartitionLag, describe_lags
 
-    groups = described_groups(cluster, kind, names)
+    groups = fetch_groups(cluster, kind, names)
     if opts.state is not None:
         print_states(cluster, kind, groups, opts.verbose)
         return
-    partitions = {} if opts.members else progress_of(cluster, groups)
+    partitions = {} if opts.members else describe_lags(cluster, groups)
     for group in groups:
         rows: Sequence[Any] = group.members if opts.members else partitions[group.name]
-        if not opts.members and not kind.is_newer:
+        if not opts.members and not kind.is_kafka_4_tool:
             rows = [each for each in rows if each.committed is not None or each.members]
             rows += [
-                GroupProgress(NOWHERE, None, None, None, [each]) for each in group.members if not each.places
+                PartitionLag(NO_PARTITION, None, None, None, [each])
+                for each in group.members
+                if not each.partitions
             ]
-        if rows or opts.members != kind.is_newer:
+        if rows or opts.members != kind.is_kafka_4_tool:
             print_columns(kind.members if opts.members else kind.offsets, kind, group, rows, opts.verbose)
 
 
-def print_columns(columns: Columns, kind: Kind, group: Group, rows: Sequence[Any], verbose: bool) -> None:
-    shown = {heading: cell for heading, cell in columns.items() if verbose or heading not in kind.more}
+def print_columns(
+    columns: Columns, kind: GroupKind, group: Group, rows: Sequence[Any], verbose: bool
+) -> None:
+    shown = {
+        heading: cell for heading, cell in columns.items() if verbose or heading not in kind.verbose_columns
+    }
     if not any(getattr(each, "instance_id", None) for each in rows):
         shown.pop(INSTANCE, None)
     lines = [[group.name, *(cell(group, each) for cell in shown.values())] for each in rows]
     print_rows(["GROUP", *shown], lines)
 
 
-def print_states(cluster: Cluster, kind: Kind, groups: Sequence[Group], verbose: bool) -> None:
+def print_states(cluster: Cluster, kind: GroupKind, groups: Sequence[Group], verbose: bool) -> None:
     for group in groups:
         host, port = cluster.address(group.coordinator)
         group_epoch, epoch = (getattr(group.row, name, None) for name in ("group_epoch", "assignment_epoch"))
@@ -195,12 +209,12 @@ def print_states(cluster: Cluster, kind: Kind, groups: Sequence[Group], verbose:
 # --- delete -----------------------------------------------------------------------------------------------------------
 
 
-def delete_groups(cluster: Cluster, kind: Kind, names: Iterable[str]) -> None:
-    """Delete the groups, and raise `Failed` if any deletion fails."""
-    from pykbroker.client.group_descriptions import all_groups, delete_group
+def delete_groups(cluster: Cluster, kind: GroupKind, names: Iterable[str]) -> None:
+    """Delete the groups, and raise `CommandError` if any deletion fails."""
+    from pykbroker.client.group_descriptions import delete_group, list_all_groups
 
     noun = kind.noun.lower()
-    others = {row.name for row in all_groups(cluster)} - {
+    others = {row.name for row in list_all_groups(cluster)} - {
         row.name for row in list_groups_of_kind(cluster, kind)
     }
     outcome = {
@@ -217,33 +231,33 @@ def delete_groups(cluster: Cluster, kind: Kind, names: Iterable[str]) -> None:
             f"\n* Group '{name}' could not be deleted due to: {reason}" for name, reason in failures.items()
         )
         successes = f"\n\nThese {noun} groups were deleted successfully: {deleted}" if done else ""
-        raise Failed(f"Deletion of some {noun} groups failed:{lines}{successes}")
-    say_lines(f"Deletion of requested {noun} groups ({deleted}) was successful.")
+        raise CommandError(f"Deletion of some {noun} groups failed:{lines}{successes}")
+    print_lines(f"Deletion of requested {noun} groups ({deleted}) was successful.")
 
 
-def delete_committed(cluster: Cluster, name: str, topics: Sequence[str]) -> int:
+def delete_committed_offsets(cluster: Cluster, name: str, topics: Sequence[str]) -> int:
     """Delete a group's committed offsets, print the result per partition, and return the exit code."""
     from pykbroker.client.group_offsets import delete_offsets
-    from pykbroker.client.offset_reset import places_named
+    from pykbroker.client.offset_reset import parse_topic_partitions
     from pykbroker.client.topic_lookup import all_topics
 
     existing = {
         topic.name: {each.partition_index for each in topic.partitions} for topic in all_topics(cluster)
     }
-    requested = places_named(topics)
+    requested = parse_topic_partitions(topics)
     partitions = [
         (topic, number) for topic in requested for number in requested[topic] or existing.get(topic, set())
     ]
     error, errors = delete_offsets(cluster, name, partitions)
     if error == ErrorCode.NON_EMPTY_GROUP:
         message = f"Deleting offsets of a consumer group '{name}' is forbidden if the group is not empty."
-        say_lines(f"\nError: {message}")
+        print_lines(f"\nError: {message}")
     elif error:
-        say_lines(f"\nError: {java_error(error)}")
+        print_lines(f"\nError: {java_error(error)}")
     elif any(errors.values()):
-        say_lines("\nError: Encountered some partition-level error, see the follow-up details.")
+        print_lines("\nError: Encountered some partition-level error, see the follow-up details.")
     else:
-        say_lines(f"Request succeed for deleting offsets with topic {', '.join(topics)} group {name}")
+        print_lines(f"Request succeed for deleting offsets with topic {', '.join(topics)} group {name}")
     rows = [
         [topic, "Not Provided", f"Error: {java_error(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)}"]
         for topic in requested
@@ -251,6 +265,6 @@ def delete_committed(cluster: Cluster, name: str, topics: Sequence[str]) -> int:
     ]
     for topic, number in sorted(partitions):
         code = error or errors.get((topic, number), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
-        rows.append([topic, cell_of(number), f"Error: {java_error(code)}" if code else "Successful"])
+        rows.append([topic, format_cell(number), f"Error: {java_error(code)}" if code else "Successful"])
     print_rows(["TOPIC", "PARTITION", "STATUS"], rows)
     return int(any(row[2] != "Successful" for row in rows))

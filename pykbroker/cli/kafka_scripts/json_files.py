@@ -6,7 +6,7 @@ import json
 import re
 from typing import Any
 
-from pykbroker.client.failure import Failed
+from pykbroker.client.errors import CommandError
 from pykbroker.errors import StartError, shorten
 from pykbroker.text.files import read_text
 from pykbroker.text.json_text import parse_json
@@ -26,7 +26,7 @@ TYPE_NAMES = {
 }
 
 
-def rows_in_file(option: str, path: str, name: str, **fields: Any) -> list[dict[str, Any]]:
+def read_rows(option: str, path: str, name: str, **fields: Any) -> list[dict[str, Any]]:
     """Return the list `name` from a JSON file. `fields` gives an example value for each required field of a row.
 
     An invalid file raises StartError with the path, the line and the cause.
@@ -56,7 +56,7 @@ def rows_in_file(option: str, path: str, name: str, **fields: Any) -> list[dict[
 
 
 def file_error(option: str, path: str, cause: str) -> StartError:
-    return Failed(f"{option} {path}, {cause}")
+    return CommandError(f"{option} {path}, {cause}")
 
 
 def row_error(row: Any, fields: dict[str, Any]) -> str | None:

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 
 import click
 
-from pykbroker.cli.asking import Cluster, brokers
-from pykbroker.cli.kafka_scripts.script import principal_parts, script, unused
+from pykbroker.cli.client_options import Cluster, connection_options
+from pykbroker.cli.kafka_scripts.script import ignored_options, parse_principal, script
 from pykbroker.cli.options import Options, flag, option, options
-from pykbroker.cli.tables import say_lines
-from pykbroker.client.failure import Failed
+from pykbroker.cli.tables import print_lines
+from pykbroker.client.errors import CommandError
 from pykbroker.core.security.operations import SUPPORTED_OPERATIONS, ResourceType
 from pykbroker.core.security.operations import AclOperation as Operation
 
@@ -45,7 +45,9 @@ class PrincipalOptions(Options):
     "pykbroker kafka-acls --remove --topic orders --force",
     actions={"list": "List ACLs.", "add": "Add ACLs.", "remove": "Remove ACLs."},
 )
-@unused("--authorizer", "--authorizer-properties", "--zk-tls-config-file", why=NO_ZOOKEEPER, is_refused=True)
+@ignored_options(
+    "--authorizer", "--authorizer-properties", "--zk-tls-config-file", reason=NO_ZOOKEEPER, is_rejected=True
+)
 def kafka_acls(
     action: str,
     topics: tuple[str, ...] = option("--topic NAME"),
@@ -56,7 +58,7 @@ def kafka_acls(
     of_cluster: bool = flag(words="--cluster"),
     form: str = option(
         "--resource-pattern-type",
-        usual="literal",
+        shown_default="literal",
         type=click.Choice(list(PATTERN_TYPES), case_sensitive=False),
     ),
     principal_options: PrincipalOptions = options(PrincipalOptions),
@@ -68,7 +70,7 @@ def kafka_acls(
     consumer: bool = flag("The operations that a consumer needs.", only_for="add remove"),
     idempotent: bool = flag("With --producer: also IdempotentWrite on the cluster."),
     force: bool = flag("Do not ask for confirmation."),
-    cluster: Cluster = brokers("--bootstrap-controller"),
+    cluster: Cluster = connection_options("--bootstrap-controller"),
 ) -> None:
     """List, add and remove ACLs."""
     from pykbroker.client.acl_requests import CLUSTER_NAME
@@ -80,15 +82,15 @@ def kafka_acls(
         "--deny-host": principal_options.denied_hosts,
     }
     if (producer or consumer) and (extra := [name for name, given in conflicting.items() if given]):
-        raise Failed(f"--producer and --consumer determine the operations to allow; remove {extra[0]}")
+        raise CommandError(f"--producer and --consumer determine the operations to allow; remove {extra[0]}")
     if producer and not topics:
-        raise Failed("With --producer you must specify a --topic")
+        raise CommandError("With --producer you must specify a --topic")
     if consumer and not (topics and groups):
-        raise Failed("With --consumer you must specify a --topic and a --group")
+        raise CommandError("With --consumer you must specify a --topic and a --group")
     if consumer and not producer and (of_cluster or transactional_ids):
-        raise Failed("With --consumer, no --cluster or --transactional-id should be specified")
+        raise CommandError("With --consumer, no --cluster or --transactional-id should be specified")
     if idempotent and not producer:
-        raise Failed("The --idempotent option is only available if --producer is set")
+        raise CommandError("The --idempotent option is only available if --producer is set")
     number = PATTERN_TYPES[form.lower()]
     names = {
         ResourceType.TOPIC: topics,
@@ -110,7 +112,7 @@ def kafka_acls(
         )
         return
     if not patterns:
-        raise Failed(
+        raise CommandError(
             "You must provide at least one resource: --topic, --group, --transactional-id or --cluster"
         )
     roles = [role for role, is_given in (("producer", producer), ("consumer", consumer)) if is_given]
@@ -122,20 +124,20 @@ def kafka_acls(
     if action == "remove":
         remove_acls(cluster, entries_by_pattern, force)
     elif number not in (PATTERN_TYPES["literal"], PATTERN_TYPES["prefixed"]):
-        raise Failed(f"A '--resource-pattern-type' value of '{form}' is not valid when adding acls.")
+        raise CommandError(f"A '--resource-pattern-type' value of '{form}' is not valid when adding acls.")
     elif not all(entries_by_pattern.values()):
-        raise Failed("--add needs --allow-principal User:NAME or --deny-principal User:NAME")
+        raise CommandError("--add needs --allow-principal User:NAME or --deny-principal User:NAME")
     else:
         add_acls(cluster, entries_by_pattern)
 
 
 def print_acls(cluster: Cluster, filters: Sequence[AclFilter], principals: Sequence[str]) -> None:
-    from pykbroker.client.acl_requests import acls_found
+    from pykbroker.client.acl_requests import describe_acls
 
     for principal in principals or (None,):
         if principal is not None:
-            say_lines(f"ACLs for principal `{principal}`")
-        acls = {acl for each in filters for acl in acls_found(cluster, each._replace(principal=principal))}
+            print_lines(f"ACLs for principal `{principal}`")
+        acls = {acl for each in filters for acl in describe_acls(cluster, each._replace(principal=principal))}
         for pattern, rows in groupby(sorted(acls), lambda acl: acl.pattern):
             print_entries(
                 f"Current ACLs for resource `{pattern_text(pattern)}`:", [entry for _, entry in rows]
@@ -143,14 +145,16 @@ def print_acls(cluster: Cluster, filters: Sequence[AclFilter], principals: Seque
 
 
 def add_acls(cluster: Cluster, entries_by_pattern: Mapping[ResourcePattern, Sequence[AclEntry]]) -> None:
-    from pykbroker.client.acl_requests import Acl, acls_found, create_acls
+    from pykbroker.client.acl_requests import Acl, create_acls, describe_acls
     from pykbroker.core.security.acls import AclFilter
 
     for pattern, entries in entries_by_pattern.items():
-        existing = {entry for _, entry in acls_found(cluster, AclFilter(*pattern))}
+        existing = {entry for _, entry in describe_acls(cluster, AclFilter(*pattern))}
         for entry in entries:
             if entry in existing:
-                say_lines(f"Acl (pattern={pattern_text(pattern)}, entry={entry_text(entry)}) already exists.")
+                print_lines(
+                    f"Acl (pattern={pattern_text(pattern)}, entry={entry_text(entry)}) already exists."
+                )
         if new := [entry for entry in entries if entry not in existing]:
             create_acls(cluster, [Acl(pattern, entry) for entry in new])
             print_entries(f"Adding ACLs for resource `{pattern_text(pattern)}`: ", new)
@@ -160,7 +164,7 @@ def remove_acls(
     cluster: Cluster, entries_by_pattern: Mapping[ResourcePattern, Sequence[AclEntry]], force: bool
 ) -> None:
     """Remove the given entries. A pattern without entries loses all its ACLs."""
-    from pykbroker.client.acl_requests import acls_found, delete_acls
+    from pykbroker.client.acl_requests import delete_acls, describe_acls
     from pykbroker.core.security.acls import AclFilter
 
     for pattern, entries in entries_by_pattern.items():
@@ -170,10 +174,10 @@ def remove_acls(
             if entries:
                 print_entries("Are you sure you want to remove ACLs: ", entries, f" from {where}")
             else:
-                say_lines(f"Are you sure you want to delete all ACLs for {where}")
+                print_lines(f"Are you sure you want to delete all ACLs for {where}")
             if not read_confirmation():
                 continue
-        matching = {acl for each in filters or [AclFilter(*pattern)] for acl in acls_found(cluster, each)}
+        matching = {acl for each in filters or [AclFilter(*pattern)] for acl in describe_acls(cluster, each)}
         delete_acls(cluster, sorted(matching))
 
 
@@ -182,7 +186,7 @@ def read_confirmation() -> bool:
     sys.stdout.flush()
     reply = sys.stdin.readline()
     if not reply:
-        raise Failed("no confirmation on standard input; add --force to skip it")
+        raise CommandError("no confirmation on standard input; add --force to skip it")
     return reply.strip().lower() == "y"
 
 
@@ -211,9 +215,9 @@ def entries_for(
         operations = {operation_number(name) for name in operation_names} or {ALL}
         if not operations <= {ALL, *SUPPORTED_OPERATIONS[kind]}:
             known = ", ".join(["ALL", *(each.name for each in SUPPORTED_OPERATIONS[kind])])
-            raise Failed(f"ResourceType {kind.name} only supports operations [{known}]")
+            raise CommandError(f"ResourceType {kind.name} only supports operations [{known}]")
     return [
-        AclEntry(":".join(principal_parts(principal)), host.strip(), operation, permission)
+        AclEntry(":".join(parse_principal(principal)), host.strip(), operation, permission)
         for permission, principals, hosts in (
             (ALLOW, principal_options.allowed, principal_options.allowed_hosts),
             (DENY, principal_options.denied, principal_options.denied_hosts),
@@ -232,18 +236,21 @@ def operation_number(operation: str) -> int:
     code = known.get(operation.strip().lower().replace("_", ""))
     if code is None:
         names = ", ".join(word.title().replace("-", "") for word in OPERATIONS)
-        raise Failed(f"--operation {operation}: use one of {names}")
+        raise CommandError(f"--operation {operation}: use one of {names}")
     return code
 
 
 def print_entries(heading: str, entries: Iterable[AclEntry], end: str = "") -> None:
-    say_lines("\n".join([heading, *(f"\t{entry_text(entry)}" for entry in entries), end]))
+    print_lines("\n".join([heading, *(f"\t{entry_text(entry)}" for entry in entries), end]))
 
 
 def pattern_text(pattern: ResourcePattern) -> str:
-    from pykbroker.client.acl_requests import KINDS
+    from pykbroker.client.acl_requests import RESOURCE_TYPES
 
-    kind, form = enum_name(KINDS, pattern.resource_type), enum_name(PATTERN_TYPES, pattern.pattern_type)
+    kind, form = (
+        enum_name(RESOURCE_TYPES, pattern.resource_type),
+        enum_name(PATTERN_TYPES, pattern.pattern_type),
+    )
     return f"ResourcePattern(resourceType={kind}, name={pattern.name}, patternType={form})"
 
 
@@ -256,6 +263,6 @@ def entry_text(entry: AclEntry) -> str:
 
 
 def enum_name(numbers: dict[str, int], number: int) -> str:
-    from pykbroker.client.acl_requests import word_for
+    from pykbroker.client.acl_requests import code_name
 
-    return word_for(numbers, number).upper().replace("-", "_")
+    return code_name(numbers, number).upper().replace("-", "_")

@@ -2,10 +2,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pykbroker.cli.asking import CLUSTER, Cluster
+from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts.script import java_text, script
-from pykbroker.cli.tables import say_lines
-from pykbroker.client.failure import require_success
+from pykbroker.cli.tables import print_lines
+from pykbroker.client.errors import require_success
 
 Versions = tuple[int, int]
 
@@ -13,10 +13,10 @@ Versions = tuple[int, int]
 @script("pykbroker kafka-broker-api-versions")
 def kafka_broker_api_versions(cluster: Cluster = CLUSTER) -> None:
     """List the API versions that each broker supports."""
-    tell_versions(cluster)
+    print_api_versions(cluster)
 
 
-def tell_versions(cluster: Cluster) -> None:
+def print_api_versions(cluster: Cluster) -> None:
     from wire.catalog import apis
     from wire.messages.api_versions import ApiVersionsRequest
     from wire.messages.metadata import MetadataRequest
@@ -26,11 +26,11 @@ def tell_versions(cluster: Cluster) -> None:
         for key, (request, _) in apis().items()
     }
     for broker in sorted(cluster.metadata(MetadataRequest(topics=[])).brokers, key=lambda each: each.node_id):
-        response = cluster.ask(ApiVersionsRequest(), broker.node_id, versions=(0, 2))
+        response = cluster.send(ApiVersionsRequest(), broker.node_id, versions=(0, 2))
         require_success(response, f"broker {broker.node_id}")
         supported = {row.api_key: (row.min_version, row.max_version) for row in response.api_keys}
         heading = f"{broker.host}:{broker.port} (id: {broker.node_id} rack: {java_text(broker.rack)} isFenced: false)"
-        say_lines(f"{heading} -> (\n{api_lines(supported, known)}\n)")
+        print_lines(f"{heading} -> (\n{api_lines(supported, known)}\n)")
 
 
 def api_lines(supported: Mapping[int, Versions], known: Mapping[int, tuple[str, Versions]]) -> str:

@@ -1,10 +1,10 @@
 from __future__ import annotations
 
-from pykbroker.cli.asking import CLUSTER, Cluster
-from pykbroker.cli.kafka_scripts.script import java_text, script, told_as
+from pykbroker.cli.client_options import CLUSTER, Cluster
+from pykbroker.cli.kafka_scripts.script import java_text, print_failure, script
 from pykbroker.cli.options import flag, option
-from pykbroker.cli.tables import say_lines
-from pykbroker.client.failure import Failed
+from pykbroker.cli.tables import print_lines
+from pykbroker.client.errors import CommandError
 from pykbroker.machine.clock import SystemClock, random_uuid
 from pykbroker.uuids import format_uuid
 
@@ -33,34 +33,43 @@ def kafka_client_metrics(
     cluster: Cluster = CLUSTER,
 ) -> int:
     """Manage client metrics subscriptions."""
-    from pykbroker.client.config_requests import CLIENT_METRICS, change_configs, configs_of, with_settings
+    from pykbroker.client.config_requests import (
+        CLIENT_METRICS,
+        alter_configs,
+        describe_configs,
+        list_config_resources,
+    )
 
     if action == "delete" and name is None:
-        raise Failed("--delete needs --name NAME")
+        raise CommandError("--delete needs --name NAME")
     if action == "alter" and (name is None) != generate_name:
-        raise Failed("--alter needs one of --name NAME and --generate-name")
-    with told_as("Error while executing client metrics command : ") as outcome:
+        raise CommandError("--alter needs one of --name NAME and --generate-name")
+    with print_failure("Error while executing client metrics command : ") as outcome:
         if action == "list":
-            say_lines("\n".join(with_settings(cluster, CLIENT_METRICS)))
+            print_lines("\n".join(list_config_resources(cluster, CLIENT_METRICS)))
         elif action == "describe":
-            known = with_settings(cluster, CLIENT_METRICS)
+            known = list_config_resources(cluster, CLIENT_METRICS)
             if name is not None and name not in known:
-                say_lines(f"The client metric resource {name} doesn't exist and doesn't have dynamic config.")
+                print_lines(
+                    f"The client metric resource {name} doesn't exist and doesn't have dynamic config."
+                )
                 return 0
             for each in known if name is None else [name]:
-                say_lines(f"Client metrics configs for {each} are:")
-                for row in configs_of(cluster, CLIENT_METRICS, each):
-                    say_lines(f"  {row.name}={java_text(row.value)}")
+                print_lines(f"Client metrics configs for {each} are:")
+                for row in describe_configs(cluster, CLIENT_METRICS, each):
+                    print_lines(f"  {row.name}={java_text(row.value)}")
         elif action == "delete":
             assert name is not None
-            overrides = [row.name for row in configs_of(cluster, CLIENT_METRICS, name) if row.is_own]
-            change_configs(cluster, CLIENT_METRICS, name, dict.fromkeys(overrides))
-            say_lines(f"Deleted client metrics config for {name}.")
+            overrides = [
+                row.name for row in describe_configs(cluster, CLIENT_METRICS, name) if row.is_override
+            ]
+            alter_configs(cluster, CLIENT_METRICS, name, dict.fromkeys(overrides))
+            print_lines(f"Deleted client metrics config for {name}.")
         else:
             if name is None:
                 name = format_uuid(random_uuid(SystemClock()))
             values = {"interval.ms": interval, "match": match, "metrics": metrics}
             changes = {setting: value or None for setting, value in values.items() if value is not None}
-            change_configs(cluster, CLIENT_METRICS, name, changes)
-            say_lines(f"Altered client metrics config for {name}.")
+            alter_configs(cluster, CLIENT_METRICS, name, changes)
+            print_lines(f"Altered client metrics config for {name}.")
     return outcome.exit_code

@@ -5,18 +5,18 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import click
 
-from pykbroker.cli.asking import CLUSTER, Cluster
+from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts.script import (
     Script,
+    ignored_options,
     java_number,
     java_text,
-    properties_of,
+    read_properties,
     script,
-    unused,
 )
 from pykbroker.cli.options import Options, flag, option, options
-from pykbroker.cli.tables import say_lines
-from pykbroker.client.failure import Failed
+from pykbroker.cli.tables import print_lines
+from pykbroker.client.errors import CommandError
 from pykbroker.core.security.scram_limits import MIN_ITERATIONS
 from pykbroker.text.words import parse_list
 
@@ -55,8 +55,8 @@ Entity = dict[str, str | None]
 class ConfigsScript(Script):
     """Treats --entity-default as an empty --entity-name, so that it keeps its position among the names."""
 
-    def spelled_out(self, ctx: click.Context, args: Sequence[str]) -> list[str]:
-        words = super().spelled_out(ctx, args)
+    def normalize_args(self, ctx: click.Context, args: Sequence[str]) -> list[str]:
+        words = super().normalize_args(ctx, args)
         return ["--entity-name=" if word == "--entity-default" else word for word in words]
 
 
@@ -85,11 +85,11 @@ class EntityOptions(Options):
     actions={"describe": "Show dynamic configs.", "alter": "Add or delete dynamic configs."},
     cls=ConfigsScript,
 )
-@unused(flags=["--force"])
+@ignored_options(flags=["--force"])
 def kafka_configs(
     action: str,
     with_defaults: bool = flag("Also show static and default values.", "--all", only_for="describe"),
-    types: tuple[str, ...] = option("--entity-type", among=[*SETTINGS, *QUOTAS]),
+    types: tuple[str, ...] = option("--entity-type", choices=[*SETTINGS, *QUOTAS]),
     names: tuple[str, ...] = option("--entity-name NAME"),
     named: EntityOptions = options(EntityOptions),
     added: str = option("--add-config NAME=VALUE,NAME=[A,B],...", default="", only_for="alter"),
@@ -103,9 +103,11 @@ def kafka_configs(
     entity = parse_entity(types, names, vars(named))
     kind = next(iter(entity), None)
     if kind is None:
-        raise Failed("no entity is selected; use --entity-type TYPE, --topic NAME, --user NAME or the like")
+        raise CommandError(
+            "no entity is selected; use --entity-type TYPE, --topic NAME, --user NAME or the like"
+        )
     if entity[kind] is None and kind not in HAVE_DEFAULTS:
-        raise Failed(
+        raise CommandError(
             f"{kind} have no default entity (only {', '.join(HAVE_DEFAULTS)} do); use --entity-name NAME"
         )
     if action == "describe":
@@ -115,25 +117,25 @@ def kafka_configs(
             describe_quotas(cluster, entity)
         return
     if added and add_config_file is not None:
-        raise Failed("--add-config and --add-config-file are mutually exclusive")
+        raise CommandError("--add-config and --add-config-file are mutually exclusive")
     changes: dict[str, str | None] = {
-        **properties_of("--add-config-file", add_config_file),
+        **read_properties("--add-config-file", add_config_file),
         **parse_add_config(added),
     }
     changes |= dict.fromkeys(parse_list(",".join(deleted)))
     if not changes:
-        raise Failed("--alter needs --add-config, --add-config-file or --delete-config")
+        raise CommandError("--alter needs --add-config, --add-config-file or --delete-config")
     if "" in entity.values():
-        raise Failed("--alter needs --entity-name NAME or --entity-default for each --entity-type")
+        raise CommandError("--alter needs --entity-name NAME or --entity-default for each --entity-type")
     if kind in SETTINGS:
-        from pykbroker.client.config_requests import NUMBERS, change_configs
+        from pykbroker.client.config_requests import RESOURCE_TYPES, alter_configs
 
-        change_configs(cluster, NUMBERS[SETTINGS[kind]], entity[kind] or "", changes)
+        alter_configs(cluster, RESOURCE_TYPES[SETTINGS[kind]], entity[kind] or "", changes)
     else:
         change_quotas(cluster, entity, changes)
     name = entity[kind]
     subject = f"config for {kind[:-1]} {name}." if name else f"default config for {kind} in the cluster."
-    say_lines(f"Completed updating {subject}")
+    print_lines(f"Completed updating {subject}")
 
 
 def parse_entity(
@@ -141,14 +143,14 @@ def parse_entity(
 ) -> Entity:
     entity: Entity = {}
     if len(names) > len(types) or len({*types}) < len(types):
-        raise Failed("each --entity-type can be given once, with one --entity-name or --entity-default")
+        raise CommandError("each --entity-type can be given once, with one --entity-name or --entity-default")
     for index, type in enumerate(types):
         entity[type] = (names[index] or None) if index < len(names) else ""
     for word in SHORTCUTS:
         field, type = word.replace("-", "_"), f"{word.removesuffix('s')}s"
         is_default, name = shortcuts.get(f"{field}_defaults"), shortcuts.get(field)
         if types and (is_default or name is not None):
-            raise Failed(
+            raise CommandError(
                 f"--{word} is short for --entity-type {type}, and cannot be combined with --entity-type"
             )
         if is_default:
@@ -156,7 +158,7 @@ def parse_entity(
         elif name is not None:
             entity[type] = str(name)
     if len(entity) > 1 and entity.keys() != {"users", "clients"}:
-        raise Failed(f"{' and '.join(entity)} cannot be combined; only users and clients can")
+        raise CommandError(f"{' and '.join(entity)} cannot be combined; only users and clients can")
     return entity
 
 
@@ -166,37 +168,42 @@ def parse_add_config(text: str) -> dict[str, str]:
     for part in filter(None, OUTSIDE_BRACKETS.split(text)):
         name, equals, value = part.partition("=")
         if not equals:
-            raise Failed(f"--add-config {part}: expected NAME=VALUE")
+            raise CommandError(f"--add-config {part}: expected NAME=VALUE")
         changes[name.strip()] = value.strip().removeprefix("[").removesuffix("]")
     return changes
 
 
 def describe_settings(cluster: Cluster, kind: str, name: str | None, with_defaults: bool) -> None:
-    from pykbroker.client.config_requests import NUMBERS, OF_ALL_BROKERS, configs_of, node_of
+    from pykbroker.client.config_requests import (
+        CLUSTER_DEFAULT,
+        RESOURCE_TYPES,
+        describe_configs,
+        target_node,
+    )
 
-    number = NUMBERS[SETTINGS[kind]]
-    node_of(number, name or "")  # This rejects an invalid broker ID.
+    number = RESOURCE_TYPES[SETTINGS[kind]]
+    target_node(number, name or "")  # This rejects an invalid broker ID.
     if name and name not in entity_names(cluster, "brokers" if kind == "broker-loggers" else kind):
-        say_lines(f"The {kind[:-1]} '{name}' doesn't exist and doesn't have dynamic config.")
+        print_lines(f"The {kind[:-1]} '{name}' doesn't exist and doesn't have dynamic config.")
         return
     for each in entity_names(cluster, kind) if name == "" else [name]:
         heading = f"for {kind[:-1]} {each}" if each else f"for {kind} in the cluster"
-        configs = configs_of(cluster, number, each or "")
-        say_lines(f"{'All' if with_defaults else 'Dynamic' if each else 'Default'} configs {heading} are:")
+        configs = describe_configs(cluster, number, each or "")
+        print_lines(f"{'All' if with_defaults else 'Dynamic' if each else 'Default'} configs {heading} are:")
         for row in sorted(configs):
-            is_shared = bool(each) and row.source == OF_ALL_BROKERS
-            if (row.is_own and not is_shared) or with_defaults:
+            is_shared = bool(each) and row.source == CLUSTER_DEFAULT
+            if (row.is_override and not is_shared) or with_defaults:
                 synonyms = ", ".join(
                     f"{SOURCES.get(source)}:{name}={java_text(value)}" for name, value, source in row.synonyms
                 )
                 value = java_text(None if row.is_sensitive else row.value)
                 sensitive = str(row.is_sensitive).lower()
-                say_lines(f"  {row.name}={value} sensitive={sensitive} synonyms={{{synonyms}}}")
+                print_lines(f"  {row.name}={value} sensitive={sensitive} synonyms={{{synonyms}}}")
 
 
 def entity_names(cluster: Cluster, kind: str) -> Iterable[str | None]:
     """Return the names of all entities of a type. None is the default entity."""
-    from pykbroker.client.config_requests import NUMBERS, with_settings
+    from pykbroker.client.config_requests import RESOURCE_TYPES, list_config_resources
 
     if kind == "topics":
         from pykbroker.client.topic_lookup import all_topics
@@ -205,53 +212,55 @@ def entity_names(cluster: Cluster, kind: str) -> Iterable[str | None]:
     if kind == "brokers":
         return [*map(str, cluster.nodes()), None]
     if kind == "broker-loggers":
-        raise Failed("broker-loggers needs a broker ID: --entity-name N")
-    names = {*with_settings(cluster, NUMBERS[SETTINGS[kind]])}
+        raise CommandError("broker-loggers needs a broker ID: --entity-name N")
+    names = {*list_config_resources(cluster, RESOURCE_TYPES[SETTINGS[kind]])}
     if kind == "groups":
-        from pykbroker.client.group_descriptions import all_groups
+        from pykbroker.client.group_descriptions import list_all_groups
 
-        names |= {group.name for group in all_groups(cluster)}
+        names |= {group.name for group in list_all_groups(cluster)}
     return sorted(names)
 
 
 def describe_quotas(cluster: Cluster, entity: Entity) -> None:
-    from pykbroker.client.credentials import iterations_of
-    from pykbroker.client.quota_requests import quotas_of
+    from pykbroker.client.credentials import describe_credentials
+    from pykbroker.client.quota_requests import describe_client_quotas
 
-    for names, values in quotas_of(cluster, {QUOTAS[type]: name for type, name in entity.items()}):
+    for names, values in describe_client_quotas(
+        cluster, {QUOTAS[type]: name for type, name in entity.items()}
+    ):
         subject = ", ".join(
             f"{label} '{names[type]}'" if names[type] is not None else f"the default {label}"
             for type, label in ENTITY_LABELS.items()
             if type in names
         )
-        say_lines(
+        print_lines(
             f"Quota configs for {subject} are {', '.join(f'{key}={java_number(each)}' for key, each in values.items())}"
         )
     user = entity.get("users")
     if entity.keys() == {"users"} and user is not None:
-        for name, mechanisms in iterations_of(cluster, *([user] if user else [])).items():
+        for name, mechanisms in describe_credentials(cluster, *([user] if user else [])).items():
             label = ", ".join(f"{mechanism}=iterations={count}" for mechanism, count in mechanisms.items())
             if label:
-                say_lines(f"SCRAM credential configs for user-principal '{name}' are {label}")
+                print_lines(f"SCRAM credential configs for user-principal '{name}' are {label}")
 
 
 def change_quotas(cluster: Cluster, entity: Entity, changes: Mapping[str, str | None]) -> None:
     """Change the quotas of an entity, or the SCRAM credentials of a user."""
-    from pykbroker.client.quota_requests import quotas_of, set_quotas
+    from pykbroker.client.quota_requests import alter_quotas, describe_client_quotas
 
     scram_changes = {name: value for name, value in changes.items() if SCRAM.fullmatch(name)}
     if scram_changes:
         if entity.keys() != {"users"} or entity["users"] is None:
-            raise Failed("SCRAM credentials need a named user: --entity-type users --entity-name NAME")
+            raise CommandError("SCRAM credentials need a named user: --entity-type users --entity-name NAME")
         if len(scram_changes) < len(changes):
-            raise Failed("SCRAM credentials and quotas cannot be changed together; use two commands")
+            raise CommandError("SCRAM credentials and quotas cannot be changed together; use two commands")
         change_scram_credentials(cluster, entity["users"], scram_changes)
         return
     quotas = {QUOTAS[type]: name for type, name in entity.items()}
-    current = {key for _, values in quotas_of(cluster, quotas) for key in values}
+    current = {key for _, values in describe_client_quotas(cluster, quotas) for key in values}
     if unknown := [name for name, value in changes.items() if value is None and name not in current]:
-        raise Failed(f"Invalid config(s): {','.join(unknown)}: cannot delete a config that is not set")
-    set_quotas(cluster, quotas, changes)
+        raise CommandError(f"Invalid config(s): {','.join(unknown)}: cannot delete a config that is not set")
+    alter_quotas(cluster, quotas, changes)
 
 
 def change_scram_credentials(cluster: Cluster, user: str, scram_changes: Mapping[str, str | None]) -> None:
@@ -260,10 +269,10 @@ def change_scram_credentials(cluster: Cluster, user: str, scram_changes: Mapping
 
     for mechanism, spec in scram_changes.items():
         if spec is None:
-            credentials.remove_password(cluster, user, [mechanism])
+            credentials.delete_credentials(cluster, user, [mechanism])
             continue
         parts = PASSWORD.fullmatch(spec)
         if parts is None:
-            raise Failed(f"{mechanism}: expected [iterations=8192,password=...]")
+            raise CommandError(f"{mechanism}: expected [iterations=8192,password=...]")
         iterations = int(parts[1] or parts[3] or MIN_ITERATIONS)
-        credentials.add_password(cluster, user, parts[2], [mechanism], iterations)
+        credentials.upsert_credentials(cluster, user, parts[2], [mechanism], iterations)

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from pykbroker.cli.asking import PATIENTLY, Cluster, brokers
+from pykbroker.cli.client_options import CONNECT_WITH_RETRIES, Cluster, connection_options
 from pykbroker.cli.command_tree import Command
 from pykbroker.cli.kafka_scripts.schema_properties import (
     READER_DEFAULTS,
@@ -13,15 +13,15 @@ from pykbroker.cli.kafka_scripts.schema_properties import (
     Serialize,
     line_serializers,
 )
-from pykbroker.cli.kafka_scripts.script import properties_given, script, unused
+from pykbroker.cli.kafka_scripts.script import ignored_options, merge_properties, script
 from pykbroker.cli.options import Options, flag, one_of, option, options
-from pykbroker.cli.produce import CODECS, EACH
-from pykbroker.client.failure import Failed
+from pykbroker.cli.produce import CODECS, POLL_INTERVAL_RECORDS
+from pykbroker.client.errors import CommandError
 
 if TYPE_CHECKING:
-    from pykbroker.client.record_sender import Outgoing
+    from pykbroker.client.record_sender import OutgoingRecord
 
-READ = {
+LINE_READER_DEFAULTS = {
     "parse.key": "false",
     "parse.headers": "false",
     "key.separator": "\t",
@@ -58,7 +58,7 @@ class ProducerOptions(Options):
     "echo 42:x | pykbroker kafka-console-producer --topic orders --property parse.key=true --property key.separator=:",
     cls=Command,
 )
-@unused("--max-block-ms", why="delivery.timeout.ms limits how long a line waits")
+@ignored_options("--max-block-ms", reason="delivery.timeout.ms limits how long a line waits")
 def kafka_console_producer(
     topic: str = option("NAME"),
     reader_properties: tuple[str, ...] = option(
@@ -66,62 +66,64 @@ def kafka_console_producer(
     ),
     reader_config: str | None = option("FILE", "A properties file for the line reader."),
     line_reader: str = option(
-        "CLASS", "LineMessageReader, or one of Confluent's readers for schemas.", usual=READER
+        "CLASS", "LineMessageReader, or one of Confluent's readers for schemas.", shown_default=READER
     ),
-    compression_codec: str | None = option("", "[none; gzip if not named]", alone="gzip", among=CODECS),
+    compression_codec: str | None = option(
+        "", "[none; gzip if not named]", bare_value="gzip", choices=CODECS
+    ),
     sync: bool = flag("Wait for each record's acknowledgement before reading the next line."),
     settings: ProducerOptions = options(ProducerOptions),
-    cluster: Cluster = brokers(
+    cluster: Cluster = connection_options(
         "--broker-list",
         "--producer.config",
         "--producer-property --command-property",
-        reach=PATIENTLY,
+        connect=CONNECT_WITH_RETRIES,
     ),
 ) -> None:
     """Produce a record for each line of input."""
-    from pykbroker.cli.kafka_scripts.producer_lines import KafkasForm
-    from pykbroker.cli.record_lines import numbered
+    from pykbroker.cli.kafka_scripts.line_parser import LineParser
+    from pykbroker.cli.record_lines import numbered_lines
     from pykbroker.client.record_sender import RecordSender
-    from pykbroker.client.topic_requests import have_made
+    from pykbroker.client.topic_requests import auto_create
     from pykbroker.machine.standard_streams import stdin_reader
 
     reader = line_reader.rpartition(".")[2]
     if reader != READER and reader not in SCHEMA_READERS:
-        raise Failed(
+        raise CommandError(
             f"--line-reader {line_reader}: without Java, the only readers are {', '.join([READER, *SCHEMA_READERS])}",
             2,
         )
-    defaults = READ if reader == READER else {**READ, **READER_DEFAULTS}
-    properties = properties_given("--property", reader_properties, "--reader-config", reader_config, defaults)
-    parser = KafkasForm(properties)
+    defaults = LINE_READER_DEFAULTS if reader == READER else {**LINE_READER_DEFAULTS, **READER_DEFAULTS}
+    properties = merge_properties("--property", reader_properties, "--reader-config", reader_config, defaults)
+    parser = LineParser(properties)
     serializers = None if reader == READER else line_serializers(properties, SCHEMA_READERS[reader], topic)
     overrides = {name.replace("_", "."): text for name, text in vars(settings).items() if text is not None}
     if compression_codec is not None:
         overrides["compression.type"] = compression_codec
-    have_made(cluster, topic)
+    auto_create(cluster, topic)
     is_terminal = sys.stdin.isatty()
     with RecordSender(cluster, topic, overrides) as sender:
         if is_terminal:
             click.echo(">", nl=False)
-        for number, line in numbered(stdin_reader(sender.serve)):
+        for number, line in numbered_lines(stdin_reader(sender.poll)):
             if serializers is None:
-                sender.send(number, parser.record(line, number))
+                sender.send(number, parser.parse(line, number))
             elif line.strip() or properties["null.marker"] == "":
-                sender.send(number, serialized(parser.record(line, number), number, *serializers))
+                sender.send(number, serialized(parser.parse(line, number), number, *serializers))
             if sync:
-                sender.finish()
-            elif number % EACH == 0:
-                sender.serve()
+                sender.flush()
+            elif number % POLL_INTERVAL_RECORDS == 0:
+                sender.poll()
             if is_terminal:
                 click.echo(">", nl=False)
 
 
 def serialized(
-    record: Outgoing, number: int, serialize_key: Serialize, serialize_value: Serialize
-) -> Outgoing:
+    record: OutgoingRecord, number: int, serialize_key: Serialize, serialize_value: Serialize
+) -> OutgoingRecord:
     """Serialize the key and the value of line `number`, unless they are null."""
     try:
         key = None if record.key is None else serialize_key(record.key)
         return record._replace(key=key, value=None if record.value is None else serialize_value(record.value))
     except ValueError as error:
-        raise Failed(f"line {number}: {error}") from None
+        raise CommandError(f"line {number}: {error}") from None

@@ -1,11 +1,11 @@
 from __future__ import annotations
 
-from pykbroker.cli.asking import PATIENTLY, Cluster, brokers
+from pykbroker.cli.client_options import CONNECT_WITH_RETRIES, Cluster, connection_options
 from pykbroker.cli.command_tree import Command
-from pykbroker.cli.kafka_scripts.record_printer import Printed, print_all
+from pykbroker.cli.kafka_scripts.record_printer import OutputOptions, print_records
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import flag, option, options
-from pykbroker.client.failure import Failed
+from pykbroker.client.errors import CommandError
 
 GROUP = "group.id"
 DEFAULT_GROUP = "console-share-consumer"
@@ -24,11 +24,11 @@ def kafka_console_share_consumer(
     rejects_on_error: bool = flag(
         "Reject records that cannot be deserialized, and continue.", "--reject-message-on-error"
     ),
-    output: Printed = options(Printed),
-    cluster: Cluster = brokers(
+    output: OutputOptions = options(OutputOptions),
+    cluster: Cluster = connection_options(
         settings="--consumer-config",
         properties="--consumer-property --command-property",
-        reach=PATIENTLY,
+        connect=CONNECT_WITH_RETRIES,
     ),
 ) -> None:
     """Print records as a member of a share group."""
@@ -38,17 +38,17 @@ def kafka_console_share_consumer(
         from pykbroker.machine.install_commands import install_command
 
         fix = install_command(["confluent-kafka>=2.16"])
-        raise Failed(f"this version of confluent-kafka does not support share groups: {fix}") from None
-    from pykbroker.client.share_receiver import Sharing
+        raise CommandError(f"this version of confluent-kafka does not support share groups: {fix}") from None
+    from pykbroker.client.share_receiver import ShareReceiver
 
     if rejects and releases:
-        raise Failed("--reject conflicts with --release; use only one", exit_code=2)
+        raise CommandError("--reject conflicts with --release; use only one", exit_code=2)
     configured = cluster.client.values.get(GROUP)
     if None not in (group, configured) and group != configured:
-        raise Failed(f"--group {group} conflicts with {GROUP}={configured}; use only one", exit_code=2)
-    format_record = output.line_of()
+        raise CommandError(f"--group {group} conflicts with {GROUP}={configured}; use only one", exit_code=2)
+    format_record = output.create_formatter()
     outcome = AcknowledgeType.ACCEPT
     if rejects or releases:
         outcome = AcknowledgeType.REJECT if rejects else AcknowledgeType.RELEASE
-    source = Sharing(cluster, topic, group or configured or DEFAULT_GROUP, outcome)
-    print_all(source, format_record, output, source.reject if rejects_on_error else None)
+    source = ShareReceiver(cluster, topic, group or configured or DEFAULT_GROUP, outcome)
+    print_records(source, format_record, output, source.reject if rejects_on_error else None)

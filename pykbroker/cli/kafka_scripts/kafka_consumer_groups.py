@@ -5,59 +5,59 @@ from typing import TYPE_CHECKING
 
 import click
 
-from pykbroker.cli.asking import CLUSTER, Cluster
+from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts import group_script
-from pykbroker.cli.kafka_scripts.group_options import ForTopics, Kind
-from pykbroker.cli.kafka_scripts.group_script import ACTIONS, INSTANCE, partitions_in_words
+from pykbroker.cli.kafka_scripts.group_options import GroupKind, TopicGroupOptions
+from pykbroker.cli.kafka_scripts.group_script import ACTIONS, INSTANCE, format_assignment
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import flag, option, options
-from pykbroker.cli.tables import say_lines
+from pykbroker.cli.tables import print_lines
 
 if TYPE_CHECKING:
-    from pykbroker.client.group_offsets import GroupProgress
-    from pykbroker.client.group_requests import Group, GroupReader
+    from pykbroker.client.group_offsets import PartitionLag
+    from pykbroker.client.group_requests import Group, GroupMember
 
 
-def member_column(name: str) -> Callable[[Group, GroupProgress], object]:
+def member_column(name: str) -> Callable[[Group, PartitionLag], object]:
     """Return a column that shows an attribute of the first member to which a partition is assigned."""
     return lambda _, each: getattr(each.members[0], name) if each.members else None
 
 
-def target_assignment(group: Group, member: GroupReader) -> str:
-    from pykbroker.client.group_requests import places_of
+def target_assignment(group: Group, member: GroupMember) -> str:
+    from pykbroker.client.group_requests import flatten_partitions
 
     target = getattr(member.row, "target_assignment", None)
-    return partitions_in_words(places_of(target.topic_partitions) if target else ())
+    return format_assignment(flatten_partitions(target.topic_partitions) if target else ())
 
 
-KIND = Kind(
+KIND = GroupKind(
     "Consumer",
     ("PreparingRebalance", "Assigning", "CompletingRebalance", "Reconciling", "Dead", "Stable", "Empty"),
     ("consumer", ""),
     {
-        "TOPIC": lambda _, each: each.place[0],
-        "PARTITION": lambda _, each: each.place[1] if each.place[0] else None,
+        "TOPIC": lambda _, each: each.topic_partition[0],
+        "PARTITION": lambda _, each: each.topic_partition[1] if each.topic_partition[0] else None,
         "CURRENT-OFFSET": lambda _, each: each.committed,
         "LOG-END-OFFSET": lambda _, each: each.end,
-        "LAG": lambda _, each: each.kafkas_lag,
+        "LAG": lambda _, each: each.kafka_lag,
         "CONSUMER-ID": member_column("member_id"),
-        "HOST": member_column("told_host"),
+        "HOST": member_column("kafka_host"),
         "CLIENT-ID": member_column("client_id"),
     },
     {
         "CONSUMER-ID": lambda _, each: each.member_id,
         INSTANCE: lambda _, each: each.instance_id or " ",
-        "HOST": lambda _, each: each.told_host,
+        "HOST": lambda _, each: each.kafka_host,
         "CLIENT-ID": lambda _, each: each.client_id,
-        "#PARTITIONS": lambda _, each: len(each.places),
+        "#PARTITIONS": lambda _, each: len(each.partitions),
         "CURRENT-EPOCH": lambda _, each: getattr(each.row, "member_epoch", None),
-        "CURRENT-ASSIGNMENT": lambda _, each: partitions_in_words(each.places),
+        "CURRENT-ASSIGNMENT": lambda _, each: format_assignment(each.partitions),
         "TARGET-EPOCH": lambda group, _: getattr(group.row, "assignment_epoch", None),
         "TARGET-ASSIGNMENT": target_assignment,
     },
-    more=("CURRENT-EPOCH", "CURRENT-ASSIGNMENT", "TARGET-EPOCH", "TARGET-ASSIGNMENT"),
+    verbose_columns=("CURRENT-EPOCH", "CURRENT-ASSIGNMENT", "TARGET-EPOCH", "TARGET-ASSIGNMENT"),
     assignor="ASSIGNMENT-STRATEGY",
-    is_newer=False,
+    is_kafka_4_tool=False,
 )
 
 
@@ -70,16 +70,16 @@ def validate_regex(context: click.Context, _option: click.Parameter, expression:
     try:
         Pattern(expression)
     except ValueError as error:
-        say_lines(f"The regular expression `{expression}` is invalid: {error}.")
+        print_lines(f"The regular expression `{expression}` is invalid: {error}.")
     else:
-        say_lines(f"The regular expression `{expression}` is valid.")
+        print_lines(f"The regular expression `{expression}` is valid.")
     context.exit()
 
 
-class ConsumerGroupOptions(ForTopics):
+class ConsumerGroupOptions(TopicGroupOptions):
     all_topics: bool = flag("Reset all topics for which the group has offsets.")
     type_: str | None = option(
-        "[TYPE,...]", "With --list: show the group type, or filter by it.", alone="", only_for="list"
+        "[TYPE,...]", "With --list: show the group type, or filter by it.", bare_value="", only_for="list"
     )
     shift_by: int | None = option("N", "Shift the offsets by N, which can be negative.")
     by_duration: str | None = option("PnDTnHnMnS", "Reset to this long before now.")
@@ -98,4 +98,4 @@ def kafka_consumer_groups(
     action: str, opts: ConsumerGroupOptions = options(ConsumerGroupOptions), cluster: Cluster = CLUSTER
 ) -> int:
     """Manage consumer groups and their offsets."""
-    return group_script.run(cluster, KIND, action, opts, group_script.delete_committed)
+    return group_script.run(cluster, KIND, action, opts, group_script.delete_committed_offsets)

@@ -4,16 +4,16 @@ import re
 from datetime import datetime
 from typing import TYPE_CHECKING, NamedTuple
 
-from pykbroker.cli.asking import Cluster, brokers
+from pykbroker.cli.client_options import Cluster, connection_options
 from pykbroker.cli.command_tree import Command
-from pykbroker.cli.kafka_scripts.script import script, unused
+from pykbroker.cli.kafka_scripts.script import ignored_options, script
 from pykbroker.cli.options import flag, option
-from pykbroker.cli.tables import say_lines
-from pykbroker.client.failure import Failed, note
+from pykbroker.cli.tables import print_lines
+from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.machine.clock import SystemClock
 
 if TYPE_CHECKING:
-    from pykbroker.client.record_receiver import Source
+    from pykbroker.client.record_receiver import RecordSource
 
 TOTAL_HEADINGS = "data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec"
 FETCH_HEADINGS = "rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec"
@@ -31,68 +31,72 @@ DATE_FIELDS = {
 
 
 @script("pykbroker kafka-consumer-perf-test --topic orders --messages 100000", cls=Command)
-@unused("--threads", why="Kafka also ignores it")
-@unused("--num-fetch-threads", why="Kafka also ignores it")
-@unused(flags=["--print-metrics"], why="librdkafka does not have the Java client's metrics")
+@ignored_options("--threads", reason="Kafka also ignores it")
+@ignored_options("--num-fetch-threads", reason="Kafka also ignores it")
+@ignored_options(flags=["--print-metrics"], reason="librdkafka does not have the Java client's metrics")
 def kafka_consumer_perf_test(
     topic: str | None = option("NAME"),
     include: str | None = option("REGEX", "Consume all topics that match."),
-    max_records: int = option("--messages --num-records N", "The number of records to consume.", least=1),
+    max_records: int = option("--messages --num-records N", "The number of records to consume.", minimum=1),
     group: str | None = option("NAME", "Join this consumer group."),
     from_latest: bool = flag("Start at the log end offset."),
-    timeout_ms: int = option("--timeout MS", usual=10_000),
+    timeout_ms: int = option("--timeout MS", shown_default=10_000),
     hide_header: bool = flag(),
     is_detailed: bool = flag("Print a line for each reporting interval.", "--show-detailed-stats"),
-    report_ms: int = option("--reporting-interval MS", least=1, default=5000),
-    date_format: str = option("--date-format FORMAT", usual="yyyy-MM-dd HH:mm:ss:SSS"),
+    report_ms: int = option("--reporting-interval MS", minimum=1, default=5000),
+    date_format: str = option("--date-format FORMAT", shown_default="yyyy-MM-dd HH:mm:ss:SSS"),
     fetch_size: str | None = option("BYTES", "max.partition.fetch.bytes=BYTES"),
     buffer_size: str | None = option("--socket-buffer-size BYTES", "receive.buffer.bytes=BYTES"),
-    cluster: Cluster = brokers("--broker-list", "--consumer.config", "--command-property"),
+    cluster: Cluster = connection_options("--broker-list", "--consumer.config", "--command-property"),
 ) -> None:
     """Measure consumer throughput."""
-    from pykbroker.cli.kafka_scripts.record_printer import Silence
-    from pykbroker.client.record_receiver import GroupReceiver, Wanted, alone
+    from pykbroker.cli.kafka_scripts.record_printer import IdleTimeout
+    from pykbroker.client.record_receiver import GroupReceiver, TopicSubscription, create_standalone_receiver
 
     if (topic is None) == (include is None):
-        raise Failed("Exactly one of --include/--topic is required.")
+        raise CommandError("Exactly one of --include/--topic is required.")
     format_time(0, date_format)  # Reject an invalid format before the test runs.
     settings = {"max.partition.fetch.bytes": fetch_size, "receive.buffer.bytes": buffer_size}
     overrides = {name: value for name, value in settings.items() if value is not None}
     start = "latest" if from_latest else "earliest"
-    subscription = Wanted(topic, include or "")
+    subscription = TopicSubscription(topic, include or "")
     clock = SystemClock()
     begin = last = Sample(clock.now_ms(), 0, 0)
-    source: Source
+    source: RecordSource
     if group is None:
-        source = alone(cluster, subscription, start, None, overrides)
+        source = create_standalone_receiver(cluster, subscription, start, None, overrides)
     else:
         source = GroupReceiver(cluster, subscription, group, {**overrides, "auto.offset.reset": start})
     if not hide_header:
         times = "time, threadId" if is_detailed else "start.time, end.time"
-        say_lines(f"{times}, {TOTAL_HEADINGS}, {FETCH_HEADINGS}")
+        print_lines(f"{times}, {TOTAL_HEADINGS}, {FETCH_HEADINGS}")
     joined_ms, now = None, begin
-    idle_timeout = Silence(timeout_ms)
+    idle_timeout = IdleTimeout(timeout_ms)
     try:
         while now.count < max_records:
-            records = source.more()
-            if idle_timeout.is_too_long(source, records):
+            records = source.poll()
+            if idle_timeout.has_expired(source, records):
                 break
             size = sum(len(each.key or b"") + len(each.value or b"") for each in records)
             now = Sample(clock.now_ms(), now.count + len(records), now.size + size)
             if records:
                 joined_ms = now.time_ms if joined_ms is None else joined_ms
-                source.done(records)
+                source.acknowledge(records)
             if is_detailed and now.time_ms - last.time_ms >= report_ms:
                 waited_ms = (joined_ms or now.time_ms) - begin.time_ms if last is begin else 0
-                say_lines(f"{format_time(now.time_ms, date_format)}, 0, {format_stats(last, now, waited_ms)}")
+                print_lines(
+                    f"{format_time(now.time_ms, date_format)}, 0, {format_stats(last, now, waited_ms)}"
+                )
                 last = now
     finally:
         source.close()
     if now.count < max_records:
-        note(f"Received only {now.count} of {max_records} messages: no more arrived within {timeout_ms} ms.")
+        print_notice(
+            f"Received only {now.count} of {max_records} messages: no more arrived within {timeout_ms} ms."
+        )
     if not is_detailed:
         times = f"{format_time(begin.time_ms, date_format)}, {format_time(now.time_ms, date_format)}"
-        say_lines(f"{times}, {format_stats(begin, now, (joined_ms or now.time_ms) - begin.time_ms)}")
+        print_lines(f"{times}, {format_stats(begin, now, (joined_ms or now.time_ms) - begin.time_ms)}")
 
 
 class Sample(NamedTuple):
@@ -119,7 +123,7 @@ def format_time(time_ms: int, date_format: str) -> str:
 
     def part(match: re.Match[str]) -> str:
         if match[0] not in DATE_FIELDS:
-            raise Failed(
+            raise CommandError(
                 f"--date-format {date_format}: {match[0]} is not supported; use {', '.join(DATE_FIELDS)}", 2
             )
         return f"{time_ms % 1000:03}" if match[0] == "SSS" else time.strftime(DATE_FIELDS[match[0]])

@@ -6,11 +6,11 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime
 from typing import Any
 
-from pykbroker.cli.asking import CLUSTER, Cluster
-from pykbroker.cli.kafka_scripts.script import principal_parts, print_rows, script
+from pykbroker.cli.client_options import CLUSTER, Cluster
+from pykbroker.cli.kafka_scripts.script import parse_principal, print_rows, script
 from pykbroker.cli.options import option
-from pykbroker.cli.tables import say_lines
-from pykbroker.client.failure import Failed, require_success
+from pykbroker.cli.tables import print_lines
+from pykbroker.client.errors import CommandError, require_success
 
 HEADINGS = ["TOKENID", "HMAC", "OWNER", "REQUESTER", "RENEWERS", "ISSUEDATE", "EXPIRYDATE", "MAXDATE"]
 ERROR_SUBJECT = "delegation tokens"
@@ -47,18 +47,18 @@ def kafka_delegation_tokens(
     """Manage delegation tokens."""
     if action == "create":
         if max_lifetime_ms is None:
-            raise Failed("--create needs --max-life-time-period MS; -1 uses the broker's limit")
+            raise CommandError("--create needs --max-life-time-period MS; -1 uses the broker's limit")
         create_token(cluster, renewers, owners, max_lifetime_ms)
     elif action == "describe":
         print_tokens(describe_tokens(cluster, owners))
     else:
         period = renew_period_ms if action == "renew" else expiry_period_ms
         if hmac is None or period is None:
-            raise Failed(
+            raise CommandError(
                 f"--{action} needs --hmac TEXT and --{'renew' if action == 'renew' else 'expiry'}-time-period MS"
             )
         until = set_expiry(cluster, action, decode_hmac(hmac), period)
-        say_lines(f"Completed {action} operation. New expiry date : {format_date(until)}")
+        print_lines(f"Completed {action} operation. New expiry date : {format_date(until)}")
 
 
 def create_token(
@@ -71,18 +71,18 @@ def create_token(
 
     renewer_rows = [
         CreatableRenewers(principal_type=kind, principal_name=name)
-        for kind, name in map(principal_parts, renewers)
+        for kind, name in map(parse_principal, renewers)
     ]
-    kind, name = principal_parts(owners[0]) if owners else (None, None)
+    kind, name = parse_principal(owners[0]) if owners else (None, None)
     request = CreateDelegationTokenRequest(
         owner_principal_type=kind,
         owner_principal_name=name,
         renewers=renewer_rows,
         max_lifetime_ms=max_lifetime_ms,
     )
-    response = cluster.ask_controller(request, versions=(3 if owners else 1, 3))
+    response = cluster.send_to_controller(request, versions=(3 if owners else 1, 3))
     require_success(response, ERROR_SUBJECT)
-    say_lines(f"Created delegation token with tokenId : {response.token_id}")
+    print_lines(f"Created delegation token with tokenId : {response.token_id}")
     print_tokens(each for each in describe_tokens(cluster, ()) if each.token_id == response.token_id)
 
 
@@ -94,9 +94,9 @@ def describe_tokens(cluster: Cluster, owners: Sequence[str]) -> Any:
 
     owner_filters = [
         DescribeDelegationTokenOwner(principal_type=kind, principal_name=name)
-        for kind, name in map(principal_parts, owners)
+        for kind, name in map(parse_principal, owners)
     ]
-    response = cluster.ask(DescribeDelegationTokenRequest(owners=owner_filters or None))
+    response = cluster.send(DescribeDelegationTokenRequest(owners=owner_filters or None))
     require_success(response, ERROR_SUBJECT)
     return response.tokens
 
@@ -109,7 +109,7 @@ def set_expiry(cluster: Cluster, action: str, secret: bytes, period_ms: int) -> 
     request: Any = ExpireDelegationTokenRequest(hmac=secret, expiry_time_period_ms=period_ms)
     if action == "renew":
         request = RenewDelegationTokenRequest(hmac=secret, renew_period_ms=period_ms)
-    response = cluster.ask_controller(request)
+    response = cluster.send_to_controller(request)
     require_success(response, ERROR_SUBJECT)
     return int(response.expiry_timestamp_ms)
 
@@ -138,4 +138,4 @@ def decode_hmac(text: str) -> bytes:
     try:
         return b64decode(text, validate=True)
     except NoBase64:
-        raise Failed("--hmac: the value is not Base64; use the HMAC that --create printed") from None
+        raise CommandError("--hmac: the value is not Base64; use the HMAC that --create printed") from None

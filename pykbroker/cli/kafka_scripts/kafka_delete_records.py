@@ -3,13 +3,13 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import TYPE_CHECKING
 
-from pykbroker.cli.asking import CLUSTER, Cluster
-from pykbroker.cli.kafka_scripts.json_files import rows_in_file
+from pykbroker.cli.client_options import CLUSTER, Cluster
+from pykbroker.cli.kafka_scripts.json_files import read_rows
 from pykbroker.cli.kafka_scripts.script import java_error, script
 from pykbroker.cli.options import option
-from pykbroker.cli.tables import say_lines
-from pykbroker.client import Place
-from pykbroker.client.failure import Failed
+from pykbroker.cli.tables import print_lines
+from pykbroker.client import TopicPartition
+from pykbroker.client.errors import CommandError
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -30,24 +30,24 @@ def kafka_delete_records(
 
     The command does not ask for confirmation.
     """
-    from pykbroker.client.topic_lookup import of_topics, partitions_in, topics_named
+    from pykbroker.client.topic_lookup import group_by_topic, partitions_by_key, require_topics
     from wire.messages.delete_records import (
         DeleteRecordsPartition,
         DeleteRecordsRequest,
         DeleteRecordsTopic,
     )
 
-    offsets: dict[Place, int] = {}
-    for row in rows_in_file("--offset-json-file", path, "partitions", topic="orders", partition=0, offset=0):
+    offsets: dict[TopicPartition, int] = {}
+    for row in read_rows("--offset-json-file", path, "partitions", topic="orders", partition=0, offset=0):
         partition = row["topic"], row["partition"]
         if partition in offsets:
-            raise Failed(f"{path}: partition {partition[0]}-{partition[1]} is listed twice")
+            raise CommandError(f"{path}: partition {partition[0]}-{partition[1]} is listed twice")
         offsets[partition] = row["offset"]
-    say_lines("Executing records delete operation")
-    by_leader: dict[int, list[Place]] = defaultdict(list)
-    results: dict[Place, DeleteRecordsPartitionResult] = {}
-    for partition, each in partitions_in(
-        topics_named(cluster, sorted({name for name, _ in offsets}))
+    print_lines("Executing records delete operation")
+    by_leader: dict[int, list[TopicPartition]] = defaultdict(list)
+    results: dict[TopicPartition, DeleteRecordsPartitionResult] = {}
+    for partition, each in partitions_by_key(
+        require_topics(cluster, sorted({name for name, _ in offsets}))
     ).items():
         if partition in offsets and each.leader_id >= 0:
             by_leader[each.leader_id].append(partition)
@@ -60,13 +60,13 @@ def kafka_delete_records(
                     for number in numbers
                 ],
             )
-            for name, numbers in of_topics(partitions).items()
+            for name, numbers in group_by_topic(partitions).items()
         ]
-        response = cluster.ask(DeleteRecordsRequest(topics=rows, timeout_ms=TIMEOUT_MS), leader)
+        response = cluster.send(DeleteRecordsRequest(topics=rows, timeout_ms=TIMEOUT_MS), leader)
         results |= {
             (topic.name, each.partition_index): each for topic in response.topics for each in topic.partitions
         }
-    say_lines("Records delete operation completed:")
+    print_lines("Records delete operation completed:")
     exit_code = 0
     for name, number in offsets:
         result = results.get((name, number))
@@ -75,5 +75,5 @@ def kafka_delete_records(
         status = (
             f"low_watermark: {result.low_watermark}" if result and not code else f"error: {java_error(code)}"
         )
-        say_lines(f"partition: {name}-{number}\t{status}")
+        print_lines(f"partition: {name}-{number}\t{status}")
     return int(exit_code)

@@ -3,11 +3,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
-from pykbroker.cli.kafka_scripts.script import script, unused
+from pykbroker.cli.kafka_scripts.script import ignored_options, script
 from pykbroker.cli.options import flag, one_of, option
-from pykbroker.cli.tables import say_lines
-from pykbroker.cli.terminal_text import text_of_bytes
-from pykbroker.client.failure import Failed
+from pykbroker.cli.tables import print_lines
+from pykbroker.cli.terminal_text import decode_for_display
+from pykbroker.client.errors import CommandError
 from wire.errors import WireError
 
 if TYPE_CHECKING:
@@ -27,15 +27,15 @@ NO_METADATA_LOG = "pykbroker has no KRaft metadata log; use Kafka's own script t
     "pykbroker kafka-dump-log --files pykbroker-data/log/orders-0/00000000000000000000.log --print-data-log",
     "pykbroker kafka-dump-log --files 00000000000000000000.index,00000000000000000000.timeindex",
 )
-@unused("--max-message-size")
-@unused(flags=["--cluster-metadata-decoder"], why=NO_METADATA_LOG, is_refused=True)
-@unused(flags=["--remote-log-metadata-decoder"], why=NO_TIERS, is_refused=True)
+@ignored_options("--max-message-size")
+@ignored_options(flags=["--cluster-metadata-decoder"], reason=NO_METADATA_LOG, is_rejected=True)
+@ignored_options(flags=["--remote-log-metadata-decoder"], reason=NO_TIERS, is_rejected=True)
 def kafka_dump_log(
     files: str = option("FILE,...", "Segments, indexes and producer snapshots."),
     with_content: bool = flag("Also print records, with their keys and values.", "--print-data-log"),
     with_records: bool = flag("Also print records, without keys and values.", "--deep-iteration"),
     only_content: bool = flag("Print only the key and value of each record.", "--skip-record-metadata"),
-    max_bytes: int | None = option("N", "Stop after this many bytes of a segment. [no limit]", least=0),
+    max_bytes: int | None = option("N", "Stop after this many bytes of a segment. [no limit]", minimum=0),
     topic: str | None = one_of(
         option("--offsets-decoder", "Decode records of __consumer_offsets.", flag_value="offsets"),
         option(
@@ -53,7 +53,7 @@ def kafka_dump_log(
     verify_only: bool = flag("Only check that an index matches its segment.", "--verify-index-only"),
 ) -> None:
     """Print the contents of segments and indexes."""
-    from pykbroker.cli.kafka_scripts.dumped_indexes import base_offset, index_lines
+    from pykbroker.cli.kafka_scripts.index_dump import base_offset, index_lines
 
     widths = (
         number_width("--key-decoder-class", key_class),
@@ -62,25 +62,25 @@ def kafka_dump_log(
     with_content = with_content or topic is not None or key_class is not None or value_class is not None
     dump_options = DumpOptions(with_content, with_records or with_content, only_content, topic, widths)
     for path in filter(None, map(str.strip, files.split(","))):
-        say_lines(f"Dumping {path}")
+        print_lines(f"Dumping {path}")
         try:
             if path.endswith(".log"):
-                say_lines(f"Log starting offset: {base_offset(path)}")
+                print_lines(f"Log starting offset: {base_offset(path)}")
                 dump(path, dump_options, max_bytes)
             elif path.endswith((".index", ".timeindex", ".txnindex", ".snapshot")):
                 for line in index_lines(path, sanity_check, verify_only):
-                    say_lines(line)
+                    print_lines(line)
             else:
-                say_lines(f"Ignoring unknown file {path}")
+                print_lines(f"Ignoring unknown file {path}")
         except OSError as error:
-            raise Failed(f"{path}: {error.strerror}") from error
+            raise CommandError(f"{path}: {error.strerror}") from error
 
 
 def number_width(option: str, decoder: str | None) -> int | None:
     """Return the size of the integers that a decoder reads, or None for text."""
     name = (decoder or "StringDecoder").rpartition(".")[2]
     if name not in DECODERS:
-        raise Failed(f"{option} {decoder}: {NO_JAVA.format(', '.join(DECODERS))}")
+        raise CommandError(f"{option} {decoder}: {NO_JAVA.format(', '.join(DECODERS))}")
     return DECODERS[name]
 
 
@@ -112,7 +112,7 @@ def dump(path: str, dump_options: DumpOptions, max_bytes: int | None) -> None:
             require_v2(batch, 0, len(batch))
             header = read_header(batch)
             is_valid = compute_crc(batch, 0, len(batch)) == header.crc
-            say_lines(batch_line(header, position, is_valid))
+            print_lines(batch_line(header, position, is_valid))
             if dump_options.with_records and is_valid:
                 for index, record in enumerate(read_records(batch, header)):
                     if last not in (-1, record.offset - 1):
@@ -126,13 +126,13 @@ def dump(path: str, dump_options: DumpOptions, max_bytes: int | None) -> None:
                         if dump_options.with_content and not header.is_control
                         else []
                     )
-                    say_lines(f"| {' '.join(parts)}")
+                    print_lines(f"| {' '.join(parts)}")
         except WireError as error:
-            raise Failed(f"{path}: the batch at byte {position}: {error}") from error
+            raise CommandError(f"{path}: the batch at byte {position}: {error}") from error
         position += len(batch)
     if gaps:
-        say_lines(f"Non-consecutive offsets in {path}")
-        say_lines("\n".join(gaps))
+        print_lines(f"Non-consecutive offsets in {path}")
+        print_lines("\n".join(gaps))
 
 
 def batch_line(header: BatchHeader, position: int, is_valid: bool) -> str:
@@ -186,9 +186,9 @@ def metadata_fields(record: Record, header: BatchHeader, index: int) -> Iterator
 
 def content_fields(record: Record, dump_options: DumpOptions) -> Iterator[str]:
     if dump_options.topic is not None and record.key is not None:
-        from pykbroker.cli.kafka_scripts.stored_json import texts_of
+        from pykbroker.cli.kafka_scripts.stored_json import dump_key_and_value
 
-        key, value = texts_of(dump_options.topic, record.key, record.value)
+        key, value = dump_key_and_value(dump_options.topic, record.key, record.value)
         yield f"key: {key}"
         yield f"payload: {value}"
         return
@@ -198,7 +198,7 @@ def content_fields(record: Record, dump_options: DumpOptions) -> Iterator[str]:
     ):
         if data is not None:
             is_number = width is not None and len(data) == width
-            yield f"{name}: {int.from_bytes(data, 'big', signed=True) if is_number else text_of_bytes(data)}"
+            yield f"{name}: {int.from_bytes(data, 'big', signed=True) if is_number else decode_for_display(data)}"
 
 
 def size_of(data: bytes | None) -> int:

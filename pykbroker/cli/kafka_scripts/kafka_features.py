@@ -1,10 +1,10 @@
 from __future__ import annotations
 
-from pykbroker.cli.asking import CLUSTER, Cluster, pairs
-from pykbroker.cli.kafka_scripts.script import refuse_action, script
+from pykbroker.cli.client_options import CLUSTER, Cluster, parse_pairs
+from pykbroker.cli.kafka_scripts.script import reject_unsupported, script
 from pykbroker.cli.options import argument, flag, option
-from pykbroker.cli.tables import say_lines
-from pykbroker.client.failure import Failed, error_of
+from pykbroker.cli.tables import print_lines
+from pykbroker.client.errors import CommandError, error_of
 
 CHANGES = ("upgrade", "downgrade", "disable")
 UNSUPPORTED = dict.fromkeys(
@@ -20,7 +20,7 @@ TIMEOUT_MS = 20_000  # This is shorter than the client's request timeout.
     "pykbroker kafka-features upgrade --feature transaction.version=2",
 )
 def kafka_features(
-    action: str = argument(among=["describe", *CHANGES, *UNSUPPORTED]),
+    action: str = argument(choices=["describe", *CHANGES, *UNSUPPORTED]),
     features: tuple[str, ...] = option(
         "--feature NAME=LEVEL",
         "The feature and its new level. For disable, only NAME.",
@@ -32,13 +32,13 @@ def kafka_features(
     cluster: Cluster = CLUSTER,
 ) -> None:
     """Show and change the cluster's feature levels."""
-    refuse_action(action, UNSUPPORTED)
+    reject_unsupported(action, UNSUPPORTED)
     if action == "describe":
         describe_features(cluster, node_id)
         return
-    levels = dict.fromkeys(features, "0") if action == "disable" else dict(pairs("--feature", features))
+    levels = dict.fromkeys(features, "0") if action == "disable" else dict(parse_pairs("--feature", features))
     if not levels or not all(level.isascii() and level.isdigit() for level in levels.values()):
-        raise Failed(f"{action} needs --feature {'NAME' if action == 'disable' else 'NAME=LEVEL'}")
+        raise CommandError(f"{action} needs --feature {'NAME' if action == 'disable' else 'NAME=LEVEL'}")
     upgrade_type = UPGRADE if action == "upgrade" else UNSAFE_DOWNGRADE if unsafe else SAFE_DOWNGRADE
     change_levels(
         cluster, action, {name: int(level) for name, level in levels.items()}, upgrade_type, dry_run
@@ -54,13 +54,13 @@ def describe_features(cluster: Cluster, node: int | None) -> None:
     request = ApiVersionsRequest(
         client_software_name="pykbroker", client_software_version=metadata.version("pykbroker")
     )
-    response = cluster.ask(request, node, versions=(3, 4))
+    response = cluster.send(request, node, versions=(3, 4))
     levels = {each.name: each.max_version_level for each in response.finalized_features}
     epoch = response.finalized_features_epoch if response.finalized_features_epoch >= 0 else "-"
     for each in sorted(response.supported_features, key=lambda each: each.name):
         line = f"Feature: {each.name:<42}SupportedMinVersion: {each.min_version:<17}"
         line += f"SupportedMaxVersion: {each.max_version:<17}"
-        say_lines(f"{line}FinalizedVersionLevel: {levels.get(each.name, 0):<17}Epoch: {epoch}")
+        print_lines(f"{line}FinalizedVersionLevel: {levels.get(each.name, 0):<17}Epoch: {epoch}")
 
 
 def change_levels(
@@ -78,7 +78,7 @@ def change_levels(
         for name, level in levels.items()
     ]
     request = UpdateFeaturesRequest(feature_updates=rows, validate_only=dry_run, timeout_ms=TIMEOUT_MS)
-    response = cluster.ask_controller(request, versions=(int(dry_run), 2))
+    response = cluster.send_to_controller(request, versions=(int(dry_run), 2))
     errors = {each.feature: each for each in response.results if each.error_code}
     failures = 0
     for name, level in sorted(levels.items()):
@@ -87,9 +87,9 @@ def change_levels(
             failures += 1
             what = f"disable {name}" if action == "disable" else f"{action} {name} to {level}"
             cause = result.error_message or error_of(result.error_code).meaning
-            say_lines(f"{'Can' if dry_run else 'Could'} not {what}. {cause}")
+            print_lines(f"{'Can' if dry_run else 'Could'} not {what}. {cause}")
         else:
             done = "disabled" if action == "disable" else f"{action}d to {level}"
-            say_lines(f"{name} {'can be' if dry_run else 'was'} {done}.")
+            print_lines(f"{name} {'can be' if dry_run else 'was'} {done}.")
     if failures:
-        raise Failed(f"{failures} out of {len(levels)} operation(s) failed.")
+        raise CommandError(f"{failures} out of {len(levels)} operation(s) failed.")

@@ -3,11 +3,11 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
-from pykbroker.cli.asking import Cluster, brokers
+from pykbroker.cli.client_options import Cluster, connection_options
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import flag, option
-from pykbroker.cli.tables import say_lines
-from pykbroker.client.failure import Failed
+from pykbroker.cli.tables import print_lines
+from pykbroker.client.errors import CommandError
 from pykbroker.text.words import strip_list_spaces
 
 TIMES = {
@@ -39,20 +39,20 @@ def kafka_get_offsets(
     time: str = option(
         "MS",
         f"Print the first offset at or after this timestamp, or one of {', '.join(TIMES)}.",
-        usual="latest",
+        shown_default="latest",
     ),
     exclude_internal_topics: bool = flag(),
-    cluster: Cluster = brokers("--broker-list"),
+    cluster: Cluster = connection_options("--broker-list"),
 ) -> None:
     """Print the offsets of partitions."""
-    from pykbroker.client.topic_lookup import all_topics, offsets_at
+    from pykbroker.client.topic_lookup import all_topics, list_offsets
 
     if rules is not None and (topic is not None or partitions is not None):
-        raise Failed("--topic-partitions cannot be used with --topic or --partitions")
+        raise CommandError("--topic-partitions cannot be used with --topic or --partitions")
     is_selected = filter_from_rules(rules) if rules is not None else filter_from_names(topic, partitions)
     time_ms = TIMES.get(time, time)
     if not re.fullmatch(r"-[1-6]|[0-9]{1,18}", str(time_ms)):
-        raise Failed(f"--time {time}: use milliseconds since the epoch, or one of {', '.join(TIMES)}")
+        raise CommandError(f"--time {time}: use milliseconds since the epoch, or one of {', '.join(TIMES)}")
     selected = []
     for row in all_topics(cluster):
         row.partitions = [
@@ -61,17 +61,17 @@ def kafka_get_offsets(
         if row.partitions and not (exclude_internal_topics and row.is_internal):
             selected.append(row)
     if not selected:
-        raise Failed("Could not match any topic-partitions with the specified filters")
+        raise CommandError("Could not match any topic-partitions with the specified filters")
     if int(time_ms) in TIERED:
         return
-    for (name, number), offset in sorted(offsets_at(cluster, selected, int(time_ms)).items()):
+    for (name, number), offset in sorted(list_offsets(cluster, selected, int(time_ms)).items()):
         if offset >= 0:
-            say_lines(f"{name}:{number}:{offset}")
+            print_lines(f"{name}:{number}:{offset}")
 
 
 def filter_from_names(topic: str | None, partitions: str | None) -> PartitionFilter:
     if partitions is not None and not re.fullmatch("[0-9]+(,[0-9]+)*", strip_list_spaces(partitions)):
-        raise Failed(f"--partitions {partitions}: use numbers, such as 0,1")
+        raise CommandError(f"--partitions {partitions}: use numbers, such as 0,1")
     numbers = None if partitions is None else {*map(int, strip_list_spaces(partitions).split(","))}
     matches = regex_matcher(".*" if topic is None else strip_list_spaces(topic).replace(",", "|"))
     return lambda name, number: (numbers is None or number in numbers) and matches(name)
@@ -82,7 +82,7 @@ def filter_from_rules(text: str) -> PartitionFilter:
     for part in strip_list_spaces(text).split(","):
         match = RULE.fullmatch(part)
         if match is None:
-            raise Failed(f"--topic-partitions {part}: use REGEX, REGEX:N or REGEX:N-M")
+            raise CommandError(f"--topic-partitions {part}: use REGEX, REGEX:N or REGEX:N-M")
         name, one, first, end = match.groups()
         low = int(one or first or 0)
         rules.append((regex_matcher(name or ".*"), low, low + 1 if one else int(end) if end else 1 << 31))
@@ -95,5 +95,5 @@ def regex_matcher(pattern: str) -> Callable[[str], bool]:
     try:
         expression = compile_pattern(pattern)
     except ValueError as error:
-        raise Failed(f"{pattern} is an invalid regex: {error}") from None
+        raise CommandError(f"{pattern} is an invalid regex: {error}") from None
     return lambda name: expression.fullmatch(name) is not None

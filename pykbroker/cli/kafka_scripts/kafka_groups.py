@@ -1,9 +1,9 @@
 from __future__ import annotations
 
-from pykbroker.cli.asking import CLUSTER, Cluster
+from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts.script import print_rows, script
 from pykbroker.cli.options import flag, option
-from pykbroker.client.failure import Failed
+from pykbroker.client.errors import CommandError
 
 TYPES = ("classic", "consumer", "share", "streams")
 
@@ -19,19 +19,19 @@ def kafka_groups(
     cluster: Cluster = CLUSTER,
 ) -> None:
     """List groups of all types."""
-    from pykbroker.client.group_descriptions import all_groups
+    from pykbroker.client.group_descriptions import list_all_groups
 
     if not list_:
-        raise Failed("Command must include exactly one action: --list")
+        raise CommandError("Command must include exactly one action: --list")
     if sum([kind is not None or protocol is not None, consumer, share, streams]) > 1:
-        raise Failed(
+        raise CommandError(
             "--consumer, --share and --streams cannot be combined with each other, --group-type or --protocol"
         )
     if kind is not None and kind.lower() not in TYPES:
-        raise Failed(f"--group-type must be a valid group type: {', '.join(TYPES)}")
+        raise CommandError(f"--group-type must be a valid group type: {', '.join(TYPES)}")
     rows = [
         [row.name, row.type.capitalize(), row.protocol_type]
-        for row in all_groups(cluster)
+        for row in list_all_groups(cluster)
         if (kind is None or row.type == kind.lower())
         and (protocol is None or row.protocol_type == protocol)
         and (

@@ -2,13 +2,13 @@ from __future__ import annotations
 
 import click
 
-from pykbroker.cli.asking import Cluster, brokers
-from pykbroker.cli.kafka_scripts.json_files import rows_in_file
+from pykbroker.cli.client_options import Cluster, connection_options
+from pykbroker.cli.kafka_scripts.json_files import read_rows
 from pykbroker.cli.kafka_scripts.script import java_error, script
 from pykbroker.cli.options import flag, option
-from pykbroker.cli.tables import say_lines
-from pykbroker.client import Place
-from pykbroker.client.failure import Failed, require_success
+from pykbroker.cli.tables import print_lines
+from pykbroker.client import TopicPartition
+from pykbroker.client.errors import CommandError, require_success
 from wire.errors import ErrorCode
 
 TYPES = ("preferred", "unclean")
@@ -26,40 +26,41 @@ def kafka_leader_election(
         type=click.Choice(TYPES, case_sensitive=False),
     ),
     topic: str | None = option("NAME"),
-    partition: int | None = option("N", least=0),
+    partition: int | None = option("N", minimum=0),
     all_partitions: bool = flag(words="--all-topic-partitions"),
     path: str | None = option(
         "--path-to-json-file FILE", '{"partitions": [{"topic": "orders", "partition": 0}]}'
     ),
-    cluster: Cluster = brokers(settings="--admin.config"),
+    cluster: Cluster = connection_options(settings="--admin.config"),
 ) -> None:
     """Trigger a preferred or unclean leader election."""
-    from pykbroker.client.topic_lookup import of_topics
+    from pykbroker.client.topic_lookup import group_by_topic
     from wire.messages.elect_leaders import ElectLeadersRequest, TopicPartitions
 
     if sum([topic is not None, all_partitions, path is not None]) != 1:
-        raise Failed(
+        raise CommandError(
             "use exactly one of --topic NAME --partition N, --all-topic-partitions and --path-to-json-file FILE"
         )
     if (topic is None) != (partition is None):
-        raise Failed("--topic and --partition must be given together")
-    partitions: list[Place] = []
+        raise CommandError("--topic and --partition must be given together")
+    partitions: list[TopicPartition] = []
     if path is not None:
         partitions = [
             (row["topic"], row["partition"])
-            for row in rows_in_file("--path-to-json-file", path, "partitions", topic="orders", partition=0)
+            for row in read_rows("--path-to-json-file", path, "partitions", topic="orders", partition=0)
         ]
     elif topic is not None and partition is not None:
         partitions = [(topic, partition)]
     rows = [
-        TopicPartitions(topic=name, partitions=numbers) for name, numbers in of_topics(partitions).items()
+        TopicPartitions(topic=name, partitions=numbers)
+        for name, numbers in group_by_topic(partitions).items()
     ]
     request = ElectLeadersRequest(
         election_type=TYPES.index(election_type.lower()),
         topic_partitions=None if all_partitions else rows,
         timeout_ms=TIMEOUT_MS,
     )
-    response = cluster.ask_controller(request)
+    response = cluster.send_to_controller(request)
     require_success(response, "leader election")
     elected, not_needed, failed = [], [], []
     for row in response.replica_election_results:
@@ -72,14 +73,14 @@ def kafka_leader_election(
             else:
                 elected.append(name)
     if elected:
-        say_lines(
+        print_lines(
             f"Successfully completed leader election ({election_type.upper()}) for partitions {', '.join(elected)}"
         )
     if not_needed:
-        say_lines(f"Valid replica already elected for partitions {', '.join(not_needed)}")
+        print_lines(f"Valid replica already elected for partitions {', '.join(not_needed)}")
     for name, reason in failed:
-        say_lines(
+        print_lines(
             f"Error completing leader election ({election_type.upper()}) for partition: {name}: {reason}"
         )
     if failed:
-        raise Failed(f"{len(failed)} replica(s) could not be elected")
+        raise CommandError(f"{len(failed)} replica(s) could not be elected")

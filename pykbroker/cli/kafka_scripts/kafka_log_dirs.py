@@ -4,12 +4,12 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from pykbroker.cli.asking import CLUSTER, Cluster
+from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts.script import java_exception, script
 from pykbroker.cli.options import flag, option
-from pykbroker.cli.reassign import numbers_of
-from pykbroker.cli.tables import say_lines
-from pykbroker.client.failure import Failed, require_success
+from pykbroker.cli.reassign import parse_broker_ids
+from pykbroker.cli.tables import print_lines
+from pykbroker.client.errors import CommandError, require_success
 from pykbroker.text.words import parse_list
 
 if TYPE_CHECKING:
@@ -28,25 +28,25 @@ def kafka_log_dirs(
 ) -> None:
     """Show each replica's log directory and size."""
     if not describe:
-        raise Failed("--describe is required")
+        raise CommandError("--describe is required")
     nodes = cluster.nodes()
-    selected = numbers_of("--broker-list", brokers) if brokers else list(nodes)
+    selected = parse_broker_ids("--broker-list", brokers) if brokers else list(nodes)
     if missing := sorted(set(selected) - set(nodes)):
         unknown = ",".join(map(str, missing))
         known = ",".join(map(str, nodes))
-        raise Failed(
+        raise CommandError(
             f"The given brokers do not exist from --broker-list: {unknown}. Current existent brokers: {known}"
         )
-    say_lines("Querying brokers for log directories information")
-    by_broker = {node: log_dirs_of(cluster, node) for node in selected}
-    say_lines(f"Received log directory information from brokers {','.join(map(str, selected))}")
-    say_lines(log_dirs_as_json(by_broker, {*parse_list(topics)}))
+    print_lines("Querying brokers for log directories information")
+    by_broker = {node: describe_log_dirs(cluster, node) for node in selected}
+    print_lines(f"Received log directory information from brokers {','.join(map(str, selected))}")
+    print_lines(log_dirs_as_json(by_broker, {*parse_list(topics)}))
 
 
-def log_dirs_of(cluster: Cluster, node: int) -> Sequence[DescribeLogDirsResult]:
+def describe_log_dirs(cluster: Cluster, node: int) -> Sequence[DescribeLogDirsResult]:
     from wire.messages.describe_log_dirs import DescribeLogDirsRequest
 
-    response = cluster.ask(DescribeLogDirsRequest(topics=None), node)
+    response = cluster.send(DescribeLogDirsRequest(topics=None), node)
     require_success(response, f"log directories of broker {node}")
     return response.results
 

@@ -10,11 +10,11 @@ import json
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from pykbroker.cli.asking import CLUSTER, Cluster
-from pykbroker.cli.kafka_scripts.script import refuse_action, script, unused
+from pykbroker.cli.client_options import CLUSTER, Cluster
+from pykbroker.cli.kafka_scripts.script import ignored_options, reject_unsupported, script
 from pykbroker.cli.options import argument, flag
-from pykbroker.cli.tables import say_lines
-from pykbroker.client.failure import Failed, require_success
+from pykbroker.cli.tables import print_lines
+from pykbroker.client.errors import CommandError, require_success
 from pykbroker.machine.clock import SystemClock
 from pykbroker.uuids import format_uuid
 
@@ -41,9 +41,9 @@ HEADINGS = (
     "pykbroker kafka-metadata-quorum describe --status",
     "pykbroker kafka-metadata-quorum describe --replication",
 )
-@unused(flags=["--dry-run"])
+@ignored_options(flags=["--dry-run"])
 def kafka_metadata_quorum(
-    action: str = argument(among=["describe", *UNSUPPORTED]),
+    action: str = argument(choices=["describe", *UNSUPPORTED]),
     status: bool = flag("Show the quorum's nodes. For pykbroker, show the controller and the other brokers."),
     replication: bool = flag("Show the log end offset and the lag of each node."),
     human_readable: bool = flag("Print times as `N ms ago`."),
@@ -56,18 +56,18 @@ def kafka_metadata_quorum(
         RequestTopicData,
     )
 
-    refuse_action(action, UNSUPPORTED)
+    reject_unsupported(action, UNSUPPORTED)
     if status == replication:
-        raise Failed("describe needs one of --status and --replication")
-    if not cluster.serves(DescribeQuorumRequest):
+        raise CommandError("describe needs one of --status and --replication")
+    if not cluster.supports(DescribeQuorumRequest):
         if replication:
-            raise Failed(
+            raise CommandError(
                 "--replication needs the DescribeQuorum API, which this cluster does not support; use --status"
             )
         print_controller(cluster)
         return
     topic = RequestTopicData(topic_name=METADATA_TOPIC, partitions=[RequestPartitionData(partition_index=0)])
-    response = cluster.ask(DescribeQuorumRequest(topics=[topic]))
+    response = cluster.send(DescribeQuorumRequest(topics=[topic]))
     require_success(response, "the quorum")
     partition = response.topics[0].partitions[0]
     require_success(partition, "the quorum")
@@ -90,7 +90,7 @@ def print_controller(cluster: Cluster) -> None:
 
 def print_fields(**fields: object) -> None:
     for name, value in fields.items():
-        say_lines(f"{f'{name}:':<23} {value}")
+        print_lines(f"{f'{name}:':<23} {value}")
 
 
 def fetch_cluster_id(cluster: Cluster) -> str | None:
@@ -126,7 +126,7 @@ def quorum_leader(partition: ResponsePartitionData) -> ReplicaState:
     for each in partition.current_voters:
         if each.replica_id == partition.leader_id:
             return each
-    raise Failed("the quorum currently has no leader")
+    raise CommandError("the quorum currently has no leader")
 
 
 def format_replicas(replicas: Sequence[ReplicaState], endpoints: dict[int, list[str]]) -> str:
@@ -158,4 +158,4 @@ def print_replication(partition: ResponsePartitionData, human_readable: bool) ->
             rows.append((str(each.replica_id), identity, str(each.log_end_offset), str(lag), *times, kind))
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     for row in rows:
-        say_lines("".join(f"{text:<{width}}\t" for text, width in zip(row, widths, strict=True)))
+        print_lines("".join(f"{text:<{width}}\t" for text, width in zip(row, widths, strict=True)))

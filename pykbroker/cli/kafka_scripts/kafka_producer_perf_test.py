@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from pykbroker.cli.asking import Cluster, brokers
+from pykbroker.cli.client_options import Cluster, connection_options
 from pykbroker.cli.command_tree import Command
-from pykbroker.cli.kafka_scripts.script import script, unused
+from pykbroker.cli.kafka_scripts.script import ignored_options, script
 from pykbroker.cli.options import flag, option
-from pykbroker.client.failure import Failed
+from pykbroker.client.errors import CommandError
 from pykbroker.machine.clock import SystemClock
 from pykbroker.text.files import read_text
 
@@ -52,43 +52,43 @@ class MultiPropertyCommand(Command):
     "pykbroker kafka-producer-perf-test --topic orders --num-records 1000 --payload-file orders.txt --throughput 50",
     cls=MultiPropertyCommand,
 )
-@unused(flags=["--print-metrics"], why="librdkafka does not have the Java client's metrics")
+@ignored_options(flags=["--print-metrics"], reason="librdkafka does not have the Java client's metrics")
 def kafka_producer_perf_test(
     topic: str = option("NAME"),
-    num_records: int = option("--num-records N", "The number of records to produce.", least=1),
-    size: int | None = option("--record-size BYTES", least=1),
+    num_records: int = option("--num-records N", "The number of records to produce.", minimum=1),
+    size: int | None = option("--record-size BYTES", minimum=1),
     payload_file: str | None = option("FILE", "Use the lines of this file as values, in rotation."),
-    payload_delimiter: str = option("TEXT", usual="\\n"),
+    payload_delimiter: str = option("TEXT", shown_default="\\n"),
     payload_monotonic: bool = flag("Use 0, 1, 2 ... as values."),
     throughput: int = option("N", "The maximum records per second; -1 for no limit."),
     transactional_id: str | None = option("NAME", "Produce in transactions."),
-    duration_ms: int | None = option("--transaction-duration-ms MS", least=0),
-    warmup: int = option("--warmup-records N", least=0, default=0),
-    report_ms: int = option("--reporting-interval MS", least=1, default=5000),
-    keys: int | None = option("--record-key-range N", "Use the keys 0 to N - 1.", least=1),
-    key_distribution: str = option("", among=["none", "range", "random"], default="none"),
-    seed: int = option("--random-seed N", usual=0),
-    cluster: Cluster = brokers(
+    duration_ms: int | None = option("--transaction-duration-ms MS", minimum=0),
+    warmup: int = option("--warmup-records N", minimum=0, default=0),
+    report_ms: int = option("--reporting-interval MS", minimum=1, default=5000),
+    keys: int | None = option("--record-key-range N", "Use the keys 0 to N - 1.", minimum=1),
+    key_distribution: str = option("", choices=["none", "range", "random"], default="none"),
+    seed: int = option("--random-seed N", shown_default=0),
+    cluster: Cluster = connection_options(
         settings="--producer.config", properties="--producer-props --command-property"
     ),
 ) -> None:
     """Measure producer throughput and latency."""
     from confluent_kafka import KafkaException, Producer
 
-    from pykbroker.cli.kafka_scripts.load_report import LoadReport
-    from pykbroker.client.librdkafka import failure_of, made, settings_for_library
-    from pykbroker.client.topic_requests import have_made
+    from pykbroker.cli.kafka_scripts.perf_report import PerfReport
+    from pykbroker.client.librdkafka import convert_error, create_client, librdkafka_settings
+    from pykbroker.client.topic_requests import auto_create
 
     if (size is None) + (payload_file is None) + (not payload_monotonic) != 2:
-        raise Failed(
+        raise CommandError(
             "use exactly one of --record-size N, --payload-file FILE and --payload-monotonic", exit_code=2
         )
     if (keys is None) != (key_distribution == "none"):
-        raise Failed(
+        raise CommandError(
             "--key-distribution range or random must be given together with --record-key-range N", exit_code=2
         )
     if warmup >= num_records:
-        raise Failed("--warmup-records must be less than --num-records", exit_code=2)
+        raise CommandError("--warmup-records must be less than --num-records", exit_code=2)
     clock = SystemClock()
     name = transactional_id or cluster.client.values.get(TRANSACTIONAL)
     if duration_ms and name is None:
@@ -96,19 +96,21 @@ def kafka_producer_perf_test(
     overrides = {} if name is None else {TRANSACTIONAL: name}
     values = payloads(size, payload_file, payload_delimiter, seed)
     key_sequence = record_keys(keys, key_distribution, seed)
-    have_made(cluster, topic)
-    producer = made(Producer, settings_for_library(cluster, {"partitioner": "murmur2_random"}, overrides))
+    auto_create(cluster, topic)
+    producer = create_client(
+        Producer, librdkafka_settings(cluster, {"partitioner": "murmur2_random"}, overrides)
+    )
     try:
         if name is not None:
             producer.init_transactions()
-        report = LoadReport(warmup, report_ms)
+        report = PerfReport(warmup, report_ms)
         commit_ms = None
         for number in range(1, num_records + 1):
             if name is not None and commit_ms is None:
                 producer.begin_transaction()
                 commit_ms = clock.monotonic_ms() + (duration_ms or DEFAULT_TRANSACTION_MS)
-            send(producer, topic, next(values), next(key_sequence), on_delivery=report.heard)
-            while throughput > 0 and (ahead_s := number / throughput - report.lasted_s()) > 0:
+            send(producer, topic, next(values), next(key_sequence), on_delivery=report.on_delivery)
+            while throughput > 0 and (ahead_s := number / throughput - report.elapsed_s()) > 0:
                 producer.poll(ahead_s)
             if commit_ms is not None and (number == num_records or clock.monotonic_ms() >= commit_ms):
                 producer.commit_transaction()
@@ -116,8 +118,8 @@ def kafka_producer_perf_test(
         while producer.flush(POLL_TIMEOUT_S):
             pass
     except KafkaException as error:
-        raise failure_of(error.args[0], "the test ended early") from None
-    report.end()
+        raise convert_error(error.args[0], "the test ended early") from None
+    report.print_summary()
 
 
 def send(producer: Producer, *record: Any, **kwargs: Any) -> None:
@@ -141,11 +143,11 @@ def payloads(size: int | None, path: str | None, delimiter: str, seed: int) -> I
     if path is None:
         return (b"%d" % number for number in count())
     if not delimiter:
-        raise Failed("--payload-delimiter must not be empty", exit_code=2)
+        raise CommandError("--payload-delimiter must not be empty", exit_code=2)
     separator = ESCAPE.sub(lambda match: match[0].encode().decode("unicode_escape"), delimiter)
     values = [text.encode() for text in read_text(path, "--payload-file").split(separator) if text]
     if not values:
-        raise Failed(f"--payload-file {path}: the file has no payloads")
+        raise CommandError(f"--payload-file {path}: the file has no payloads")
     return cycle(values)
 
 

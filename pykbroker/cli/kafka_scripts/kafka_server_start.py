@@ -8,8 +8,8 @@ import sys
 
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import argument, flag, option
-from pykbroker.cli.tables import say_lines
-from pykbroker.client.failure import Failed
+from pykbroker.cli.tables import print_lines
+from pykbroker.client.errors import CommandError
 
 OUTPUT = "kafkaServer.out"
 
@@ -37,8 +37,8 @@ def kafka_server_start(
                 start_new_session=True,
             )
     except OSError as error:
-        raise Failed(f"{path}: {error.strerror}") from None
-    say_lines(
+        raise CommandError(f"{path}: {error.strerror}") from None
+    print_lines(
         f"The broker starts as process {broker.pid}; `kill {broker.pid}` stops it, and {path} has what it says."
     )
     return 0

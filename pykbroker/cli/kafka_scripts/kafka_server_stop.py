@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import click
 
-from pykbroker.cli.kafka_scripts.script import Script, unused
-from pykbroker.client.failure import Failed
+from pykbroker.cli.kafka_scripts.script import Script, ignored_options
+from pykbroker.client.errors import CommandError
 
 
 @click.command(cls=Script, examples=["pykbroker kafka-server-stop"])
-@unused("--process-role", "--node-id")
+@ignored_options("--process-role", "--node-id")
 def kafka_server_stop() -> None:
     """Explain how to stop a broker.
 
     Kafka's script signals every broker process on the machine. This command stops none, because it cannot know which
     one you mean.
     """
-    raise Failed(
+    raise CommandError(
         "stop the broker's process with `kill PID`, `docker stop NAME` or Ctrl-C; it shuts down cleanly on SIGTERM"
     )

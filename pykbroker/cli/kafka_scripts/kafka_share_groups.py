@@ -2,38 +2,38 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pykbroker.cli.asking import CLUSTER, Cluster
+from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts import group_script
-from pykbroker.cli.kafka_scripts.group_options import ForTopics, Kind
-from pykbroker.cli.kafka_scripts.group_script import ACTIONS, partitions_in_words
+from pykbroker.cli.kafka_scripts.group_options import GroupKind, TopicGroupOptions
+from pykbroker.cli.kafka_scripts.group_script import ACTIONS, format_assignment
 from pykbroker.cli.kafka_scripts.script import print_rows, script
 from pykbroker.cli.options import flag, options
 
-KIND = Kind(
+KIND = GroupKind(
     "Share",
     ("Empty", "Stable", "Dead"),
     ("share",),
     {
-        "TOPIC": lambda _, each: each.place[0],
-        "PARTITION": lambda _, each: each.place[1],
+        "TOPIC": lambda _, each: each.topic_partition[0],
+        "PARTITION": lambda _, each: each.topic_partition[1],
         "LEADER-EPOCH": lambda _, each: each.leader_epoch,
         "START-OFFSET": lambda _, each: each.committed,
         "LAG": lambda _, each: each.lag,
     },
     {
         "CONSUMER-ID": lambda _, each: each.member_id,
-        "HOST": lambda _, each: each.told_host,
+        "HOST": lambda _, each: each.kafka_host,
         "CLIENT-ID": lambda _, each: each.client_id,
-        "#PARTITIONS": lambda _, each: len(each.places),
+        "#PARTITIONS": lambda _, each: len(each.partitions),
         "MEMBER-EPOCH": lambda _, each: each.row.member_epoch,
-        "ASSIGNMENT": lambda _, each: partitions_in_words(each.places),
+        "ASSIGNMENT": lambda _, each: format_assignment(each.partitions),
     },
-    more=("LEADER-EPOCH", "MEMBER-EPOCH"),
+    verbose_columns=("LEADER-EPOCH", "MEMBER-EPOCH"),
     epoch="ASSIGNMENT-EPOCH",
 )
 
 
-class ShareGroupOptions(ForTopics):
+class ShareGroupOptions(TopicGroupOptions):
     all_topics: bool = flag("Reset all topics for which the group has start offsets.")
 
 

@@ -9,10 +9,10 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 
-from pykbroker.cli.kafka_scripts.script import refuse_action, script, unused
+from pykbroker.cli.kafka_scripts.script import ignored_options, reject_unsupported, script
 from pykbroker.cli.options import argument, flag, option
-from pykbroker.cli.tables import say_lines
-from pykbroker.client.failure import Failed
+from pykbroker.cli.tables import print_lines
+from pykbroker.client.errors import CommandError
 
 UNSUPPORTED = dict.fromkeys(
     ["version-mapping", "feature-dependencies"],
@@ -26,13 +26,13 @@ NO_ADD_SCRAM = "not supported; start the broker, then create the credentials wit
     "pykbroker kafka-storage format --cluster-id MkU3OEVBNTcwNTJENDM2Qg --config server.properties",
     "pykbroker kafka-storage info --config server.properties",
 )
-@unused(
+@ignored_options(
     "--release-version -r",
     "--feature -f",
     flags=["--standalone -s", "--no-initial-controllers -N"],
 )
 def kafka_storage(
-    action: str = argument(among=["random-uuid", "format", "info", *UNSUPPORTED]),
+    action: str = argument(choices=["random-uuid", "format", "info", *UNSUPPORTED]),
     config: str | None = option(
         "--config -c FILE", "The broker's server.properties.", only_for="format info"
     ),
@@ -55,15 +55,15 @@ def kafka_storage(
 
     `info` shows the cluster ID in the log directories.
     """
-    refuse_action(action, UNSUPPORTED)
+    reject_unsupported(action, UNSUPPORTED)
     if action == "random-uuid":
         from pykbroker.machine.clock import SystemClock, random_uuid
         from pykbroker.uuids import format_uuid
 
-        say_lines(format_uuid(random_uuid(SystemClock())))
+        print_lines(format_uuid(random_uuid(SystemClock())))
         return 0
     if config is None:
-        raise Failed(f"{action} needs --config FILE")
+        raise CommandError(f"{action} needs --config FILE")
     from pykbroker.config.loading import load
 
     overrides = (
@@ -73,9 +73,11 @@ def kafka_storage(
     if action == "info":
         return print_info(log_dirs)
     if cluster_id is None:
-        raise Failed("format needs --cluster-id ID; `pykbroker kafka-storage random-uuid` generates one")
+        raise CommandError(
+            "format needs --cluster-id ID; `pykbroker kafka-storage random-uuid` generates one"
+        )
     if scram_credentials:
-        raise Failed(f"--add-scram: {NO_ADD_SCRAM}")
+        raise CommandError(f"--add-scram: {NO_ADD_SCRAM}")
     if initial_controllers is not None:
         from pykbroker.config.kraft_quorum import parse_voters
 
@@ -95,18 +97,18 @@ def format_log_dirs(
     new = [path for path in log_dirs if read_meta_properties(files, path) is None]
     if len(new) < len(log_dirs) and not ignore_formatted:
         path = next(path for path in log_dirs if path not in new)
-        raise Failed(
+        raise CommandError(
             f"Log directory {path} is already formatted. Use --ignore-formatted to leave it as it is."
         )
     if not new:
-        say_lines("All of the log directories are already formatted.")
+        print_lines("All of the log directories are already formatted.")
     for path in new:
         if voters is not None:  # This comes first, so that no formatted directory lacks it.
             with start_errors(path):
                 files.mkdir(path)
                 files.atomic_write(f"{path}/{INITIAL_CONTROLLERS_FILE}", f"{voters}\n".encode())
         format_log_dir(files, path, cluster_id)
-        say_lines(f"Formatting {path}.")
+        print_lines(f"Formatting {path}.")
 
 
 def print_info(log_dirs: Sequence[str]) -> int:
@@ -118,16 +120,16 @@ def print_info(log_dirs: Sequence[str]) -> int:
     problems = [f"{path} does not exist" for path in sorted(log_dirs) if path not in existing]
     by_path = {path: read_meta_properties(files, path) for path in existing}
     if existing:
-        say_lines(
+        print_lines(
             "\n  ".join([f"Found log director{'y' if len(existing) == 1 else 'ies'}:", *existing]) + "\n"
         )
     formatted = [properties for properties in by_path.values() if properties is not None]
     problems += [f"{path} is not formatted." for path, properties in by_path.items() if properties is None]
     if formatted:
         fields = ", ".join(f"{name}={value}" for name, value in sorted(formatted[0].items()))
-        say_lines(f"Found metadata: {{{fields}}}\n")
+        print_lines(f"Found metadata: {{{fields}}}\n")
     if len({properties.get("cluster.id") for properties in formatted}) > 1:
         problems.append("Mismatched cluster IDs between storage directories.")
     if problems:
-        say_lines("\n  ".join([f"Found problem{'s' if len(problems) > 1 else ''}:", *problems]) + "\n")
+        print_lines("\n  ".join([f"Found problem{'s' if len(problems) > 1 else ''}:", *problems]) + "\n")
     return int(bool(problems))

@@ -3,17 +3,17 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.cli.asking import CLUSTER, Cluster
+from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts import group_script, reset_offsets
-from pykbroker.cli.kafka_scripts.group_options import Given, Kind
+from pykbroker.cli.kafka_scripts.group_options import GroupKind, GroupOptions
 from pykbroker.cli.kafka_scripts.group_script import ACTIONS
-from pykbroker.cli.kafka_scripts.script import script, told_as
+from pykbroker.cli.kafka_scripts.script import print_failure, script
 from pykbroker.cli.options import flag, option, options
-from pykbroker.cli.tables import say_lines
-from pykbroker.client.failure import Failed
+from pykbroker.cli.tables import print_lines
+from pykbroker.client.errors import CommandError
 
 if TYPE_CHECKING:
-    from pykbroker.client.group_requests import Group, GroupReader
+    from pykbroker.client.group_requests import Group, GroupMember
 
 TASKS = ("active", "standby", "warmup")
 
@@ -28,13 +28,13 @@ def format_tasks(assignment: Any, prefix: str = "") -> str:
     return text
 
 
-KIND = Kind(
+KIND = GroupKind(
     "Streams",
     ("Empty", "NotReady", "Stable", "Assigning", "Reconciling", "Dead"),
     ("streams",),
     {
-        "TOPIC": lambda _, each: each.place[0],
-        "PARTITION": lambda _, each: each.place[1],
+        "TOPIC": lambda _, each: each.topic_partition[0],
+        "PARTITION": lambda _, each: each.topic_partition[1],
         "CURRENT-OFFSET": lambda _, each: each.committed,
         "LEADER-EPOCH": lambda _, each: each.leader_epoch,
         "LOG-END-OFFSET": lambda _, each: each.end,
@@ -50,7 +50,7 @@ KIND = Kind(
         "CLIENT-ID": lambda _, each: each.client_id,
         "ASSIGNMENTS": lambda _, each: format_tasks(each.row.assignment),
     },
-    more=(
+    verbose_columns=(
         "CURRENT-OFFSET",
         "LEADER-EPOCH",
         "LOG-END-OFFSET",
@@ -63,12 +63,12 @@ KIND = Kind(
 )
 
 
-def format_verbose_assignment(_: Group, each: GroupReader) -> str:
+def format_verbose_assignment(_: Group, each: GroupMember) -> str:
     """Format a member's current and target assignment."""
     return format_tasks(each.row.assignment) + format_tasks(each.row.target_assignment, "TARGET-")
 
 
-class StreamsGroupOptions(Given):
+class StreamsGroupOptions(GroupOptions):
     topics: tuple[str, ...] = option(
         "--input-topic NAME[:N,...]",
         "An input topic, or some of its partitions. May be repeated.",
@@ -105,18 +105,20 @@ def kafka_streams_groups(
     if action == "list":
         group_script.print_groups(cluster, KIND, opts)
         return 0
-    group_script.check_groups(action, opts)
+    group_script.check_group_options(action, opts)
     scope = {"--all-input-topics": opts.all_input_topics, "--input-topic": topics}
     if action == "delete-offsets" and (len(groups) != 1 or not any(scope.values())):
-        raise Failed("--delete-offsets needs exactly one --group, and --input-topic or --all-input-topics")
+        raise CommandError(
+            "--delete-offsets needs exactly one --group, and --input-topic or --all-input-topics"
+        )
     if action == "reset-offsets":
         reset_offsets.check_reset(KIND, opts, scope)
         if (opts.internal or opts.delete_all) and not opts.execute:
-            raise Failed("deleting internal topics requires --execute")
-    with told_as("\nError: ") as outcome:
-        names = group_script.chosen_groups(cluster, KIND, opts)
+            raise CommandError("deleting internal topics requires --execute")
+    with print_failure("\nError: ") as outcome:
+        names = group_script.select_groups(cluster, KIND, opts)
         if opts.topology:
-            for group in group_script.described_groups(cluster, KIND, names):
+            for group in group_script.fetch_groups(cluster, KIND, names):
                 print_topology(cluster, group)
             return 0
         if action == "describe":
@@ -134,7 +136,7 @@ def kafka_streams_groups(
             )
         elif action == "delete-offsets":
             inputs = topics or input_topics(cluster, groups[0], internal_by_group[groups[0]])
-            return group_script.delete_committed(cluster, groups[0], inputs)
+            return group_script.delete_committed_offsets(cluster, groups[0], inputs)
         else:
             return reset_streams(cluster, names, internal_by_group, opts)
     return outcome.exit_code
@@ -145,10 +147,10 @@ def kafka_streams_groups(
 
 def internal_topics(cluster: Cluster, names: Mapping[str, int]) -> dict[str, list[str]]:
     """Return the repartition and changelog topics of each group that reports its topology."""
-    from pykbroker.client.group_descriptions import groups_if_any
+    from pykbroker.client.group_descriptions import find_groups
 
     by_group: dict[str, list[str]] = {name: [] for name in names}
-    for name, group in groups_if_any(cluster, names).items():
+    for name, group in find_groups(cluster, names).items():
         topology = getattr(group.row, "topology", None)
         for part in (topology.subtopologies or ()) if topology is not None else ():
             by_group[name] += [
@@ -159,20 +161,20 @@ def internal_topics(cluster: Cluster, names: Mapping[str, int]) -> dict[str, lis
 
 def input_topics(cluster: Cluster, name: str, internal: Sequence[str]) -> list[str]:
     """Return the non-internal topics for which the group has committed offsets."""
-    from pykbroker.client.group_offsets import committed
+    from pykbroker.client.group_offsets import committed_offsets
 
-    return sorted({topic for topic, _ in committed(cluster, name)} - {*internal})
+    return sorted({topic for topic, _ in committed_offsets(cluster, name)} - {*internal})
 
 
 def delete_internal_topics(cluster: Cluster, names: Sequence[str]) -> None:
     """Delete those of the topics that exist."""
-    from pykbroker.client.group_offsets import topics_there
+    from pykbroker.client.group_offsets import existing_topics
     from pykbroker.client.topic_requests import delete_topics
 
-    if existing := [*topics_there(cluster, {*names})]:
+    if existing := [*existing_topics(cluster, {*names})]:
         delete_topics(cluster, existing)
         deleted = ", ".join(existing)
-        say_lines(
+        print_lines(
             f"Deletion of associated internal topics of the streams groups ('{deleted}') was successful."
         )
 
@@ -186,7 +188,7 @@ def reset_streams(
     """Reset the groups' input offsets, delete the requested internal topics, and return the exit code."""
     known = {topic for each in internal_by_group.values() for topic in each}
     if unknown := [topic for topic in opts.internal if topic not in known]:
-        raise Failed(
+        raise CommandError(
             f"{unknown[0]} is no internal topic of these groups; there are: {', '.join(sorted(known)) or 'none'}"
         )
     code = 0
@@ -208,9 +210,9 @@ def print_topology(cluster: Cluster, group: Group) -> None:
     from wire.messages.streams_group_describe import StreamsGroupDescribeRequest
 
     request = StreamsGroupDescribeRequest(group_ids=[group.name], include_topology_description=True)
-    description = cluster.ask(request, group.coordinator, versions=(1, 1)).groups[0].topology_description
+    description = cluster.send(request, group.coordinator, versions=(1, 1)).groups[0].topology_description
     if description is None:
-        raise Failed(
+        raise CommandError(
             f"the broker knows no topology of group {group.name}; its setting"
             " group.streams.topology.description.plugin.class has members describe theirs"
         )
@@ -222,7 +224,7 @@ def print_topology(cluster: Cluster, group: Group) -> None:
         lines.append(f"   Sub-topology: {number} for global store (will not generate tasks)")
         nodes = store.source, store.processor
         lines += [line for node in nodes for line in node_lines(node, nodes)]
-    say_lines("\n".join(lines))
+    print_lines("\n".join(lines))
 
 
 SOURCE, PROCESSOR, SINK = 1, 2, 3

@@ -5,17 +5,17 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.cli.asking import CLUSTER, Cluster, pairs
-from pykbroker.cli.kafka_scripts.script import script, told_as, unused
+from pykbroker.cli.client_options import CLUSTER, Cluster, parse_pairs
+from pykbroker.cli.kafka_scripts.script import ignored_options, print_failure, script
 from pykbroker.cli.options import Options, flag, option, options
-from pykbroker.cli.tables import say_lines
-from pykbroker.client.failure import Failed
+from pykbroker.cli.tables import print_lines
+from pykbroker.client.errors import CommandError
 from pykbroker.text.words import strip_list_spaces
 from pykbroker.uuids import format_uuid
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
-    from pykbroker.client.partition_moves import Moving
+    from pykbroker.client.reassignment_requests import PartitionReassignment
     from wire.messages.metadata import MetadataResponsePartition, MetadataResponseTopic
 
 COLLISION_WARNING = (
@@ -50,12 +50,12 @@ class PartitionFilters(Options):
         "delete": "Delete topics, without confirmation.",
     },
 )
-@unused("--partition-size-limit-per-response")
+@ignored_options("--partition-size-limit-per-response")
 def kafka_topics(
     action: str,
     topic: str | None = option("NAME", "The topic. Except with --create, this can be a regular expression."),
-    partitions: int | None = option("N", least=1, only_for="create alter"),
-    replication_factor: int | None = option("N", least=1, most=32767, only_for="create"),
+    partitions: int | None = option("N", minimum=1, only_for="create alter"),
+    replication_factor: int | None = option("N", minimum=1, maximum=32767, only_for="create"),
     replica_assignment: str | None = option(
         "N:N,N:N,...",
         "The broker IDs of each partition. With --alter, include the existing partitions.",
@@ -77,28 +77,32 @@ def kafka_topics(
     from pykbroker.client.topic_requests import add_partitions, create_topic, delete_topics
 
     if delete_config is not None:
-        raise Failed("--delete-config is not supported here; use `kafka-configs --alter --delete-config`")
+        raise CommandError(
+            "--delete-config is not supported here; use `kafka-configs --alter --delete-config`"
+        )
     if topic_id is not None and topic is not None:
-        raise Failed("--topic-id and --topic are mutually exclusive")
+        raise CommandError("--topic-id and --topic are mutually exclusive")
     if topic is None and (action in ("create", "alter", "delete") or (if_exists and topic_id is None)):
-        raise Failed(f"--{action} needs --topic NAME")
+        raise CommandError(f"--{action} needs --topic NAME")
     if action == "create" and replica_assignment is not None and (partitions or replication_factor):
-        raise Failed("--replica-assignment cannot be combined with --partitions or --replication-factor")
+        raise CommandError(
+            "--replica-assignment cannot be combined with --partitions or --replication-factor"
+        )
     filters = {name for name, is_set in vars(problems).items() if is_set}
     if topics_with_overrides and filters:
-        raise Failed("--topics-with-overrides cannot be combined with a partition filter")
-    with told_as("Error while executing topic command : ") as outcome:
+        raise CommandError("--topics-with-overrides cannot be combined with a partition filter")
+    with print_failure("Error while executing topic command : ") as outcome:
         if action == "create":
             assert topic is not None
-            settings = [(name, value.strip()) for name, value in pairs("--config", configs)]
+            settings = [(name, value.strip()) for name, value in parse_pairs("--config", configs)]
             if "." in topic or "_" in topic:
-                say_lines(COLLISION_WARNING)
+                print_lines(COLLISION_WARNING)
             result = create_topic(
                 cluster, topic, partitions, replication_factor, settings, parse_assignment(replica_assignment)
             )
             if not (if_not_exists and result.error_code == ErrorCode.TOPIC_ALREADY_EXISTS):
                 check_result(result)
-                say_lines(f"Created topic {topic}.")
+                print_lines(f"Created topic {topic}.")
             return 0
         topics = [
             row for row in matching_topics(cluster, topic) if not (exclude_internal and row.is_internal)
@@ -106,18 +110,18 @@ def kafka_topics(
         if action in ("alter", "delete") and TOPIC_NAME.fullmatch(topic or ""):
             topics = [row for row in topics if row.name == topic]
         if topic and not topics and action != "list" and not if_exists:
-            raise Failed(f"Topic '{topic}' does not exist as expected")
+            raise CommandError(f"Topic '{topic}' does not exist as expected")
         if topic_id is not None:
             topics = [row for row in topics if format_uuid(row.topic_id) == topic_id]
             if not topics and not if_exists:
-                raise Failed(f"TopicId '{topic_id}' does not exist as expected")
+                raise CommandError(f"TopicId '{topic_id}' does not exist as expected")
         if action == "list":
-            say_lines("\n".join(row.name or "" for row in topics))
+            print_lines("\n".join(row.name or "" for row in topics))
         elif action == "describe":
             describe_topics(cluster, topics, filters, topics_with_overrides)
         elif action == "alter":
             if partitions is None:
-                raise Failed("--alter needs --partitions N; settings are changed by kafka-configs")
+                raise CommandError("--alter needs --partitions N; settings are changed by kafka-configs")
             brokers = parse_assignment(replica_assignment)
             for row in topics:
                 new = brokers[len(row.partitions) :] if brokers else None
@@ -139,7 +143,7 @@ def matching_topics(cluster: Cluster, pattern: str | None) -> list[MetadataRespo
     try:
         expression = compile_pattern(re.sub(r"[\"' ]", "", pattern).replace(",", "|"))
     except ValueError as error:
-        raise Failed(f"{pattern} is an invalid regex: {error}") from None
+        raise CommandError(f"{pattern} is an invalid regex: {error}") from None
     return [row for row in topics if expression.fullmatch(row.name or "")]
 
 
@@ -148,7 +152,7 @@ def parse_assignment(assignment: str | None) -> list[list[int]]:
     if assignment is None:
         return []
     if not re.fullmatch(r"\d+(:\d+)*(,\d+(:\d+)*)*", strip_list_spaces(assignment)):
-        raise Failed(
+        raise CommandError(
             f"--replica-assignment {assignment}: give the brokers of each partition, such as 0:1,1:2"
         )
     return [[int(number) for number in part.split(":")] for part in assignment.split(",")]
@@ -156,41 +160,43 @@ def parse_assignment(assignment: str | None) -> list[list[int]]:
 
 def check_result(result: Any) -> None:
     if result.error_code:
-        raise Failed(result.error_message or f"error {result.error_code}")
+        raise CommandError(result.error_message or f"error {result.error_code}")
 
 
 def describe_topics(
     cluster: Cluster, topics: Sequence[MetadataResponseTopic], problems: set[str], only_overridden: bool
 ) -> None:
     """Print the topics and their partitions, or only the partitions that have one of `problems`."""
-    from pykbroker.client.config_requests import DEFAULT, TOPIC, configs_of
-    from pykbroker.client.partition_moves import Moving, moving
+    from pykbroker.client.config_requests import DEFAULT, TOPIC, describe_configs
+    from pykbroker.client.reassignment_requests import PartitionReassignment, list_reassignments
     from pykbroker.client.topic_lookup import eligible_leaders
 
     eligible = eligible_leaders(cluster, [row.name or "" for row in topics])
     moves = {}
     if cluster.nodes()[1:]:
         # A user who may describe topics may lack the permission to list reassignments.
-        with suppress(Failed):
-            moves = moving(cluster)
+        with suppress(CommandError):
+            moves = list_reassignments(cluster)
     for row in topics:
         name = row.name or ""
-        settings = configs_of(cluster, TOPIC, name)
+        settings = describe_configs(cluster, TOPIC, name)
         changed = ",".join(f"{each.name}={each.value}" for each in settings if each.source != DEFAULT)
         partitions = sorted(row.partitions, key=lambda each: each.partition_index)
-        partition_moves = [moves.get((name, each.partition_index), Moving()) for each in partitions]
+        partition_moves = [
+            moves.get((name, each.partition_index), PartitionReassignment()) for each in partitions
+        ]
         replicas = replication_factor_of(partitions[0], partition_moves[0].adding) if partitions else 0
         if not problems and (changed or not only_overridden):
             heading = (
                 f"Topic: {name}\tTopicId: {format_uuid(row.topic_id)}\tPartitionCount: {len(row.partitions)}"
             )
-            say_lines(f"{heading}\tReplicationFactor: {replicas}\tConfigs: {changed}")
+            print_lines(f"{heading}\tReplicationFactor: {replicas}\tConfigs: {changed}")
         if only_overridden:
             continue
         min_isr = next((int(each.value or 1) for each in settings if each.name == "min.insync.replicas"), 1)
         for each, move in zip(partitions, partition_moves, strict=True):
-            if not problems or problems & problems_of(each, min_isr, move.adding):
-                say_lines(partition_line(name, each, move, eligible.get((name, each.partition_index))))
+            if not problems or problems & partition_problems(each, min_isr, move.adding):
+                print_lines(partition_line(name, each, move, eligible.get((name, each.partition_index))))
 
 
 def replication_factor_of(partition: MetadataResponsePartition, adding: Sequence[int]) -> int:
@@ -198,7 +204,9 @@ def replication_factor_of(partition: MetadataResponsePartition, adding: Sequence
     return len({*partition.replica_nodes} - {*adding})
 
 
-def problems_of(partition: MetadataResponsePartition, min_isr: int, adding: Sequence[int] = ()) -> set[str]:
+def partition_problems(
+    partition: MetadataResponsePartition, min_isr: int, adding: Sequence[int] = ()
+) -> set[str]:
     """Return the names of the `PartitionFilters` that match a partition."""
     in_sync, has_leader = len(partition.isr_nodes), partition.leader_id >= 0
     checks = {
@@ -213,7 +221,7 @@ def problems_of(partition: MetadataResponsePartition, min_isr: int, adding: Sequ
 def partition_line(
     topic: str,
     partition: MetadataResponsePartition,
-    move: Moving,
+    move: PartitionReassignment,
     eligible: tuple[Sequence[int], Sequence[int]] | None,
 ) -> str:
     """Format a partition. `eligible` is its ELR and last known ELR, or None if the broker does not report them."""

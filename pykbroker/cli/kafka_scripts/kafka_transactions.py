@@ -3,12 +3,12 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Sequence
 
-from pykbroker.cli.asking import CLUSTER, Cluster
+from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import argument, option
-from pykbroker.cli.tables import say_lines
-from pykbroker.client import Place
-from pykbroker.client.failure import Failed
+from pykbroker.cli.tables import print_lines
+from pykbroker.client import TopicPartition
+from pykbroker.client.errors import CommandError
 from pykbroker.machine.clock import SystemClock
 
 ACTIONS = ("list", "describe", "describe-producers", "abort", "find-hanging", "forceTerminateTransaction")
@@ -34,7 +34,7 @@ PRODUCER_COLUMNS = {
     "pykbroker kafka-transactions abort --topic orders --partition 0 --start-offset 7",
 )
 def kafka_transactions(
-    action: str = argument(among=ACTIONS),
+    action: str = argument(choices=ACTIONS),
     name: str | None = option("--transactional-id ID", only_for="describe"),
     id_to_terminate: str | None = option(
         "--transactionalId ID",
@@ -45,11 +45,11 @@ def kafka_transactions(
         "--transactional-id-pattern REGEX", "list: only transactional IDs that match.", only_for="list"
     ),
     topic: str | None = option("NAME", only_for="describe-producers abort find-hanging"),
-    partition: int | None = option("N", least=0, only_for="describe-producers abort find-hanging"),
+    partition: int | None = option("N", minimum=0, only_for="describe-producers abort find-hanging"),
     node: int | None = option(
         "--broker-id N",
         "The broker to query. [each partition's leader]",
-        least=0,
+        minimum=0,
         only_for="describe-producers find-hanging",
     ),
     duration_filter: int | None = option(
@@ -58,7 +58,7 @@ def kafka_transactions(
     minutes: int = option(
         "--max-transaction-timeout MINUTES",
         "find-hanging: only transactions whose last write is older.",
-        usual=15,
+        shown_default=15,
         only_for="find-hanging",
     ),
     start_offset: int | None = option("N", "abort: the transaction's first offset.", only_for="abort"),
@@ -72,27 +72,27 @@ def kafka_transactions(
     cluster: Cluster = CLUSTER,
 ) -> None:
     """List, describe and abort transactions."""
-    from pykbroker.client.transaction_requests import abort_transaction, force_end
+    from pykbroker.client.transaction_requests import abort_transaction, force_terminate
 
     if action == "list":
         print_transactions(cluster, duration_filter, pattern)
     elif action == "forceTerminateTransaction":
         if id_to_terminate is None:
-            raise Failed("forceTerminateTransaction needs --transactionalId ID")
-        force_end(cluster, id_to_terminate)
+            raise CommandError("forceTerminateTransaction needs --transactionalId ID")
+        force_terminate(cluster, id_to_terminate)
     elif action == "describe":
         if name is None:
-            raise Failed("describe needs --transactional-id ID")
+            raise CommandError("describe needs --transactional-id ID")
         describe_transaction(cluster, name)
     elif action == "find-hanging":
         if topic is None and node is None:
-            raise Failed("find-hanging needs --topic NAME or --broker-id N")
+            raise CommandError("find-hanging needs --topic NAME or --broker-id N")
         if partition is not None and topic is None:
-            raise Failed("The --partition argument requires --topic to be provided")
+            raise CommandError("The --partition argument requires --topic to be provided")
         print_hanging(cluster, topic, partition, node, minutes)
     else:
         if topic is None or partition is None:
-            raise Failed(f"{action} needs --topic NAME and --partition N")
+            raise CommandError(f"{action} needs --topic NAME and --partition N")
         topic_partition = topic, partition
         if action == "describe-producers":
             print_producers(cluster, topic_partition, node)
@@ -108,7 +108,7 @@ def kafka_transactions(
                 coordinator_epoch,
             )
         else:
-            raise Failed(
+            raise CommandError(
                 "abort needs --start-offset N, or --producer-id, --producer-epoch and --coordinator-epoch"
             )
 
@@ -117,7 +117,7 @@ def print_table(headings: Sequence[str], rows: Sequence[Sequence[object]]) -> No
     lines = [headings, *(["None" if cell is None else str(cell) for cell in row] for row in rows)]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     for line in lines:
-        say_lines("\t".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)))
+        print_lines("\t".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)))
 
 
 def print_transactions(cluster: Cluster, longer_than_ms: int | None, pattern: str | None) -> None:
@@ -136,9 +136,9 @@ def print_transactions(cluster: Cluster, longer_than_ms: int | None, pattern: st
 
 def describe_transaction(cluster: Cluster, name: str) -> None:
     from pykbroker.client.cluster import TRANSACTION
-    from pykbroker.client.transaction_requests import transaction_named
+    from pykbroker.client.transaction_requests import get_transaction
 
-    transaction = transaction_named(cluster, name)
+    transaction = get_transaction(cluster, name)
     start_ms = transaction.transaction_start_time_ms if transaction.transaction_start_time_ms > 0 else None
     row = {
         "CoordinatorId": cluster.coordinator(name, TRANSACTION),
@@ -156,23 +156,23 @@ def describe_transaction(cluster: Cluster, name: str) -> None:
     print_table([*row], [[*row.values()]])
 
 
-def leader_of(cluster: Cluster, topic_partition: Place) -> int:
-    from pykbroker.client.topic_lookup import topics_named
+def leader_of(cluster: Cluster, topic_partition: TopicPartition) -> int:
+    from pykbroker.client.topic_lookup import require_topics
 
     name, number = topic_partition
-    (topic,) = topics_named(cluster, [name])
+    (topic,) = require_topics(cluster, [name])
     leaders = {each.partition_index: each.leader_id for each in topic.partitions if each.leader_id >= 0}
     if number not in leaders:
-        raise Failed(
+        raise CommandError(
             f"partition {name}-{number} does not exist or has no leader; available partitions: {sorted(leaders)}"
         )
     return leaders[number]
 
 
-def print_producers(cluster: Cluster, topic_partition: Place, node: int | None) -> None:
-    from pykbroker.client.transaction_requests import producers_of
+def print_producers(cluster: Cluster, topic_partition: TopicPartition, node: int | None) -> None:
+    from pykbroker.client.transaction_requests import describe_producers
 
-    producers = producers_of(
+    producers = describe_producers(
         cluster, [topic_partition], leader_of(cluster, topic_partition) if node is None else node
     )
     rows = [
@@ -186,17 +186,17 @@ def print_producers(cluster: Cluster, topic_partition: Place, node: int | None) 
     print_table([*PRODUCER_COLUMNS], rows)
 
 
-def abort_at(cluster: Cluster, topic_partition: Place, offset: int) -> None:
+def abort_at(cluster: Cluster, topic_partition: TopicPartition, offset: int) -> None:
     """Abort the open transaction that starts at `offset`."""
-    from pykbroker.client.transaction_requests import abort_transaction, producers_of
+    from pykbroker.client.transaction_requests import abort_transaction, describe_producers
 
     leader = leader_of(cluster, topic_partition)
-    for _, each in producers_of(cluster, [topic_partition], leader):
+    for _, each in describe_producers(cluster, [topic_partition], leader):
         if each.current_txn_start_offset == offset:
             epochs = each.producer_epoch, max(each.coordinator_epoch, 0)
             return abort_transaction(cluster, topic_partition, leader, each.producer_id, *epochs)
     name, number = topic_partition
-    raise Failed(
+    raise CommandError(
         f"Could not find any open transactions starting at offset {offset} on partition {name}-{number}"
     )
 
@@ -205,17 +205,17 @@ def print_hanging(
     cluster: Cluster, topic: str | None, partition: int | None, node: int | None, minutes: int
 ) -> None:
     """Print the open transactions whose last write is older than `minutes` and that no coordinator knows."""
-    from pykbroker.client.topic_lookup import all_topics, partitions_in, topics_named
-    from pykbroker.client.transaction_requests import producers_of
+    from pykbroker.client.topic_lookup import all_topics, partitions_by_key, require_topics
+    from pykbroker.client.transaction_requests import describe_producers
 
     now_ms = SystemClock().now_ms()
-    by_broker: dict[int, list[Place]] = defaultdict(list)
-    topics = all_topics(cluster) if topic is None else topics_named(cluster, [topic])
-    for topic_partition, part in partitions_in(topics).items():
+    by_broker: dict[int, list[TopicPartition]] = defaultdict(list)
+    topics = all_topics(cluster) if topic is None else require_topics(cluster, [topic])
+    for topic_partition, part in partitions_by_key(topics).items():
         is_available = part.leader_id >= 0 and (node is None or node in part.replica_nodes)
         if is_available and partition in (None, topic_partition[1]):
             by_broker[part.leader_id if node is None else node].append(topic_partition)
-    known = open_places(cluster)
+    known = open_transaction_partitions(cluster)
     rows = [
         (
             *topic_partition,
@@ -227,7 +227,7 @@ def print_hanging(
             (now_ms - each.last_timestamp) // MS_PER_MINUTE,
         )
         for broker_id, partitions in by_broker.items()
-        for topic_partition, each in producers_of(cluster, partitions, broker_id)
+        for topic_partition, each in describe_producers(cluster, partitions, broker_id)
         if each.current_txn_start_offset >= 0
         and now_ms - each.last_timestamp > minutes * MS_PER_MINUTE
         and (each.producer_id, topic_partition) not in known
@@ -236,14 +236,14 @@ def print_hanging(
     print_table([*headings, "LastTimestamp", "Duration(min)"], rows)
 
 
-def open_places(cluster: Cluster) -> set[tuple[int, Place]]:
+def open_transaction_partitions(cluster: Cluster) -> set[tuple[int, TopicPartition]]:
     """Return the producer ID and the partitions of each transaction that a coordinator considers open."""
-    from pykbroker.client.transaction_requests import all_transactions, transaction_named
+    from pykbroker.client.transaction_requests import all_transactions, get_transaction
 
     return {
         (each.producer_id, (topic.topic, number))
         for _, each in all_transactions(cluster)
         if each.transaction_state not in ("Empty", "CompleteCommit", "CompleteAbort", "Dead")
-        for topic in transaction_named(cluster, each.transactional_id).topics
+        for topic in get_transaction(cluster, each.transactional_id).topics
         for number in topic.partitions
     }

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from pykbroker.cli.asking import PATIENTLY, Cluster, brokers
+from pykbroker.cli.client_options import CONNECT_WITH_RETRIES, Cluster, connection_options
 from pykbroker.cli.command_tree import Command
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import flag, option
@@ -36,13 +36,13 @@ def kafka_verifiable_consumer(
         "", type=click.Choice(["classic", "consumer"], case_sensitive=False), default="classic"
     ),
     group_remote_assignor: str | None = option("NAME", "The assignor for --group-protocol consumer."),
-    assignment_strategy: str = option("CLASS", usual="RangeAssignor"),
+    assignment_strategy: str = option("CLASS", shown_default="RangeAssignor"),
     session_timeout: str | None = option("MS", "The session timeout for --group-protocol classic."),
-    reset_policy: str = option("", among=["earliest", "latest", "none"], default="earliest"),
+    reset_policy: str = option("", choices=["earliest", "latest", "none"], default="earliest"),
     max_records: int = option("--max-messages N", "Stop after N records. [no limit]", default=-1),
     auto_commit: bool = flag(words="--enable-autocommit"),
     verbose: bool = flag("Print an event for each record."),
-    cluster: Cluster = brokers("--broker-list", "--consumer.config", reach=PATIENTLY),
+    cluster: Cluster = connection_options("--broker-list", "--consumer.config", connect=CONNECT_WITH_RETRIES),
 ) -> None:
     """Consume records, and print each event as JSON.
 
@@ -50,8 +50,8 @@ def kafka_verifiable_consumer(
     """
     from confluent_kafka import Consumer, KafkaException, TopicPartition
 
-    from pykbroker.client.librdkafka import made, require_passing, settings_for_library
-    from pykbroker.client.record_receiver import received
+    from pykbroker.client.librdkafka import create_client, librdkafka_settings, raise_unless_transient
+    from pykbroker.client.record_receiver import to_consumed_record
 
     clock = SystemClock()
 
@@ -73,7 +73,7 @@ def kafka_verifiable_consumer(
         "partition.assignment.strategy": assignment_strategy if group_protocol.lower() == "classic" else None,
     }
     overrides = {name: value for name, value in properties.items() if value is not None}
-    consumer: Consumer = made(Consumer, settings_for_library(cluster, {}, overrides))
+    consumer: Consumer = create_client(Consumer, librdkafka_settings(cluster, {}, overrides))
     emit("startup_complete")
     consumer.subscribe(
         [topic],
@@ -90,9 +90,9 @@ def kafka_verifiable_consumer(
             records = []
             for message in messages:
                 if (message_error := message.error()) is None:
-                    records.append(received(message))
+                    records.append(to_consumed_record(message))
                 else:
-                    require_passing(message_error, "reading")
+                    raise_unless_transient(message_error, "reading")
             if not records:
                 continue
             count += len(records)

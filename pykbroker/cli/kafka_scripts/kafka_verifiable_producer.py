@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from pykbroker.cli.asking import PATIENTLY, Cluster, brokers
+from pykbroker.cli.client_options import CONNECT_WITH_RETRIES, Cluster, connection_options
 from pykbroker.cli.command_tree import Command
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import option
@@ -27,11 +27,11 @@ def kafka_verifiable_producer(
     topic: str = option("NAME"),
     max_records: int = option("--max-messages N", "Stop after N records. [no limit]", default=-1),
     throughput: int = option("N", "The maximum records per second. [no limit]", default=-1),
-    acks: str = option("N", usual="-1"),
+    acks: str = option("N", shown_default="-1"),
     time_ms: int = option("--message-create-time MS", "The timestamp of the first record. [now]", default=-1),
     prefix: int | None = option("--value-prefix N", "Start each value with N and a dot."),
-    keys: int | None = option("--repeating-keys N", "Use the keys 0 to N - 1.", least=1),
-    cluster: Cluster = brokers("--broker-list", "--producer.config", reach=PATIENTLY),
+    keys: int | None = option("--repeating-keys N", "Use the keys 0 to N - 1.", minimum=1),
+    cluster: Cluster = connection_options("--broker-list", "--producer.config", connect=CONNECT_WITH_RETRIES),
 ) -> None:
     """Produce 0, 1, 2 and so on, with a JSON report.
 
@@ -40,8 +40,8 @@ def kafka_verifiable_producer(
     from confluent_kafka import Producer
 
     from pykbroker.cli.kafka_scripts.kafka_producer_perf_test import send
-    from pykbroker.client.librdkafka import made, settings_for_library
-    from pykbroker.client.topic_requests import have_made
+    from pykbroker.client.librdkafka import create_client, librdkafka_settings
+    from pykbroker.client.topic_requests import auto_create
 
     clock = SystemClock()
     acked = sent = 0
@@ -60,9 +60,9 @@ def kafka_verifiable_producer(
             failure = {"exception": error.name(), "message": error.str()}
             emit("producer_send_error", key=key, value=value, topic=topic, **failure)
 
-    have_made(cluster, topic)
-    producer = made(
-        Producer, settings_for_library(cluster, {"partitioner": "murmur2_random"}, {"acks": acks})
+    auto_create(cluster, topic)
+    producer = create_client(
+        Producer, librdkafka_settings(cluster, {"partitioner": "murmur2_random"}, {"acks": acks})
     )
     begin_ms = clock.monotonic_ms()
     emit("startup_complete")

@@ -6,11 +6,11 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from pykbroker.cli.kafka_scripts.kafka_log_dirs import log_dirs_of
-from pykbroker.cli.tables import say_lines
+from pykbroker.cli.kafka_scripts.kafka_log_dirs import describe_log_dirs
+from pykbroker.cli.tables import print_lines
 from pykbroker.client.cluster import Cluster, attempts
-from pykbroker.client.failure import Failed, refusal
-from pykbroker.client.topic_lookup import of_topics
+from pykbroker.client.errors import CommandError, broker_error
+from pykbroker.client.topic_lookup import group_by_topic
 from wire.errors import ErrorCode
 from wire.messages.alter_replica_log_dirs import (
     AlterReplicaLogDir,
@@ -27,28 +27,30 @@ class Replica(NamedTuple):
     node: int
 
 
-class Where(NamedTuple):
+class ReplicaLocation(NamedTuple):
     """The log directory of a replica, and that of its future replica during a move."""
 
-    now: str | None = None
+    current: str | None = None
     future: str | None = None
 
 
-def places_in_log_dirs(cluster: Cluster, replicas: Iterable[Replica]) -> dict[Replica, Where]:
-    locations: dict[Replica, Where] = defaultdict(Where)
+def locate_replicas(cluster: Cluster, replicas: Iterable[Replica]) -> dict[Replica, ReplicaLocation]:
+    locations: dict[Replica, ReplicaLocation] = defaultdict(ReplicaLocation)
     for node in sorted({replica.node for replica in replicas}):
-        for log_dir in log_dirs_of(cluster, node):
+        for log_dir in describe_log_dirs(cluster, node):
             for topic in log_dir.topics:
                 for each in topic.partitions:
                     replica = Replica(topic.name, each.partition_index, node)
                     known, path = locations[replica], log_dir.log_dir
                     locations[replica] = (
-                        Where(known.now, path) if each.is_future_key else Where(path, known.future)
+                        ReplicaLocation(known.current, path)
+                        if each.is_future_key
+                        else ReplicaLocation(path, known.future)
                     )
     return locations
 
 
-def start(cluster: Cluster, moves: Mapping[Replica, str], timeout_ms: int) -> None:
+def start_moves(cluster: Cluster, moves: Mapping[Replica, str], timeout_ms: int) -> None:
     """Start moving replicas to log directories. Retry for those that do not exist yet, until the timeout."""
     pending = dict(moves)
     for _ in attempts(timeout_ms):
@@ -57,35 +59,35 @@ def start(cluster: Cluster, moves: Mapping[Replica, str], timeout_ms: int) -> No
             if code == ErrorCode.REPLICA_NOT_AVAILABLE:
                 continue
             if code:
-                raise refusal(code, None, f"{path} for {_format_replica(replica)}")
+                raise broker_error(code, None, f"{path} for {_format_replica(replica)}")
             del pending[replica]
             name, number, node = replica
-            say_lines(
+            print_lines(
                 f"Successfully started moving log directory to {path} for replica {name}-{number} with broker {node}"
             )
         if not pending:
             return
     plural = "s" if len(pending) > 1 else ""
     names = ",".join(map(_format_replica, pending))
-    raise Failed(f"Timed out before log directory move{plural} could be started for: {names}")
+    raise CommandError(f"Timed out before log directory move{plural} could be started for: {names}")
 
 
 def _request_move(cluster: Cluster, replica: Replica, path: str) -> int:
     topics = [
         AlterReplicaLogDirTopic(name=name, partitions=numbers)
-        for name, numbers in of_topics([replica[:2]]).items()
+        for name, numbers in group_by_topic([replica[:2]]).items()
     ]
     request = AlterReplicaLogDirsRequest(dirs=[AlterReplicaLogDir(path=path, topics=topics)])
-    response = cluster.ask(request, replica.node)
+    response = cluster.send(request, replica.node)
     return response.results[0].partitions[0].error_code
 
 
-def move_in_words(replica: Replica, target: str, location: Where) -> str:
+def format_move_status(replica: Replica, target: str, location: ReplicaLocation) -> str:
     """Describe the status of a move, with the text of Kafka's script."""
     name = f"{replica.topic}-{replica.partition}"
-    if location.now == target and location.future is None:
+    if location.current == target and location.future is None:
         return f"Reassignment of replica {_format_replica(replica)} completed successfully."
-    if location.now is None:
+    if location.current is None:
         offline = "There is likely an offline log directory on the broker."
         return f"Partition {name} is not found in any live log dir on broker {replica.node}. {offline}"
     if location.future == target:
@@ -93,7 +95,7 @@ def move_in_words(replica: Replica, target: str, location: Where) -> str:
     on_broker = f"Partition {name} on broker {replica.node}"
     if location.future is not None:
         return f"{on_broker} is being moved to log dir {location.future} instead of {target}."
-    return f"{on_broker} is not being moved from log dir {location.now} to {target}."
+    return f"{on_broker} is not being moved from log dir {location.current} to {target}."
 
 
 def _format_replica(replica: Replica) -> str:

@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from pykbroker.cli.asking import Cluster
-from pykbroker.cli.tables import say_lines
-from pykbroker.client import Place
-from pykbroker.client.config_requests import BROKER, TOPIC, change_configs
-from pykbroker.client.partition_moves import Moving
-from pykbroker.client.topic_lookup import of_topics
+from pykbroker.cli.client_options import Cluster
+from pykbroker.cli.tables import print_lines
+from pykbroker.client import TopicPartition
+from pykbroker.client.config_requests import BROKER, TOPIC, alter_configs
+from pykbroker.client.reassignment_requests import PartitionReassignment
+from pykbroker.client.topic_lookup import group_by_topic
 
 REPLICATION_RATE_CONFIGS = "leader.replication.throttled.rate", "follower.replication.throttled.rate"
 LOG_DIR_RATE_CONFIG = "replica.alter.log.dirs.io.max.bytes.per.second"
@@ -30,11 +30,11 @@ class Move(NamedTuple):
     destinations: frozenset[int]
 
 
-def moves_of(
-    plan: Mapping[Place, Sequence[int]],
-    assignment: Mapping[Place, Sequence[int]],
-    active: Mapping[Place, Moving],
-) -> dict[Place, Move]:
+def plan_moves(
+    plan: Mapping[TopicPartition, Sequence[int]],
+    assignment: Mapping[TopicPartition, Sequence[int]],
+    active: Mapping[TopicPartition, PartitionReassignment],
+) -> dict[TopicPartition, Move]:
     """Combine the moves of the plan with those that are already active."""
     moves = {
         partition: Move(frozenset(each.replicas) - {*each.adding}, frozenset(each.adding))
@@ -46,33 +46,35 @@ def moves_of(
     return moves
 
 
-def throttle(cluster: Cluster, moves: Mapping[Place, Move], bytes_per_s: int) -> None:
-    for topic, numbers in of_topics(moves).items():
+def throttle_replication(cluster: Cluster, moves: Mapping[TopicPartition, Move], bytes_per_s: int) -> None:
+    for topic, numbers in group_by_topic(moves).items():
         sides = (
             sorted(f"{number}:{node}" for number in numbers for node in moves[topic, number][side])
             for side in (0, 1)
         )
-        change_configs(
+        alter_configs(
             cluster, TOPIC, topic, dict(zip(THROTTLED_REPLICAS_CONFIGS, map(",".join, sides), strict=True))
         )
     for node in sorted({node for move in moves.values() for side in move for node in side}):
-        change_configs(cluster, BROKER, str(node), dict.fromkeys(REPLICATION_RATE_CONFIGS, str(bytes_per_s)))
-    say_lines(f"The inter-broker throttle limit was set to {bytes_per_s} B/s")
+        alter_configs(cluster, BROKER, str(node), dict.fromkeys(REPLICATION_RATE_CONFIGS, str(bytes_per_s)))
+    print_lines(f"The inter-broker throttle limit was set to {bytes_per_s} B/s")
 
 
-def throttle_disks(cluster: Cluster, nodes: Iterable[int], bytes_per_s: int) -> None:
+def throttle_log_dir_moves(cluster: Cluster, nodes: Iterable[int], bytes_per_s: int) -> None:
     for node in sorted(nodes):
-        change_configs(cluster, BROKER, str(node), {LOG_DIR_RATE_CONFIG: str(bytes_per_s)})
-    say_lines(f"The replica-alter-dir throttle limit was set to {bytes_per_s} B/s")
+        alter_configs(cluster, BROKER, str(node), {LOG_DIR_RATE_CONFIG: str(bytes_per_s)})
+    print_lines(f"The replica-alter-dir throttle limit was set to {bytes_per_s} B/s")
 
 
 def clear_throttles(cluster: Cluster, topics: Sequence[str]) -> None:
     nodes = cluster.nodes()
-    say_lines(f"Clearing broker-level throttles on broker{'s'[: len(nodes) - 1]} {','.join(map(str, nodes))}")
+    print_lines(
+        f"Clearing broker-level throttles on broker{'s'[: len(nodes) - 1]} {','.join(map(str, nodes))}"
+    )
     for node in nodes:
-        change_configs(
+        alter_configs(
             cluster, BROKER, str(node), dict.fromkeys([*REPLICATION_RATE_CONFIGS, LOG_DIR_RATE_CONFIG])
         )
-    say_lines(f"Clearing topic-level throttles on topic{'s'[: len(topics) - 1]} {','.join(topics)}")
+    print_lines(f"Clearing topic-level throttles on topic{'s'[: len(topics) - 1]} {','.join(topics)}")
     for topic in topics:
-        change_configs(cluster, TOPIC, topic, dict.fromkeys(THROTTLED_REPLICAS_CONFIGS))
+        alter_configs(cluster, TOPIC, topic, dict.fromkeys(THROTTLED_REPLICAS_CONFIGS))

@@ -9,33 +9,33 @@ from typing import TYPE_CHECKING
 
 import click
 
-from pykbroker.cli.kafka_scripts.console_formatter import PRINTED, Formatter
+from pykbroker.cli.kafka_scripts.console_formatter import DEFAULT_PROPERTIES, MessageFormatter
 from pykbroker.cli.kafka_scripts.schema_formatter import (
     FORMATTER_DEFAULTS,
     SCHEMA_FORMATTERS,
     SchemaFormatter,
 )
-from pykbroker.cli.kafka_scripts.script import properties_given
+from pykbroker.cli.kafka_scripts.script import merge_properties
 from pykbroker.cli.options import Options, flag, option
-from pykbroker.client.failure import Failed, note
+from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.machine.clock import SystemClock
 
 if TYPE_CHECKING:
-    from pykbroker.client.record_receiver import Received, Source
+    from pykbroker.client.record_receiver import ConsumedRecord, RecordSource
 
 TEXT_FORMATTERS = "DefaultMessageFormatter", "LoggingMessageFormatter"
 MAX_STARTUP_MS = 15_000
 NO_OP_FORMATTER = "NoOpMessageFormatter"
 
 
-class Printed(Options):
+class OutputOptions(Options):
     """The options that both console consumers have for formatting and for stopping."""
 
     max_messages: int = option("--max-messages N", "Stop after N records.", default=-1)
     timeout_ms: int = option("MS", "Stop when no record arrives for this long.", default=-1)
     formatter_properties: tuple[str, ...] = option(
         "--property --formatter-property NAME=VALUE",
-        f"A formatter property, such as {', '.join(name for name in PRINTED if name.startswith('print.'))}.",
+        f"A formatter property, such as {', '.join(name for name in DEFAULT_PROPERTIES if name.startswith('print.'))}.",
     )
     formatter_config: str | None = option("FILE", "A properties file for the formatter.")
     key_deserializer: str | None = option("CLASS", "A deserializer such as LongDeserializer.")
@@ -43,43 +43,43 @@ class Printed(Options):
     formatter: str = option(
         "CLASS",
         "The formatter. Internal topics have their own, such as OffsetsMessageFormatter.",
-        usual=TEXT_FORMATTERS[0],
+        shown_default=TEXT_FORMATTERS[0],
     )
     systest_events: bool = flag("Print shutdown_complete at the end.", "--enable-systest-events")
 
-    def line_of(self) -> Callable[[Received], bytes] | None:
-        """Return a function that formats a record or raises `Failed`. Return None for NoOpMessageFormatter."""
-        from pykbroker.cli.kafka_scripts.stored_json import FORMATTERS, stored_line
+    def create_formatter(self) -> Callable[[ConsumedRecord], bytes] | None:
+        """Return a function that formats a record or raises `CommandError`. Return None for NoOpMessageFormatter."""
+        from pykbroker.cli.kafka_scripts.stored_json import FORMATTERS, format_internal_record
 
         # Some formatters are nested classes in Kafka 3.
         kind = self.formatter.replace("$", ".").rpartition(".")[2]
         if kind == NO_OP_FORMATTER:
             return None
         if kind in FORMATTERS:
-            return partial(stored_line, kind)
+            return partial(format_internal_record, kind)
         if kind not in (*TEXT_FORMATTERS, *SCHEMA_FORMATTERS):
             known = ", ".join([*TEXT_FORMATTERS, NO_OP_FORMATTER, *SCHEMA_FORMATTERS, *FORMATTERS])
-            raise Failed(
+            raise CommandError(
                 f"--formatter {self.formatter}: without Java, the only formatters are {known}", exit_code=2
             )
-        properties = properties_given(
+        properties = merge_properties(
             "--property",
             self.formatter_properties,
             "--formatter-config",
             self.formatter_config,
-            FORMATTER_DEFAULTS if kind in SCHEMA_FORMATTERS else PRINTED,
+            FORMATTER_DEFAULTS if kind in SCHEMA_FORMATTERS else DEFAULT_PROPERTIES,
         )
         deserializers = {
             "key.deserializer": self.key_deserializer,
             "value.deserializer": self.value_deserializer,
         }
         properties |= {name: value for name, value in deserializers.items() if value is not None}
-        return (SchemaFormatter if kind in SCHEMA_FORMATTERS else Formatter)(
+        return (SchemaFormatter if kind in SCHEMA_FORMATTERS else MessageFormatter)(
             properties, sys.stdout.isatty()
-        ).line_of
+        ).format
 
 
-class Silence:
+class IdleTimeout:
     """Detects that no record has arrived for `timeout_ms`, or never if that is negative.
 
     The timer starts once the consumer is fetching, or after MAX_STARTUP_MS at the latest.
@@ -90,49 +90,49 @@ class Silence:
         self._clock = SystemClock()
         self._begin_ms = self._since_ms = self._clock.monotonic_ms()
 
-    def is_too_long(self, source: Source, records: Sequence[Received]) -> bool:
+    def has_expired(self, source: RecordSource, records: Sequence[ConsumedRecord]) -> bool:
         now_ms = self._clock.monotonic_ms()
         if records or not (source.is_reading or now_ms - self._begin_ms >= MAX_STARTUP_MS):
             self._since_ms = now_ms
         return not records and 0 <= self._timeout_ms <= now_ms - self._since_ms
 
 
-def print_all(
-    source: Source,
-    format_record: Callable[[Received], bytes] | None,
-    output: Printed,
-    on_error: Callable[[Received], object] | None,
+def print_records(
+    source: RecordSource,
+    format_record: Callable[[ConsumedRecord], bytes] | None,
+    output: OutputOptions,
+    on_error: Callable[[ConsumedRecord], object] | None,
 ) -> None:
     """Print records until a limit is reached. A record that cannot be formatted goes to `on_error`, or raises if that
     is None.
     """
-    idle_timeout = Silence(output.timeout_ms)
+    idle_timeout = IdleTimeout(output.timeout_ms)
     count = 0
     try:
         while count != output.max_messages:
-            records = source.more()
-            if idle_timeout.is_too_long(source, records):
+            records = source.poll()
+            if idle_timeout.has_expired(source, records):
                 break
             for index, each in enumerate(records):
                 if count == output.max_messages:
-                    source.give_back(records[index:])
+                    source.release(records[index:])
                     records = records[:index]
                     break
                 count += 1
                 try:
                     line = b"" if format_record is None else format_record(each)
-                except Failed as error:
+                except CommandError as error:
                     if on_error is None:
-                        source.done(records[:index])
+                        source.acknowledge(records[:index])
                         raise
-                    note(f"Error processing message, skipping this message: {error}")
+                    print_notice(f"Error processing message, skipping this message: {error}")
                     on_error(each)
                     continue
                 sys.stdout.buffer.write(line)
             sys.stdout.buffer.flush()
-            source.done(records)
+            source.acknowledge(records)
     finally:
-        note(f"Processed a total of {count} messages")
+        print_notice(f"Processed a total of {count} messages")
         source.close()
         if output.systest_events:
             click.echo("shutdown_complete")

@@ -9,19 +9,19 @@ from collections.abc import Collection, Mapping, Sequence
 from datetime import UTC
 from typing import TYPE_CHECKING
 
-from pykbroker.cli.asking import Cluster
+from pykbroker.cli.client_options import Cluster
 from pykbroker.cli.kafka_scripts.script import print_rows
-from pykbroker.cli.tables import say_lines
-from pykbroker.client import Place
-from pykbroker.client.failure import Failed, note
+from pykbroker.cli.tables import print_lines
+from pykbroker.client import TopicPartition
+from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.machine.clock import SystemClock
 from pykbroker.text.files import read_text
 from pykbroker.text.times import parse_time
 from pykbroker.text.words import pluralize
 
 if TYPE_CHECKING:
-    from pykbroker.cli.kafka_scripts.group_options import Given, Kind
-    from pykbroker.client.offset_reset import Step
+    from pykbroker.cli.kafka_scripts.group_options import GroupKind, GroupOptions
+    from pykbroker.client.offset_reset import OffsetChange
     from pykbroker.client.offset_target import Target
 
 TARGETS = ("to_earliest", "to_latest", "to_current", "to_offset", "shift_by", "to_datetime", "by_duration")
@@ -31,79 +31,81 @@ HEADER = re.compile(r"(group,)?topic,partition,((new|current)[-_ ])?offset", re.
 COLUMNS = "give TOPIC,PARTITION,OFFSET, or GROUP before them"
 
 
-def check_reset(kind: Kind, opts: Given, scope: Mapping[str, object]) -> None:
+def check_reset(kind: GroupKind, opts: GroupOptions, scope: Mapping[str, object]) -> None:
     """Validate the options of a reset. `scope` has the options that select topics; without --from-file, one is required."""
     targets = {name: getattr(opts, name) for name in (*TARGETS, "from_file") if hasattr(opts, name)}
     if sum(value not in (None, False) for value in targets.values()) != 1:
         known = ", ".join(f"--{name.replace('_', '-')}" for name in targets)
-        raise Failed(f"--reset-offsets needs exactly one of: {known}")
+        raise CommandError(f"--reset-offsets needs exactly one of: {known}")
     if opts.dry_run and opts.execute:
-        raise Failed("--dry-run and --execute are mutually exclusive")
+        raise CommandError("--dry-run and --execute are mutually exclusive")
     if not (opts.dry_run or opts.execute):
-        if kind.is_newer:
-            raise Failed("--reset-offsets takes the option --execute or --dry-run")
-        note("WARN: No action will be performed as the --execute option is missing.")
+        if kind.is_kafka_4_tool:
+            raise CommandError("--reset-offsets takes the option --execute or --dry-run")
+        print_notice("WARN: No action will be performed as the --execute option is missing.")
     if opts.from_file is None and not any(scope.values()):
-        raise Failed(f"One of the reset scopes should be defined: {', '.join(scope)}")
+        raise CommandError(f"One of the reset scopes should be defined: {', '.join(scope)}")
 
 
 def reset_offsets(
     cluster: Cluster,
-    kind: Kind,
+    kind: GroupKind,
     names: Mapping[str, int],
-    opts: Given,
+    opts: GroupOptions,
     topics: Sequence[str],
 ) -> int:
     """Plan the reset, apply it with --execute, and return the exit code. A group with members is skipped with an error."""
-    from pykbroker.client.group_descriptions import groups_if_any, who_is_in
+    from pykbroker.client.group_descriptions import find_groups, format_members
     from pykbroker.client.group_offsets import set_offsets
-    from pykbroker.client.offset_reset import planned, planned_each
+    from pykbroker.client.offset_reset import plan_reset, plan_reset_to_offsets
 
-    groups = groups_if_any(cluster, names)
+    groups = find_groups(cluster, names)
     if others := [name for name, each in groups.items() if each.protocol_type not in kind.protocol_types]:
-        raise Failed(f"Group {others[0]} is not a {kind.noun.lower()} group.")
+        raise CommandError(f"Group {others[0]} is not a {kind.noun.lower()} group.")
     target = None if opts.from_file else parse_target(opts)
     offsets = read_offsets(opts.from_file, names) if opts.from_file else {}
     code = 0
-    plans: dict[str, Sequence[Step]] = {}
+    plans: dict[str, Sequence[OffsetChange]] = {}
     for name in names:
         group = groups.get(name)
         if group is not None and group.members:
-            say_lines(
+            print_lines(
                 f"\nError: Assignments can only be reset if the group '{name}' is inactive, but the current state is"
                 f" {group.state}."
             )
-            note(f"Stop its consumers first: {who_is_in(group)}")
+            print_notice(f"Stop its consumers first: {format_members(group)}")
             code = 1
         elif target is not None:
-            plans[name] = planned(cluster, name, target, topics, whole_topics=False)
+            plans[name] = plan_reset(cluster, name, target, topics, whole_topics=False)
         elif name in offsets:
-            plans[name] = planned_each(cluster, name, offsets[name])
+            plans[name] = plan_reset_to_offsets(cluster, name, offsets[name])
         else:
-            say_lines(f"\nError: No reset plan for group {name} found")
+            print_lines(f"\nError: No reset plan for group {name} found")
             code = 1
     for name, steps in plans.items():
         for step in steps:
-            if step.is_behind_all:
-                partition = f"Partition {step.place[1]} from topic {step.place[0]}"
-                say_lines(f"Warn: {partition} is empty. Falling back to latest known offset.")
+            if step.is_after_last_record:
+                partition = f"Partition {step.topic_partition[1]} from topic {step.topic_partition[0]}"
+                print_lines(f"Warn: {partition} is empty. Falling back to latest known offset.")
         if opts.execute and steps:
-            set_offsets(cluster, name, {step.place: step.new for step in steps}, kind.protocol_types[0])
+            set_offsets(
+                cluster, name, {step.topic_partition: step.new for step in steps}, kind.protocol_types[0]
+            )
     print_plans(plans, opts.export)
     return code
 
 
-def print_plans(plans: Mapping[str, Sequence[Step]], as_csv: bool) -> None:
-    rows = [(name, *step.place, step.new) for name, steps in plans.items() for step in steps]
+def print_plans(plans: Mapping[str, Sequence[OffsetChange]], as_csv: bool) -> None:
+    rows = [(name, *step.topic_partition, step.new) for name, steps in plans.items() for step in steps]
     if as_csv:
         text = io.StringIO()
         csv.writer(text, lineterminator="\n").writerows(row[len(plans) == 1 :] for row in rows)
-        say_lines(text.getvalue())
+        print_lines(text.getvalue())
     elif plans:
         print_rows(RESET_HEADINGS, rows)
 
 
-def parse_target(opts: Given) -> Target:
+def parse_target(opts: GroupOptions) -> Target:
     from pykbroker.client.offset_target import Target
     from pykbroker.client.topic_lookup import EARLIEST, LATEST
 
@@ -115,11 +117,11 @@ def parse_target(opts: Given) -> Target:
         try:
             return Target(time=parse_time(value, now_ms, UTC))
         except ValueError as error:
-            raise Failed(f"--to-datetime {value}: {error}") from None
+            raise CommandError(f"--to-datetime {value}: {error}") from None
     if name == "by_duration":
         match = DURATION.fullmatch(value)
         if match is None or not any(match.groups()):
-            raise Failed(f"--by-duration {value}: give a duration such as P7D or PT1H30M")
+            raise CommandError(f"--by-duration {value}: give a duration such as P7D or PT1H30M")
         days, hours, minutes, seconds = (float(part or 0) for part in match.groups())
         return Target(time=now_ms - int((((days * 24 + hours) * 60 + minutes) * 60 + seconds) * 1000))
     return {
@@ -131,15 +133,15 @@ def parse_target(opts: Given) -> Target:
     }[name]
 
 
-def read_offsets(path: str, names: Collection[str]) -> dict[str, dict[Place, int]]:
+def read_offsets(path: str, names: Collection[str]) -> dict[str, dict[TopicPartition, int]]:
     """Read each group's offsets from a file of [GROUP,]TOPIC,PARTITION,OFFSET. A line without a group is for all `names`."""
-    offsets: dict[str, dict[Place, int]] = {}
+    offsets: dict[str, dict[TopicPartition, int]] = {}
     numeric_topic_line = None
     for index, (number, cells) in enumerate(read_rows(path)):
         if index == 0 and HEADER.fullmatch(",".join(cells)):
             continue
         if not is_offset_row(cells):
-            raise Failed(f"{path}, line {number}: {explain_row(cells)}; {COLUMNS}")
+            raise CommandError(f"{path}, line {number}: {explain_row(cells)}; {COLUMNS}")
         group, topic, partition, offset = ["", *cells][-4:]
         if group and topic.isdecimal():
             numeric_topic_line = numeric_topic_line or number
@@ -147,7 +149,7 @@ def read_offsets(path: str, names: Collection[str]) -> dict[str, dict[Place, int
             offsets.setdefault(name, {})[topic, int(partition)] = int(offset)
     # TOPIC,PARTITION,OFFSET,LAG parses as a line for a group that is named after the topic.
     if numeric_topic_line and offsets.keys().isdisjoint(names):
-        raise Failed(
+        raise CommandError(
             f"{path}, line {numeric_topic_line}: it seems to have an extra column, such as LAG; {COLUMNS}"
         )
     return offsets
@@ -164,7 +166,7 @@ def read_rows(path: str) -> list[tuple[int, list[str]]]:
             [*map(str.strip, row)] for row in csv.reader(lines, delimiter=separator, skipinitialspace=True)
         ]
     except csv.Error as error:
-        raise Failed(f"{path}: {error}") from None
+        raise CommandError(f"{path}: {error}") from None
     return [(number, cells) for number, cells in enumerate(rows, 1) if any(cells)]
 
 

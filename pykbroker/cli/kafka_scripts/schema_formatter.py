@@ -5,18 +5,18 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from pykbroker.cli.kafka_scripts.console_formatter import PRINTED, Formatter
+from pykbroker.cli.kafka_scripts.console_formatter import DEFAULT_PROPERTIES, MessageFormatter
 from pykbroker.cli.kafka_scripts.schema_properties import CLIENT_DEFAULTS, registry_client
-from pykbroker.cli.kafka_scripts.script import said_yes
-from pykbroker.client.failure import Failed
+from pykbroker.cli.kafka_scripts.script import parse_bool_property
+from pykbroker.client.errors import CommandError
 
 if TYPE_CHECKING:
-    from pykbroker.client.record_receiver import Received
+    from pykbroker.client.record_receiver import ConsumedRecord
 
 SCHEMA_FORMATTERS = "AvroMessageFormatter", "JsonSchemaMessageFormatter", "ProtobufMessageFormatter"
 SCHEMA_DESERIALIZERS = "KafkaAvroDeserializer", "KafkaJsonSchemaDeserializer", "KafkaProtobufDeserializer"
 FORMATTER_DEFAULTS = {
-    **PRINTED,
+    **DEFAULT_PROPERTIES,
     **CLIENT_DEFAULTS,
     "preserve.json.field.name": "false",
     "print.schema.ids": "false",
@@ -24,7 +24,7 @@ FORMATTER_DEFAULTS = {
 }
 
 
-class SchemaFormatter(Formatter):
+class SchemaFormatter(MessageFormatter):
     """Decodes keys and values with their schemas, unless the properties name another deserializer for them."""
 
     def __init__(self, properties: Mapping[str, str], to_terminal: bool) -> None:
@@ -36,23 +36,24 @@ class SchemaFormatter(Formatter):
         super().__init__({**properties, **plain}, to_terminal)
         self._source = registry_client(properties)
         self._keep_field_names, self._prints_ids = (
-            said_yes(name, properties[name]) for name in ("preserve.json.field.name", "print.schema.ids")
+            parse_bool_property(name, properties[name])
+            for name in ("preserve.json.field.name", "print.schema.ids")
         )
         self._id_separator = properties["schema.id.separator"].encode()
 
-    def _key_text(self, record: Received) -> bytes:
+    def _key_text(self, record: ConsumedRecord) -> bytes:
         return (
             self._json("key", record.key, record) if self._uses_schema["key"] else super()._key_text(record)
         )
 
-    def _value_text(self, record: Received) -> bytes:
+    def _value_text(self, record: ConsumedRecord) -> bytes:
         return (
             self._json("value", record.value, record)
             if self._uses_schema["value"]
             else super()._value_text(record)
         )
 
-    def _json(self, part: str, data: bytes | None, record: Received) -> bytes:
+    def _json(self, part: str, data: bytes | None, record: ConsumedRecord) -> bytes:
         from pykbroker.registry.values.exact_json import to_json
         from pykbroker.registry.values.framing import parse_frame
         from pykbroker.registry.values.serde import decode
@@ -68,7 +69,7 @@ class SchemaFormatter(Formatter):
                 value = decode(schema, frame, avro_json=True, keep_field_names=self._keep_field_names)
             except ValueError as error:
                 where = f"{record.topic}-{record.partition} at offset {record.offset}"
-                raise Failed(f"cannot decode the {part} of {where}: {error}") from None
+                raise CommandError(f"cannot decode the {part} of {where}: {error}") from None
             line = to_json(value, ensure_ascii=False, separators=(",", ":"))
             text, schema_id = (
                 self._text(bytes, line.encode(errors="backslashreplace")),

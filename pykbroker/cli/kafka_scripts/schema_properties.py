@@ -9,8 +9,8 @@ from functools import partial
 from typing import TYPE_CHECKING
 from urllib.parse import quote
 
-from pykbroker.cli.kafka_scripts.script import said_yes
-from pykbroker.client.failure import Failed
+from pykbroker.cli.kafka_scripts.script import parse_bool_property
+from pykbroker.client.errors import CommandError
 
 if TYPE_CHECKING:
     from pykbroker.registry.schemas import Schema
@@ -95,13 +95,13 @@ def registry_client(properties: Properties) -> RegistryClient:
     try:
         return RegistryClient(url, context, token=properties["bearer.auth.token"] or "")
     except ValueError as error:
-        raise Failed(f"schema.registry.url: {error}", 2) from None
+        raise CommandError(f"schema.registry.url: {error}", 2) from None
 
 
 def line_serializers(properties: Properties, schema_type: str, topic: str) -> tuple[Serialize, Serialize]:
     """Return the serializers of keys and values. This registers their schemas unless auto.register.schemas is false."""
     source = registry_client(properties)
-    if properties["key.serializer"] or not said_yes("parse.key", properties["parse.key"]):
+    if properties["key.serializer"] or not parse_bool_property("parse.key", properties["parse.key"]):
         keys = plain_serializer(properties["key.serializer"] or "StringSerializer")
     else:
         keys = schema_serializer(source, properties, schema_type, topic, "key")
@@ -113,7 +113,7 @@ def plain_serializer(java_class: str) -> Serialize:
     if name == "StringSerializer":
         return bytes
     if name not in INTEGER_SERIALIZERS:
-        raise Failed(
+        raise CommandError(
             f"key.serializer={java_class}: use StringSerializer, {', '.join(INTEGER_SERIALIZERS)}", 2
         )
 
@@ -133,14 +133,14 @@ def schema_serializer(
 
     register_name = "auto.register" if properties["auto.register"] else "auto.register.schemas"
     registers, uses_latest, normalize = (
-        said_yes(name, properties[name])
+        parse_bool_property(name, properties[name])
         for name in (register_name, "use.latest.version", "normalize.schemas")
     )
     message_type = properties[f"{part}.schema.full.name"] or None
     try:
         document = given_schema(source, properties, schema_type, part)
         if document is None and not uses_latest:
-            raise Failed(
+            raise CommandError(
                 f"give the {part} schema in {part}.schema, {part}.schema.file or {part}.schema.id", 2
             )
         subject = subject_name(properties, topic, part, partial(record_name, source, document, message_type))
@@ -151,7 +151,7 @@ def schema_serializer(
         if schema.schema.type == "PROTOBUF":
             message_type = message_type or type_name(schema.schema)
     except ValueError as error:
-        raise Failed(f"the {part} schema: {error}") from None
+        raise CommandError(f"the {part} schema: {error}") from None
     return Serializer(lambda: schema, part, message_type, is_confluent_form=True).serialize
 
 

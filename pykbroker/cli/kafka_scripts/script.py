@@ -17,10 +17,10 @@ from typing import Any, TypeVar
 import click
 from click.core import ParameterSource
 
-from pykbroker.cli.asking import pairs
+from pykbroker.cli.client_options import parse_pairs
 from pykbroker.cli.command_tree import Command, ScriptOption
-from pykbroker.cli.tables import say_lines
-from pykbroker.client.failure import Failed, error_of, note
+from pykbroker.cli.tables import print_lines
+from pykbroker.client.errors import CommandError, error_of, print_notice
 from pykbroker.config.properties import parse_properties
 from pykbroker.errors import StartError
 from pykbroker.text.files import read_text
@@ -29,7 +29,7 @@ from pykbroker.text.words import parse_bool
 F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T", str, str | None)
 
-WIDTH = 15
+MIN_COLUMN_WIDTH = 15
 
 
 class Script(Command):
@@ -57,14 +57,14 @@ class Script(Command):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         try:
-            rest = super().parse_args(ctx, self.spelled_out(ctx, args))
+            rest = super().parse_args(ctx, self.normalize_args(ctx, args))
             self.check_action(ctx)
         except click.UsageError as error:
             error.exit_code = 1  # type: ignore[misc]  # Only this instance changes.
             raise
         return rest
 
-    def spelled_out(self, ctx: click.Context, args: Sequence[str]) -> list[str]:
+    def normalize_args(self, ctx: click.Context, args: Sequence[str]) -> list[str]:
         """Expand long options that have one dash, and reject a single-valued option that is repeated."""
         options = [each for each in self.get_params(ctx) if isinstance(each, click.Option)]
         known = {name: option for option in options for name in option.opts}
@@ -107,7 +107,7 @@ class Script(Command):
         try:
             if self.actions and ctx.params["action"] is None:
                 known = ", ".join(f"--{name}" for name in self.actions)
-                raise Failed(f"Command must include exactly one action: {known}")
+                raise CommandError(f"Command must include exactly one action: {known}")
             return super().invoke(ctx)
         except StartError as error:
             error.exit_code = 1
@@ -134,24 +134,24 @@ class ScriptOutcome:
 
 
 @contextmanager
-def told_as(prefix: str) -> Iterator[ScriptOutcome]:
-    """Catch `Failed` and print it as Kafka's scripts do: on standard output, after `prefix`."""
+def print_failure(prefix: str) -> Iterator[ScriptOutcome]:
+    """Catch `CommandError` and print it as Kafka's scripts do: on standard output, after `prefix`."""
     outcome = ScriptOutcome()
     try:
         yield outcome
-    except Failed as error:
+    except CommandError as error:
         outcome.exit_code = 1
-        say_lines(f"{prefix}{error}")
+        print_lines(f"{prefix}{error}")
 
 
-def refuse_action(action: str, reasons: Mapping[str, str]) -> None:
+def reject_unsupported(action: str, reasons: Mapping[str, str]) -> None:
     """Fail if `action` is one of the unsupported actions in `reasons`."""
     if action in reasons:
-        raise Failed(f"{action}: {reasons[action]}")
+        raise CommandError(f"{action}: {reasons[action]}")
 
 
-def unused(
-    *names: str, flags: Sequence[str] = (), why: str = "", is_refused: bool = False
+def ignored_options(
+    *names: str, flags: Sequence[str] = (), reason: str = "", is_rejected: bool = False
 ) -> Callable[[F], F]:
     """Declare hidden options that Kafka's script has and that have no effect here.
 
@@ -160,10 +160,10 @@ def unused(
     """
 
     def on_option(context: click.Context, option: click.Parameter, given: str | bool | None) -> None:
-        if given and is_refused:
-            raise click.UsageError(f"{option.opts[0]}: {why}", context)
-        if given and why:
-            note(f"{option.opts[0]} has no effect here: {why}")
+        if given and is_rejected:
+            raise click.UsageError(f"{option.opts[0]}: {reason}", context)
+        if given and reason:
+            print_notice(f"{option.opts[0]} has no effect here: {reason}")
 
     def decorate(task: F) -> F:
         for name in (*names, *flags):
@@ -177,59 +177,59 @@ def unused(
 
 def print_rows(headings: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
     """Print a table, with a dash in each empty cell."""
-    lines = [[*headings], *([cell_of(cell) for cell in row] for row in rows)]
-    widths = [max(WIDTH, *map(len, column)) for column in zip(*lines, strict=True)]
-    say_lines("")
+    lines = [[*headings], *([format_cell(cell) for cell in row] for row in rows)]
+    widths = [max(MIN_COLUMN_WIDTH, *map(len, column)) for column in zip(*lines, strict=True)]
+    print_lines("")
     for line in lines:
-        say_lines(" ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)))
+        print_lines(" ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)))
 
 
-def cell_of(value: object) -> str:
+def format_cell(value: object) -> str:
     return "-" if value in (None, "") else str(value)
 
 
-def principal_parts(text: str) -> tuple[str, str]:
+def parse_principal(text: str) -> tuple[str, str]:
     """Split a principal such as User:alice into its type and name."""
     kind, colon, name = text.strip().partition(":")
     if not (kind and colon and name):
-        raise Failed(
+        raise CommandError(
             f"expected a string in format principalType:principalName but got {text}; use User:{text}"
         )
     return kind, name
 
 
-def properties_of(option: str, path: str | None) -> Mapping[str, str]:
+def read_properties(option: str, path: str | None) -> Mapping[str, str]:
     """Read a properties file, if `path` is not None."""
     if path is None:
         return {}
     try:
         return parse_properties(read_text(path, option, code_page="latin-1"))
     except ValueError as error:
-        raise Failed(f"{option} {path}: {error}") from None
+        raise CommandError(f"{option} {path}: {error}") from None
 
 
-def properties_given(
+def merge_properties(
     option: str, assignments: Sequence[str], file_option: str, path: str | None, defaults: Mapping[str, T]
 ) -> dict[str, T | str]:
     """Merge the defaults, the file and the command line, in rising precedence. Reject a property that has no default."""
     merged = dict(defaults)
     for source, given in (
-        (file_option, properties_of(file_option, path)),
-        (option, dict(pairs(option, assignments))),
+        (file_option, read_properties(file_option, path)),
+        (option, dict(parse_pairs(option, assignments))),
     ):
         if unknown := sorted(given.keys() - defaults.keys()):
-            raise Failed(
+            raise CommandError(
                 f"{source} {unknown[0]}: not supported; the supported properties are {', '.join(defaults)}"
             )
         merged |= given
     return merged
 
 
-def said_yes(name: str, text: str | None) -> bool:
+def parse_bool_property(name: str, text: str | None) -> bool:
     try:
         return parse_bool(text or "")
     except ValueError as error:
-        raise Failed(f"{name}={text}: {error}", exit_code=2) from None
+        raise CommandError(f"{name}={text}: {error}", exit_code=2) from None
 
 
 def java_error(code: int, message: str | None = None) -> str:

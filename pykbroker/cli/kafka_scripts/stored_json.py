@@ -16,7 +16,7 @@ from functools import cache
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pykbroker.client.failure import Failed
+from pykbroker.client.errors import CommandError
 from pykbroker.core.transactions.states import STATE_BY_NUMBER
 from pykbroker.core.version_prefix import read_prefix
 from pykbroker.uuids import format_uuid
@@ -34,7 +34,7 @@ from wire.stored import (
 from wire.stored.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
 
 if TYPE_CHECKING:
-    from pykbroker.client.record_receiver import Received
+    from pykbroker.client.record_receiver import ConsumedRecord
 
 OFFSETS, TRANSACTIONS, SHARE_STATES = "offsets", "transactions", "share states"
 """The internal topics."""
@@ -70,7 +70,7 @@ def stored_messages(topic: str) -> Mapping[int, StoredMessages]:
     }
 
 
-def texts_of(topic: str, key: bytes, value: bytes | None) -> tuple[str, str]:
+def dump_key_and_value(topic: str, key: bytes, value: bytes | None) -> tuple[str, str]:
     """Return a record's key and value as text, or raise WireError."""
     number = read_prefix(key)
     schemas = stored_messages(topic).get(number)
@@ -147,7 +147,7 @@ FORMATTERS = {
 """For each formatter class, its topic and the record types that it prints."""
 
 
-def stored_line(formatter: str, record: Received) -> bytes:
+def format_internal_record(formatter: str, record: ConsumedRecord) -> bytes:
     """Format a record as one of FORMATTERS does. Return b"" for a record of another type."""
     topic, types = FORMATTERS[formatter]
     if not record.key:
@@ -168,5 +168,5 @@ def stored_line(formatter: str, record: Received) -> bytes:
                 "data": message_json(schemas.value, version, record.value),
             }
     except WireError as error:
-        raise Failed(f"{record.topic}-{record.partition} at offset {record.offset}: {error}") from None
+        raise CommandError(f"{record.topic}-{record.partition} at offset {record.offset}: {error}") from None
     return compact_json(document).encode("utf-8", "backslashreplace") + b"\n"

@@ -13,23 +13,23 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import Any
 
-from pykbroker.cli.record_files.other_records import NUMBERS, own_name
+from pykbroker.cli.record_files.foreign_records import INTEGER_FIELDS, canonical_field
 from pykbroker.text.json_text import parse_json
 from pykbroker.text.words import strip_quotes
 
 SEPARATORS = ",;\t"
 
 
-def separator_of(header: str) -> str | None:
+def detect_separator(header: str) -> str | None:
     """Detect the separator from the header line. Return None if no column is called `value`."""
     return next((each for each in SEPARATORS if "value" in column_names(header, each)), None)
 
 
 def column_names(header: str, separator: str) -> list[str]:
-    return [own_name(strip_quotes(name)) for name in header.split(separator)]
+    return [canonical_field(strip_quotes(name)) for name in header.split(separator)]
 
 
-def documents_in(
+def read_csv(
     lines: Iterable[str], separator: str, max_field_chars: int
 ) -> Iterator[tuple[int, dict[str, Any]]]:
     """Yield each row as a document, with the number of its last line. Raise ValueError, which names the line."""
@@ -61,7 +61,7 @@ def csv_document(names: list[str], row: list[str]) -> dict[str, Any]:
     if "value" not in document:
         meanings = 'an empty string ({"value": ""}) or a tombstone ({"value": null})'
         raise ValueError(f"its value is empty, which could be {meanings}; use JSON Lines instead")
-    for name in NUMBERS:
+    for name in INTEGER_FIELDS:
         with suppress(ValueError):
             document[name] = float(document.get(name, "none"))
     if "headers" in document:

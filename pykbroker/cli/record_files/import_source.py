@@ -12,10 +12,10 @@ from itertools import chain, dropwhile
 from json import loads
 from typing import Any, cast
 
-from pykbroker.cli.record_files.csv_records import documents_in, separator_of
-from pykbroker.cli.record_files.other_records import own_form
-from pykbroker.client.failure import Failed
-from pykbroker.client.pieces import Piece, together
+from pykbroker.cli.record_files.csv_records import detect_separator, read_csv
+from pykbroker.cli.record_files.foreign_records import normalize_record
+from pykbroker.client.errors import CommandError
+from pykbroker.client.record_chunks import RecordChunk, to_chunks
 from pykbroker.machine.clock import SystemClock
 from pykbroker.text.json_text import parse_json, parse_json_stream
 from pykbroker.text.lines import InputLines, decode_lines
@@ -24,8 +24,8 @@ from wire.records.json_lines import record_from_json
 from wire.records.record import Record
 
 READ_BYTES = 1 << 20
-LONGEST_LINE = 128 << 20  # A whole JSON document may be on one line.
-AT_ONCE = 1000  # for multi-line documents
+MAX_LINE_BYTES = 128 << 20  # A whole JSON document may be on one line.
+RECORDS_PER_CHUNK = 1000  # for multi-line documents
 
 EXPORT_MARKER = b'"timestamp_type"'
 """A field that marks the output of `pykbroker export`."""
@@ -52,7 +52,7 @@ NumberedValue = tuple[int, Any]
 """A line number, and the JSON value that begins there."""
 
 
-def read_source(path: str, topic: str) -> Iterator[Piece]:
+def read_source(path: str, topic: str) -> Iterator[RecordChunk]:
     """Read a file, a directory of segments, or `-` for standard input. `topic` selects among the topics of a directory."""
     try:
         if path == "-":
@@ -67,12 +67,12 @@ def read_source(path: str, topic: str) -> Iterator[Piece]:
         with open(path, "rb") as file:
             yield from read_records_file(file, path, topic)
     except OSError as error:
-        raise Failed(f"{error.filename or path}: {error.strerror}") from error
+        raise CommandError(f"{error.filename or path}: {error.strerror}") from error
     except ValueError as error:
-        raise Failed(f"{path}: {error}") from None
+        raise CommandError(f"{path}: {error}") from None
 
 
-def read_records_file(file: BufferedReader, path: str, topic: str) -> Iterator[Piece]:
+def read_records_file(file: BufferedReader, path: str, topic: str) -> Iterator[RecordChunk]:
     """Read Parquet, JSON or CSV from an open file."""
     head = file.peek(READ_BYTES)
     if head.startswith(PARQUET_MAGIC) and path != "-":
@@ -84,10 +84,10 @@ def read_records_file(file: BufferedReader, path: str, topic: str) -> Iterator[P
     for magic, tool in DECOMPRESSORS.items():
         if head.startswith(magic):
             hint = f"`{tool} {path} | pykbroker import - --topic {topic}` reads it"
-            raise Failed(f"{name}: it is compressed; {hint}")
+            raise CommandError(f"{name}: it is compressed; {hint}")
     for magic, reason in UNSUPPORTED_FORMATS.items():
         if head.startswith(magic):
-            raise Failed(f"{name}: {reason}")
+            raise CommandError(f"{name}: {reason}")
     if EXPORT_MARKER not in head and file.seekable():
         position = file.tell()  # A script may already have read the first lines of standard input.
         for _ in read_text(file, name, topic):
@@ -96,10 +96,10 @@ def read_records_file(file: BufferedReader, path: str, topic: str) -> Iterator[P
     yield from read_text(file, name, topic)
 
 
-def read_text(file: BufferedReader, name: str, topic: str) -> Iterator[Piece]:
+def read_text(file: BufferedReader, name: str, topic: str) -> Iterator[RecordChunk]:
     """Read JSON Lines, JSON documents or CSV. Errors name the line."""
     now_ms = SystemClock().now_ms()
-    blocks = numbered_blocks(InputLines(lambda _: file.read1(READ_BYTES), LONGEST_LINE))
+    blocks = numbered_blocks(InputLines(lambda _: file.read1(READ_BYTES), MAX_LINE_BYTES))
     try:
         first = next(blocks, [])
         blocks = chain([first], blocks)
@@ -110,14 +110,14 @@ def read_text(file: BufferedReader, name: str, topic: str) -> Iterator[Piece]:
         begin, line = first[0]
         texts = decode_lines(chain.from_iterable(blocks))
         if line.lstrip()[:1] in (b"{", b"["):
-            documents = parse_json_stream(texts, LONGEST_LINE, begin)
+            documents = parse_json_stream(texts, MAX_LINE_BYTES, begin)
         else:
             separator = require_separator(line, begin, topic)
-            rows = documents_in(texts, separator, LONGEST_LINE)
+            rows = read_csv(texts, separator, MAX_LINE_BYTES)
             documents = ((begin + number - 1, document) for number, document in rows)
         yield from document_chunks(documents, name, now_ms)
     except ValueError as error:
-        raise Failed(f"{name}, {error}") from None
+        raise CommandError(f"{name}, {error}") from None
 
 
 def numbered_blocks(lines: InputLines) -> Iterator[list[tuple[int, bytes]]]:
@@ -144,7 +144,7 @@ def is_json_lines(first: bytes) -> bool:
 
 def require_separator(header: bytes, line: int, topic: str) -> str:
     """Return the separator of a CSV header. Otherwise raise a ValueError that says what the line looks like."""
-    separator = separator_of(header.decode(errors="replace"))
+    separator = detect_separator(header.decode(errors="replace"))
     if separator is None:
         description = (
             "CSV without a `value` column" if re.search(rb"\w *[\"']?[,;\t]", header) else "plain text"
@@ -156,18 +156,18 @@ def require_separator(header: bytes, line: int, topic: str) -> str:
     return separator
 
 
-def document_chunks(values: Iterable[NumberedValue], name: str, now_ms: int) -> Iterator[Piece]:
+def document_chunks(values: Iterable[NumberedValue], name: str, now_ms: int) -> Iterator[RecordChunk]:
     """Convert the values of multi-line documents to chunks."""
     part: list[NumberedValue] = []
     for each in values:
         part.append(each)
-        if len(part) == AT_ONCE:
+        if len(part) == RECORDS_PER_CHUNK:
             yield from convert_documents(part, name, now_ms)
             part = []
     yield from convert_documents(part, name, now_ms)
 
 
-def line_chunks(lines: Sequence[tuple[int, bytes]], name: str, now_ms: int) -> Iterator[Piece]:
+def line_chunks(lines: Sequence[tuple[int, bytes]], name: str, now_ms: int) -> Iterator[RecordChunk]:
     """Convert JSON Lines to chunks. The records before a malformed line are yielded before the error is raised."""
     lines = [each for each in lines if each[1].strip(BLANK)]
     documents = parse_as_array([line for _, line in lines])
@@ -189,23 +189,23 @@ def line_chunks(lines: Sequence[tuple[int, bytes]], name: str, now_ms: int) -> I
             break
     yield from convert_documents(parsed, name, now_ms)
     if failure is not None:
-        raise Failed(f"{name}, {failure}")
+        raise CommandError(f"{name}, {failure}")
 
 
-def convert_documents(documents: Iterable[NumberedValue], name: str, now_ms: int) -> Iterator[Piece]:
+def convert_documents(documents: Iterable[NumberedValue], name: str, now_ms: int) -> Iterator[RecordChunk]:
     by_partition: dict[int | None, list[Record]] = defaultdict(list)
     append_time_partitions = set()
     failure = None
     for number, document in documents:
         try:
-            partition, record, is_append_time = record_from_json(own_form(document), now_ms)
+            partition, record, is_append_time = record_from_json(normalize_record(document), now_ms)
         except ValueError as error:
-            failure = Failed(f"{name}, line {number}: {error}")
+            failure = CommandError(f"{name}, line {number}: {error}")
             break  # Yield the earlier records, so that the line number shows how far the import got.
         by_partition[partition].append(record)
         if is_append_time:
             append_time_partitions.add(partition)
-    yield from together(by_partition, append_time_partitions)
+    yield from to_chunks(by_partition, append_time_partitions)
     if failure is not None:
         raise failure
 

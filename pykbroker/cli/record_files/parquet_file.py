@@ -6,10 +6,15 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
-from pykbroker.cli.record_files.other_records import headers_in, kind_in, own_name, time_in
-from pykbroker.client.failure import Failed, note
-from pykbroker.client.pieces import Piece, together
-from pykbroker.client.record_reader import Found, RecordReader
+from pykbroker.cli.record_files.foreign_records import (
+    canonical_field,
+    parse_headers,
+    parse_timestamp,
+    parse_timestamp_type,
+)
+from pykbroker.client.errors import CommandError, print_notice
+from pykbroker.client.record_chunks import RecordChunk, to_chunks
+from pykbroker.client.record_reader import FetchedRecord, RecordReader
 from pykbroker.machine.clock import SystemClock
 from wire.records.batch import NO_TIMESTAMP
 from wire.records.json_lines import (
@@ -36,7 +41,7 @@ def import_pyarrow() -> Any:
         from pykbroker.machine.install_commands import extra_install_command
 
         hint = f"install it with `{extra_install_command('parquet')}`, or use JSON Lines or segments"
-        raise Failed(f"Parquet needs pyarrow, which is not installed; {hint}") from None
+        raise CommandError(f"Parquet needs pyarrow, which is not installed; {hint}") from None
     return pyarrow
 
 
@@ -65,12 +70,12 @@ class ParquetFile:
         self._topic = topic
         self._schema = schema(self._arrow)
         self._writer = self._arrow.parquet.ParquetWriter(path, self._schema, compression="zstd")
-        self._buffered: list[Found] = []
+        self._buffered: list[FetchedRecord] = []
         self._bytes = 0
 
-    def take_more(self, reader: RecordReader) -> int:
+    def write_next(self, reader: RecordReader) -> int:
         """Write the next records, and return their number."""
-        records = reader.more()
+        records = reader.poll()
         self._buffered += records
         self._bytes += sum(len(each.record.value or b"") for each in records)
         if len(self._buffered) >= MAX_ROW_GROUP_ROWS or self._bytes >= MAX_ROW_GROUP_BYTES:
@@ -104,7 +109,7 @@ class ParquetFile:
         self._writer.close()
 
 
-def read_parquet(path: str) -> Iterator[Piece]:
+def read_parquet(path: str) -> Iterator[RecordChunk]:
     """Read an export, or any Parquet file with a `value` column."""
     pa = import_pyarrow()
     now_ms = SystemClock().now_ms()
@@ -114,31 +119,31 @@ def read_parquet(path: str) -> Iterator[Piece]:
         for batch in file.iter_batches(READ_ROWS, columns=[*columns.values()]):
             yield from table_chunks(pa, batch, columns, now_ms)
     except pa.ArrowException as error:
-        raise Failed(f"{path}: {str(error).splitlines()[0]}") from error
+        raise CommandError(f"{path}: {str(error).splitlines()[0]}") from error
     except ValueError as error:
-        raise Failed(f"{path}: {error}") from None
+        raise CommandError(f"{path}: {error}") from None
 
 
 def map_columns(names: Sequence[str]) -> dict[str, str]:
     """Map record fields to columns, and report the columns that are ignored. Raise ValueError."""
     columns: dict[str, str] = {}
     for name in names:
-        if own_name(name) in columns:
+        if canonical_field(name) in columns:
             raise ValueError(
-                f"the columns {columns[own_name(name)]!r} and {name!r} both stand for the field {own_name(name)}"
+                f"the columns {columns[canonical_field(name)]!r} and {name!r} are both the field {canonical_field(name)}"
             )
-        columns[own_name(name)] = name
+        columns[canonical_field(name)] = name
     if "value" not in columns:
         raise ValueError(f"it has no `value` column; its columns are {', '.join(sorted(names))}")
     ignored = [
         name for field, name in columns.items() if field not in FIELDS and not name.startswith("__index")
     ]
     if ignored:
-        note(f"Ignoring columns that are not record fields: {', '.join(ignored)}")
+        print_notice(f"Ignoring columns that are not record fields: {', '.join(ignored)}")
     return {field: name for field, name in columns.items() if field in FIELDS - {"topic"}}
 
 
-def table_chunks(pa: Any, batch: Any, columns: Mapping[str, str], now_ms: int) -> Iterator[Piece]:
+def table_chunks(pa: Any, batch: Any, columns: Mapping[str, str], now_ms: int) -> Iterator[RecordChunk]:
     """Convert a batch of rows to chunks. Raise ArrowException or ValueError if a column has the wrong type."""
     count = len(batch)
 
@@ -150,7 +155,9 @@ def table_chunks(pa: Any, batch: Any, columns: Mapping[str, str], now_ms: int) -
 
     timestamp_types = column(
         "timestamp_type",
-        lambda found: [kind_in(CREATE_TIME if each is None else each) for each in found.to_pylist()],
+        lambda found: [
+            parse_timestamp_type(CREATE_TIME if each is None else each) for each in found.to_pylist()
+        ],
         CREATE_TIME,
     )
     has_timestamp_types = "timestamp_type" in columns
@@ -170,7 +177,7 @@ def table_chunks(pa: Any, batch: Any, columns: Mapping[str, str], now_ms: int) -
         found[partition].append(Record(-1 if offset is None else offset, timestamp, key, value, headers))
         if timestamp_type == LOG_APPEND_TIME:
             append_time_partitions.add(partition)
-    yield from together(found, append_time_partitions)
+    yield from to_chunks(found, append_time_partitions)
 
 
 def integer_column(pa: Any, column: Any, name: str, minimum: int, maximum: int) -> list[int | None]:
@@ -183,7 +190,7 @@ def timestamp_column(pa: Any, column: Any, is_in_ms: bool) -> list[Any]:
     if pa.types.is_timestamp(column.type) or pa.types.is_date(column.type):
         in_ms = column.cast(pa.timestamp("ms", tz="UTC"), safe=False)
         return [NO_TIMESTAMP if each is None else each for each in in_ms.cast(pa.int64()).to_pylist()]
-    values = [time_in(each, is_in_ms) for each in column.to_pylist()]
+    values = [parse_timestamp(each, is_in_ms) for each in column.to_pylist()]
     return [require_integer(each, "timestamp", NO_TIMESTAMP, MAX_INT64) for each in values]
 
 
@@ -203,7 +210,7 @@ def bytes_column(column: Any, name: str) -> list[bytes | None]:
 
 def convert_headers(value: Any) -> list[Header]:
     headers: list[Header] = []
-    for name, content in headers_in(value or []):
+    for name, content in parse_headers(value or []):
         if not isinstance(name, str | bytes) or not isinstance(content, str | bytes | None):
             raise ValueError("the name and the value of a header must be text or binary")
         text = name if isinstance(name, str) else name.decode("utf-8", "surrogateescape")

@@ -16,8 +16,8 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import IO
 
-from pykbroker.client.failure import Failed
-from pykbroker.client.pieces import Piece
+from pykbroker.client.errors import CommandError
+from pykbroker.client.record_chunks import RecordChunk
 from pykbroker.client.record_reader import RecordReader
 from wire.errors import WireError
 from wire.records.batch import (
@@ -64,7 +64,7 @@ class SegmentFiles:
         for path in directories.values():
             os.makedirs(path)
 
-    def take_more(self, reader: RecordReader) -> int:
+    def write_next(self, reader: RecordReader) -> int:
         """Write the next batches, and return their record count."""
         count = 0
         for number, fetch_offset, data, _ in reader.fetch():
@@ -90,7 +90,7 @@ class SegmentFiles:
                         open_transactions.add(header.producer_id)
                 self._write(number, header.base_offset, batch)
             if open_transactions:
-                reader.go_on(number)
+                reader.extend_end(number)
         return count
 
     def _write(self, number: int, offset: int, batch: bytes) -> None:
@@ -126,9 +126,9 @@ def find_segments(path: str, topic: str) -> dict[int, list[str]]:
     if topic in topics or len(topics) == 1:
         return topics[topic] if topic in topics else next(iter(topics.values()))
     if not topics:
-        raise Failed(f"{path}: it contains no segments, such as orders-0/00000000000000000000.log")
+        raise CommandError(f"{path}: it contains no segments, such as orders-0/00000000000000000000.log")
     example = os.path.join(path, f"{next(iter(topics))}-0")
-    raise Failed(
+    raise CommandError(
         f"{path}: it has the topics {', '.join(topics)}, but not {topic}; give one partition, such as {example}"
     )
 
@@ -144,7 +144,7 @@ def directory_partition(directory: str) -> int:
     return int(match[2]) if match else 0
 
 
-def read_segments(path: str, topic: str) -> Iterator[Piece]:
+def read_segments(path: str, topic: str) -> Iterator[RecordChunk]:
     """Yield the records in segments as chunks, with those of uncommitted transactions marked as aborted."""
     for number, segments in find_segments(path, topic).items():
         aborted = uncommitted_ranges(segments)
@@ -154,7 +154,7 @@ def read_segments(path: str, topic: str) -> Iterator[Piece]:
                     yield from batch_chunks(number, batch, aborted)
                 except WireError as error:
                     offset = int.from_bytes(batch[:8], "big")
-                    raise Failed(f"{segment}: the batch at offset {offset}: {error}") from error
+                    raise CommandError(f"{segment}: the batch at offset {offset}: {error}") from error
 
 
 def stored_batches(path: str) -> Iterator[bytes]:
@@ -167,10 +167,12 @@ def stored_batches(path: str) -> Iterator[bytes]:
             try:
                 size = peek_size(head, 0, len(head))
             except CorruptBatch as error:
-                raise Failed(f"{path}: not a log segment, or corrupt at byte {position}: {error}") from error
+                raise CommandError(
+                    f"{path}: not a log segment, or corrupt at byte {position}: {error}"
+                ) from error
             if size is None or size > remaining:
                 hint = f"`truncate -s {position} {path}` keeps the complete batches"
-                raise Failed(f"{path}: it ends in the middle of a batch; {hint}")
+                raise CommandError(f"{path}: it ends in the middle of a batch; {hint}")
             yield head + file.read(size - len(head))
             position += size
             remaining -= size
@@ -197,12 +199,14 @@ def uncommitted_ranges(segments: list[str]) -> dict[int, list[tuple[int, int]]]:
     return ranges
 
 
-def batch_chunks(number: int, batch: bytes, aborted: Mapping[int, list[tuple[int, int]]]) -> Iterator[Piece]:
+def batch_chunks(
+    number: int, batch: bytes, aborted: Mapping[int, list[tuple[int, int]]]
+) -> Iterator[RecordChunk]:
     """Convert a stored batch to chunks that a broker accepts. Raise CorruptBatch or InvalidRecord."""
     if batch[MAGIC_OFFSET] < MAGIC_V2:
         for legacy in legacy_batches(batch):
             records = list(legacy.records)
-            yield Piece(number, records[0].offset, len(records), records, None, legacy.is_append_time)
+            yield RecordChunk(number, records[0].offset, len(records), records, None, legacy.is_append_time)
         return
     require_v2(batch, 0, len(batch))
     header = read_header(batch)
@@ -212,13 +216,13 @@ def batch_chunks(number: int, batch: bytes, aborted: Mapping[int, list[tuple[int
     if header.is_transactional and any(
         first_offset <= header.base_offset < end for first_offset, end in aborted.get(header.producer_id, ())
     ):
-        yield Piece(number, header.base_offset, header.count, is_aborted=True)
+        yield RecordChunk(number, header.base_offset, header.count, is_aborted=True)
     elif header.count != header.last_offset_delta + 1 or header.is_log_append_time:
         records = read_records(batch, header)
         built = build_batch(records, codec=header.codec)
-        yield Piece(number, records[0].offset, len(records), records, built, header.is_log_append_time)
+        yield RecordChunk(number, records[0].offset, len(records), records, built, header.is_log_append_time)
     else:
-        yield Piece(number, header.base_offset, header.count, None, without_producer(batch, header))
+        yield RecordChunk(number, header.base_offset, header.count, None, without_producer(batch, header))
 
 
 def without_producer(batch: bytes, header: BatchHeader) -> bytes:

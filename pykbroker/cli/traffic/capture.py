@@ -25,7 +25,7 @@ TCP = 6
 IPV6_EXTENSIONS = (0, 43, 60)  # IPv6 extension headers: hop-by-hop, routing, destination options
 
 
-class NoCapture(ValueError):
+class InvalidCaptureError(ValueError):
     """The file is not a packet capture, or is corrupt."""
 
 
@@ -34,7 +34,7 @@ class Packet(NamedTuple):
 
     number: int
     ns: int
-    link: int
+    link_type: int
     data: bytes
 
 
@@ -43,7 +43,7 @@ class Segment(NamedTuple):
 
     packet: Packet
     source: str
-    target: str
+    destination: str
     sequence: int
     acknowledged: int
     flags: int
@@ -51,7 +51,7 @@ class Segment(NamedTuple):
     missing: int
 
 
-def packets(file: BinaryIO) -> Iterator[Packet]:
+def read_packets(file: BinaryIO) -> Iterator[Packet]:
     """Yield the packets of a capture, which may end in the middle of one. Raise `InvalidCaptureError` if it is corrupt."""
     number = 0
     try:
@@ -61,7 +61,7 @@ def packets(file: BinaryIO) -> Iterator[Packet]:
     except EOFError:
         return
     except struct.error:
-        raise NoCapture(f"the file is corrupt after packet {number}") from None
+        raise InvalidCaptureError(f"the file is corrupt after packet {number}") from None
 
 
 def open_capture(file: BinaryIO) -> Iterator[Packet]:
@@ -74,7 +74,7 @@ def open_capture(file: BinaryIO) -> Iterator[Packet]:
                 return pcap_packets(file, order, PCAP_MAGICS[number])
             if number == SECTION:
                 return pcapng_packets(file)
-    raise NoCapture("the file is neither pcap nor pcapng")
+    raise InvalidCaptureError("the file is neither pcap nor pcapng")
 
 
 def pcap_packets(file: BinaryIO, order: str, unit_ns: int) -> Iterator[Packet]:
@@ -98,7 +98,7 @@ def pcapng_packets(file: BinaryIO) -> Iterator[Packet]:
             interfaces = []
         (size,) = struct.unpack(f"{order}I", head)
         if size % 4 or size < 12:
-            raise NoCapture(f"the file is corrupt after packet {number}")
+            raise InvalidCaptureError(f"the file is corrupt after packet {number}")
         body = read_exactly(file, size - 12 - 4 * (kind == SECTION))
         read_exactly(file, 4)
         if kind == INTERFACE:
@@ -115,7 +115,9 @@ def pcapng_packets(file: BinaryIO) -> Iterator[Packet]:
                 length = min(struct.unpack_from(f"{order}I", body)[0], length)
                 at = 4
             if interface >= len(interfaces):
-                raise NoCapture(f"packet {number} refers to an interface that the file does not describe")
+                raise InvalidCaptureError(
+                    f"packet {number} refers to an interface that the file does not describe"
+                )
             link, ticks = interfaces[interface]
             yield Packet(number, (high << 32 | low) * SECOND_NS // ticks, link, body[at : at + length])
         (kind,) = struct.unpack(f"{order}I", read_exactly(file, 4))
@@ -138,16 +140,18 @@ def ticks_per_second(options: bytes, order: str) -> int:
 def read_exactly(file: BinaryIO, size: int) -> bytes:
     """Read `size` bytes, or raise EOFError."""
     if size > MAX_BLOCK_BYTES:
-        raise NoCapture(f"the file has a packet of {size} bytes, above the limit of {MAX_BLOCK_BYTES}")
+        raise InvalidCaptureError(
+            f"the file has a packet of {size} bytes, above the limit of {MAX_BLOCK_BYTES}"
+        )
     data = file.read(size)
     if len(data) < size:
         raise EOFError
     return data
 
 
-def segment_of(packet: Packet) -> Segment | None:
+def parse_segment(packet: Packet) -> Segment | None:
     """Return the packet's TCP segment, or None if it is another protocol or a fragment."""
-    start_of_ip = ip_start(packet.link, packet.data)
+    start_of_ip = ip_start(packet.link_type, packet.data)
     try:
         payload = ip_payload(packet.data, start_of_ip)
         if payload is None:
@@ -203,7 +207,7 @@ LINK_TYPES = {
 
 def ip_start(link: int, data: bytes) -> int | None:
     if link not in LINK_TYPES:
-        raise NoCapture(f"link type {link} is not supported; capture on another interface")
+        raise InvalidCaptureError(f"link type {link} is not supported; capture on another interface")
     return LINK_TYPES[link](data)
 
 

@@ -13,10 +13,16 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from pykbroker.cli.traffic.advertised import Place, may_tell_addresses, rewritten
-from pykbroker.cli.traffic.frames import COPIED_BYTES, Copy, Cutter, MessagePiece, Room
-from pykbroker.cli.traffic.outline import ANSWER, REQUEST, Outline, has_outline
-from pykbroker.client.failure import TLS_ALERT
+from pykbroker.cli.traffic.address_rewriting import AddressMapper, may_need_rewrite, rewrite_response
+from pykbroker.cli.traffic.frames import (
+    MAX_COPY_BYTES,
+    FrameSplitter,
+    MemoryBudget,
+    MessageChunk,
+    MessageCopy,
+)
+from pykbroker.cli.traffic.outline import REQUEST, RESPONSE, Outline, has_outline
+from pykbroker.client.errors import TLS_ALERT
 from wire.errors import FrameError, WireError
 from wire.framing import LENGTH_BYTES, describe_foreign_protocol
 from wire.headers import FIRST_FLEXIBLE, parse_request_header
@@ -24,7 +30,7 @@ from wire.runtime import varint
 
 PRODUCE, SASL_HANDSHAKE = 0, 17
 # A request starts with the API key, the version and the correlation ID; a response with the correlation ID.
-REQUEST_HEAD, RESPONSE_PREFIX_BYTES = 8, 4
+REQUEST_PREFIX_BYTES, RESPONSE_PREFIX_BYTES = 8, 4
 MAX_BUFFERED_BYTES = 64 * 1024 * 1024  # The largest response that is buffered for address rewriting.
 MAX_PENDING_REQUESTS = 10_000  # No real client has this many requests in flight.
 MAX_PLAUSIBLE_VERSION = 50
@@ -32,7 +38,7 @@ UNKNOWN = -1
 NO_RESPONSE = "no answer"  # JSON output has this text.
 
 
-class Moment(NamedTuple):
+class Timestamp(NamedTuple):
     """A point in time: `ms` since the epoch, `ns` for measuring latency, and the packet number in a capture (or 0)."""
 
     ms: int
@@ -59,41 +65,41 @@ class Exchange:
     """
 
     peers: Peers
-    sent: Moment
-    request: Copy | None
+    sent_at: Timestamp
+    request: MessageCopy | None
     key: int = UNKNOWN
     version: int = UNKNOWN
     correlation_id: int = UNKNOWN
-    answer: Copy | None = None
-    answered: Moment | None = None
+    response: MessageCopy | None = None
+    responded_at: Timestamp | None = None
     notes: list[str] = field(default_factory=list)
 
     @property
     def latency_ms(self) -> float | None:
-        return None if self.answered is None else (self.answered.ns - self.sent.ns) // 1000 / 1000
+        return None if self.responded_at is None else (self.responded_at.ns - self.sent_at.ns) // 1000 / 1000
 
     @property
-    def lacks_room(self) -> bool:
+    def is_over_budget(self) -> bool:
         """Whether a message is incomplete because the memory budget was exhausted."""
-        return any(copy is not None and copy.lacks_room for copy in (self.request, self.answer))
+        return any(copy is not None and copy.is_over_budget for copy in (self.request, self.response))
 
     def free(self) -> None:
-        for copy in (self.request, self.answer):
+        for copy in (self.request, self.response):
             if copy is not None:
                 copy.free()
 
 
-class Audience:
+class ExchangeListener:
     """Receives the exchanges of all connections, from their threads. It owns an exchange from `on_response` on."""
 
-    def asked(self, exchange: Exchange) -> None:
+    def on_request(self, exchange: Exchange) -> None:
         """Handle a complete request."""
 
-    def answered(self, exchange: Exchange) -> None:
+    def on_response(self, exchange: Exchange) -> None:
         """Handle an exchange whose response is complete or will never arrive, and free it."""
         exchange.free()
 
-    def ended(self, peers: Peers, now: Moment) -> None:
+    def on_close(self, peers: Peers, now: Timestamp) -> None:
         """Handle the end of a connection."""
 
 
@@ -108,67 +114,67 @@ class Conversation:
     def __init__(
         self,
         peers: Peers,
-        listener: Audience,
+        listener: ExchangeListener,
         report: Callable[[str], None],
-        budget: Room,
-        map_address: Place | None = None,
+        budget: MemoryBudget,
+        map_address: AddressMapper | None = None,
     ) -> None:
         self._peers = peers
         self._listener = listener
-        self._now = Moment(0, 0)
+        self._now = Timestamp(0, 0)
         self._report = report
         self._budget = budget
         self._map_address = map_address
-        self._request_splitter = Cutter(REQUEST_HEAD, describe_foreign_request)
-        self._response_splitter = Cutter(RESPONSE_PREFIX_BYTES, describe_foreign_response)
+        self._request_splitter = FrameSplitter(REQUEST_PREFIX_BYTES, describe_foreign_request)
+        self._response_splitter = FrameSplitter(RESPONSE_PREFIX_BYTES, describe_foreign_response)
         self._pending: deque[Exchange] = deque()
-        self._request_copy = self._response_copy = Copy(0, budget)
-        self._request_exchange = self._response_exchange = Exchange(peers, Moment(0, 0), None)
+        self._request_copy = self._response_copy = MessageCopy(0, budget)
+        self._request_exchange = self._response_exchange = Exchange(peers, Timestamp(0, 0), None)
         self._in_request = self._in_response = False
         self._buffered: list[bytes] | None = None
         self._expects_raw_sasl = False
         self._is_undecodable = False
 
     @property
-    def waits(self) -> bool:
+    def has_pending_requests(self) -> bool:
         return bool(self._pending)
 
-    def asked(self, data: bytes, now: Moment) -> None:
+    def feed_requests(self, data: bytes, now: Timestamp) -> None:
         """Process bytes from the client."""
         self._now = now
         if self._is_undecodable:
             return
         try:
-            for chunk in self._request_splitter.cut(data):
+            for chunk in self._request_splitter.split(data):
                 if chunk.is_first:
                     self._begin_request(chunk, now)
                 self._request_copy.add(chunk)
                 self._in_request = not chunk.is_last
                 if chunk.is_last:
-                    self._request_exchange.sent = now
+                    self._request_exchange.sent_at = now
                     self._complete_request()
         except FrameError as error:
             self._stop_decoding(f"cannot decode the client's data: {error}")
 
-    def answered(self, data: bytes, now: Moment) -> bytes:
+    def feed_responses(self, data: bytes, now: Timestamp) -> bytes:
         """Process bytes from the broker, and return the bytes to forward to the client."""
         self._now = now
         if self._is_undecodable:
             return self._take_buffered() + data
         output: list[bytes] = []
         try:
-            for chunk in self._response_splitter.cut(data):
+            for chunk in self._response_splitter.split(data):
                 if chunk.is_first:
                     self._begin_response(chunk)
                 (output if self._buffered is None else self._buffered).append(self._response_copy.add(chunk))
                 self._in_response = not chunk.is_last
                 if chunk.is_last:
-                    self._response_exchange.answered = now
+                    self._response_exchange.responded_at = now
                     output.append(self._rewrite_buffered(self._response_exchange))
-                    self._listener.answered(self._response_exchange)
+                    self._listener.on_response(self._response_exchange)
         except FrameError as error:
             self._stop_decoding(f"cannot decode the broker's data: {error}")
-            output.append(self._response_splitter.rest())
+            output.append(self._response_splitter.take_buffered())
         return b"".join(output) if len(output) != 1 else output[0]
 
     def resume_requests(self) -> None:
@@ -177,41 +183,41 @@ class Conversation:
             self._pending.remove(self._request_exchange)
             self._request_exchange.free()
         self._in_request = False
-        self._request_splitter = Cutter(REQUEST_HEAD, describe_foreign_request)
+        self._request_splitter = FrameSplitter(REQUEST_PREFIX_BYTES, describe_foreign_request)
 
-    def resume_answers(self) -> None:
+    def resume_responses(self) -> None:
         """Resynchronize after a gap in the broker's stream. The next bytes must start a response."""
         if self._in_response:
             self._response_exchange.notes.append("part of the response was not captured")
-            self._listener.answered(self._response_exchange)
+            self._listener.on_response(self._response_exchange)
         self._in_response = False
-        self._response_splitter = Cutter(RESPONSE_PREFIX_BYTES, describe_foreign_response)
+        self._response_splitter = FrameSplitter(RESPONSE_PREFIX_BYTES, describe_foreign_response)
 
-    def awaits(self, correlation_id: int) -> bool:
+    def is_pending(self, correlation_id: int) -> bool:
         """Return whether a request with this correlation ID awaits its response."""
         return any(each.correlation_id == correlation_id for each in self._pending)
 
-    def rest(self) -> bytes:
+    def flush_responses(self) -> bytes:
         """Handle the end of the broker's stream, and return the bytes that were still buffered for the client."""
         buffered = self._take_buffered()
         if self._in_response:
             self._in_response = False
             self._response_exchange.notes.append("the response is truncated")
-            self._listener.answered(self._response_exchange)
+            self._listener.on_response(self._response_exchange)
         return buffered
 
-    def end(self) -> None:
+    def close(self) -> None:
         """Report the requests that have no response, and then the end of the connection."""
-        self.rest()
+        self.flush_responses()
         for exchange in self._pending:
             exchange.notes.append(NO_RESPONSE)
-            self._listener.answered(exchange)
+            self._listener.on_response(exchange)
         self._pending.clear()
-        self._listener.ended(self._peers, self._now)
+        self._listener.on_close(self._peers, self._now)
 
     def _take_buffered(self) -> bytes:
         """Remove and return the bytes that have not been forwarded to the client yet."""
-        buffered = b"".join(self._buffered or ()) + self._response_splitter.rest()
+        buffered = b"".join(self._buffered or ()) + self._response_splitter.take_buffered()
         self._buffered = None
         return buffered
 
@@ -219,13 +225,13 @@ class Conversation:
         self._is_undecodable = True
         self._report(f"{self._peers.client}: {reason}; forwarding it unchanged")
 
-    def _begin_request(self, chunk: MessagePiece, now: Moment) -> None:
+    def _begin_request(self, chunk: MessageChunk, now: Timestamp) -> None:
         head = chunk.data[LENGTH_BYTES:]
         key = int.from_bytes(head[:2], "big", signed=True)
         version = int.from_bytes(head[2:4], "big", signed=True)
         self._request_copy = self._new_copy(key, version, REQUEST, chunk.size)
         exchange = self._request_exchange = Exchange(self._peers, now, self._request_copy)
-        if chunk.size >= REQUEST_HEAD and not (
+        if chunk.size >= REQUEST_PREFIX_BYTES and not (
             self._expects_raw_sasl and not is_request_header(key, version)
         ):
             exchange.key, exchange.version = key, version
@@ -235,26 +241,26 @@ class Conversation:
         if len(self._pending) > MAX_PENDING_REQUESTS:
             oldest = self._pending.popleft()
             oldest.notes.append(NO_RESPONSE)
-            self._listener.answered(oldest)
+            self._listener.on_response(oldest)
 
     def _complete_request(self) -> None:
         exchange = self._request_exchange
-        self._listener.asked(exchange)
-        has_response = exchange.key != PRODUCE or wants_answer(exchange.version, self._request_copy.data)
+        self._listener.on_request(exchange)
+        has_response = exchange.key != PRODUCE or expects_response(exchange.version, self._request_copy.data)
         # If the request is no longer pending, the broker has already responded despite acks=0.
         if not has_response and exchange in self._pending:
             self._pending.remove(exchange)
-            self._listener.answered(exchange)
+            self._listener.on_response(exchange)
 
-    def _begin_response(self, chunk: MessagePiece) -> None:
+    def _begin_response(self, chunk: MessageChunk) -> None:
         correlation_id = int.from_bytes(
             chunk.data[LENGTH_BYTES : LENGTH_BYTES + RESPONSE_PREFIX_BYTES], "big", signed=True
         )
         exchange = self._response_exchange = self._pop_request(correlation_id)
-        exchange.answer = self._response_copy = self._new_copy(
-            exchange.key, exchange.version, ANSWER, chunk.size
+        exchange.response = self._response_copy = self._new_copy(
+            exchange.key, exchange.version, RESPONSE, chunk.size
         )
-        if self._map_address is not None and may_tell_addresses(exchange.key, exchange.version):
+        if self._map_address is not None and may_need_rewrite(exchange.key, exchange.version):
             if isinstance(self._response_copy, Outline):
                 pass  # An outline hides the addresses itself.
             elif chunk.size <= MAX_BUFFERED_BYTES:
@@ -264,11 +270,15 @@ class Conversation:
                     "the response is too large to rewrite its addresses; clients may bypass the tap"
                 )
 
-    def _new_copy(self, key: int, version: int, direction: int, size: int) -> Copy:
-        max_bytes = self._budget.largest if direction == REQUEST else min(self._budget.largest, COPIED_BYTES)
+    def _new_copy(self, key: int, version: int, direction: int, size: int) -> MessageCopy:
+        max_bytes = (
+            self._budget.max_copy_bytes
+            if direction == REQUEST
+            else min(self._budget.max_copy_bytes, MAX_COPY_BYTES)
+        )
         if size > max_bytes and has_outline(key, version, direction):
             return Outline(key, version, direction, size, self._budget)
-        return Copy(size, self._budget)
+        return MessageCopy(size, self._budget)
 
     def _pop_request(self, correlation_id: int) -> Exchange:
         """Remove and return the request that a response belongs to, or return a placeholder."""
@@ -276,7 +286,7 @@ class Conversation:
             if exchange.correlation_id == correlation_id or exchange.key == UNKNOWN:
                 del self._pending[at]
                 return exchange
-        exchange = Exchange(self._peers, Moment(0, 0), None)
+        exchange = Exchange(self._peers, Timestamp(0, 0), None)
         exchange.correlation_id = correlation_id
         return exchange
 
@@ -287,7 +297,7 @@ class Conversation:
         buffered, self._buffered = b"".join(self._buffered), None
         assert self._map_address is not None
         try:
-            return rewritten(exchange.key, exchange.version, buffered, self._map_address)
+            return rewrite_response(exchange.key, exchange.version, buffered, self._map_address)
         except WireError as error:
             exchange.notes.append(f"cannot rewrite the addresses: {error}; clients may bypass the tap")
             return buffered
@@ -311,7 +321,7 @@ def is_request_header(key: int, version: int) -> bool:
     return key in FIRST_FLEXIBLE and 0 <= version <= MAX_PLAUSIBLE_VERSION
 
 
-def wants_answer(version: int, request: bytes) -> bool:
+def expects_response(version: int, request: bytes) -> bool:
     """Return whether a Produce request has acks other than 0. Assume that a malformed one does."""
     try:
         _, at = parse_request_header(request)

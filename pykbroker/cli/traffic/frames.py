@@ -13,12 +13,12 @@ from typing import NamedTuple
 from wire.errors import FrameError
 from wire.framing import LENGTH_BYTES, check_length
 
-LONGEST = 2**31 - 1
-COPIED_BYTES = 1024 * 1024
+MAX_FRAME_BYTES = 2**31 - 1
+MAX_COPY_BYTES = 1024 * 1024
 MEMORY_BUDGET_BYTES = 64 * 1024 * 1024  # The total for all copies that have not been freed.
 
 
-class MessagePiece(NamedTuple):
+class MessageChunk(NamedTuple):
     """A part of a message. The first chunk includes the length prefix; `size` is that of the message without the prefix."""
 
     data: bytes
@@ -27,7 +27,7 @@ class MessagePiece(NamedTuple):
     is_last: bool
 
 
-class Cutter:
+class FrameSplitter:
     """Splits one direction of a connection into chunks that do not cross message boundaries.
 
     Args:
@@ -44,7 +44,7 @@ class Cutter:
         self._size = 0
         self._remaining = 0
 
-    def cut(self, data: bytes) -> Iterator[MessagePiece]:
+    def split(self, data: bytes) -> Iterator[MessageChunk]:
         """Yield the chunks of `data`. On an invalid length, raise FrameError and leave the rest for `take_buffered`."""
         data, self._buffered = self._buffered + data if self._buffered else data, b""
         at = 0
@@ -54,7 +54,7 @@ class Cutter:
                 start = data[at : at + LENGTH_BYTES]
                 if len(start) == LENGTH_BYTES:
                     try:
-                        self._size = check_length(start, LONGEST)
+                        self._size = check_length(start, MAX_FRAME_BYTES)
                         if foreign := self._describe_foreign(start):
                             raise FrameError(foreign, start)
                     except FrameError:
@@ -69,35 +69,35 @@ class Cutter:
             chunk = data[at : at + self._remaining]
             at += len(chunk)
             self._remaining -= len(chunk)
-            yield MessagePiece(chunk, self._size, is_first, not self._remaining)
+            yield MessageChunk(chunk, self._size, is_first, not self._remaining)
 
-    def rest(self) -> bytes:
+    def take_buffered(self) -> bytes:
         """Remove and return the bytes that have not been yielded."""
         rest, self._buffered = self._buffered, b""
         return rest
 
 
-class Room:
+class MemoryBudget:
     """A thread-safe limit on the total size of all message copies."""
 
-    def __init__(self, limit: int = MEMORY_BUDGET_BYTES, largest: int = COPIED_BYTES) -> None:
-        self.largest = largest
+    def __init__(self, limit: int = MEMORY_BUDGET_BYTES, max_copy_bytes: int = MAX_COPY_BYTES) -> None:
+        self.max_copy_bytes = max_copy_bytes
         self._remaining = limit
         self._lock = threading.Lock()
 
-    def take(self, count: int) -> bool:
+    def try_acquire(self, count: int) -> bool:
         with self._lock:
             if count > self._remaining:
                 return False
             self._remaining -= count
             return True
 
-    def give(self, count: int) -> None:
+    def release(self, count: int) -> None:
         with self._lock:
             self._remaining += count
 
 
-class Copy:
+class MessageCopy:
     """A copy of a message without its length prefix. It holds only the start if the message exceeds a limit.
 
     Attributes:
@@ -106,39 +106,39 @@ class Copy:
         is_over_budget: Whether other copies had exhausted the memory budget.
     """
 
-    def __init__(self, size: int, budget: Room) -> None:
+    def __init__(self, size: int, budget: MemoryBudget) -> None:
         self.size = size
         self.records = self.record_bytes = 0
-        self.lacks_room = False
-        self._pieces: list[bytes] = []
+        self.is_over_budget = False
+        self._chunks: list[bytes] = []
         self._budget = budget
-        self._taken = 0
-        self._limit = budget.largest
+        self._acquired = 0
+        self._limit = budget.max_copy_bytes
 
-    def add(self, chunk: MessagePiece) -> bytes:
+    def add(self, chunk: MessageChunk) -> bytes:
         """Copy a chunk, and return the bytes to forward."""
         data = chunk.data[LENGTH_BYTES:] if chunk.is_first else chunk.data
-        data = data[: max(self._limit - self._taken, 0)]
-        if data and self._budget.take(len(data)):
-            self._taken += len(data)
-            self._pieces.append(data)
+        data = data[: max(self._limit - self._acquired, 0)]
+        if data and self._budget.try_acquire(len(data)):
+            self._acquired += len(data)
+            self._chunks.append(data)
         elif data:
-            self.lacks_room = True
-            self._limit = self._taken  # Bytes after a gap could not be decoded.
+            self.is_over_budget = True
+            self._limit = self._acquired  # Bytes after a gap could not be decoded.
         return chunk.data
 
     @property
     def data(self) -> bytes:
-        if len(self._pieces) > 1:
-            self._pieces = [b"".join(self._pieces)]
-        return self._pieces[0] if self._pieces else b""
+        if len(self._chunks) > 1:
+            self._chunks = [b"".join(self._chunks)]
+        return self._chunks[0] if self._chunks else b""
 
     @property
-    def is_whole(self) -> bool:
-        return self._taken == self.size
+    def is_complete(self) -> bool:
+        return self._acquired == self.size
 
     def free(self) -> None:
         """Discard the bytes and return their memory to the budget."""
-        self._budget.give(self._taken)
-        self._taken = 0
-        self._pieces = []
+        self._budget.release(self._acquired)
+        self._acquired = 0
+        self._chunks = []

@@ -12,7 +12,7 @@ API_VERSIONS = 18
 UNSUPPORTED = ErrorCode.UNSUPPORTED_VERSION.to_bytes(2, "big")
 
 
-def body_at(key: int, direction: int, version: int, data: bytes, begin: int = 0) -> tuple[int, int]:
+def locate_body(key: int, direction: int, version: int, data: bytes, begin: int = 0) -> tuple[int, int]:
     """Return the position and the version of the body, or raise WireError.
 
     `version` is the request's, and `begin` is where the message starts in `data`. A broker responds with version 0 to
@@ -24,7 +24,9 @@ def body_at(key: int, direction: int, version: int, data: bytes, begin: int = 0)
     return start, 0 if key == API_VERSIONS and data[start : start + 2] == UNSUPPORTED else version
 
 
-def with_body(key: int, direction: int, version: int, data: bytes, body: Any, begin: int = 0) -> list[bytes]:
+def replace_body(
+    key: int, direction: int, version: int, data: bytes, body: Any, begin: int = 0
+) -> list[bytes]:
     """Return the parts of the message with its original header and a new body, or raise WireError."""
-    start, version = body_at(key, direction, version, data, begin)
+    start, version = locate_body(key, direction, version, data, begin)
     return [data[begin:start], *map(bytes, apis()[key][direction].build(version, body))]

@@ -15,7 +15,7 @@ from typing import Any
 
 from construct import FormatField
 
-from pykbroker.cli.traffic.frames import Copy, MessagePiece, Room
+from pykbroker.cli.traffic.frames import MemoryBudget, MessageChunk, MessageCopy
 from wire.catalog import apis
 from wire.errors import WireError
 from wire.framing import LENGTH_BYTES
@@ -25,11 +25,11 @@ from wire.primitives import Array, GroupStruct, NullableStruct, Records, Sized, 
 from wire.records.batch import HEADER_SIZE, MAGIC_V2, read_header
 from wire.runtime import uvarint
 
-OUTLINE_BYTES = 256 * 1024
-TOO_LARGE = f"the message exceeds {OUTLINE_BYTES} bytes without its records"
+MAX_OUTLINE_BYTES = 256 * 1024
+TOO_LARGE = f"the message exceeds {MAX_OUTLINE_BYTES} bytes without its records"
 UNKNOWN_TAG = 127
-REQUEST, ANSWER = 0, 1
-MESSAGES_WITH_RECORDS = {(0, REQUEST), (1, ANSWER), (78, ANSWER)}
+REQUEST, RESPONSE = 0, 1
+MESSAGES_WITH_RECORDS = {(0, REQUEST), (1, RESPONSE), (78, RESPONSE)}
 """Produce, Fetch, ShareFetch."""
 
 Parser = Generator[int, bytes, None]
@@ -40,25 +40,25 @@ def has_outline(key: int, version: int, direction: int) -> bool:
     return (key, direction) in MESSAGES_WITH_RECORDS and version in apis()[key][direction].versions
 
 
-class Outline(Copy):
+class Outline(MessageCopy):
     """A copy of a message without its records, which it only counts. It is complete once the parser has reached the end."""
 
-    def __init__(self, key: int, version: int, direction: int, size: int, budget: Room) -> None:
+    def __init__(self, key: int, version: int, direction: int, size: int, budget: MemoryBudget) -> None:
         super().__init__(size, budget)
         self._part = b""
         self._kept_bytes = 0
         self._replacement_tag: int | None = None
         self._parser = self._message(key, version, direction)
         self._need: int | None = next(self._parser)
-        self.lacks_room = not budget.take(OUTLINE_BYTES)
-        if not self.lacks_room:
-            self._taken = OUTLINE_BYTES
+        self.is_over_budget = not budget.try_acquire(MAX_OUTLINE_BYTES)
+        if not self.is_over_budget:
+            self._acquired = MAX_OUTLINE_BYTES
 
     @property
-    def is_whole(self) -> bool:
-        return self._need == 0 and not self.lacks_room
+    def is_complete(self) -> bool:
+        return self._need == 0 and not self.is_over_budget
 
-    def add(self, chunk: MessagePiece) -> bytes:
+    def add(self, chunk: MessageChunk) -> bytes:
         data, at = chunk.data, LENGTH_BYTES if chunk.is_first else 0
         while self._need and at < len(data):
             if self._need < 0:
@@ -177,7 +177,7 @@ class Outline(Copy):
     def _keep(self, count: int) -> Generator[int, bytes, bytes]:
         if not count:
             return b""
-        if count > OUTLINE_BYTES:
+        if count > MAX_OUTLINE_BYTES:
             raise WireError(TOO_LARGE)
         data = yield count
         self._append(data)
@@ -186,7 +186,7 @@ class Outline(Copy):
     def _append(self, data: bytes) -> None:
         """Append bytes to the outline, or raise WireError if it would exceed its limit."""
         self._kept_bytes += len(data)
-        if self._kept_bytes > OUTLINE_BYTES:
+        if self._kept_bytes > MAX_OUTLINE_BYTES:
             raise WireError(TOO_LARGE)
-        if not self.lacks_room:
-            self._pieces.append(data)
+        if not self.is_over_budget:
+            self._chunks.append(data)

@@ -12,9 +12,9 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from pykbroker.cli.traffic.conversation import Audience, Conversation, Peers
-from pykbroker.cli.traffic.frames import Room
-from pykbroker.cli.traffic.passage import Passage
+from pykbroker.cli.traffic.conversation import Conversation, ExchangeListener, Peers
+from pykbroker.cli.traffic.frames import MemoryBudget
+from pykbroker.cli.traffic.relay import Relay
 from pykbroker.errors import StartError
 from pykbroker.machine.clock import SystemClock
 from pykbroker.text.addresses import format_address
@@ -44,10 +44,10 @@ class Tap:
         upstream: Address,
         listen: Address,
         connect: Connect,
-        exchange_listener: Audience,
+        exchange_listener: ExchangeListener,
         report: Callable[[str], None],
         advertised: str | None = None,
-        budget: Room | None = None,
+        budget: MemoryBudget | None = None,
     ) -> None:
         self._connect = connect
         self._exchange_listener = exchange_listener
@@ -55,7 +55,7 @@ class Tap:
         self._advertised = advertised
         self._listen = listen
         self._clock = SystemClock()
-        self._budget = budget or Room()
+        self._budget = budget or MemoryBudget()
         self._lock = threading.Lock()
         self._connection_closed = threading.Condition()
         self._listeners: dict[Address, socket.socket] = {}
@@ -99,10 +99,10 @@ class Tap:
         self._wakeup_sender.send(b"x")
 
     @property
-    def is_used(self) -> bool:
+    def has_clients(self) -> bool:
         return bool(self._connections)
 
-    def wait_unused(self) -> None:
+    def wait_until_idle(self) -> None:
         """Block until the last client has disconnected."""
         with self._connection_closed:
             while self._connections:
@@ -137,7 +137,7 @@ class Tap:
                     conversation = Conversation(
                         peers, self._exchange_listener, self._report, self._budget, map_address
                     )
-                    Passage(client, server, conversation, self._clock).run()
+                    Relay(client, server, conversation, self._clock).run()
         with self._connection_closed:
             self._connections.pop(peers.number, None)
             self._connection_closed.notify_all()

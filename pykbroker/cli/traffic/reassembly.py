@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-HELD_BYTES = 4 * 1024 * 1024
+MAX_OUT_OF_ORDER_BYTES = 4 * 1024 * 1024
 SEQUENCE_SPACE = 1 << 32
 
 
@@ -12,67 +12,67 @@ class StreamPart(NamedTuple):
     """Consecutive bytes of a stream. `follows_gap` is true if the bytes before them are missing."""
 
     data: bytes
-    is_behind_gap: bool
+    follows_gap: bool
 
 
-class Reassembly:
+class TcpReassembler:
     """Reassembles one direction of a connection. `next_sequence` is None until the first segment arrives."""
 
     def __init__(self) -> None:
-        self.next: int | None = None
+        self.next_sequence: int | None = None
         self._out_of_order: dict[int, bytes] = {}
         self._out_of_order_bytes = 0
         self._follows_gap = True
 
     def begin(self, sequence: int) -> None:
         """Start the stream after the SYN with this sequence number."""
-        self.next = (sequence + 1) % SEQUENCE_SPACE
+        self.next_sequence = (sequence + 1) % SEQUENCE_SPACE
         self._follows_gap = False
 
     def add(self, sequence: int, data: bytes, missing: int = 0) -> list[StreamPart]:
         """Add a segment and return the data that is now in order. `missing` counts its trailing bytes that were not
         captured.
         """
-        if self.next is None:
-            self.next = sequence
+        if self.next_sequence is None:
+            self.next_sequence = sequence
         if data and self._distance(sequence) > 0:
             known = len(self._out_of_order.get(sequence, b""))
             if len(data) > known:
                 self._out_of_order_bytes += len(data) - known
                 self._out_of_order[sequence] = data
-            return self.give_up() if self._out_of_order_bytes > HELD_BYTES else []
+            return self.skip_gap() if self._out_of_order_bytes > MAX_OUT_OF_ORDER_BYTES else []
         parts = self._append(sequence, data)
         parts += self._drain()
         if missing and self._distance(sequence + len(data)) == 0:
-            self.next = (self.next + missing) % SEQUENCE_SPACE
+            self.next_sequence = (self.next_sequence + missing) % SEQUENCE_SPACE
             self._follows_gap = True
         return parts
 
     def acknowledge(self, sequence: int) -> list[StreamPart]:
         """Handle the peer's acknowledgement. Acknowledged bytes are not retransmitted, so skip a gap before `sequence`."""
-        return self.give_up() if self._out_of_order and self._distance(sequence) > 0 else []
+        return self.skip_gap() if self._out_of_order and self._distance(sequence) > 0 else []
 
-    def give_up(self) -> list[StreamPart]:
+    def skip_gap(self) -> list[StreamPart]:
         """Skip the next gap, and return the buffered data after it."""
         if not self._out_of_order:
             return []
-        self.next = min(self._out_of_order, key=self._distance)
+        self.next_sequence = min(self._out_of_order, key=self._distance)
         self._follows_gap = True
         return self._drain()
 
     def _distance(self, sequence: int) -> int:
         """Return the signed distance from the expected sequence number. It is negative for bytes that were already seen."""
-        assert self.next is not None
-        distance = (sequence - self.next) % SEQUENCE_SPACE
+        assert self.next_sequence is not None
+        distance = (sequence - self.next_sequence) % SEQUENCE_SPACE
         return distance - SEQUENCE_SPACE if distance >= SEQUENCE_SPACE // 2 else distance
 
     def _append(self, sequence: int, data: bytes) -> list[StreamPart]:
         """Return the new bytes of a segment that starts at or before the expected sequence number."""
-        assert self.next is not None
+        assert self.next_sequence is not None
         new = data[-self._distance(sequence) :]
         if not new:
             return []
-        self.next = (self.next + len(new)) % SEQUENCE_SPACE
+        self.next_sequence = (self.next_sequence + len(new)) % SEQUENCE_SPACE
         follows_gap, self._follows_gap = self._follows_gap, False
         return [StreamPart(new, follows_gap)]
 
@@ -80,7 +80,7 @@ class Reassembly:
         """Return the buffered segments that are now in order."""
         parts = []
         while self._out_of_order:
-            first = self.next
+            first = self.next_sequence
             if first not in self._out_of_order:
                 first = min(self._out_of_order, key=self._distance)
                 if self._distance(first) > 0:

@@ -7,23 +7,23 @@ import threading
 from collections.abc import Callable
 from typing import BinaryIO
 
-from pykbroker.cli.traffic.conversation import Audience, Exchange, Moment, Peers
+from pykbroker.cli.traffic.conversation import Exchange, ExchangeListener, Peers, Timestamp
 from pykbroker.cli.traffic.recording import (
-    ANSWER,
     CLOSED,
     LEFT_OUT,
     OPENED,
     REQUEST,
+    RESPONSE,
     Event,
-    event_line,
-    first_line,
-    recorded,
+    encode_event,
+    encode_header,
+    message_to_record,
 )
 
 MAX_QUEUED_EVENTS = 10_000
 
 
-class Recorder(Audience):
+class Recorder(ExchangeListener):
     """Writes exchanges to a file in its own thread.
 
     Args:
@@ -36,21 +36,23 @@ class Recorder(Audience):
         self._file = file
         self._remaining_bytes = max_bytes
         self._on_failure = on_failure
-        self._queue: queue.Queue[tuple[str, Exchange | Peers, Moment] | None] = queue.Queue(MAX_QUEUED_EVENTS)
-        self._started_at: Moment | None = None
+        self._queue: queue.Queue[tuple[str, Exchange | Peers, Timestamp] | None] = queue.Queue(
+            MAX_QUEUED_EVENTS
+        )
+        self._started_at: Timestamp | None = None
         self._open_connections: set[int] = set()
         self._is_stopped = False
         self.requests = self.connections = 0
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()
 
-    def asked(self, exchange: Exchange) -> None:
-        self._queue.put((REQUEST, exchange, exchange.sent))
+    def on_request(self, exchange: Exchange) -> None:
+        self._queue.put((REQUEST, exchange, exchange.sent_at))
 
-    def answered(self, exchange: Exchange) -> None:
-        self._queue.put((ANSWER, exchange, exchange.answered or exchange.sent))
+    def on_response(self, exchange: Exchange) -> None:
+        self._queue.put((RESPONSE, exchange, exchange.responded_at or exchange.sent_at))
 
-    def ended(self, peers: Peers, now: Moment) -> None:
+    def on_close(self, peers: Peers, now: Timestamp) -> None:
         self._queue.put((CLOSED, peers, now))
 
     def close(self) -> None:
@@ -72,32 +74,32 @@ class Recorder(Audience):
                         self._file.flush()
                 except OSError as error:
                     self._stop(error.strerror or str(error))
-            if kind == ANSWER and isinstance(subject, Exchange):
+            if kind == RESPONSE and isinstance(subject, Exchange):
                 subject.free()
 
-    def _write(self, kind: str, subject: Exchange | Peers, now: Moment) -> None:
+    def _write(self, kind: str, subject: Exchange | Peers, now: Timestamp) -> None:
         if self._started_at is None:
             self._started_at = now
-            self._write_line(first_line(now.ms))
+            self._write_line(encode_header(now.ms))
         ms = max((now.ns - self._started_at.ns) // 1000, 0) / 1000
         if isinstance(subject, Peers):
             if subject.number in self._open_connections:
                 self._open_connections.remove(subject.number)
-                self._write_line(event_line(Event(ms, subject.number, CLOSED)))
+                self._write_line(encode_event(Event(ms, subject.number, CLOSED)))
             return
         number = subject.peers.number
-        if kind == ANSWER:
-            data = recorded(subject, 1) if subject.request is not None else None
+        if kind == RESPONSE:
+            data = message_to_record(subject, 1) if subject.request is not None else None
             if data is not None:
-                self._write_line(event_line(Event(ms, number, ANSWER, data)))
+                self._write_line(encode_event(Event(ms, number, RESPONSE, data)))
             return
         if number not in self._open_connections:
             self._open_connections.add(number)
             self.connections += 1
-            self._write_line(event_line(Event(ms, number, OPENED, broker=subject.peers.broker)))
-        data = recorded(subject, 0)
+            self._write_line(encode_event(Event(ms, number, OPENED, broker=subject.peers.broker)))
+        data = message_to_record(subject, 0)
         self.requests += data is not None
-        self._write_line(event_line(Event(ms, number, LEFT_OUT if data is None else REQUEST, data or b"")))
+        self._write_line(encode_event(Event(ms, number, LEFT_OUT if data is None else REQUEST, data or b"")))
 
     def _write_line(self, line: bytes) -> None:
         if len(line) > self._remaining_bytes:

@@ -25,12 +25,12 @@ class RequestSender(Protocol):
 
     def send(self, request: RecordedRequest) -> None: ...
 
-    def wait(self, *requests: RecordedRequest, at_most_ms: float) -> bool: ...
+    def wait(self, *requests: RecordedRequest, timeout_ms: float) -> bool: ...
 
     def learn(self, request: RecordedRequest) -> None: ...
 
 
-class Groups:
+class ReplayedGroups:
     """The latest JoinGroup and SyncGroup request of each group member. A member is identified by its connection."""
 
     def __init__(self, sender: RequestSender) -> None:
@@ -38,7 +38,7 @@ class Groups:
         self._joins: dict[str, dict[int, RecordedRequest]] = defaultdict(dict)
         self._syncs: dict[str, dict[int, RecordedRequest]] = defaultdict(dict)
 
-    def note(self, request: RecordedRequest) -> None:
+    def track(self, request: RecordedRequest) -> None:
         """Remember a request that is being sent for the first time."""
         if request.key == JOIN_GROUP:
             group = request.body().group_id
@@ -51,31 +51,31 @@ class Groups:
         for members in (*self._joins.values(), *self._syncs.values()):
             members.pop(connection, None)
 
-    def settle(self, request: RecordedRequest, at_most_ms: float) -> None:
+    def await_join(self, request: RecordedRequest, timeout_ms: float) -> None:
         """Wait until all pending joins of the group have completed, and rejoin the members that the rebalance waits for."""
         group = request.body().group_id
         joins, rejoined = self._joins[group], {}
-        while not self._sender.wait(request, *joins.values(), at_most_ms=POLL_INTERVAL_MS) and at_most_ms > 0:
-            at_most_ms -= POLL_INTERVAL_MS
+        while not self._sender.wait(request, *joins.values(), timeout_ms=POLL_INTERVAL_MS) and timeout_ms > 0:
+            timeout_ms -= POLL_INTERVAL_MS
             for connection, join in joins.items():
-                if join.answered is not None and self._must_rejoin(group, join):
+                if join.response_data is not None and self._must_rejoin(group, join):
                     self._resend_join(join)
                     rejoined[connection] = join
         for connection, join in rejoined.items():
-            if join.recorded is not None and join.answered is not None and join is not request:
+            if join.recorded_data is not None and join.response_data is not None and join is not request:
                 self._sender.learn(join)
             if connection in self._syncs[group]:
                 self._sender.send(self._syncs[group][connection])
 
-    def join_again(self, request: RecordedRequest, at_most_ms: float) -> bool:
+    def rejoin(self, request: RecordedRequest, timeout_ms: float) -> bool:
         """Rejoin a member whose request failed with REBALANCE_IN_PROGRESS, and return whether the join completed."""
         group = getattr(request.body(), "group_id", "")
         join = self._joins[group].get(request.connection)
-        if join is None or join.recorded is None:
+        if join is None or join.recorded_data is None:
             return False
         self._resend_join(join)
-        self.settle(join, at_most_ms)
-        if join.answered is None:
+        self.await_join(join, timeout_ms)
+        if join.response_data is None:
             return False
         self._sender.learn(join)
         sync = self._syncs[group].get(request.connection)
@@ -85,13 +85,13 @@ class Groups:
 
     def _resend_join(self, join: RecordedRequest) -> None:
         """Resend a JoinGroup request with the assigned member ID. Without it, the group would gain another member."""
-        if join.answered is not None:
-            join.member_id = join.answer().member_id or join.member_id
+        if join.response_data is not None:
+            join.member_id = join.response().member_id or join.member_id
         self._sender.send(join)
 
     def _must_rejoin(self, group: str, join: RecordedRequest) -> bool:
         """Send a heartbeat, and return whether it reports a rebalance."""
-        joined: Any = join.answer()
+        joined: Any = join.response()
         if joined.error_code:
             return False
         body = HeartbeatRequest(
@@ -100,10 +100,10 @@ class Groups:
         header = build_request_header(12, 0, PROBE_CORRELATION_ID, join.client_id)
         data = b"".join([header, *map(bytes, HeartbeatRequest.build(0, body))])
         heartbeat = RecordedRequest(Event(join.ms, join.connection, REQUEST, data))
-        heartbeat.is_recorded = False
+        heartbeat.has_recorded_ids = False
         self._sender.send(heartbeat)
         return (
-            self._sender.wait(heartbeat, at_most_ms=10 * POLL_INTERVAL_MS)
-            and heartbeat.answered is not None
-            and heartbeat.answer().error_code == ErrorCode.REBALANCE_IN_PROGRESS
+            self._sender.wait(heartbeat, timeout_ms=10 * POLL_INTERVAL_MS)
+            and heartbeat.response_data is not None
+            and heartbeat.response().error_code == ErrorCode.REBALANCE_IN_PROGRESS
         )

@@ -5,11 +5,11 @@ from __future__ import annotations
 import socket
 from typing import Any
 
-from pykbroker.cli.traffic.conversation import PRODUCE, wants_answer
-from pykbroker.cli.traffic.frames import LONGEST
-from pykbroker.cli.traffic.messages import body_at
-from pykbroker.cli.traffic.passage import End
+from pykbroker.cli.traffic.conversation import PRODUCE, expects_response
+from pykbroker.cli.traffic.frames import MAX_FRAME_BYTES
+from pykbroker.cli.traffic.messages import locate_body
 from pykbroker.cli.traffic.recording import Event
+from pykbroker.cli.traffic.relay import NonBlockingSocket
 from pykbroker.machine.readiness import POLLIN, POLLOUT
 from wire.catalog import apis
 from wire.errors import WireError
@@ -35,60 +35,60 @@ class RecordedRequest:
         header, self._start = parse_request_header(event.data)
         self.key, self.recorded_version, self.correlation_id, self.client_id = header
         self.version = self.recorded_version
-        self.wants_answer = self.key != PRODUCE or wants_answer(self.recorded_version, event.data)
-        self.is_recorded = True
+        self.expects_response = self.key != PRODUCE or expects_response(self.recorded_version, event.data)
+        self.has_recorded_ids = True
         self.member_id = ""
-        self.recorded: bytes | None = None
-        self.answered: bytes | None = None
-        self.fault = ""
+        self.recorded_data: bytes | None = None
+        self.response_data: bytes | None = None
+        self.failure = ""
 
     @property
-    def is_over(self) -> bool:
-        return self.answered is not None or self.fault != ""
+    def is_done(self) -> bool:
+        return self.response_data is not None or self.failure != ""
 
     def body(self) -> Any:
         """Decode the request as it was recorded."""
         return apis()[self.key][0].parse(self.recorded_version, self.data, self._start)[0]
 
-    def recorded_answer(self) -> Any:
-        assert self.recorded is not None
-        return self._decode_response(self.recorded, self.recorded_version)
+    def recorded_response(self) -> Any:
+        assert self.recorded_data is not None
+        return self._decode_response(self.recorded_data, self.recorded_version)
 
-    def answer(self) -> Any:
-        assert self.answered is not None
-        return self._decode_response(self.answered, self.version)
+    def response(self) -> Any:
+        assert self.response_data is not None
+        return self._decode_response(self.response_data, self.version)
 
     def _decode_response(self, data: bytes, version: int) -> Any:
-        start, version = body_at(self.key, 1, version, data)
+        start, version = locate_body(self.key, 1, version, data)
         return apis()[self.key][1].parse(version, data, start)[0]
 
 
-class Link:
+class ReplayConnection:
     """A non-blocking connection to a broker."""
 
     def __init__(self, stream: socket.socket) -> None:
         self.stream = stream
-        self._socket = End(stream)
+        self._socket = NonBlockingSocket(stream)
         self._unsent = b""
-        self._frames = FrameReader(LONGEST)
+        self._frames = FrameReader(MAX_FRAME_BYTES)
         self._in_flight: dict[int, RecordedRequest] = {}
-        self.is_over = False
+        self.is_closed = False
 
     @property
-    def mask(self) -> int:
+    def poll_mask(self) -> int:
         return POLLIN | (POLLOUT if self._unsent else 0)
 
     @property
-    def has_more(self) -> bool:
-        return self._socket.has_more()
+    def has_buffered_data(self) -> bool:
+        return self._socket.has_buffered_data()
 
     def send(self, request: RecordedRequest, data: bytes) -> None:
-        if request.wants_answer:
+        if request.expects_response:
             self._in_flight[request.correlation_id] = request
         self._unsent += data
-        self.go()
+        self.pump()
 
-    def go(self) -> None:
+    def pump(self) -> None:
         """Send and receive as much as possible without blocking."""
         try:
             while self._unsent and (sent := self._socket.send(memoryview(self._unsent))):
@@ -100,13 +100,13 @@ class Link:
                 for response in self._frames.split(data):
                     request = self._in_flight.pop(int.from_bytes(response[:4], "big", signed=True), None)
                     if request is not None:
-                        request.answered = response
+                        request.response_data = response
         except (OSError, WireError) as error:
             self.close(str(error))
 
     def close(self, reason: str = "the client closed the connection") -> None:
-        self.is_over = True
+        self.is_closed = True
         self.stream.close()
         for request in self._in_flight.values():
-            request.fault = reason
+            request.failure = reason
         self._in_flight.clear()

@@ -7,10 +7,10 @@ import sys
 from contextlib import suppress
 from typing import Protocol
 
-from pykbroker.cli.terminal_text import on_one_line
-from pykbroker.cli.traffic.about import About, Names
-from pykbroker.cli.traffic.conversation import Audience, Exchange
-from pykbroker.cli.traffic.printing import request_text
+from pykbroker.cli.terminal_text import escape_line
+from pykbroker.cli.traffic.conversation import Exchange, ExchangeListener
+from pykbroker.cli.traffic.formatting import format_exchange
+from pykbroker.cli.traffic.summary import ExchangeSummary, TopicNameCache
 from pykbroker.program_log import print_line
 
 MAX_QUEUED_EXCHANGES = 10_000
@@ -22,50 +22,50 @@ class ExchangeView(Protocol):
     output: str
     full: bool
 
-    def takes(self, summary: About, /) -> bool: ...
+    def matches(self, summary: ExchangeSummary, /) -> bool: ...
 
 
-class Printer(Audience):
+class Printer(ExchangeListener):
     """Prints each exchange immediately, in the caller's thread."""
 
     def __init__(self, view: ExchangeView) -> None:
         self._view = view
-        self._names = Names()
+        self._names = TopicNameCache()
 
-    def answered(self, exchange: Exchange) -> None:
+    def on_response(self, exchange: Exchange) -> None:
         """Print an exchange that passes the filter. Raise OSError if standard output fails."""
-        summary = About(exchange, self._names)
-        if self._view.takes(summary):
-            print(request_text(summary, self._view.output, self._view.full))
+        summary = ExchangeSummary(exchange, self._names)
+        if self._view.matches(summary):
+            print(format_exchange(summary, self._view.output, self._view.full))
         exchange.free()
 
 
-class Viewer(Audience):
+class Viewer(ExchangeListener):
     """Prints exchanges in the thread that calls `run`. It drops them rather than block a connection, and counts those."""
 
     def __init__(self, view: ExchangeView) -> None:
         self._printer = Printer(view)
         self._queue: queue.Queue[Exchange] = queue.Queue(MAX_QUEUED_EXCHANGES)
-        self.missed = 0
+        self.dropped = 0
         self._is_closed = False
 
-    def answered(self, exchange: Exchange) -> None:
-        if not exchange.lacks_room and not self._is_closed:
+    def on_response(self, exchange: Exchange) -> None:
+        if not exchange.is_over_budget and not self._is_closed:
             with suppress(queue.Full):
                 self._queue.put_nowait(exchange)
                 return
         exchange.free()
-        self.missed += 1
+        self.dropped += 1
 
     def run(self) -> None:
         """Print exchanges until KeyboardInterrupt, or until standard output raises OSError."""
         while True:
-            self._printer.answered(self._queue.get())
+            self._printer.on_response(self._queue.get())
             if self._queue.empty():
                 sys.stdout.flush()
-                if self.missed:
-                    dropped, self.missed = self.missed, 0
-                    say_of_tap(f"output is too slow: {dropped} exchanges were not shown")
+                if self.dropped:
+                    dropped, self.dropped = self.dropped, 0
+                    print_notice(f"output is too slow: {dropped} exchanges were not shown")
 
     def close(self) -> None:
         """Discard the queued exchanges and all later ones."""
@@ -75,6 +75,6 @@ class Viewer(Audience):
                 self._queue.get_nowait().free()
 
 
-def say_of_tap(text: str) -> None:
+def print_notice(text: str) -> None:
     """Print a message about the tool itself to stderr. A closed pipe (`tap 2>&1 | less`) must not affect the clients."""
-    print_line(sys.stderr, f"pykbroker: {on_one_line(text)}")
+    print_line(sys.stderr, f"pykbroker: {escape_line(text)}")

@@ -5,21 +5,21 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any
 
-from pykbroker.cli.web_console.asked import AskedValues
-from pykbroker.cli.web_console.topics import health, log_dirs
+from pykbroker.cli.web_console.params import Params
+from pykbroker.cli.web_console.topics import describe_log_dirs, partition_health
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.failure import Failed
+from pykbroker.client.errors import CommandError
 from wire.messages.metadata import MetadataRequest
 
 MAX_TOPICS = 200
 
 
-def show_cluster(cluster: Cluster, _: AskedValues) -> Any:
+def show_cluster(cluster: Cluster, _: Params) -> Any:
     metadata = cluster.metadata(MetadataRequest(topics=[]))
     return {"id": metadata.cluster_id, "brokers": len(metadata.brokers), "controller": metadata.controller_id}
 
 
-def list_brokers(cluster: Cluster, _: AskedValues) -> Any:
+def list_brokers(cluster: Cluster, _: Params) -> Any:
     """List the brokers, including offline ones that have replicas, and the unhealthy topics."""
     metadata = cluster.metadata(MetadataRequest(topics=None, allow_auto_topic_creation=False))
     leaders: Counter[int] = Counter()
@@ -45,7 +45,7 @@ def list_brokers(cluster: Cluster, _: AskedValues) -> Any:
                 "disks": [] if broker is None else describe_disks(cluster, node),
             }
         )
-    health_of = {topic.name or "": health(topic.partitions) for topic in metadata.topics}
+    health_of = {topic.name or "": partition_health(topic.partitions) for topic in metadata.topics}
     unhealthy = [(name, each) for name, each in health_of.items() if any(each.values())]
     unhealthy.sort(key=lambda row: (-row[1]["leaderless"], row[0]))
     return {
@@ -59,8 +59,8 @@ def list_brokers(cluster: Cluster, _: AskedValues) -> Any:
 def describe_disks(cluster: Cluster, node: int) -> list[Any]:
     """Return a broker's log directories with their total and free space, or nothing if it does not report them."""
     try:
-        results = log_dirs(cluster, node, [])
-    except Failed:  # The broker has just gone offline.
+        results = describe_log_dirs(cluster, node, [])
+    except CommandError:  # The broker has just gone offline.
         return []
     return [
         {

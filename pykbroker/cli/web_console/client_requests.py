@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from pykbroker.cli.web_console.asked import AskedValues
-from pykbroker.client.failure import Missing
+from pykbroker.cli.web_console.params import Params
+from pykbroker.client.errors import NotFound
 from pykbroker.testing.control import json_default
 from pykbroker.testing.requests import Request, Requests
 
@@ -17,7 +17,7 @@ POLLING_APIS = frozenset({"Fetch", "Heartbeat", "ConsumerGroupHeartbeat"})
 """The APIs that idle consumers call continuously."""
 
 
-def list_requests(requests: Requests, params: AskedValues) -> Any:
+def list_requests(requests: Requests, params: Params) -> Any:
     """List requests, newest first. `search` matches the API, client ID, topics and groups; `polls=1` includes
     POLLING_APIS.
     """
@@ -53,11 +53,11 @@ def request_row(number: int, request: Request) -> dict[str, Any]:
     }
 
 
-def show_request(requests: Requests, params: AskedValues) -> Any:
+def show_request(requests: Requests, params: Params) -> Any:
     """Return the request with the given `number`, including its body."""
     number = params.number("number")
     request = next((request for each, request in requests.numbered() if each == number), None)
     if request is None:
-        raise Missing("this request is no longer in the request log, which keeps only the latest")
+        raise NotFound("this request is no longer in the request log, which keeps only the latest")
     body = json.dumps(request.body, default=json_default, indent=2)
     return request_row(number, request) | {"body": body[:MAX_BODY_LENGTH], "size": len(body)}

@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from pykbroker.machine.clock import SystemClock
 
 MAX_GROUPS = 1000
-MOST_POINTS = 600  # More than an hour at one sample per 10 s.
-SILENCE_MS = 5 * 60_000  # A background tab polls only once a minute.
+MAX_POINTS = 600  # More than an hour at one sample per 10 s.
+MAX_GAP_MS = 5 * 60_000  # A background tab polls only once a minute.
 MIN_INTERVAL_MS = 2000  # Several pages can poll at the same time.
 
 Point = tuple[int, int | None]
@@ -24,7 +24,7 @@ class LagHistory:
         self._points: OrderedDict[tuple[str, str], list[Point]] = OrderedDict()
         self._lock = threading.Lock()  # Each HTTP request has its own thread.
 
-    def note(self, cluster: str, lags: Mapping[str, int | None]) -> None:
+    def record(self, cluster: str, lags: Mapping[str, int | None]) -> None:
         """Add a sample for each of the named groups."""
         now_ms = SystemClock().now_ms()
         with self._lock:
@@ -35,13 +35,13 @@ class LagHistory:
             while len(self._points) > MAX_GROUPS:
                 self._points.popitem(last=False)
 
-    def break_off(self, cluster: str) -> None:
+    def record_gap(self, cluster: str) -> None:
         """Mark the lag of all groups as unknown, because the cluster is unreachable."""
         with self._lock:
             names = [name for known, name in self._points if known == cluster]
-        self.note(cluster, dict.fromkeys(names))
+        self.record(cluster, dict.fromkeys(names))
 
-    def of(self, cluster: str, name: str) -> list[Point]:
+    def points(self, cluster: str, name: str) -> list[Point]:
         with self._lock:
             return list(self._points.get((cluster, name), ()))
 
@@ -50,14 +50,14 @@ def add_point(points: list[Point], now_ms: int, lag: int | None) -> None:
     """Append a sample. When the list exceeds MAX_POINTS, merge its older half in pairs."""
     if points and now_ms < points[-1][0]:
         points.clear()  # The clock was set back.
-    if points and now_ms - points[-1][0] > SILENCE_MS:
+    if points and now_ms - points[-1][0] > MAX_GAP_MS:
         points.append((points[-1][0] + 1, None))
     elif len(points) > 1 and now_ms - points[-2][0] < MIN_INTERVAL_MS and points[-1][1] is not None:
         points.pop()
     points.append((now_ms, lag))
-    if len(points) > MOST_POINTS:
-        earlier = points[: MOST_POINTS // 2]
-        points[: MOST_POINTS // 2] = map(peak, earlier[::2], earlier[1::2])
+    if len(points) > MAX_POINTS:
+        earlier = points[: MAX_POINTS // 2]
+        points[: MAX_POINTS // 2] = map(peak, earlier[::2], earlier[1::2])
 
 
 def peak(first: Point, second: Point) -> Point:

@@ -7,14 +7,20 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.cli.web_console.asked import AskedValues
-from pykbroker.cli.web_console.record_course import Course, PartitionCourse
-from pykbroker.cli.web_console.record_pieces import Pieces
-from pykbroker.cli.web_console.shown_bytes import shown_octets
+from pykbroker.cli.web_console.chunk_reader import ChunkReader
+from pykbroker.cli.web_console.json_bytes import bytes_to_json
+from pykbroker.cli.web_console.params import Params
+from pykbroker.cli.web_console.topic_scan import PartitionScan, TopicScan
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.failure import Missing
-from pykbroker.client.offset_target import Target, spans
-from pykbroker.client.topic_lookup import EARLIEST, LATEST, NEWEST, answers_at, topics_named
+from pykbroker.client.errors import NotFound
+from pykbroker.client.offset_target import Target, resolve_target
+from pykbroker.client.topic_lookup import (
+    EARLIEST,
+    LATEST,
+    MAX_TIMESTAMP,
+    list_offsets_entries,
+    require_topics,
+)
 from pykbroker.machine.clock import SystemClock
 from pykbroker.machine.web_server import HttpError
 from wire.records.record import Record
@@ -25,11 +31,11 @@ if TYPE_CHECKING:
 
 MAX_ROWS = 200
 DEFAULT_ROWS = 50
-MOST_PARTITIONS = 100  # per scan
+MAX_PARTITIONS = 100  # per scan
 PREVIEW_KEY_BYTES, PREVIEW_VALUE_BYTES, PREVIEW_HEADERS = 100, 300, 5  # Limits of a row in the list.
 VISIBLE_BYTES = 60  # A narrow screen shows about this much of a value.
 CONTEXT_BYTES = 20  # The context that is shown before a search match.
-MOST_SHOWN = 256 * 1024  # The limit for the key or the value of an opened record.
+MAX_VALUE_BYTES = 256 * 1024  # The limit for the key or the value of an opened record.
 MAX_HEADERS, MAX_HEADER_BYTES = 100, 2000
 
 MAX_CONCURRENT_READS = 4
@@ -48,23 +54,23 @@ def read_slot() -> Iterator[None]:
         read_slots.release()
 
 
-def list_records(cluster: Cluster, params: AskedValues) -> Any:
+def list_records(cluster: Cluster, params: Params) -> Any:
     """List up to `limit` records of `topic` that contain `search`, in the `order` "newest" or "oldest".
 
     `partition` selects one partition. The list starts at `offset`, at `time_ms`, or at the `cursor` of the previous
     response.
     """
-    (topic,) = topics_named(cluster, [params.text("topic")])
+    (topic,) = require_topics(cluster, [params.text("topic")])
     newest_first = params.one_of("order", "newest", "oldest") == "newest"
     scans, omitted = select_partitions(cluster, topic, params, newest_first)
     leaders = {each.partition_index: each.leader_id for each in topic.partitions}
-    scan = Course(scans, Pieces(cluster, topic.name or "", leaders), newest_first, SystemClock())
+    scan = TopicScan(scans, ChunkReader(cluster, topic.name or "", leaders), newest_first, SystemClock())
     with read_slot():
         limit = params.number("limit", DEFAULT_ROWS, 1, MAX_ROWS)
         rows = scan.rows(record_matcher(params.text("search", ""), params.schemas), limit)
     return {
         "rows": [row.document for row in rows],
-        "cursor": ",".join(f"{part.number}:{part.left()}" for part in scans) if scan.has_more else None,
+        "cursor": ",".join(f"{part.number}:{part.cursor()}" for part in scans) if scan.has_more else None,
         "searched": sum(part.scanned for part in scans),
         "searched_to_ms": scan.searched_to_ms(),
         "omitted_partitions": omitted,
@@ -72,18 +78,18 @@ def list_records(cluster: Cluster, params: AskedValues) -> Any:
 
 
 def select_partitions(
-    cluster: Cluster, topic: MetadataResponseTopic, params: AskedValues, newest_first: bool
-) -> tuple[list[PartitionCourse], int]:
+    cluster: Cluster, topic: MetadataResponseTopic, params: Params, newest_first: bool
+) -> tuple[list[PartitionScan], int]:
     """Return the partitions to scan, and the number of non-empty ones beyond MAX_PARTITIONS.
 
     A scan for the newest records prefers the partitions that were written most recently.
     """
     target = start_target(params, newest_first)
-    only = params.number_if_any("partition")
-    ranges = {number: span for (_, number), span in spans(cluster, [topic], target, None).items()}
+    only = params.optional_number("partition")
+    ranges = {number: span for (_, number), span in resolve_target(cluster, [topic], target, None).items()}
     if only is not None:
         if only not in ranges:
-            raise Missing(f"partition {only} of {topic.name} does not exist or has no leader")
+            raise NotFound(f"partition {only} of {topic.name} does not exist or has no leader")
         ranges = {only: ranges[only]}
     cursor = parse_cursor(params.text("cursor", ""))
     scans = []
@@ -93,16 +99,16 @@ def select_partitions(
             at = min(max(cursor.get(number, span.first if newest_first else span.end), span.first), span.end)
         first, end = (span.first, at) if newest_first else (at, span.end)
         if first < end or number in cursor:
-            scans.append(PartitionCourse(number, first, end, newest_first))
-    omitted = len(scans[MOST_PARTITIONS:])
+            scans.append(PartitionScan(number, first, end, newest_first))
+    omitted = len(scans[MAX_PARTITIONS:])
     if omitted and newest_first and not cursor:
-        newest = answers_at(cluster, [topic], NEWEST)
+        newest = list_offsets_entries(cluster, [topic], MAX_TIMESTAMP)
         scans.sort(key=lambda part: -newest[topic.name or "", part.number].timestamp)
-    return scans[:MOST_PARTITIONS], omitted
+    return scans[:MAX_PARTITIONS], omitted
 
 
-def start_target(params: AskedValues, newest_first: bool) -> Target:
-    offset, time = params.number_if_any("offset"), params.number_if_any("time_ms")
+def start_target(params: Params, newest_first: bool) -> Target:
+    offset, time = params.optional_number("offset"), params.optional_number("time_ms")
     if offset is not None:
         # The list includes the record at `offset`.
         return Target(offset=offset + 1 if newest_first else offset)
@@ -157,7 +163,7 @@ def part_to_json(
 ) -> dict[str, Any] | None:
     """Encode the "key" or the "value". With a registry, add its decoded JSON, or the reason why decoding failed."""
     data = record.key if part == "key" else record.value
-    encoded = shown_octets(data, max_bytes, start)
+    encoded = bytes_to_json(data, max_bytes, start)
     if encoded is None or schemas is None:
         return encoded
     from pykbroker.registry.values.exact_json import to_json
@@ -169,7 +175,7 @@ def part_to_json(
     if decoded.schema_id is None:
         return encoded
     text = to_json(decoded.value, ensure_ascii=False, indent=indent).encode("utf-8", "replace")
-    return encoded | {"decoded": shown_octets(text, max_bytes)}
+    return encoded | {"decoded": bytes_to_json(text, max_bytes)}
 
 
 def record_row(
@@ -188,30 +194,30 @@ def record_row(
 
 
 def headers_to_json(record: Record, max_count: int, max_bytes: int) -> list[Any]:
-    return [[name[:max_bytes], shown_octets(value, max_bytes)] for name, value in record.headers[:max_count]]
+    return [[name[:max_bytes], bytes_to_json(value, max_bytes)] for name, value in record.headers[:max_count]]
 
 
-def show_record(cluster: Cluster, params: AskedValues) -> Any:
+def show_record(cluster: Cluster, params: Params) -> Any:
     """Return the record at `topic`, `partition` and `offset`."""
     number = params.number("partition")
-    record = record_at(cluster, params.text("topic"), number, params.number("offset"))
+    record = read_record(cluster, params.text("topic"), number, params.number("offset"))
     return record_row(number, record) | {
-        "key": part_to_json(record, "key", MOST_SHOWN, params.schemas, indent=2),
-        "value": part_to_json(record, "value", MOST_SHOWN, params.schemas, indent=2),
+        "key": part_to_json(record, "key", MAX_VALUE_BYTES, params.schemas, indent=2),
+        "value": part_to_json(record, "value", MAX_VALUE_BYTES, params.schemas, indent=2),
         "headers": headers_to_json(record, MAX_HEADERS, MAX_HEADER_BYTES),
         "has_all_headers": len(record.headers) <= MAX_HEADERS
         and all(max(len(name), len(value or b"")) <= MAX_HEADER_BYTES for name, value in record.headers),
     }
 
 
-def record_at(cluster: Cluster, name: str, number: int, offset: int) -> Record:
-    (topic,) = topics_named(cluster, [name])
+def read_record(cluster: Cluster, name: str, number: int, offset: int) -> Record:
+    (topic,) = require_topics(cluster, [name])
     leaders = {each.partition_index: each.leader_id for each in topic.partitions}
     if leaders.get(number, -1) < 0:
-        raise Missing(f"partition {number} of {name} does not exist or has no leader")
+        raise NotFound(f"partition {number} of {name} does not exist or has no leader")
     with read_slot():
-        chunk = Pieces(cluster, name, leaders).read({number: (offset, offset + 1)}, True)[number]
+        chunk = ChunkReader(cluster, name, leaders).read({number: (offset, offset + 1)}, True)[number]
     found = next((record for record in chunk.records if record.offset == offset), None)
     if found is None:
-        raise Missing(f"offset {offset} of {name}-{number}: {chunk.trouble or 'the record no longer exists'}")
+        raise NotFound(f"offset {offset} of {name}-{number}: {chunk.error or 'the record no longer exists'}")
     return found

@@ -7,18 +7,18 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from pykbroker.cli.web_console.asked import AskedValues
-from pykbroker.client import Place
+from pykbroker.cli.web_console.params import Params
+from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.config_requests import TOPIC, configs_of
+from pykbroker.client.config_requests import TOPIC, describe_configs
 from pykbroker.client.topic_lookup import (
     all_topics,
-    bounds,
-    id_of,
-    of_topics,
-    partitions_in,
-    replicas_of,
-    topics_named,
+    format_topic_id,
+    group_by_topic,
+    offset_bounds,
+    partitions_by_key,
+    replica_summary,
+    require_topics,
 )
 from wire.messages.describe_log_dirs import (
     DescribableLogDirTopic,
@@ -32,7 +32,7 @@ MAX_TOPICS = 100  # per response
 MAX_PARTITIONS = 200
 
 
-def list_topics(cluster: Cluster, params: AskedValues) -> Any:
+def list_topics(cluster: Cluster, params: Params) -> Any:
     """List the topics whose name contains `search`, starting at index `from`. `internal=1` includes internal topics."""
     search, with_internal = params.text("search", "").lower(), params.number("internal", 0, 0, 1)
     topics = all_topics(cluster)
@@ -43,7 +43,7 @@ def list_topics(cluster: Cluster, params: AskedValues) -> Any:
     ]
     start = params.number("from", 0)
     listed = matching[start : start + MAX_TOPICS]
-    first, end = bounds(cluster, listed, leaves_out=True)
+    first, end = offset_bounds(cluster, listed, skip_errors=True)
     size = partition_sizes(cluster, listed)
     return {
         "all": sum(1 for topic in topics if with_internal or not topic.is_internal),
@@ -56,14 +56,14 @@ def list_topics(cluster: Cluster, params: AskedValues) -> Any:
                 "partitions": len(topic.partitions),
                 "replicas": max((len(each.replica_nodes) for each in topic.partitions), default=0),
             }
-            | health(topic.partitions)
+            | partition_health(topic.partitions)
             | topic_totals(topic, first, end, size)
             for topic in listed
         ],
     }
 
 
-def health(partitions: Iterable[MetadataResponsePartition]) -> dict[str, int]:
+def partition_health(partitions: Iterable[MetadataResponsePartition]) -> dict[str, int]:
     """Count the offline ("leaderless") and the under-replicated ("behind") partitions."""
     rows = list(partitions)
     return {
@@ -72,39 +72,44 @@ def health(partitions: Iterable[MetadataResponsePartition]) -> dict[str, int]:
     }
 
 
-def log_dirs(
+def describe_log_dirs(
     cluster: Cluster, node: int, topics: Sequence[DescribableLogDirTopic]
 ) -> Sequence[DescribeLogDirsResult]:
     """Return a broker's log directories with the given partitions, or nothing if the API is unsupported or denied."""
-    if not cluster.serves(DescribeLogDirsRequest):
+    if not cluster.supports(DescribeLogDirsRequest):
         return ()
-    response = cluster.ask(DescribeLogDirsRequest(topics=topics), node)
+    response = cluster.send(DescribeLogDirsRequest(topics=topics), node)
     return [row for row in response.results if not row.error_code]
 
 
-def partition_sizes(cluster: Cluster, topics: Iterable[MetadataResponseTopic]) -> dict[Place, int]:
+def partition_sizes(cluster: Cluster, topics: Iterable[MetadataResponseTopic]) -> dict[TopicPartition, int]:
     """Return the size in bytes of each partition on its leader, if the leader reports it."""
-    by_leader: dict[int, list[Place]] = defaultdict(list)
-    for partition, each in partitions_in(topics).items():
+    by_leader: dict[int, list[TopicPartition]] = defaultdict(list)
+    for partition, each in partitions_by_key(topics).items():
         if each.leader_id >= 0:
             by_leader[each.leader_id].append(partition)
-    sizes: dict[Place, int] = {}
+    sizes: dict[TopicPartition, int] = {}
     for leader, partitions in by_leader.items():
         requested = [
             DescribableLogDirTopic(topic=name, partitions=numbers)
-            for name, numbers in of_topics(partitions).items()
+            for name, numbers in group_by_topic(partitions).items()
         ]
-        for row in (topic for log_dir in log_dirs(cluster, leader, requested) for topic in log_dir.topics):
+        for row in (
+            topic for log_dir in describe_log_dirs(cluster, leader, requested) for topic in log_dir.topics
+        ):
             current = (each for each in row.partitions if not each.is_future_key)
             sizes |= {(row.name, each.partition_index): each.partition_size for each in current}
     return sizes
 
 
 def topic_totals(
-    topic: MetadataResponseTopic, first: dict[Place, int], end: dict[Place, int], size: dict[Place, int]
+    topic: MetadataResponseTopic,
+    first: dict[TopicPartition, int],
+    end: dict[TopicPartition, int],
+    size: dict[TopicPartition, int],
 ) -> dict[str, int | None]:
     """Sum the records and bytes of the known partitions. The record count includes offsets that compaction has removed."""
-    partitions = partitions_in([topic])
+    partitions = partitions_by_key([topic])
     counts = [
         end[partition] - first[partition]
         for partition in partitions
@@ -114,40 +119,42 @@ def topic_totals(
     return {"records": sum(counts) if counts else None, "bytes": sum(bytes_each) if bytes_each else None}
 
 
-def show_topic(cluster: Cluster, params: AskedValues) -> Any:
+def show_topic(cluster: Cluster, params: Params) -> Any:
     """Describe topic `name`, with its partitions starting at index `from`."""
     name = params.text("name")
-    (topic,) = topics_named(cluster, [name])
-    first, end = bounds(cluster, [topic], leaves_out=True)
+    (topic,) = require_topics(cluster, [name])
+    first, end = offset_bounds(cluster, [topic], skip_errors=True)
     size = partition_sizes(cluster, [topic])
-    partitions = [*partitions_in([topic]).items()]
+    partitions = [*partitions_by_key([topic]).items()]
     start = params.number("from", 0)
     return {
         "name": name,
-        "id": id_of(topic),
+        "id": format_topic_id(topic),
         "internal": topic.is_internal,
         "partition_count": len(partitions),
         "from": start,
         "partitions": [
-            replicas_of(each)
+            replica_summary(each)
             | {"first": first.get(partition), "end": end.get(partition), "bytes": size.get(partition)}
             for partition, each in partitions[start : start + MAX_PARTITIONS]
         ],
-    } | (health(topic.partitions) | topic_totals(topic, first, end, size))
+    } | (partition_health(topic.partitions) | topic_totals(topic, first, end, size))
 
 
-def show_settings(cluster: Cluster, params: AskedValues) -> Any:
+def show_settings(cluster: Cluster, params: Params) -> Any:
     """List the settings of topic `name`, with its overrides first."""
     name = params.text("name")
-    topics_named(cluster, [name])
-    rows = sorted(configs_of(cluster, TOPIC, name, with_doc=True), key=lambda row: (not row.is_own, row.name))
+    require_topics(cluster, [name])
+    rows = sorted(
+        describe_configs(cluster, TOPIC, name, with_doc=True), key=lambda row: (not row.is_override, row.name)
+    )
     return [
         {
             "name": row.name,
             "value": row.value,
             "source": row.source,
-            "own": row.is_own,
-            "otherwise": row.synonyms[1][1] if row.is_own and len(row.synonyms) > 1 else None,
+            "own": row.is_override,
+            "otherwise": row.synonyms[1][1] if row.is_override and len(row.synonyms) > 1 else None,
             "doc": MARKUP.sub("", row.doc or ""),
         }
         for row in rows

@@ -11,8 +11,8 @@ from hashlib import sha256
 from threading import Lock
 
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.connection import LoginFailed
-from pykbroker.client.failure import NotReached
+from pykbroker.client.connection import AuthenticationFailed
+from pykbroker.client.errors import BrokerUnavailable
 from pykbroker.client.settings import JAAS, ClientSettings
 from pykbroker.errors import ConfigError, StartError
 from pykbroker.machine.clock import SystemClock
@@ -68,9 +68,9 @@ class BrokerAuthenticator:
         values = {name: value for name, value in self._client.values.items() if name != JAAS}
         client = ClientSettings({**values, "sasl.username": user, "sasl.password": password})
         try:
-            Cluster.reach(self._servers, client).close()
-        except NotReached as error:
-            if isinstance(error.__cause__, LoginFailed):
+            Cluster.bootstrap(self._servers, client).close()
+        except BrokerUnavailable as error:
+            if isinstance(error.__cause__, AuthenticationFailed):
                 raise HttpError(401, "Authentication failed: invalid user name or password") from None
             raise HttpError(503, f"No broker is available to verify the credentials: {error}") from None
         except StartError as error:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from pykbroker.client.connection import way_in
-from pykbroker.client.setting_names import KNOWN
-from pykbroker.client.settings import ADDRESS, CHECKS_CERTIFICATE, JAAS, ClientSettings
+from pykbroker.client.connection import make_connector
+from pykbroker.client.setting_names import CLIENT_SETTING_NAMES
+from pykbroker.client.settings import BOOTSTRAP_SERVERS, CERTIFICATE_VERIFICATION, JAAS, ClientSettings
 from pykbroker.config.broker import BROKER
 from pykbroker.config.listeners import PROTOCOLS
 from pykbroker.config.refused_settings import refusal_reason
@@ -19,7 +19,7 @@ from pykbroker.text.addresses import format_address, parse_addresses
 PREFIX = "kafkastore."
 PROTOCOL = "security.protocol"
 SECURITY_PREFIXES = ("ssl.", "sasl.", "security.")
-CLIENT_ONLY = ("sasl.mechanism", "sasl.username", "sasl.password", CHECKS_CERTIFICATE)
+CLIENT_ONLY = ("sasl.mechanism", "sasl.username", "sasl.password", CERTIFICATE_VERIFICATION)
 """Security settings that the connection uses although a broker has no setting of that name."""
 IMPLIED_LAYER = {
     "ssl.keystore.location": "SSL",
@@ -49,7 +49,7 @@ def read_kafkastore(
 ) -> ClusterAccess:
     """Combine the properties with the command-line options, which override them. Raises: StartError."""
     values = client_properties(properties)
-    endpoints = properties.listing(PREFIX + ADDRESS)
+    endpoints = properties.listing(PREFIX + BOOTSTRAP_SERVERS)
     protocol = properties.choice(PREFIX + PROTOCOL, PROTOCOLS) or protocol_of_endpoints(endpoints)
     if command_config is not None:
         check_command_config(command_config, protocol)
@@ -58,7 +58,7 @@ def read_kafkastore(
     if protocol is not None:
         values[PROTOCOL] = protocol
     if endpoints:
-        values[ADDRESS] = matching_endpoints(properties, protocol or "PLAINTEXT")
+        values[BOOTSTRAP_SERVERS] = matching_endpoints(properties, protocol or "PLAINTEXT")
     overrides = {} if command_config is None else command_config.values
     if "sasl.username" in overrides:
         values.pop(JAAS, None)
@@ -68,12 +68,12 @@ def read_kafkastore(
         values[JAAS] = jaas.section("KafkaClient") or ""
     with properties.naming_origins(PREFIX, *([""] if overrides else [])):
         client = ClientSettings(values)
-        way_in(
+        make_connector(
             client
         )  # fails now, rather than at the first connection, if a key store or the credentials are unusable
     if properties.text(f"{PREFIX}connection.url"):
-        if not (bootstrap_server or values.get(ADDRESS)):
-            fix = f"the registry does not use ZooKeeper; set {PREFIX}{ADDRESS}"
+        if not (bootstrap_server or values.get(BOOTSTRAP_SERVERS)):
+            fix = f"the registry does not use ZooKeeper; set {PREFIX}{BOOTSTRAP_SERVERS}"
             raise properties.error(f"{PREFIX}connection.url", fix)
         properties.ignore(f"{PREFIX}connection.url", "the registry does not use ZooKeeper")
     return ClusterAccess(client.servers(bootstrap_server), client)
@@ -84,7 +84,9 @@ def client_properties(properties: Properties) -> dict[str, str]:
     values = {}
     for full_name in properties.names(PREFIX):
         name = full_name.removeprefix(PREFIX)
-        if name in CLIENT_ONLY or (name.startswith(SECURITY_PREFIXES) and name in KNOWN and name in BROKER):
+        if name in CLIENT_ONLY or (
+            name.startswith(SECURITY_PREFIXES) and name in CLIENT_SETTING_NAMES and name in BROKER
+        ):
             value = properties.text(full_name)
             if refusal_reason(name, value) is not None:
                 raise properties.error(full_name, "this security setting is not supported; remove it")
@@ -121,7 +123,7 @@ def protocol_of_endpoints(endpoints: Sequence[str]) -> str | None:
 
 def matching_endpoints(properties: Properties, protocol: str) -> str:
     """Return the bootstrap servers without those for another protocol, as Confluent does. Raises: ConfigError."""
-    name = PREFIX + ADDRESS
+    name = PREFIX + BOOTSTRAP_SERVERS
     endpoints = properties.listing(name)
     matching = [endpoint for endpoint in endpoints if scheme_of(endpoint) in (None, protocol)]
     if not matching:

@@ -11,11 +11,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 
-from pykbroker.client.connection import BrokerConnection, Connect, Habits, way_in
-from pykbroker.client.setting_names import KNOWN
+from pykbroker.client.connection import BrokerConnection, Connect, ConnectionOptions, make_connector
+from pykbroker.client.setting_names import CLIENT_SETTING_NAMES
 from pykbroker.client.settings import (
-    CHECKS_CERTIFICATE,
-    CHECKS_HOST,
+    CERTIFICATE_VERIFICATION,
+    HOSTNAME_VERIFICATION,
     JAAS,
     ClientSettings,
     read_client_settings,
@@ -37,7 +37,7 @@ from pykbroker.text.addresses import parse_host_port
 
 OPTION = "--schema-registry"
 COMMAND_CONFIG = "PYKBROKER_COMMAND_CONFIG"
-UNVERIFIED = {CHECKS_CERTIFICATE: "false"}
+UNVERIFIED = {CERTIFICATE_VERIFICATION: "false"}
 """For connections to the local broker only. The parent process holds that port, so no other program can respond there."""
 
 
@@ -61,7 +61,7 @@ def settings_for_local_broker(
         local_client = ClientSettings(client.values | UNVERIFIED)
     else:
         listener = listener_with_protocol(listeners, client.protocol)
-        local_client = ClientSettings(client.values | {CHECKS_HOST: ""})
+        local_client = ClientSettings(client.values | {HOSTNAME_VERIFICATION: ""})
     bound = connect_address(listener.host, listener.port)
     own_addresses = {parse_host_port(bound)} | {
         (each.host, each.port) for each in advertised_listeners(broker) or () if each.name == listener.name
@@ -82,12 +82,12 @@ def connect_locally(
     own_addresses: set[tuple[str, int]],
     local_client: ClientSettings,
     remote_client: ClientSettings,
-    habits: Habits,
+    habits: ConnectionOptions,
 ) -> Connect:
     """Return a function that connects to `bound` instead of any of the local broker's addresses."""
     from socket import gethostname
 
-    local, remote = way_in(local_client, habits), way_in(remote_client, habits)
+    local, remote = make_connector(local_client, habits), make_connector(remote_client, habits)
     addresses = {(host or gethostname(), port) for host, port in own_addresses}
 
     def connect(host: str, port: int) -> BrokerConnection:
@@ -126,7 +126,9 @@ def client_values(
     """Return the listener's settings that begin with `prefix` and that clients have too."""
     settings = ListenerSettings(broker, listener.name, mechanism)
     values = {
-        name: broker.raw(settings.name(name)) for name in BROKER if name.startswith(prefix) and name in KNOWN
+        name: broker.raw(settings.name(name))
+        for name in BROKER
+        if name.startswith(prefix) and name in CLIENT_SETTING_NAMES
     }
     return {name: value for name, value in values.items() if value is not None}
 
@@ -147,7 +149,9 @@ def sasl_credentials(broker: BrokerConfig, listener: ListenerAddress) -> Iterato
                 yield values | {JAAS: jaas}
         else:
             with suppress(ConfigError):  # the listener validates tokens, but the broker cannot obtain one
-                ClientSettings(values | {"security.protocol": listener.protocol}).login(SystemClock())
+                ClientSettings(values | {"security.protocol": listener.protocol}).sasl_credentials(
+                    SystemClock()
+                )
                 yield values
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pykbroker.client.connection import Connect, Habits, way_in
-from pykbroker.client.settings import CHECKS_HOST, ClientSettings
+from pykbroker.client.connection import Connect, ConnectionOptions, make_connector
+from pykbroker.client.settings import HOSTNAME_VERIFICATION, ClientSettings
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.registry.errors import RegistryError
 from pykbroker.registry.registry import ClusterAccess, Registry
@@ -24,10 +24,10 @@ def start_registry(
     settings = spec.settings
     ports = [each.port for broker in brokers for each in broker.listeners if each.name == spec.listener]
     # The certificate is still verified, but not its host name: the brokers are in this process, whatever it names.
-    client = ClientSettings(settings.way.client.values | {CHECKS_HOST: ""})
+    client = ClientSettings(settings.way.client.values | {HOSTNAME_VERIFICATION: ""})
 
-    def connector(habits: Habits) -> Connect:
-        connect = way_in(client, habits)
+    def connector(habits: ConnectionOptions) -> Connect:
+        connect = make_connector(client, habits)
         return lambda _host, port: connect(HOST, port)
 
     def before_request(method: str, _path: str) -> None:

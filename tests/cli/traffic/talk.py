@@ -4,21 +4,21 @@ from __future__ import annotations
 
 from typing import Any
 
-from pykbroker.cli.traffic.conversation import Audience, Conversation, Exchange, Moment, Peers
-from pykbroker.cli.traffic.frames import Room
+from pykbroker.cli.traffic.conversation import Conversation, Exchange, ExchangeListener, Peers, Timestamp
+from pykbroker.cli.traffic.frames import MemoryBudget
 from wire.framing import frame
 from wire.headers import build_request_header, build_response_header
 
 NOON_MS = 1_000_000_000_000
 
 
-class Seen(Audience):
+class Seen(ExchangeListener):
     """All exchanges, in order."""
 
     def __init__(self) -> None:
         self.told: list[Exchange] = []
 
-    def answered(self, exchange: Exchange) -> None:
+    def on_response(self, exchange: Exchange) -> None:
         self.told.append(exchange)
 
 
@@ -28,16 +28,16 @@ class Talk(Seen):
     def __init__(self, room: int = 1 << 20) -> None:
         super().__init__()
         self.said: list[str] = []
-        self.room = Room(room)
+        self.room = MemoryBudget(room)
         place = lambda host, port: ("tap", port + 1)  # noqa: E731
         peers = Peers(1, "client:1", "broker:2")
         self.conversation = Conversation(peers, self, self.said.append, self.room, place)
 
     def ask(self, data: bytes, ms: int = 0) -> None:
-        self.conversation.asked(data, Moment(NOON_MS + ms, ms * 1_000_000))
+        self.conversation.feed_requests(data, Timestamp(NOON_MS + ms, ms * 1_000_000))
 
     def reply(self, data: bytes, ms: int = 0) -> bytes:
-        return self.conversation.answered(data, Moment(NOON_MS + ms, ms * 1_000_000))
+        return self.conversation.feed_responses(data, Timestamp(NOON_MS + ms, ms * 1_000_000))
 
 
 def request(message: Any, version: int, correlation_id: int, client_id: str = "me", **fields: Any) -> bytes:

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pykbroker.cli.traffic.advertised import FIRST_WITH_ADDRESSES, rewritten
+from pykbroker.cli.traffic.address_rewriting import MIN_VERSION_WITH_ADDRESSES, rewrite_response
 from wire.catalog import apis
 from wire.framing import LENGTH_BYTES, frame
 from wire.headers import build_response_header, parse_response_header
@@ -32,7 +32,7 @@ def place(host: str, port: int) -> tuple[str, int]:
 def changed(message: Any, version: int, body: Any) -> Any:
     head = build_response_header(message.key, version, 7)
     answer = frame([head, *message.build(version, body)])
-    made = rewritten(message.key, version, answer, place)
+    made = rewrite_response(message.key, version, answer, place)
     assert int.from_bytes(made[:LENGTH_BYTES], "big") == len(made) - LENGTH_BYTES
     correlation_id, start = parse_response_header(message.key, version, made, LENGTH_BYTES)
     assert correlation_id == 7
@@ -83,7 +83,7 @@ def test_none_is_forgotten() -> None:
                 found[key] = field.versions.first
     between_brokers = {52, 53, 54, 59}  # those of KRaft's controllers
     found = {key: first for key, first in found.items() if key not in between_brokers}
-    assert found.items() <= {**FIRST_WITH_ADDRESSES, 0: None}.items()
+    assert found.items() <= {**MIN_VERSION_WITH_ADDRESSES, 0: None}.items()
 
 
 def test_clients_learn_no_version_that_cannot_be_read() -> None:

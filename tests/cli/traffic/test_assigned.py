@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pykbroker.cli.traffic.assigned import Assigned
+from pykbroker.cli.traffic.id_mapping import IdMapping
 from wire.messages.add_partitions_to_txn import AddPartitionsToTxnRequest, AddPartitionsToTxnTransaction
 from wire.messages.consumer_group_heartbeat import (
     ConsumerGroupHeartbeatRequest,
@@ -30,8 +30,8 @@ from wire.records.record import Record, build_batch
 OLD, NEW = b"o" * 16, b"n" * 16
 
 
-def learnt(request: Any, recorded: Any, answered: Any) -> Assigned:
-    found = Assigned()
+def learnt(request: Any, recorded: Any, answered: Any) -> IdMapping:
+    found = IdMapping()
     found.learn(
         request.key,
         1,
@@ -49,7 +49,7 @@ def test_producers() -> None:
     others = build_batch([Record(0, 0, None, b"a pen", ())])
     rows = [PartitionProduceData(index=0, records=mine + others)]
     produce = ProduceRequest(topic_data=[TopicProduceData(name="orders", partition_data=rows)])
-    assigned.put_into(ProduceRequest.key, 1, produce)
+    assigned.apply(ProduceRequest.key, 1, produce)
     records: Any = produce.topic_data[0].partition_data[0].records
     found = [header for at, header in iterate_batches(records) if verify_crc(records[at:], header) is None]
     assert [(header.producer_id, header.producer_epoch, header.base_sequence) for header in found] == [
@@ -62,7 +62,7 @@ def test_producers() -> None:
         transactions=[AddPartitionsToTxnTransaction(producer_id=5, producer_epoch=6)]
     )
     for request in (old, new):
-        assigned.put_into(AddPartitionsToTxnRequest.key, 1, request)
+        assigned.apply(AddPartitionsToTxnRequest.key, 1, request)
     assert (old.v3_and_below_producer_id, old.v3_and_below_producer_epoch) == (70, 71)
     assert (new.transactions[0].producer_id, new.transactions[0].producer_epoch) == (70, 71)
 
@@ -74,9 +74,9 @@ def test_topic_ids_and_epochs_of_leaders() -> None:
     assigned = learnt(MetadataRequest, was, now)
     partitions = [FetchPartition(partition=0, current_leader_epoch=7, last_fetched_epoch=7)]
     fetch = FetchRequest(topics=[FetchTopic(topic_id=OLD, partitions=partitions)])
-    assigned.name_topics(fetch)
+    assigned.fill_topic_names(fetch)
     assert fetch.topics[0].topic == "orders", "for versions that know no ids"
-    assigned.put_into(FetchRequest.key, 1, fetch)
+    assigned.apply(FetchRequest.key, 1, fetch)
     assert fetch.topics[0].topic_id == NEW
     assert (partitions[0].current_leader_epoch, partitions[0].last_fetched_epoch) == (-1, -1)
 
@@ -85,7 +85,7 @@ def test_sessions_are_those_of_a_connection() -> None:
     assigned = learnt(FetchRequest, FetchResponse(session_id=5), FetchResponse(session_id=70))
     for connection, session, now in ((1, 5, 70), (2, 5, 5), (1, 0, 0)):
         fetch = FetchRequest(session_id=session)
-        assigned.put_into(FetchRequest.key, connection, fetch)
+        assigned.apply(FetchRequest.key, connection, fetch)
         assert fetch.session_id == now
 
 
@@ -104,12 +104,12 @@ def test_members_and_generations() -> None:
         generation_id=3,
         assignments=[SyncGroupRequestAssignment(member_id=name, assignment=b"") for name in (one, two)],
     )
-    assigned.put_into(SyncGroupRequest.key, 1, sync)
+    assigned.apply(SyncGroupRequest.key, 1, sync)
     assert (sync.member_id, sync.generation_id) == (new_one, 8)
     assert [row.member_id for row in sync.assignments] == [new_one, new_two]
     for group, generation, now in (("readers", 3, 8), ("readers", -1, -1), ("others", 3, 3)):
         commit = OffsetCommitRequest(group_id=group, generation_id_or_member_epoch=generation)
-        assigned.put_into(OffsetCommitRequest.key, 2, commit)
+        assigned.apply(OffsetCommitRequest.key, 2, commit)
         assert commit.generation_id_or_member_epoch == now
 
 
@@ -118,7 +118,7 @@ def test_epochs_of_members() -> None:
     assigned = learnt(ConsumerGroupHeartbeatRequest, was, now)
     for epoch, expected in ((4, 2), (0, 0), (-1, -1)):
         beat = ConsumerGroupHeartbeatRequest(group_id="readers", member_id="m", member_epoch=epoch)
-        assigned.put_into(ConsumerGroupHeartbeatRequest.key, 1, beat)
+        assigned.apply(ConsumerGroupHeartbeatRequest.key, 1, beat)
         assert beat.member_epoch == expected
 
 
@@ -129,7 +129,7 @@ def written(index: int, offset: int) -> ProduceResponse:
 
 def test_offsets() -> None:
     """A topic with a million records when it was recorded is new now."""
-    assigned = Assigned()
+    assigned = IdMapping()
     for was, now in ((1_000_000, 0), (1_000_010, 10), (1_000_020, 25)):
         assigned.learn(ProduceRequest.key, 1, ProduceRequest(), written(0, was), written(0, now))
     for partition, was, now in (
@@ -141,7 +141,7 @@ def test_offsets() -> None:
         (1, 7, 7),
     ):
         rows = [FetchPartition(partition=partition, fetch_offset=was)]
-        assigned.put_into(
+        assigned.apply(
             FetchRequest.key, 1, FetchRequest(topics=[FetchTopic(topic="orders", partitions=rows)])
         )
         assert rows[0].fetch_offset == now

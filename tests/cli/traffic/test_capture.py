@@ -17,10 +17,10 @@ from typing import Any
 import pytest
 
 from pykbroker.cli.tap import View
-from pykbroker.cli.traffic.capture import NoCapture, packets, segment_of
-from pykbroker.cli.traffic.reassembly import HELD_BYTES, Reassembly
+from pykbroker.cli.traffic.capture import InvalidCaptureError, parse_segment, read_packets
+from pykbroker.cli.traffic.capture_decoder import ACK, SYN, CaptureDecoder
+from pykbroker.cli.traffic.reassembly import MAX_OUT_OF_ORDER_BYTES, TcpReassembler
 from pykbroker.cli.traffic.viewer import Printer
-from pykbroker.cli.traffic.watching import ACK, SYN, TrafficWatcher
 from tests.cli.conftest import Run
 from tests.cli.traffic.talk import Seen, answer, request
 from wire.messages.metadata import MetadataRequest, MetadataResponse
@@ -81,17 +81,17 @@ def test_segments_in_any_order(seed: int) -> None:
         (start, min(end + 100, 5000)) for start, end in chance.sample(segments, 10)
     ]  # sent again, and more
     chance.shuffle(segments)
-    way = Reassembly()
+    way = TcpReassembler()
     way.begin((first - 1) % 2**32)
     parts = [
         part for start, end in segments for part in way.add((first + start) % 2**32, ORIGINAL[start:end])
     ]
     assert b"".join(part.data for part in parts) == ORIGINAL
-    assert not any(part.is_behind_gap for part in parts)
+    assert not any(part.follows_gap for part in parts)
 
 
 def test_gaps() -> None:
-    way = Reassembly()
+    way = TcpReassembler()
     assert [tuple(part) for part in way.add(100, b"ab")] == [(b"ab", True)], "nobody knows what was before"
     assert way.add(105, b"f") == []
     assert way.acknowledge(102) == []
@@ -101,7 +101,7 @@ def test_gaps() -> None:
     assert [tuple(part) for part in way.add(106, b"g", missing=3)] == [(b"g", False)]
     assert [tuple(part) for part in way.add(110, b"k")] == [(b"k", True)], "captured with a small snaplen"
     assert way.add(200, b"x") == []
-    (part,) = way.add(300, bytes(HELD_BYTES))[:1]
+    (part,) = way.add(300, bytes(MAX_OUT_OF_ORDER_BYTES))[:1]
     assert part == (b"x", True), "only so much is held"
 
 
@@ -145,12 +145,12 @@ def test_kinds_of_links(link: int, head: bytes) -> None:
     for ip in (ip4, ip6):
         for order, magic in (("<", 0xA1B2C3D4), (">", 0xA1B23C4D)):
             padded = head + ip(tcp(5, 9092, 7, b"data")) + b"padding"
-            (packet,) = packets(BytesIO(pcap(link, [padded], order, magic)))
+            (packet,) = read_packets(BytesIO(pcap(link, [padded], order, magic)))
             assert packet.ns == 1_000_000_000 + (2000 if magic == 0xA1B2C3D4 else 2)
-            segment = segment_of(packet)
+            segment = parse_segment(packet)
             assert segment is not None
-            assert (segment.data, segment.sequence, segment.target[-5:]) == (b"data", 7, ":9092")
-    assert segment_of(packet._replace(data=packet.data[:30])) is None
+            assert (segment.data, segment.sequence, segment.destination[-5:]) == (b"data", 7, ":9092")
+    assert parse_segment(packet._replace(data=packet.data[:30])) is None
 
 
 def test_no_capture(anywhere: Run, tmp_path: Path) -> None:
@@ -159,8 +159,8 @@ def test_no_capture(anywhere: Run, tmp_path: Path) -> None:
         done = anywhere("tap", "--read", str(tmp_path / "file"))
         assert (done.code, done.err.count("\n")) == (65, 1), done.err
     assert anywhere("tap", "--read", str(tmp_path / "none")).code == 66
-    with pytest.raises(NoCapture, match="link type 147"):
-        segment_of(next(packets(BytesIO(pcap(147, [b"x"])))))
+    with pytest.raises(InvalidCaptureError, match="link type 147"):
+        parse_segment(next(read_packets(BytesIO(pcap(147, [b"x"])))))
 
 
 def test_damaged_captures(capsys: pytest.CaptureFixture[str]) -> None:
@@ -171,8 +171,8 @@ def test_damaged_captures(capsys: pytest.CaptureFixture[str]) -> None:
         data = bytearray(CLIENTS.read_bytes()[: chance.randrange(5000, 30_000)])
         for _ in range(20):
             data[chance.randrange(len(data))] = chance.choice([0, 127, 255])
-        with suppress(NoCapture):
-            TrafficWatcher(printer, lambda text: None).watch(packets(BytesIO(data)))
+        with suppress(InvalidCaptureError):
+            CaptureDecoder(printer, lambda text: None).decode(read_packets(BytesIO(data)))
     assert "Metadata" in capsys.readouterr().out
 
 
@@ -190,7 +190,7 @@ def test_a_capture_that_begins_late() -> None:
     ]
     seen = Seen()
     said: list[str] = []
-    TrafficWatcher(seen, said.append).watch(packets(BytesIO(pcap(101, [ip4(row) for row in rows]))))
+    CaptureDecoder(seen, said.append).decode(read_packets(BytesIO(pcap(101, [ip4(row) for row in rows]))))
     assert [(each.correlation_id, each.notes) for each in seen.told] == [(2, []), (3, ["no answer"])]
     assert said == []
 
@@ -206,7 +206,7 @@ def test_ports_are_used_again() -> None:
     ):
         rows += [tcp(5, 9092, sequence, b"", flags=SYN), tcp(5, 9092, sequence + 1, data)]
     seen = Seen()
-    watcher = TrafficWatcher(seen, lambda text: None)
-    watcher.watch(packets(BytesIO(pcap(101, [ip4(row) for row in rows]))))
+    watcher = CaptureDecoder(seen, lambda text: None)
+    watcher.decode(read_packets(BytesIO(pcap(101, [ip4(row) for row in rows]))))
     assert [(each.peers.number, each.correlation_id) for each in seen.told] == [(1, 1), (2, 2)]
-    assert watcher.encrypted == 1
+    assert watcher.tls_connections == 1

@@ -28,7 +28,7 @@ def test_each_byte_alone() -> None:
         (3, 12, 2, 2),
     ]
     assert [each.request.data for each in talk.told] == [data[4:] for data in asked]
-    assert not talk.conversation.waits
+    assert not talk.conversation.has_pending_requests
 
 
 def test_a_producer_that_wants_no_answer() -> None:
@@ -36,9 +36,9 @@ def test_a_producer_that_wants_no_answer() -> None:
         talk = Talk()
         for name in (None, "shop", "s" * 200) if version > 2 else (None,):
             talk.ask(request(ProduceRequest, version, 1, acks=0, transactional_id=name))
-            assert talk.told.pop().answer is None
+            assert talk.told.pop().response is None
             talk.ask(request(ProduceRequest, version, 2, acks=1, transactional_id=name))
-            assert talk.conversation.waits
+            assert talk.conversation.has_pending_requests
             talk.reply(frame([b"\0\0\0\2"]))
             assert talk.told.pop().correlation_id == 2
 
@@ -99,8 +99,8 @@ def test_an_end_in_the_middle() -> None:
     talk.ask(request(MetadataRequest, 12, 1) + request(MetadataRequest, 12, 2))
     told = answer(MetadataResponse, 12, 1, brokers=[BROKER])
     assert talk.reply(told[:-1]) == b"", "its addresses have to be changed first"
-    assert talk.conversation.rest() == told[:-1]
-    talk.conversation.end()
+    assert talk.conversation.flush_responses() == told[:-1]
+    talk.conversation.close()
     assert [each.notes for each in talk.told] == [["the response is truncated"], ["no answer"]]
 
 
@@ -112,9 +112,9 @@ def test_large_messages_are_not_kept() -> None:
     talk.reply(frame([b"\0\0\0\1\0"]))
     (exchange,) = talk.told
     assert exchange.request.size == len(large) - 4
-    assert not exchange.request.is_whole
+    assert not exchange.request.is_complete
     assert len(exchange.request.data) <= 100
     viewer = Viewer(View())
-    viewer.answered(exchange)
-    assert viewer.missed == 1, "half of it would look like an error"
-    assert talk.room.take(100), "all room is free again"
+    viewer.on_response(exchange)
+    assert viewer.dropped == 1, "half of it would look like an error"
+    assert talk.room.try_acquire(100), "all room is free again"

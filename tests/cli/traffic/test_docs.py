@@ -11,7 +11,7 @@ import click
 import pytest
 
 from pykbroker.cli.commands import commands
-from pykbroker.cli.traffic.recording import event_line, events, first_line
+from pykbroker.cli.traffic.recording import encode_event, encode_header, read_events
 
 DOCS = Path(__file__).parents[3] / "docs"
 
@@ -33,5 +33,5 @@ def test_command_lines_and_options_parse(page: str) -> None:
 def test_recording_example_has_the_recorded_format() -> None:
     lines = re.findall(r"^    (\{.*\n)", (DOCS / "tap.md").read_text(encoding="utf-8"), re.MULTILINE)
     example = re.sub(r"\w+\.\.\.", "AAAA", "".join(lines)).encode()
-    parsed = list(events(BytesIO(example)))
-    assert first_line(parsed[0].began_ms) + b"".join(map(event_line, parsed)) == example
+    parsed = list(read_events(BytesIO(example)))
+    assert encode_header(parsed[0].began_ms) + b"".join(map(encode_event, parsed)) == example

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from pykbroker.cli.traffic.about import About, Names
-from pykbroker.cli.traffic.frames import COPIED_BYTES
-from pykbroker.cli.traffic.outline import OUTLINE_BYTES
+from pykbroker.cli.traffic.frames import MAX_COPY_BYTES
+from pykbroker.cli.traffic.outline import MAX_OUTLINE_BYTES
+from pykbroker.cli.traffic.summary import ExchangeSummary, TopicNameCache
 from tests.cli.traffic.talk import Talk, answer, request
 from wire.messages.fetch import (
     FetchableTopicResponse,
@@ -33,10 +33,10 @@ def pieces(data: bytes, size: int) -> list[bytes]:
     return [data[start:end] for start, end in pairwise(places)]
 
 
-def about(talk: Talk) -> About:
+def about(talk: Talk) -> ExchangeSummary:
     (told,) = talk.told
-    found = About(told, Names())
-    assert not found.faults
+    found = ExchangeSummary(told, TopicNameCache())
+    assert not found.notes
     return found
 
 
@@ -52,7 +52,7 @@ def test_a_large_fetch(version: int, size: int) -> None:
     if version == 16:
         fields["node_endpoints"] = [NodeEndpoint(node_id=2, host="kafka-2", port=9092)]
     told = answer(FetchResponse, version, 1, **fields)
-    assert len(told) > COPIED_BYTES
+    assert len(told) > MAX_COPY_BYTES
     talk.ask(request(FetchRequest, version, 1))
     passed = [talk.reply(piece) for piece in pieces(told, size)]
     assert all(passed[:-1]) or size < 10, "nothing waits for the end"
@@ -64,7 +64,7 @@ def test_a_large_fetch(version: int, size: int) -> None:
         FetchResponse, version, 1, responses=body.responses
     )
     found = about(talk)
-    assert [place.partition for place in found.places] == [0, 1]
+    assert [place.partition for place in found.partitions] == [0, 1]
     assert (found.records, found.record_bytes) == (1200, 2 * len(BATCH) + 100)
     assert found.errors == {"NOT_LEADER_OR_FOLLOWER": 1}
 
@@ -76,7 +76,7 @@ def test_clients_stay_on_the_tap_when_there_is_no_room() -> None:
     talk.ask(request(FetchRequest, 16, 1))
     passed = talk.reply(answer(FetchResponse, 16, 1, responses=topics, node_endpoints=endpoints))
     assert FetchResponse.parse(16, passed, 9)[0].node_endpoints == ()
-    assert talk.told[0].lacks_room
+    assert talk.told[0].is_over_budget
 
 
 @pytest.mark.parametrize("version", [3, 9])
@@ -89,7 +89,7 @@ def test_a_large_produce(version: int) -> None:
     for piece in pieces(asked, 7):
         talk.ask(piece)
     found = about(talk)
-    assert [tuple(place) for place in found.places] == [("orders", 0), ("orders", 1)]
+    assert [tuple(place) for place in found.partitions] == [("orders", 0), ("orders", 1)]
     assert (found.records, found.record_bytes) == (1200, 2 * len(BATCH))
 
 
@@ -99,7 +99,7 @@ def test_an_outline_is_bounded() -> None:
     talk.ask(request(ProduceRequest, 9, 1, acks=0, topic_data=topics))
     (told,) = talk.told
     assert told.request is not None
-    assert not told.request.is_whole
-    assert len(told.request.data) <= OUTLINE_BYTES
+    assert not told.request.is_complete
+    assert len(told.request.data) <= MAX_OUTLINE_BYTES
     told.free()
-    assert talk.room.take(1 << 20), "all room is free again"
+    assert talk.room.try_acquire(1 << 20), "all room is free again"

@@ -5,13 +5,13 @@ from __future__ import annotations
 import socket
 import threading
 
-from pykbroker.cli.traffic.passage import End, Passage, Way
+from pykbroker.cli.traffic.relay import NonBlockingSocket, Pipe, Relay
 from pykbroker.machine.clock import SystemClock
 from tests.cli.traffic.talk import Talk, answer, request
 from wire.messages.metadata import MetadataRequest, MetadataResponse
 
 
-class Slow(End):
+class Slow(NonBlockingSocket):
     """Has bytes without end, and takes so many."""
 
     def __init__(self, takes: int = 0) -> None:
@@ -30,12 +30,12 @@ class Slow(End):
 
 def test_a_slow_reader_slows_its_peer() -> None:
     source, target = Slow(), Slow(takes=1500)
-    way = Way(source, target, bytes)
+    way = Pipe(source, target, bytes)
     for _ in range(10):
-        way.go()
+        way.pump()
     assert (source.given, way.is_blocked) == (2000, True), "no more is read before the rest is gone"
     target.takes = 500
-    way.go()
+    way.pump()
     assert (source.given, way.is_blocked) == (2000, False)
 
 
@@ -46,7 +46,7 @@ def test_a_client_that_only_listens_gets_its_answer() -> None:
     talk = Talk()
     asked, answered = request(MetadataRequest, 12, 1), answer(MetadataResponse, 12, 1)
     with client, near_client, broker, near_broker:
-        passage = Passage(near_client, near_broker, talk.conversation, SystemClock())
+        passage = Relay(near_client, near_broker, talk.conversation, SystemClock())
         thread = threading.Thread(target=passage.run)
         thread.start()
         client.sendall(asked)

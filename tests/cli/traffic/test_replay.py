@@ -12,19 +12,19 @@ from typing import Any
 import pytest
 from confluent_kafka import Consumer, Producer
 
-from pykbroker.cli.replay import speed_of
-from pykbroker.cli.traffic.conversation import Moment
+from pykbroker.cli.replay import parse_speed
+from pykbroker.cli.traffic.conversation import Timestamp
 from pykbroker.cli.traffic.recorder import Recorder
 from pykbroker.cli.traffic.recording import (
-    ANSWER,
     CLOSED,
     LEFT_OUT,
     OPENED,
     REQUEST,
+    RESPONSE,
     Event,
-    event_line,
-    events,
-    first_line,
+    encode_event,
+    encode_header,
+    read_events,
 )
 from pykbroker.testing import Broker
 from tests.cli.conftest import Run
@@ -87,14 +87,16 @@ def test_a_transaction_and_a_group(broker: Broker, run: Run, tmp_path: Path) -> 
 
 def metadata(path: Path, *times_ms: float) -> None:
     """A recording of a client that asks at these times."""
-    lines = [first_line(0), event_line(Event(0, 1, OPENED, broker="kafka:9092"))]
+    lines = [encode_header(0), encode_event(Event(0, 1, OPENED, broker="kafka:9092"))]
     for number, ms in enumerate(times_ms):
         lines.append(
-            event_line(Event(ms, 1, REQUEST, request(MetadataRequest, 12, number, topics=[])[LENGTH_BYTES:]))
+            encode_event(
+                Event(ms, 1, REQUEST, request(MetadataRequest, 12, number, topics=[])[LENGTH_BYTES:])
+            )
         )
         lines.append(
-            event_line(
-                Event(ms, 1, ANSWER, answer(MetadataResponse, 12, number, error_code=0)[LENGTH_BYTES:])
+            encode_event(
+                Event(ms, 1, RESPONSE, answer(MetadataResponse, 12, number, error_code=0)[LENGTH_BYTES:])
             )
         )
     path.write_bytes(b"".join(lines))
@@ -102,11 +104,11 @@ def metadata(path: Path, *times_ms: float) -> None:
 
 def test_members_join_again(run: Run, tmp_path: Path) -> None:
     """The recorded broker waited for both, and put them into one generation; this one does not wait."""
-    lines, names = [first_line(0)], ("one-" + "x" * 36, "two-" + "y" * 36)
+    lines, names = [encode_header(0)], ("one-" + "x" * 36, "two-" + "y" * 36)
 
     def add(ms: int, connection: int, kind: str, message: Any, **fields: Any) -> None:
         made = (request if kind == REQUEST else answer)(message, 3, 1 + (ms > 100), **fields)
-        lines.append(event_line(Event(ms, connection, kind, made[LENGTH_BYTES:])))
+        lines.append(encode_event(Event(ms, connection, kind, made[LENGTH_BYTES:])))
 
     join: dict[str, Any] = {
         "group_id": "readers",
@@ -115,12 +117,12 @@ def test_members_join_again(run: Run, tmp_path: Path) -> None:
     }
     join |= {"protocol_type": "consumer", "protocols": [JoinGroupRequestProtocol(name="range", metadata=b"")]}
     for number in (0, 1):
-        lines.append(event_line(Event(0, number, OPENED, broker="kafka:9092")))
+        lines.append(encode_event(Event(0, number, OPENED, broker="kafka:9092")))
         add(50 * number, number, REQUEST, JoinGroupRequest, **join)
     for number, name in enumerate(names):
         rows = [JoinGroupResponseMember(member_id=each, metadata=b"") for each in names if not number]
         joined = {"protocol_name": "range", "leader": names[0], "members": rows}
-        add(100, number, ANSWER, JoinGroupResponse, generation_id=1, member_id=name, **joined)
+        add(100, number, RESPONSE, JoinGroupResponse, generation_id=1, member_id=name, **joined)
     for number, name in enumerate(names):
         rows = [SyncGroupRequestAssignment(member_id=each, assignment=b"") for each in names if not number]
         add(
@@ -134,7 +136,7 @@ def test_members_join_again(run: Run, tmp_path: Path) -> None:
             assignments=rows,
         )
     for number in (0, 1):
-        add(120, number, ANSWER, SyncGroupResponse)
+        add(120, number, RESPONSE, SyncGroupResponse)
     (tmp_path / "r").write_bytes(b"".join(lines))
     done = run("replay", str(tmp_path / "r"))
     assert (done.code, done.out) == (0, ""), done.out
@@ -157,9 +159,9 @@ def test_differences_are_told(run: Run, tmp_path: Path) -> None:
     events_ = [
         Event(0, 1, OPENED, broker="kafka:9092"),
         Event(5, 1, REQUEST, asked),
-        Event(9, 1, ANSWER, told),
+        Event(9, 1, RESPONSE, told),
     ]
-    (tmp_path / "r").write_bytes(first_line(0) + b"".join(map(event_line, events_)))
+    (tmp_path / "r").write_bytes(encode_header(0) + b"".join(map(encode_event, events_)))
     done = run("replay", str(tmp_path / "r"), "--speed", "max", "--output", "json")
     assert (done.code, done.json) == (
         1,
@@ -191,13 +193,13 @@ def test_what_is_written_down(tmp_path: Path) -> None:
         ),
         exchange(request(MetadataRequest, 12, 2), answer(MetadataResponse, 12, 2)),
     ):
-        recorder.asked(one)
-        recorder.answered(one)
-    recorder.ended(one.peers, Moment(0, 10_000_000))
+        recorder.on_request(one)
+        recorder.on_response(one)
+    recorder.on_close(one.peers, Timestamp(0, 10_000_000))
     recorder.close()
     content = (tmp_path / "r").read_bytes()
-    found = [(event.kind, event.ms) for event in events(BytesIO(content))]
-    assert found == [(OPENED, 0), (LEFT_OUT, 0), (REQUEST, 0), (ANSWER, 2), (CLOSED, 10)]
+    found = [(event.kind, event.ms) for event in read_events(BytesIO(content))]
+    assert found == [(OPENED, 0), (LEFT_OUT, 0), (REQUEST, 0), (RESPONSE, 2), (CLOSED, 10)]
     assert b"planted" not in content
 
 
@@ -206,8 +208,8 @@ def test_a_recording_is_bounded(tmp_path: Path) -> None:
     recorder = recorder_into(tmp_path / "r", said, most_bytes=250)
     for number in range(20):
         one = exchange(request(MetadataRequest, 12, number), answer(MetadataResponse, 12, number))
-        recorder.asked(one)
-        recorder.answered(one)
+        recorder.on_request(one)
+        recorder.on_response(one)
     recorder.close()
     assert (tmp_path / "r").stat().st_size <= 250
     assert said == [
@@ -220,8 +222,8 @@ def test_a_recording_is_bounded(tmp_path: Path) -> None:
     [
         (b"", "not written by `pykbroker record`"),
         (b'{"pykbroker_recording": 2, "began_ms": 0}\n', "the file has format 2"),
-        (first_line(0) + b'{"ms": 1, "connection": 1, "request": "?"}\n', "line 2 is corrupt"),
-        (first_line(0) + b'{"ms": 1, "connection": 1, "request": "AAAA"}\n', "malformed"),
+        (encode_header(0) + b'{"ms": 1, "connection": 1, "request": "?"}\n', "line 2 is corrupt"),
+        (encode_header(0) + b'{"ms": 1, "connection": 1, "request": "AAAA"}\n', "malformed"),
     ],
 )
 def test_files_that_are_none(content: bytes, why: str, run: Run, tmp_path: Path) -> None:
@@ -253,4 +255,4 @@ def test_a_recording_that_cannot_begin_leaves_no_file(anywhere: Run, tmp_path: P
 
 
 def test_speeds() -> None:
-    assert [speed_of(text) for text in ("2x", "0.5", "max")] == [2, 0.5, None]
+    assert [parse_speed(text) for text in ("2x", "0.5", "max")] == [2, 0.5, None]

@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from pykbroker.cli.tap import View
-from pykbroker.cli.traffic.about import About, Names
 from pykbroker.cli.traffic.conversation import Exchange
-from pykbroker.cli.traffic.hidden import has_secrets
-from pykbroker.cli.traffic.printing import request_line, request_text
+from pykbroker.cli.traffic.formatting import format_exchange, format_line
+from pykbroker.cli.traffic.redaction import has_secrets
+from pykbroker.cli.traffic.summary import ExchangeSummary, TopicNameCache
 from tests.cli.traffic.talk import answer, exchange, request
 from wire.catalog import apis
 from wire.framing import frame
@@ -30,7 +30,7 @@ SECRET = "planted-secret"
 
 
 def shown(of: Exchange, output: str = "text", full: bool = False) -> str:
-    return request_text(About(of, Names()), output, full)
+    return format_exchange(ExchangeSummary(of, TopicNameCache()), output, full)
 
 
 def produced(
@@ -46,7 +46,7 @@ def produced(
 
 
 def test_a_line() -> None:
-    line = request_line(About(produced(), Names()))
+    line = format_line(ExchangeSummary(produced(), TopicNameCache()))
     assert (
         line.split(maxsplit=1)[1]
         == (
@@ -57,9 +57,9 @@ def test_a_line() -> None:
 
 
 def test_topics_have_the_names_that_answers_have_told() -> None:
-    names = Names()
+    names = TopicNameCache()
     known = [MetadataResponseTopic(name="orders", topic_id=b"o" * 16)]
-    About(
+    ExchangeSummary(
         exchange(request(MetadataRequest, 12, 1, topics=None), answer(MetadataResponse, 12, 1, topics=known)),
         names,
     )
@@ -68,7 +68,7 @@ def test_topics_have_the_names_that_answers_have_told() -> None:
     row = PartitionProduceData(index=0, records=b"")
     topics = [TopicProduceData(topic_id=b"o" * 16, partition_data=[row])]
     asked = request(ProduceRequest, 13, 1, acks=1, topic_data=topics)
-    assert "orders-0" in request_line(About(exchange(asked, answer(ProduceResponse, 13, 1)), names))
+    assert "orders-0" in format_line(ExchangeSummary(exchange(asked, answer(ProduceResponse, 13, 1)), names))
 
 
 def test_nothing_commands_a_terminal() -> None:
@@ -95,8 +95,8 @@ def test_nothing_commands_a_terminal() -> None:
     ],
 )
 def test_filters(chosen: View, takes: bool) -> None:
-    assert chosen.takes(About(produced(), Names())) is takes
-    assert not View(errors=True).takes(About(produced(code=0), Names()))
+    assert chosen.matches(ExchangeSummary(produced(), TopicNameCache())) is takes
+    assert not View(errors=True).matches(ExchangeSummary(produced(code=0), TopicNameCache()))
 
 
 def filled(group: Any, version: int, depth: int = 0) -> Any:
@@ -149,7 +149,7 @@ def test_secrets_are_hidden() -> None:
 
 
 def about_faults(one: Exchange) -> list[str]:
-    return [fault for fault in About(one, Names()).faults if "cannot decode" in fault]
+    return [fault for fault in ExchangeSummary(one, TopicNameCache()).notes if "cannot decode" in fault]
 
 
 def fields_of(struct: Any) -> dict[str, Any]:

@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.cli.traffic.about import About, Names
-from pykbroker.cli.traffic.conversation import Audience
+from pykbroker.cli.traffic.conversation import ExchangeListener
 from pykbroker.cli.traffic.proxy import Tap
-from pykbroker.cli.traffic.standing_between import way_to_brokers
-from pykbroker.cli.traffic.viewer import say_of_tap
+from pykbroker.cli.traffic.proxy_options import broker_connector
+from pykbroker.cli.traffic.summary import ExchangeSummary, TopicNameCache
+from pykbroker.cli.traffic.viewer import print_notice
 from pykbroker.client.cluster import Cluster
 from pykbroker.testing import Broker
 from tests.cli.conftest import Run
@@ -28,11 +28,13 @@ from wire.messages.metadata import MetadataRequest
 class Tapped:
     """A tap that runs in threads of this process, and what it saw."""
 
-    def __init__(self, broker: str, config: str | None = None, audience: Audience | None = None) -> None:
+    def __init__(
+        self, broker: str, config: str | None = None, audience: ExchangeListener | None = None
+    ) -> None:
         self.seen = Seen()
         self.said: list[str] = []
         host, port = broker.rsplit(":", 1)
-        connect = way_to_brokers(config)
+        connect = broker_connector(config)
         self.tap = Tap((host, int(port)), ("127.0.0.1", 0), connect, audience or self.seen, self.said.append)
         self._thread = threading.Thread(target=self.tap.run)
         self._thread.start()
@@ -41,9 +43,9 @@ class Tapped:
     def address(self) -> str:
         return f"127.0.0.1:{self.tap.port}"
 
-    def abouts(self) -> list[About]:
-        names = Names()
-        return [About(each, names) for each in self.seen.told]
+    def abouts(self) -> list[ExchangeSummary]:
+        names = TopicNameCache()
+        return [ExchangeSummary(each, names) for each in self.seen.told]
 
     def close(self) -> None:
         if self._thread.is_alive():
@@ -67,7 +69,7 @@ def test_clients_stay_on_the_tap(tapped: Tapped, anywhere: Run, broker: Broker) 
     abouts = tapped.abouts()
     found = {about.api: about for about in abouts}
     assert {"CreateTopics", "Produce", "Fetch"} <= found.keys(), "a leader is asked through the tap, too"
-    assert [(place.topic, place.partition) for place in found["Produce"].places] == [("orders", 0)]
+    assert [(place.topic, place.partition) for place in found["Produce"].partitions] == [("orders", 0)]
     assert sum(each.records for each in abouts if each.api == "Fetch") == 1
     assert tapped.said == []
 
@@ -104,7 +106,7 @@ def test_clients_do_not_lose_their_broker_when_a_pager_is_closed(broker: Broker)
         assert process.stdout is not None
         assert process.stderr is not None
         address = process.stderr.readline().split()[3]
-        with Cluster.reach(address, None) as client:
+        with Cluster.bootstrap(address, None) as client:
             assert "ApiVersions" in process.stdout.readline()
             process.stdout.close()
             client.nodes()
@@ -119,7 +121,7 @@ def test_what_is_about_the_tap_may_go_nowhere(monkeypatch: pytest.MonkeyPatch) -
     os.close(reader)
     with os.fdopen(writer, "w") as stderr:
         monkeypatch.setattr(sys, "stderr", stderr)
-        say_of_tap("Cannot print any more")
+        print_notice("Cannot print any more")
 
 
 def test_the_command(anywhere: Run, broker: Broker) -> None:

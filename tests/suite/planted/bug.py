@@ -39,9 +39,9 @@ class Bug:
 
     name: str
     apis: tuple[str, ...]
-    says: str
+    symptom: str
     edits: tuple[Edit, ...]
-    stands_for: str | None = None
+    similar_issue: str | None = None
     blind: bool = False
 
 

@@ -101,7 +101,7 @@ def measure(options: argparse.Namespace) -> int:
                 bug, result = futures[done], done.result()
                 print_result(bug, result)
                 missing += result.found_by is None
-                score.note(scores, bug, result, run)
+                score.add_result(scores, bug, result, run)
                 score.write(options.score, scores, BUGS)
     print(f"\n{score.table(scores, BUGS)}")
     found = 100 * (len(bugs) - missing) / len(bugs)
@@ -132,7 +132,7 @@ def serve(name: str) -> None:
         plant(bug, Path(folder) / "source")
         os.environ[SOURCE] = str(Path(folder) / "source")
         with PykbrokerProcess(Path(folder) / "broker") as broker:
-            print(f"{broker.bootstrap}  {bug.name}: {bug.says}", flush=True)
+            print(f"{broker.bootstrap}  {bug.name}: {bug.symptom}", flush=True)
             try:
                 while broker.running:
                     time.sleep(0.2)
@@ -144,7 +144,7 @@ def main() -> int:
     options = parse_arguments()
     if options.list:
         for bug in BUGS:
-            print(f"{bug.name:50} {', '.join(bug.apis):30} {bug.says}")
+            print(f"{bug.name:50} {', '.join(bug.apis):30} {bug.symptom}")
     elif options.table:
         print(score.table(score.read(options.score), BUGS))
     elif options.serve:

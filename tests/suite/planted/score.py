@@ -21,7 +21,7 @@ def read(path: Path) -> dict[str, dict[str, Any]]:
     return json.loads(path.read_text())["bugs"] if path.exists() else {}
 
 
-def note(scores: dict[str, dict[str, Any]], bug: Bug, result: Result, run: dict[str, str]) -> None:
+def add_result(scores: dict[str, dict[str, Any]], bug: Bug, result: Result, run: dict[str, str]) -> None:
     """Add a result. `run` holds the date and commit of the run."""
     entry = asdict(result) | run
     scores.setdefault(bug.name, {"first": entry})["last"] = entry
@@ -33,7 +33,7 @@ def write(path: Path, scores: dict[str, dict[str, Any]], bugs: Sequence[Bug]) ->
     path.write_text(json.dumps({"bugs": kept}, indent=1) + "\n")
 
 
-def share(scores: dict[str, dict[str, Any]], bugs: Sequence[Bug], which: str) -> str:
+def detection_rate(scores: dict[str, dict[str, Any]], bugs: Sequence[Bug], which: str) -> str:
     """Format the detection rate of the "first" or "last" results, such as `38 of 40 (95 %)`."""
     results = [scores[bug.name][which] for bug in bugs if bug.name in scores]
     found = sum(result["found_by"] is not None for result in results)
@@ -43,7 +43,7 @@ def share(scores: dict[str, dict[str, Any]], bugs: Sequence[Bug], which: str) ->
 def table(scores: dict[str, dict[str, Any]], bugs: Sequence[Bug]) -> str:
     """Return the totals and a row for each mutant, in Markdown."""
     lines = [
-        f"First run: {share(scores, bugs, 'first')}. Last run: {share(scores, bugs, 'last')}.",
+        f"First run: {detection_rate(scores, bugs, 'first')}. Last run: {detection_rate(scores, bugs, 'last')}.",
         "",
         "| mutant | symptom | similar real bug | blind | first run | detected by (last run) |",
         "|---|---|---|---|---|---|",
@@ -54,7 +54,9 @@ def table(scores: dict[str, dict[str, Any]], bugs: Sequence[Bug]) -> str:
         first, last = (cell(scores[bug.name][which]) for which in ("first", "last"))
         blind = "yes" if bug.blind else ""
         once = "found" if scores[bug.name]["first"]["found_by"] else first
-        lines.append(f"| {bug.name} | {bug.says} | {bug.stands_for or ''} | {blind} | {once} | {last} |")
+        lines.append(
+            f"| {bug.name} | {bug.symptom} | {bug.similar_issue or ''} | {blind} | {once} | {last} |"
+        )
     return "\n".join(lines)
 
 

@@ -59,7 +59,7 @@ class Scorer:
     tests: Sequence[str]
     without: frozenset[str]
     timeout_s: float
-    ask: Callable[..., suite.Outcomes] = suite.run
+    run_suite: Callable[..., suite.Outcomes] = suite.run
     _used: Counter[str] = field(default_factory=Counter)
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
@@ -82,7 +82,7 @@ class Scorer:
 
     def is_plain(self, folder: Path, source: Path) -> bool:
         """Return whether the mutant breaks ordinary client scenarios."""
-        return bool(self.ask(folder / "ordinary", ORDINARY, source=source, timeout_s=120).failed)
+        return bool(self.run_suite(folder / "ordinary", ORDINARY, source=source, timeout_s=120).failed)
 
     def _search(self, bug: Bug, folder: Path, source: Path) -> tuple[str | None, int, bool]:
         """Return the detecting check, the number of cases that ran, and whether the search finished in time."""
@@ -91,7 +91,7 @@ class Scorer:
         deadline = time.monotonic() + self.timeout_s
         for number in range(1000):
             without = self.without | flaky | self._exhausted()
-            outcomes = self.ask(
+            outcomes = self.run_suite(
                 folder / f"run-{number}",
                 self.tests,
                 source=source,
@@ -104,7 +104,7 @@ class Scorer:
             if not outcomes.failed:
                 return None, len(asked), outcomes.complete
             check = outcomes.failed[0]
-            again = self.ask(folder / f"again-{number}", [check], source=source, timeout_s=120)
+            again = self.run_suite(folder / f"again-{number}", [check], source=source, timeout_s=120)
             if not again.failed:
                 flaky.add(case_name(check))
             elif self._take(case_name(check)):

@@ -31,7 +31,7 @@ class Outcomes(NamedTuple):
     text: str
 
 
-class Broken(Exception):
+class PytestFailed(Exception):
     """pytest itself failed. The message is its output."""
 
 
@@ -83,10 +83,10 @@ def run(
         complete = wait_or_interrupt(process, timeout_s)
     text = (work_dir / "pytest.log").read_text(errors="replace")
     if process.returncode not in (0, 1, 2, NO_TESTS_COLLECTED):
-        raise Broken(text)
+        raise PytestFailed(text)
     lines = [json.loads(line) for line in results.read_text().splitlines()] if results.exists() else []
     if not lines and process.returncode == 2 and complete:
-        raise Broken(text)  # Collection failed.
+        raise PytestFailed(text)  # Collection failed.
     passed = tuple(line["check"] for line in lines if line["outcome"] == "passed")
     failed = tuple(line["check"] for line in lines if line["outcome"] == "failed")
     return Outcomes(passed, failed, complete, text)

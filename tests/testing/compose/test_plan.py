@@ -13,7 +13,7 @@ import trio
 import trustme
 
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.failure import NotReached
+from pykbroker.client.errors import BrokerUnavailable
 from pykbroker.client.settings import ClientSettings
 from pykbroker.errors import StartError
 from pykbroker.testing.compose.images import kafka_release
@@ -42,7 +42,7 @@ def running(services: dict[str, Service]) -> Iterator[Stack]:
 
 def advertised(address: str, **settings: str) -> dict[int, str]:
     client = ClientSettings({name.replace("_", "."): value for name, value in settings.items()})
-    with Cluster.reach(address, client) as cluster:
+    with Cluster.bootstrap(address, client) as cluster:
         return {
             each.node_id: f"{each.host}:{each.port}"
             for each in cluster.metadata(MetadataRequest(topics=[])).brokers
@@ -102,8 +102,8 @@ def test_zookeeper_cluster_with_a_registry(load: Load) -> None:
         brokers = advertised(f"127.0.0.1:{second}")
         assert (sorted(brokers), brokers[1001]) == ([1001, 1002], f"localhost:{first}")
         assert ("orders" in stack.brokers["b"].topics, [*stack.registry_urls]) == (True, ["registry"])
-        with Cluster.reach(stack.bootstrap_servers, None) as cluster:
-            response = cluster.ask(DescribeLogDirsRequest(topics=None))
+        with Cluster.bootstrap(stack.bootstrap_servers, None) as cluster:
+            response = cluster.send(DescribeLogDirsRequest(topics=None))
         assert [each.log_dir for each in response.results] == ["/var/lib/kafka/data"]
         assert all("127.0.0.1:" in address for _, address in stack.addresses)
         with socket.create_connection(
@@ -187,7 +187,7 @@ def test_redpanda_with_sasl_and_its_registry(load: Load) -> None:
             "sasl_username": "admin",
         }
         assert [*advertised(stack.bootstrap_servers, **admin, sasl_password="secret")] == [7]
-        with pytest.raises(NotReached):
+        with pytest.raises(BrokerUnavailable):
             advertised(stack.bootstrap_servers, **admin, sasl_password="wrong")
         connection = HTTPConnection(stack.registry_urls["redpanda"].removeprefix("http://"))
         connection.request("GET", "/subjects")

@@ -12,7 +12,7 @@ BUGS = (
     Bug(
         "empty-list-means-all-topics",
         apis=("Metadata",),
-        says="An empty topic list in Metadata returns all topics, in every version.",
+        symptom="An empty topic list in Metadata returns all topics, in every version.",
         blind=True,
         edits=(
             Edit(
@@ -25,15 +25,15 @@ BUGS = (
     Bug(
         "topics-appear-against-the-clients-wish",
         apis=("Metadata",),
-        says="Metadata auto-creates a topic although the client disallows it.",
-        stands_for="streamnative/kop#273",
+        symptom="Metadata auto-creates a topic although the client disallows it.",
+        similar_issue="streamnative/kop#273",
         blind=True,
         edits=(Edit(METADATA, "if request.allow_auto_topic_creation:", "if True:"),),
     ),
     Bug(
         "unknown-id-comes-back-as-zero",
         apis=("Metadata",),
-        says="An unknown topic ID is returned as zero, so the client cannot tell which topic is unknown.",
+        symptom="An unknown topic ID is returned as zero, so the client cannot tell which topic is unknown.",
         blind=True,
         edits=(
             Edit(
@@ -46,8 +46,8 @@ BUGS = (
     Bug(
         "trial-of-a-topic-that-exists-succeeds",
         apis=("CreateTopics",),
-        says="CreateTopics with validate_only succeeds for an existing topic.",
-        stands_for="redpanda-data/redpanda#7946",
+        symptom="CreateTopics with validate_only succeeds for an existing topic.",
+        similar_issue="redpanda-data/redpanda#7946",
         blind=True,
         edits=(
             Edit(
@@ -67,8 +67,8 @@ BUGS = (
     Bug(
         "a-topic-is-created-twice-at-once",
         apis=("CreateTopics",),
-        says="Clients that create the same topic concurrently get unspecific errors.",
-        stands_for="KAFKA-7082",
+        symptom="Clients that create the same topic concurrently get unspecific errors.",
+        similar_issue="KAFKA-7082",
         blind=True,
         edits=(
             Edit(
@@ -84,15 +84,15 @@ BUGS = (
     Bug(
         "trial-of-more-partitions-makes-them",
         apis=("CreatePartitions",),
-        says="CreatePartitions with validate_only adds the partitions.",
-        stands_for="IBM/sarama#1955",
+        symptom="CreatePartitions with validate_only adds the partitions.",
+        similar_issue="IBM/sarama#1955",
         blind=True,
         edits=(Edit(TOPICS, "if added_by_topic and not validate_only:", "if added_by_topic:"),),
     ),
     Bug(
         "names-that-collide-are-taken",
         apis=("CreateTopics",),
-        says="The topics a.b and a_b can both exist, and their metric names collide.",
+        symptom="The topics a.b and a_b can both exist, and their metric names collide.",
         blind=True,
         edits=(
             Edit(
@@ -105,8 +105,8 @@ BUGS = (
     Bug(
         "list-operations-do-not-see-the-default",
         apis=("IncrementalAlterConfigs",),
-        says="Appending to a list setting that the topic does not override drops the default value.",
-        stands_for="KAFKA-9644",
+        symptom="Appending to a list setting that the topic does not override drops the default value.",
+        similar_issue="KAFKA-9644",
         blind=True,
         edits=(
             Edit(
@@ -119,7 +119,7 @@ BUGS = (
     Bug(
         "settings-changed-at-once-are-lost",
         apis=("IncrementalAlterConfigs",),
-        says="When two clients change different settings of a topic concurrently, one change is lost.",
+        symptom="When two clients change different settings of a topic concurrently, one change is lost.",
         blind=True,
         edits=(
             Edit(
@@ -141,8 +141,8 @@ BUGS = (
     Bug(
         "settings-without-a-type",
         apis=("DescribeConfigs",),
-        says="DescribeConfigs reports type 0 for every setting, so tools cannot tell numbers from strings.",
-        stands_for="redpanda-data/redpanda#4170",
+        symptom="DescribeConfigs reports type 0 for every setting, so tools cannot tell numbers from strings.",
+        similar_issue="redpanda-data/redpanda#4170",
         blind=True,
         edits=(
             Edit(
@@ -153,8 +153,8 @@ BUGS = (
     Bug(
         "own-value-passes-for-the-default",
         apis=("DescribeConfigs",),
-        says="A topic override that equals the default is reported as DEFAULT_CONFIG.",
-        stands_for="redpanda-data/redpanda#18275",
+        symptom="A topic override that equals the default is reported as DEFAULT_CONFIG.",
+        similar_issue="redpanda-data/redpanda#18275",
         blind=True,
         edits=(
             Edit(

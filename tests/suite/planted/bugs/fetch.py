@@ -13,16 +13,16 @@ BUGS = (
     Bug(
         "large-batch-from-the-first-partition-only",
         apis=("Fetch",),
-        says="A consumer is stuck at a batch larger than max_bytes, unless it is in the first requested partition.",
-        stands_for="redpanda-data/redpanda#1532",
+        symptom="A consumer is stuck at a batch larger than max_bytes, unless it is in the first requested partition.",
+        similar_issue="redpanda-data/redpanda#1532",
         blind=True,
         edits=(Edit(READING, "isolation, fetch_pass.byte_count", "isolation, len(responses)"),),
     ),
     Bug(
         "only-the-first-partition-wakes",
         apis=("Fetch",),
-        says="A waiting fetch wakes up only for records in its first partition.",
-        stands_for="KAFKA-14334",
+        symptom="A waiting fetch wakes up only for records in its first partition.",
+        similar_issue="KAFKA-14334",
         blind=True,
         edits=(
             Edit(
@@ -35,15 +35,15 @@ BUGS = (
     Bug(
         "min-bytes-must-be-exceeded",
         apis=("Fetch",),
-        says="A fetch keeps waiting although exactly min_bytes are available.",
+        symptom="A fetch keeps waiting although exactly min_bytes are available.",
         blind=True,
         edits=(Edit(WAITERS, "if self._missing_bytes <= 0", "if self._missing_bytes < 0"),),
     ),
     Bug(
         "incremental-fetch-never-waits",
         apis=("Fetch",),
-        says="Incremental fetches return immediately, so idle consumers poll in a tight loop.",
-        stands_for="redpanda-data/redpanda#1115",
+        symptom="Incremental fetches return immediately, so idle consumers poll in a tight loop.",
+        similar_issue="redpanda-data/redpanda#1115",
         blind=True,
         edits=(
             Edit(
@@ -56,7 +56,7 @@ BUGS = (
     Bug(
         "one-partition-forgotten-of-each-topic",
         apis=("Fetch",),
-        says="When a fetch session drops several partitions of a topic, only one of them is removed.",
+        symptom="When a fetch session drops several partitions of a topic, only one of them is removed.",
         blind=True,
         edits=(
             Edit(SESSIONS, "for index in forgotten.partitions:", "for index in forgotten.partitions[:1]:"),
@@ -65,7 +65,7 @@ BUGS = (
     Bug(
         "new-log-start-is-omitted",
         apis=("Fetch", "DeleteRecords"),
-        says="After DeleteRecords, an incremental fetch omits the new log start offset.",
+        symptom="After DeleteRecords, an incremental fetch omits the new log start offset.",
         blind=True,
         edits=(
             Edit(
@@ -78,7 +78,7 @@ BUGS = (
     Bug(
         "truncation-in-the-same-epoch-is-not-seen",
         apis=("Fetch",),
-        says="A fetch past the end of its epoch gets OFFSET_OUT_OF_RANGE instead of the diverging epoch.",
+        symptom="A fetch past the end of its epoch gets OFFSET_OUT_OF_RANGE instead of the diverging epoch.",
         blind=True,
         edits=(
             Edit(
@@ -91,7 +91,7 @@ BUGS = (
     Bug(
         "one-past-the-end-is-in-range",
         apis=("Fetch",),
-        says="A consumer one offset past the log end waits instead of being reset, and misses a record.",
+        symptom="A consumer one offset past the log end waits instead of being reset, and misses a record.",
         blind=True,
         edits=(
             Edit(
@@ -104,7 +104,7 @@ BUGS = (
     Bug(
         "leader-endpoint-tag-lost-in-v16",
         apis=("Fetch",),
-        says="A client with a stale leader epoch receives the leader's ID but not its endpoint.",
+        symptom="A client with a stale leader epoch receives the leader's ID but not its endpoint.",
         blind=True,
         edits=(Edit(FETCH, "if ctx.version >= 16 and respond_now:", "if ctx.version > 16 and respond_now:"),),
     ),

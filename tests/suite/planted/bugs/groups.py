@@ -14,7 +14,7 @@ BUGS = (
     Bug(
         "a-member-is-its-connection",
         apis=("Heartbeat",),
-        says="A consumer that reconnects is an unknown member, and its group rebalances.",
+        symptom="A consumer that reconnects is an unknown member, and its group rebalances.",
         blind=True,
         edits=(
             Edit(
@@ -40,7 +40,7 @@ BUGS = (
     Bug(
         "heartbeat-of-an-old-generation",
         apis=("Heartbeat",),
-        says="A heartbeat from an old generation succeeds, so the member keeps partitions that were reassigned.",
+        symptom="A heartbeat from an old generation succeeds, so the member keeps partitions that were reassigned.",
         blind=True,
         edits=(
             Edit(
@@ -53,7 +53,7 @@ BUGS = (
     Bug(
         "commit-of-an-old-generation",
         apis=("OffsetCommit",),
-        says="A member of an old generation overwrites the offsets of the partitions' new owner.",
+        symptom="A member of an old generation overwrites the offsets of the partitions' new owner.",
         blind=True,
         edits=(
             Edit(
@@ -66,7 +66,7 @@ BUGS = (
     Bug(
         "no-commit-while-members-rejoin",
         apis=("OffsetCommit",),
-        says="Consumers that commit on revocation get REBALANCE_IN_PROGRESS and read records twice.",
+        symptom="Consumers that commit on revocation get REBALANCE_IN_PROGRESS and read records twice.",
         blind=True,
         edits=(
             Edit(
@@ -79,8 +79,8 @@ BUGS = (
     Bug(
         "committed-epoch-only-in-all",
         apis=("OffsetFetch",),
-        says="OffsetFetch returns the committed leader epoch only when all topics are requested.",
-        stands_for="redpanda-data/redpanda#9850",
+        symptom="OffsetFetch returns the committed leader epoch only when all topics are requested.",
+        similar_issue="redpanda-data/redpanda#9850",
         blind=True,
         edits=(
             Edit(
@@ -93,16 +93,16 @@ BUGS = (
     Bug(
         "committed-epoch-lost-at-restart",
         apis=("OffsetFetch", "OffsetCommit"),
-        says="Committed offsets lose their leader epoch on restart.",
-        stands_for="redpanda-data/redpanda#1181",
+        symptom="Committed offsets lose their leader epoch on restart.",
+        similar_issue="redpanda-data/redpanda#1181",
         blind=True,
         edits=(Edit(f"{GROUPS}/records.py", "OFFSET_VALUE_VERSION = 3", "OFFSET_VALUE_VERSION = 2"),),
     ),
     Bug(
         "static-member-comes-back-unstored",
         apis=("JoinGroup", "Heartbeat"),
-        says="A static member that rejoined with a new member ID is unknown after a broker restart.",
-        stands_for="KAFKA-10284",
+        symptom="A static member that rejoined with a new member ID is unknown after a broker restart.",
+        similar_issue="KAFKA-10284",
         blind=True,
         edits=(
             Edit(
@@ -115,16 +115,16 @@ BUGS = (
     Bug(
         "returning-leader-does-not-skip",
         apis=("JoinGroup",),
-        says="A rejoining static leader is not reported as the leader, so no member watches for new partitions.",
-        stands_for="KAFKA-13435",
+        symptom="A rejoining static leader is not reported as the leader, so no member watches for new partitions.",
+        similar_issue="KAFKA-13435",
         blind=True,
         edits=(Edit(JOIN, "can_skip = command.supports_skip_assignment", "can_skip = False"),),
     ),
     Bug(
         "stale-static-member-is-unknown",
         apis=("LeaveGroup",),
-        says="A replaced static member that leaves gets UNKNOWN_MEMBER_ID instead of FENCED_INSTANCE_ID.",
-        stands_for="KAFKA-8225",
+        symptom="A replaced static member that leaves gets UNKNOWN_MEMBER_ID instead of FENCED_INSTANCE_ID.",
+        similar_issue="KAFKA-8225",
         blind=True,
         edits=(
             Edit(
@@ -137,7 +137,7 @@ BUGS = (
     Bug(
         "old-leave-always-succeeds",
         apis=("LeaveGroup",),
-        says="Up to LeaveGroup v2, an unknown member leaves without an error.",
+        symptom="Up to LeaveGroup v2, an unknown member leaves without an error.",
         blind=True,
         edits=(
             Edit(
@@ -150,8 +150,8 @@ BUGS = (
     Bug(
         "first-member-without-a-protocol-type",
         apis=("JoinGroup",),
-        says="A client without a protocol type can join an empty group, and locks all others out.",
-        stands_for="KAFKA-6005",
+        symptom="A client without a protocol type can join an empty group, and locks all others out.",
+        similar_issue="KAFKA-6005",
         blind=True,
         edits=(
             Edit(
@@ -164,7 +164,7 @@ BUGS = (
     Bug(
         "longest-session-is-refused",
         apis=("JoinGroup",),
-        says="A session timeout of exactly group.max.session.timeout.ms is rejected with INVALID_SESSION_TIMEOUT.",
+        symptom="A session timeout of exactly group.max.session.timeout.ms is rejected with INVALID_SESSION_TIMEOUT.",
         blind=True,
         edits=(
             Edit(
@@ -177,7 +177,7 @@ BUGS = (
     Bug(
         "described-by-the-first-protocol",
         apis=("DescribeGroups",),
-        says="DescribeGroups returns the metadata of a member's preferred protocol instead of the group's.",
+        symptom="DescribeGroups returns the metadata of a member's preferred protocol instead of the group's.",
         blind=True,
         edits=(
             Edit(
@@ -190,7 +190,7 @@ BUGS = (
     Bug(
         "type-filter-is-ignored",
         apis=("ListGroups",),
-        says="ListGroups ignores the type filter.",
+        symptom="ListGroups ignores the type filter.",
         blind=True,
         edits=(
             Edit(
@@ -203,7 +203,7 @@ BUGS = (
     Bug(
         "deleted-group-keeps-its-offsets",
         apis=("DeleteGroups",),
-        says="A deleted and recreated group resumes from its old offsets.",
+        symptom="A deleted and recreated group resumes from its old offsets.",
         blind=True,
         edits=(
             Edit(

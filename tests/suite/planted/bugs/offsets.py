@@ -12,8 +12,8 @@ BUGS = (
     Bug(
         "time-finds-the-start-of-a-compressed-batch",
         apis=("ListOffsets",),
-        says="Seeking by timestamp into a compressed batch returns older records.",
-        stands_for="redpanda-data/redpanda#25769",
+        symptom="Seeking by timestamp into a compressed batch returns older records.",
+        similar_issue="redpanda-data/redpanda#25769",
         blind=True,
         edits=(
             Edit(
@@ -27,8 +27,8 @@ BUGS = (
     Bug(
         "newest-record-is-the-last-of-a-compressed-batch",
         apis=("ListOffsets",),
-        says="MAX_TIMESTAMP (-3) returns the last offset of the compressed batch instead of the record's.",
-        stands_for="KAFKA-16342",
+        symptom="MAX_TIMESTAMP (-3) returns the last offset of the compressed batch instead of the record's.",
+        similar_issue="KAFKA-16342",
         blind=True,
         edits=(
             Edit(
@@ -42,8 +42,8 @@ BUGS = (
     Bug(
         "end-without-its-epoch",
         apis=("ListOffsets",),
-        says="The log end offset has no leader epoch, so consumers that seek there cannot detect truncation.",
-        stands_for="KAFKA-7568",
+        symptom="The log end offset has no leader epoch, so consumers that seek there cannot detect truncation.",
+        similar_issue="KAFKA-7568",
         blind=True,
         edits=(
             Edit(
@@ -56,8 +56,8 @@ BUGS = (
     Bug(
         "future-epoch-has-an-end",
         apis=("OffsetForLeaderEpoch",),
-        says="A future epoch returns the latest epoch instead of -1 and -1.",
-        stands_for="redpanda-data/redpanda#11864",
+        symptom="A future epoch returns the latest epoch instead of -1 and -1.",
+        similar_issue="redpanda-data/redpanda#11864",
         blind=True,
         edits=(
             Edit(
@@ -70,8 +70,8 @@ BUGS = (
     Bug(
         "undefined-epoch-has-an-end",
         apis=("OffsetForLeaderEpoch",),
-        says="Epoch -1 returns the log end offset, to which a follower then truncates.",
-        stands_for="KAFKA-6857",
+        symptom="Epoch -1 returns the log end offset, to which a follower then truncates.",
+        similar_issue="KAFKA-6857",
         blind=True,
         edits=(
             Edit(
@@ -84,7 +84,7 @@ BUGS = (
     Bug(
         "low-watermark-goes-back",
         apis=("DeleteRecords",),
-        says="Deleting already deleted records returns a low watermark below the log start offset.",
+        symptom="Deleting already deleted records returns a low watermark below the log start offset.",
         blind=True,
         edits=(
             Edit(

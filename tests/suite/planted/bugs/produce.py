@@ -13,15 +13,15 @@ BUGS = (
     Bug(
         "four-batches-remembered",
         apis=("Produce",),
-        says="With five requests in flight, a retry of the oldest is rejected with OUT_OF_ORDER_SEQUENCE_NUMBER.",
-        stands_for="redpanda-data/redpanda#3038",
+        symptom="With five requests in flight, a retry of the oldest is rejected with OUT_OF_ORDER_SEQUENCE_NUMBER.",
+        similar_issue="redpanda-data/redpanda#3038",
         blind=True,
         edits=(Edit(PRODUCERS, "RETAINED_BATCHES = 5", "RETAINED_BATCHES = 4"),),
     ),
     Bug(
         "duplicate-gets-the-last-offset",
         apis=("Produce",),
-        says="A retried batch is acknowledged with the offset of its last record instead of its first.",
+        symptom="A retried batch is acknowledged with the offset of its last record instead of its first.",
         blind=True,
         edits=(
             Edit(
@@ -34,7 +34,7 @@ BUGS = (
     Bug(
         "a-producer-is-its-connection",
         apis=("Produce",),
-        says="A batch that is retried on a new connection is stored twice.",
+        symptom="A batch that is retried on a new connection is stored twice.",
         blind=True,
         edits=(
             Edit(HANDLER, "ACKS_ALL = -1", "WROTE: dict[object, object] = {}\nACKS_ALL = -1"),
@@ -52,14 +52,14 @@ BUGS = (
     Bug(
         "new-epoch-takes-any-sequence",
         apis=("Produce",),
-        says="After an epoch bump, a batch is accepted although earlier batches are missing.",
+        symptom="After an epoch bump, a batch is accepted although earlier batches are missing.",
         blind=True,
         edits=(Edit(PRODUCERS, "if sequence != 0 and entry.epoch", "if sequence < 0 and entry.epoch"),),
     ),
     Bug(
         "restart-forgets-the-first-sequence",
         apis=("Produce",),
-        says="After a clean restart, a retried batch of several records is rejected instead of deduplicated.",
+        symptom="After a clean restart, a retried batch of several records is rejected instead of deduplicated.",
         blind=True,
         edits=(
             Edit(
@@ -72,8 +72,8 @@ BUGS = (
     Bug(
         "append-time-is-not-told",
         apis=("Produce",),
-        says="On a LogAppendTime topic, the response has timestamp -1, so clients report their own timestamp.",
-        stands_for="redpanda-data/redpanda#29189",
+        symptom="On a LogAppendTime topic, the response has timestamp -1, so clients report their own timestamp.",
+        similar_issue="redpanda-data/redpanda#29189",
         blind=True,
         edits=(
             Edit(
@@ -86,7 +86,7 @@ BUGS = (
     Bug(
         "concurrent-producers-are-told-the-same-offset",
         apis=("Produce",),
-        says="Producers that write compressed batches concurrently sometimes receive each other's offsets.",
+        symptom="Producers that write compressed batches concurrently sometimes receive each other's offsets.",
         blind=True,
         edits=(
             Edit(
@@ -106,7 +106,7 @@ BUGS = (
     Bug(
         "largest-batch-is-refused",
         apis=("Produce",),
-        says="A batch of exactly max.message.bytes is rejected with MESSAGE_TOO_LARGE.",
+        symptom="A batch of exactly max.message.bytes is rejected with MESSAGE_TOO_LARGE.",
         blind=True,
         edits=(
             Edit(
@@ -119,8 +119,8 @@ BUGS = (
     Bug(
         "keyless-record-is-corrupt",
         apis=("Produce",),
-        says="A record without a key for a compacted topic gets CORRUPT_MESSAGE, so the producer retries forever.",
-        stands_for="KAFKA-4808",
+        symptom="A record without a key for a compacted topic gets CORRUPT_MESSAGE, so the producer retries forever.",
+        similar_issue="KAFKA-4808",
         blind=True,
         edits=(
             Edit(
@@ -133,7 +133,7 @@ BUGS = (
     Bug(
         "failed-acks-0-goes-unnoticed",
         apis=("Produce",),
-        says="The connection of an acks=0 producer stays open after its records are rejected.",
+        symptom="The connection of an acks=0 producer stays open after its records are rejected.",
         blind=True,
         edits=(
             Edit(

@@ -8,8 +8,8 @@ BUGS = (
     Bug(
         "a-deleted-group-is-back-after-a-restart",
         apis=("DeleteGroups",),
-        says="A deleted group's offsets reappear after a restart.",
-        stands_for="redpanda-data/redpanda#4900",
+        symptom="A deleted group's offsets reappear after a restart.",
+        similar_issue="redpanda-data/redpanda#4900",
         blind=True,
         edits=(
             Edit(
@@ -22,7 +22,7 @@ BUGS = (
     Bug(
         "deleted-records-are-back-after-a-restart",
         apis=("DeleteRecords",),
-        says="Records removed by DeleteRecords reappear after a restart.",
+        symptom="Records removed by DeleteRecords reappear after a restart.",
         blind=True,
         edits=(
             Edit(
@@ -35,7 +35,7 @@ BUGS = (
     Bug(
         "producer-ids-begin-anew-at-a-restart",
         apis=("InitProducerId",),
-        says="After a restart, producer IDs are reused, so a new producer's first records are dropped as duplicates.",
+        symptom="After a restart, producer IDs are reused, so a new producer's first records are dropped as duplicates.",
         blind=True,
         edits=(
             Edit(
@@ -48,7 +48,7 @@ BUGS = (
     Bug(
         "aborted-records-appear-after-a-restart",
         apis=("Fetch", "EndTxn"),
-        says="A read_committed consumer receives records that were aborted before a restart.",
+        symptom="A read_committed consumer receives records that were aborted before a restart.",
         blind=True,
         edits=(
             Edit(
@@ -61,7 +61,7 @@ BUGS = (
     Bug(
         "an-open-transaction-loses-its-partitions-at-a-restart",
         apis=("EndTxn", "AddPartitionsToTxn"),
-        says="A transaction that spans a restart commits only in the partitions that it wrote afterwards.",
+        symptom="A transaction that spans a restart commits only in the partitions that it wrote afterwards.",
         blind=True,
         edits=(
             Edit(

@@ -16,13 +16,13 @@ BUGS = (
     Bug(
         "aborted-transactions-ahead-are-not-told",
         apis=("Fetch",),
-        says="A read_committed consumer receives aborted records if their transaction started after the fetch offset.",
+        symptom="A read_committed consumer receives aborted records if their transaction started after the fetch offset.",
         edits=(Edit(LOG, "entry.first_offset < upto_offset:", "entry.first_offset <= offset:"),),
     ),
     Bug(
         "the-old-producer-is-not-fenced",
         apis=("InitProducerId",),
-        says="Two producers with the same transactional ID can both write, and end each other's transactions.",
+        symptom="Two producers with the same transactional ID can both write, and end each other's transactions.",
         edits=(
             Edit(
                 MACHINE,
@@ -34,7 +34,7 @@ BUGS = (
     Bug(
         "an-abort-after-the-commit-succeeds",
         apis=("EndTxn",),
-        says="Aborting an already committed transaction succeeds.",
+        symptom="Aborting an already committed transaction succeeds.",
         edits=(
             Edit(
                 FENCING,
@@ -46,13 +46,13 @@ BUGS = (
     Bug(
         "aborted-offsets-count",
         apis=("TxnOffsetCommit", "EndTxn"),
-        says="Offsets of an aborted transaction take effect, so the group skips unprocessed records.",
+        symptom="Offsets of an aborted transaction take effect, so the group skips unprocessed records.",
         edits=(Edit(OFFSETS, "if committed:", "if committed or producer_id >= 0:"),),
     ),
     Bug(
         "a-transaction-begins-with-its-last-partition",
         apis=("AddPartitionsToTxn", "DescribeTransactions"),
-        says="A transaction's start time is reset whenever a partition is added, which hides hanging transactions.",
+        symptom="A transaction's start time is reset whenever a partition is added, which hides hanging transactions.",
         edits=(
             Edit(
                 MACHINE,
@@ -64,7 +64,7 @@ BUGS = (
     Bug(
         "one-marker-for-several-partitions",
         apis=("EndTxn", "AddPartitionsToTxn"),
-        says="Only a transaction's first partition gets a marker, so consumers of the others wait forever.",
+        symptom="Only a transaction's first partition gets a marker, so consumers of the others wait forever.",
         edits=(
             Edit(
                 MACHINE,
@@ -76,7 +76,7 @@ BUGS = (
     Bug(
         "records-of-open-transactions-are-read",
         apis=("Fetch",),
-        says="A read_committed consumer receives records of open transactions.",
+        symptom="A read_committed consumer receives records of open transactions.",
         edits=(
             Edit(
                 READING,
@@ -88,7 +88,7 @@ BUGS = (
     Bug(
         "the-committed-end-is-the-high-watermark",
         apis=("ListOffsets",),
-        says="A read_committed consumer that seeks to the end skips an open transaction.",
+        symptom="A read_committed consumer that seeks to the end skips an open transaction.",
         edits=(
             Edit(
                 READING,
@@ -100,7 +100,7 @@ BUGS = (
     Bug(
         "a-fenced-producer-goes-on",
         apis=("AddPartitionsToTxn", "AddOffsetsToTxn", "EndTxn"),
-        says="A fenced producer can add partitions to its successor's transaction, and end it.",
+        symptom="A fenced producer can add partitions to its successor's transaction, and end it.",
         edits=(
             Edit(
                 FENCING,
@@ -112,7 +112,7 @@ BUGS = (
     Bug(
         "a-late-batch-opens-a-transaction",
         apis=("Produce",),
-        says="A batch that arrives after its transaction has ended opens a hanging transaction.",
+        symptom="A batch that arrives after its transaction has ended opens a hanging transaction.",
         edits=(
             Edit(
                 ADMISSION,
@@ -120,12 +120,12 @@ BUGS = (
                 "elif len(partitions) > 1:",
             ),
         ),
-        stands_for="KAFKA-14402",
+        similar_issue="KAFKA-14402",
     ),
     Bug(
         "a-timeout-fences-nobody",
         apis=("EndTxn", "AddPartitionsToTxn", "Produce"),
-        says="After its transaction timed out, a producer continues and commits only the second half of its work.",
+        symptom="After its transaction timed out, a producer continues and commits only the second half of its work.",
         edits=(
             Edit(
                 MACHINE,
@@ -137,7 +137,7 @@ BUGS = (
     Bug(
         "a-lost-answer-to-the-end-fences",
         apis=("EndTxn",),
-        says="A producer that retries EndTxn after a lost response is fenced.",
+        symptom="A producer that retries EndTxn after a lost response is fenced.",
         edits=(
             Edit(
                 FENCING,
@@ -149,7 +149,7 @@ BUGS = (
     Bug(
         "offsets-under-way-pass-for-stable",
         apis=("OffsetFetch", "TxnOffsetCommit"),
-        says="OffsetFetch ignores pending transactional offsets, so the partition's next owner processes records again.",
+        symptom="OffsetFetch ignores pending transactional offsets, so the partition's next owner processes records again.",
         edits=(
             Edit(
                 OFFSETS,
@@ -157,12 +157,12 @@ BUGS = (
                 "if command.requires_stable and (command.group_id, topic, -1) in offsets.pending:",
             ),
         ),
-        stands_for="KAFKA-8587",
+        similar_issue="KAFKA-8587",
     ),
     Bug(
         "an-old-coordinator-ends-transactions",
         apis=("WriteTxnMarkers",),
-        says="A replaced coordinator can abort a transaction that its successor is committing.",
+        symptom="A replaced coordinator can abort a transaction that its successor is committing.",
         edits=(
             Edit(
                 PRODUCERS,

@@ -11,14 +11,14 @@ BUGS = (
     Bug(
         "old-header-on-a-flexible-answer",
         apis=("OffsetForLeaderEpoch",),
-        says="The OffsetForLeaderEpoch v4 response header lacks tagged fields, so clients cannot parse it.",
+        symptom="The OffsetForLeaderEpoch v4 response header lacks tagged fields, so clients cannot parse it.",
         blind=True,
         edits=(Edit(BOUND_APIS, "and api.key != API_VERSIONS", "and api.key not in (API_VERSIONS, 23)"),),
     ),
     Bug(
         "tags-in-a-request-header-are-refused",
         apis=(),
-        says="A client that sends an unknown tagged field in a request header is disconnected.",
+        symptom="A client that sends an unknown tagged field in a request header is disconnected.",
         blind=True,
         edits=(
             Edit(
@@ -31,8 +31,8 @@ BUGS = (
     Bug(
         "unsupported-versions-answer-names-none",
         apis=("ApiVersions",),
-        says="The UNSUPPORTED_VERSION response of ApiVersions lists no versions, so a newer client must guess.",
-        stands_for="streamnative/kop#176",
+        symptom="The UNSUPPORTED_VERSION response of ApiVersions lists no versions, so a newer client must guess.",
+        similar_issue="streamnative/kop#176",
         blind=True,
         edits=(
             Edit(

@@ -1,0 +1,140 @@
+"""Errors of commands. Each message states the cause and, where it is known, the fix."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pykbroker.errors import ExitCode, StartError
+from wire.errors import ErrorCode, FrameError
+
+HINTS = {
+    ErrorCode.CLUSTER_AUTHORIZATION_FAILED: "authenticate as a user with this permission: --command-config FILE",
+    ErrorCode.GROUP_AUTHORIZATION_FAILED: "authenticate as a user with this permission: --command-config FILE",
+    ErrorCode.TOPIC_AUTHORIZATION_FAILED: "authenticate as a user with this permission: --command-config FILE",
+    ErrorCode.INVALID_RECORD: "a topic with cleanup.policy=compact rejects records without a key",
+    ErrorCode.MESSAGE_TOO_LARGE: "the topic setting max.message.bytes limits the size of a batch",
+    ErrorCode.NON_EMPTY_GROUP: "stop its consumers first",
+    ErrorCode.SECURITY_DISABLED: "set authorizer.class.name on the brokers to enable ACLs",
+    ErrorCode.TRANSACTIONAL_ID_NOT_FOUND: "`pykbroker transactions list` lists the transactional IDs",
+    ErrorCode.TOPIC_ALREADY_EXISTS: "`pykbroker topic alter` changes it",
+}
+ADDRESS_HINT = "give a broker's address: --bootstrap-server HOST:PORT"
+ZOOKEEPER_PORT = 2181
+ZOOKEEPER_PORT_HINT = f"{ZOOKEEPER_PORT} is ZooKeeper's port, and brokers usually listen on 9092"
+TLS_ALERT = b"\x15\x03"
+"""The first bytes of a TLS server's response to a plaintext client."""
+
+
+class CommandError(StartError):
+    """An error that ends a command, by default with exit code 1. `is_final` means that a retry would fail too."""
+
+    is_final = False
+
+    def __init__(self, message: str, exit_code: int = 1) -> None:
+        super().__init__(message, exit_code)
+
+
+class NotFound(CommandError):
+    """The topic or group does not exist."""
+
+
+class BrokerUnavailable(CommandError):
+    """A broker does not respond."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__(message, ExitCode.UNAVAILABLE)
+
+
+class AdvertisedAddressUnreachable(BrokerUnavailable):
+    """A broker cannot be reached at its advertised address, so the request was not sent."""
+
+
+def print_notice(text: str) -> None:
+    """Print a notice on standard error."""
+    import click
+
+    click.echo(text, err=True)
+
+
+def require_success(response: Any, subject: str) -> None:
+    """Raise CommandError if a response, or an entry in it, has an error code. `subject` begins the message."""
+    if response.error_code:
+        raise broker_error(response.error_code, getattr(response, "error_message", None), subject)
+
+
+def broker_error(code: int, message: str | None, subject: str) -> CommandError:
+    """Return the error for a broker's error code, with Kafka's name for it and a hint."""
+    known = error_of(code)
+    reason = (message or known.meaning).strip().rstrip(".")
+    hint = HINTS.get(known)
+    failed = CommandError(f"{subject}: {reason} ({known.name}){f'; {hint}' if hint else ''}")
+    failed.is_final = not known.retriable
+    return failed
+
+
+def error_of(code: int) -> ErrorCode:
+    return ErrorCode(code)
+
+
+def no_response_error(error: Exception, address: str, protocol: str, is_first: bool) -> BrokerUnavailable:
+    """Explain why a request to `address` got no response. `is_first` means that it was the connection's first request."""
+    reason = known_cause(error)
+    if reason is None:
+        reason = "the request timed out" if isinstance(error, TimeoutError) else str(error)
+        is_zookeepers = address.endswith(f":{ZOOKEEPER_PORT}")
+        reason += f"; {ZOOKEEPER_PORT_HINT if is_zookeepers else protocol_hint(protocol, is_first)}"
+    return BrokerUnavailable(f"{address}: {reason}")
+
+
+def lost_broker_error(error: Exception, address: str) -> BrokerUnavailable:
+    """Explain the failure of a broker that has responded before, so that the port and the security settings are right."""
+    reason = "the request timed out" if isinstance(error, TimeoutError) else str(error)
+    return BrokerUnavailable(f"{address}: {reason}; the broker may have stopped, so check its log")
+
+
+def advertised_address_error(
+    node: int, address: str, bootstrap: str, error: Exception
+) -> AdvertisedAddressUnreachable:
+    """Explain that a broker is unreachable at the address that the bootstrap broker returned for it."""
+    cause = f"{bootstrap} responds, but broker {node} is advertised at {address}, which cannot be reached: {error}"
+    return AdvertisedAddressUnreachable(f"{cause}; check that broker's advertised.listeners")
+
+
+def known_cause(error: Exception) -> str | None:
+    """Return the cause and the fix if the error has only one possible cause."""
+    import socket
+    import ssl
+
+    from pykbroker.client.connection import AuthenticationFailed
+
+    if isinstance(error, AuthenticationFailed):
+        return str(error)
+    if isinstance(error, ConnectionRefusedError):
+        return f"connection refused; start a broker with `pykbroker serve`, or {ADDRESS_HINT}"
+    if isinstance(error, socket.gaierror):
+        return f"the host name does not resolve; {ADDRESS_HINT}"
+    if isinstance(error, ssl.SSLCertVerificationError):
+        from pykbroker.machine.certificate_errors import describe_rejection
+
+        return f"{describe_rejection(error)} (give client settings with --command-config FILE)"
+    if isinstance(error, FrameError) and error.first.startswith(TLS_ALERT):
+        return f"this port uses TLS; {command_config_hint('SSL')}, or SASL_SSL if it requires authentication"
+    if isinstance(error, FrameError) and error.first == b"HTTP":
+        return f"this is an HTTP server, not a broker; {ADDRESS_HINT}"
+    return None
+
+
+def protocol_hint(protocol: str, is_first: bool) -> str:
+    """Suggest another security protocol, because brokers silently disconnect a client that uses the wrong one."""
+    if protocol.endswith("SSL"):
+        plain = {"SSL": "PLAINTEXT", "SASL_SSL": "SASL_PLAINTEXT"}[protocol]
+        return f"if this port does not use TLS, the client settings need security.protocol={plain}"
+    if is_first:
+        return (
+            f"if this port uses TLS, {command_config_hint('SSL' if protocol == 'PLAINTEXT' else 'SASL_SSL')}"
+        )
+    return f"if this port requires SASL authentication, {command_config_hint('SASL_PLAINTEXT')}"
+
+
+def command_config_hint(protocol: str) -> str:
+    return f"give --command-config FILE with security.protocol={protocol}"
