@@ -53,11 +53,11 @@ test-plain: $(VENV)/.test
 # Test the produce and consume commands with the oldest confluent-kafka that pyproject.toml allows (wheels up to Python 3.11).
 test-oldest-client: $(VENV)/.test
 	@$(BIN)/pip install --quiet --disable-pip-version-check --upgrade --only-binary :all: --no-deps --target build/oldest-client confluent-kafka==2.1.0
-	@PYTHONPATH=build/oldest-client $(BIN)/python -m pytest -q --case-versions=some tests/cli/test_records.py tests/cli/test_sending.py \
-	  tests/cli/test_receiving.py tests/cli/test_perf_tests.py $(ARGS)
+	@PYTHONPATH=build/oldest-client $(BIN)/python -m pytest -q --case-versions=some tests/cli/test_records.py tests/cli/test_produce_command.py \
+	  tests/cli/test_consume_command.py tests/cli/test_perf_tests.py $(ARGS)
 
 # Test the fixtures, the log, the state machines and crash recovery with the Windows build of Python in Wine.
-test-windows: T = tests/testing/test_plugin.py tests/windows tests/broker/test_process.py tests/log tests/core tests/house/test_kill9.py
+test-windows: T = tests/testing/test_pytest_plugin.py tests/windows tests/broker/test_process.py tests/log tests/core tests/repository/test_kill9.py
 test-windows: $(VENV)/.test check-windows
 	@tests/windows/run.sh -m pytest -q -n 2 -p no:cacheprovider --case-versions=some $(T) $(ARGS)
 
@@ -143,7 +143,7 @@ faults: $(VENV)/.test
 TROUBLES ?= 100
 SEED ?= 1
 troubles: $(VENV)/.test
-	@TROUBLES=$(TROUBLES) SEED=$(SEED) $(LONG) tests/faults/processes/test_voters.py $(ARGS)
+	@TROUBLES=$(TROUBLES) SEED=$(SEED) $(LONG) tests/faults/processes/test_random_voter_faults.py $(ARGS)
 
 # Benchmark the default install, which has the C extension if this machine can build it.
 bench: $(VENV)/.test
@@ -164,7 +164,7 @@ dist: $(VENV)/.test
 
 # The frameworks in docs/testing.md and docs/asyncio.md pin their own dependencies, so they get a separate environment.
 examples: build/examples/.installed
-	build/examples/bin/python -m pytest -q -p no:asyncio tests/testing/test_doc_examples.py tests/house/test_typed.py $(ARGS)
+	build/examples/bin/python -m pytest -q -p no:asyncio tests/testing/test_doc_examples.py tests/repository/test_public_types.py $(ARGS)
 
 build/examples/.installed: pyproject.toml
 	@$(PYTHON) -m venv build/examples

@@ -3,7 +3,8 @@
     python -m tests.compile_all [PATH...]     these tests; without a path, all of them
 
 pytest rewrites the asserts of a test file when it imports it, and keeps the result beside the file. How it does that is
-private. If a newer pytest does it otherwise, tests/suite/test_compile_all.py fails, and the workers still do it themselves.
+private. If a newer pytest does it otherwise, tests/conformance_suite/test_compile_all.py fails, and the workers still do
+it themselves.
 """
 
 from __future__ import annotations

@@ -227,7 +227,7 @@ class CommandGroup(WithExamples, click.Group):
             return SYNONYMS[name]
         from difflib import get_close_matches
 
-        closest = get_close_matches(name.lower(), [*known, *self.same], 1)
+        closest = get_close_matches(name.lower(), [*known, *self.aliases], 1)
         if closest:
             return self.aliases.get(closest[0], closest[0])
         # as in `pykbroker topic orders`

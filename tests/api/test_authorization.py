@@ -13,7 +13,7 @@ from pykbroker.api.client_authorizer import ClientAuthorizer
 from pykbroker.api.named_resources import CLUSTER_NAME, TopicNames, known_name, merge
 from pykbroker.api.operations import TOPIC_OPERATIONS, AclOperation, ResourceType, operation_bits
 from pykbroker.server.net.connection import Connection
-from tests.faults.serving import TOPICS, Served, serve
+from tests.faults.in_memory_broker import TOPICS, Served, serve
 from tests.faults.test_request_faults import codes, filled
 from wire.errors import ErrorCode
 from wire.messages.fetch import FetchPartition, FetchTopic

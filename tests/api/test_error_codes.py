@@ -24,7 +24,7 @@ from pykbroker.server.cluster.metadata_cache import MetadataCache
 from tests.api.group_client import topic
 from tests.api.harness import ROWS
 from tests.api.test_dispatch import ClockBroker, Peer
-from tests.broker.extremes import KNOWN, Taste, filled
+from tests.broker.extreme_requests import KNOWN, Taste, filled
 from wire.errors import ErrorCode
 from wire.headers import build_request_header
 from wire.schema import WireStruct

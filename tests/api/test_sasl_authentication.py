@@ -22,8 +22,8 @@ from tests.api.sasl_client import (
     House,
     client_login,
 )
-from tests.server.memory import frame
-from tests.work import counting_builtins
+from tests.cost_counters import counting_builtins
+from tests.server.memory_transport import frame
 from wire.errors import ErrorCode
 
 MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")

@@ -23,9 +23,9 @@ from pykbroker.server.security.mechanisms import MECHANISMS, SaslAuthenticationE
 from pykbroker.testing.threads import InlineThreads
 from tests.api.sasl_client import AUTHENTICATE, PASSWORDS, VERSIONS, House, Visitor, client_login
 from tests.clocks import NOW_MS
+from tests.cost_counters import counting_builtins
 from tests.identity_provider import AUDIENCE, ISSUER, IdentityProvider
-from tests.server.memory import frame
-from tests.work import counting_builtins
+from tests.server.memory_transport import frame
 from wire.errors import ErrorCode
 from wire.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 

@@ -1,4 +1,4 @@
-"""Records what an earlier commit writes, for test_earlier_data.py: python -m tests.broker.record_data CHECKOUT COMMIT
+"""Records what an earlier commit writes, for test_data_upgrade.py: python -m tests.broker.record_data CHECKOUT COMMIT
 
 CHECKOUT: a directory with that commit. Its broker is killed, so that the logs have to be recovered, too.
 """

@@ -5,7 +5,7 @@ that mean something to a broker (names that exist, ids that it gave), from their
 was answered feeds later requests. A round has names of its own, so that a difference in state ends with it.
 
 A field's values come from values.py by its name; what is not told there is a small number, a flag or an empty text. What a
-client says of itself belongs together: speakers.py.
+client says of itself belongs together: request_identities.py.
 Nothing here stops a broker, changes its own settings for good, or makes it wait long.
 """
 
@@ -18,7 +18,7 @@ from typing import Any
 from tests.differential.compare import name_of
 from tests.differential.fields import Request, declared
 from tests.differential.replay import USERS, Outcome
-from tests.differential.speakers import CONSUMERS, LONE, SPREAD
+from tests.differential.request_identities import CONSUMERS, LONE, SPREAD
 from tests.differential.translation import ids
 from tests.differential.values import COMPACTED, VALUES, Pool, batch, by_default, topic_or_none
 from wire.schema import Array, Field, Group, Records

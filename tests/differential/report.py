@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from tests.differential.compare import in_fields, plain, shown
-from tests.differential.judge import Finding
+from tests.differential.findings import Finding
 
 
 def text(findings: Iterable[Finding]) -> str:

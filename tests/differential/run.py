@@ -30,8 +30,8 @@ from pykbroker_conformance.reference.observable import ACL_AUTHORIZER
 from tests.differential import report
 from tests.differential.corpus import SETTINGS, Recording, load_all
 from tests.differential.fields import Request, has_error, parse_request
+from tests.differential.findings import Finding, Known, findings, load_known, slipped
 from tests.differential.generated import TWICE, Generated
-from tests.differential.judge import Finding, Known, findings, load_known, slipped
 from tests.differential.replay import USERS, Connections, Outcome, Side, ask, play, warm_up
 from tests.differential.translation import Translation
 

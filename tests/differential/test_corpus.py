@@ -9,7 +9,7 @@ import pytest
 from pykbroker_conformance.harness.process import PykbrokerProcess
 from tests.differential import report
 from tests.differential.corpus import Recording, load_all
-from tests.differential.judge import load_known
+from tests.differential.findings import load_known
 from tests.differential.replay import Connections, Side, as_recorded, play, warm_up
 from tests.differential.run import OURS, Pair
 

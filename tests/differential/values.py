@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any
 
 from tests.differential.replay import USERS
-from tests.differential.speakers import LONE, OFFSETS, PREFIX, PRODUCERS, SPREAD, Speakers
+from tests.differential.request_identities import LONE, OFFSETS, PREFIX, PRODUCERS, SPREAD, Speakers
 from wire.records.batch import TRANSACTIONAL_BIT, Codec
 from wire.records.record import Record, build_batch
 from wire.schema import Bool, Bytes, Records, String, Type, Uint16, Uuid

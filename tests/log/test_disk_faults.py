@@ -12,7 +12,7 @@ import pytest
 from pykbroker.log.flush import close_logs, run_sequentially
 from pykbroker.log.log import Log
 from tests.batches import first_offsets
-from tests.log.figures import figures
+from tests.log.log_snapshot import figures
 from wire.records.record import Record, build_batch
 
 BATCH = build_batch([Record(0, 1000 + i, b"k", b"v" * 30) for i in range(3)])

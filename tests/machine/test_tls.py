@@ -18,7 +18,7 @@ from pykbroker.testing.network import MemoryNetwork
 from pykbroker.testing.sockets import WINDOW_BYTES, MemoryStream
 from pykbroker.testing.threads import InlineThreads
 from tests.machine.transport_conformance import InMemory, check_transport
-from tests.server.memory import Echo, frame
+from tests.server.memory_transport import Echo, frame
 
 AUTHORITY = trustme.CA(key_type=trustme.KeyType.ECDSA)
 SERVER = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -13,7 +13,7 @@ from pykbroker.log.file_slice import FileSlice
 from pykbroker.machine.files import DiskFiles
 from pykbroker.machine.transport import SocketTransport, skip_bytes
 from tests.machine.transport_conformance import InMemory, check_transport
-from tests.server.memory import MemoryTransport
+from tests.server.memory_transport import MemoryTransport
 
 
 def test_socket_transport() -> None:

@@ -14,11 +14,11 @@ from collections.abc import Iterable
 from functools import partial
 from multiprocessing import Pool
 
-from tests.simulation.kinds import KINDS
+from tests.simulation.fault_kinds import KINDS
 from tests.simulation.plans import MOST_TROUBLES, Plan, plan_of
 from tests.simulation.runs import Outcome, outcome, shortest
 from tests.simulation.simulation import CLIENTS
-from tests.simulation.stories import Story
+from tests.simulation.timeline import Story
 
 
 def options() -> argparse.ArgumentParser:
@@ -114,7 +114,7 @@ def main() -> int:
     if given.seed is not None:
         seeds = range(given.seed, given.seed + 1)
     if given.mutants is not None:
-        from tests.simulation.planting import tell_found
+        from tests.simulation.mutation_run import tell_found
 
         return bool(tell_found(given.mutants, seeds, given.jobs))
     planned = partial(plan_of, kinds=given.kind or [*KINDS], clients=[*CLIENTS], most_troubles=given.faults)

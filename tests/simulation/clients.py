@@ -11,10 +11,10 @@ import trio
 
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC
 from pykbroker.core.cluster.znodes import broker_path
-from tests.simulation.committed import state_of
-from tests.simulation.histories import History, check, value_of
-from tests.simulation.patient import PAUSE_S, Patient
-from tests.simulation.scenes import Scene, Surprise
+from tests.simulation.commit_check import state_of
+from tests.simulation.history_check import History, check, value_of
+from tests.simulation.retrying_client import PAUSE_S, Patient
+from tests.simulation.run_context import Scene, Surprise
 from wire.errors import ErrorCode
 from wire.messages.offset_commit import OffsetCommitRequestPartition, OffsetCommitRequestTopic
 from wire.messages.offset_fetch import OffsetFetchRequestGroup, OffsetFetchRequestTopics
@@ -34,7 +34,7 @@ class Producer(Patient):
     """Idempotent, with acks=all, and as most clients with up to five batches in flight, or with one at a time. Some write
     all the time, some seldom. acknowledged: the offset of each record, by its number. ended: there will be no more.
 
-    Each try writes other values (histories.py), so that a reader of one that was not committed is found out.
+    Each try writes other values (history_check.py), so that a reader of one that was not committed is found out.
     """
 
     def __init__(self, scene: Scene, topic: str, index: int) -> None:

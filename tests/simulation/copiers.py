@@ -18,8 +18,8 @@ import trio
 
 from pykbroker.server.partitions.partition import Partition
 from tests.simulation.clients import Producer as Writer
-from tests.simulation.histories import ABORTED_END, History, check, number_of
-from tests.simulation.scenes import Scene, Surprise
+from tests.simulation.history_check import ABORTED_END, History, check, number_of
+from tests.simulation.run_context import Scene, Surprise
 from tests.world.transactional import Producer, Refused, Session
 from wire.errors import ErrorCode
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from tests.simulation.plans import Plan
 from tests.simulation.simulation import Simulation
-from tests.simulation.stories import Story
+from tests.simulation.timeline import Story
 
 FAILED = "FAILED"  # in the line of a seed
 

@@ -1,6 +1,6 @@
 """One simulation run: three brokers and their metadata store under faults, on virtual time and determined by a seed.
 
-Every run has a producer and a consumer. Its plan (plans.py) adds other clients and the faults (troubles.py). Plans are
+Every run has a producer and a consumer. Its plan (plans.py) adds other clients and the faults (faults.py). Plans are
 short, because most bugs need only two or three faults, and many short runs find more than a few long ones in the same
 time. docs/simulation.md lists the invariants that a run checks.
 
@@ -19,25 +19,25 @@ from pykbroker.core.transactions.states import IDLE
 from pykbroker.errors import ApiError
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.testing.world import MemoryWorld
-from tests.simulation.administrators import Administrator
-from tests.simulation.agreement import check_agreement
+from tests.simulation.admin_client import Administrator
 from tests.simulation.clients import Committer, Producer, Reader
-from tests.simulation.committed import CommittedWatch, in_sync, state_of
+from tests.simulation.commit_check import CommittedWatch, in_sync, state_of
+from tests.simulation.convergence_check import check_agreement
 from tests.simulation.copiers import COPY, PARTITIONS, TIMEOUT_S, Checker, Copying, MarkerWatch
-from tests.simulation.durable import DurableWatch
-from tests.simulation.kinds import KINDS, LASTING
-from tests.simulation.lines import Lines
-from tests.simulation.links import Links
-from tests.simulation.loners import Loner
-from tests.simulation.losses import Losses
-from tests.simulation.members import SETTINGS as SHORT_SESSIONS
-from tests.simulation.members import Members
+from tests.simulation.data_loss_faults import Losses
+from tests.simulation.fault_kinds import KINDS, LASTING
+from tests.simulation.flaky_connections import Lines
+from tests.simulation.flush_check import DurableWatch
+from tests.simulation.group_members import SETTINGS as SHORT_SESSIONS
+from tests.simulation.group_members import Members
+from tests.simulation.latencies import Links
 from tests.simulation.plans import Plan
-from tests.simulation.scenes import ALONE, BROKERS, TOPIC, Client, Scene, Surprise
-from tests.simulation.sharers import Sharing
-from tests.simulation.tables import SETTINGS as TABLE_SETTINGS
-from tests.simulation.tables import TABLE, Table
-from tests.simulation.znode_users import ZnodeUsers
+from tests.simulation.run_context import ALONE, BROKERS, TOPIC, Client, Scene, Surprise
+from tests.simulation.share_members import Sharing
+from tests.simulation.single_replica_client import Loner
+from tests.simulation.table_client import SETTINGS as TABLE_SETTINGS
+from tests.simulation.table_client import TABLE, Table
+from tests.simulation.znode_clients import ZnodeUsers
 from tests.world.cluster import Cluster, cluster_in
 from tests.world.voters import voting_cluster_in
 

@@ -12,12 +12,12 @@ from pathlib import Path
 import pytest
 
 from tests.simulation.__main__ import command_for, options
-from tests.simulation.kinds import KINDS
+from tests.simulation.fault_kinds import KINDS
+from tests.simulation.mutants import BUGS
+from tests.simulation.mutants.bug import Bug, patched
 from tests.simulation.plans import plan_of
-from tests.simulation.planted import BUGS
-from tests.simulation.planted.bug import Bug, patched
 from tests.simulation.simulation import CLIENTS
-from tests.simulation.stories import Story
+from tests.simulation.timeline import Story
 
 
 def begun(*options: str, malloc: str = "default", hash_seed: str = "random") -> subprocess.Popen[str]:

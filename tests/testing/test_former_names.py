@@ -15,7 +15,7 @@ from pykbroker.testing import Broker, Cluster, ControlPort
 from pykbroker.testing.disk import MemoryDisk
 from pykbroker.testing.world import MemoryWorld
 from tests.faults.test_broker_faults import send
-from tests.faults.test_control import ask
+from tests.faults.test_control_port import ask
 
 # Each class by its import path, with its attributes and the keyword arguments of its methods. Never edit this table.
 FORMER_API = """

@@ -24,7 +24,7 @@ from pykbroker.testing.clock import JumpingClock
 from pykbroker.testing.disk import MemoryDisk
 from pykbroker.testing.world import Host, MemoryWorld
 from tests.batches import records_in
-from tests.world.offsets import Watch, check_offsets
+from tests.world.offset_invariants import Watch, check_offsets
 from tests.world.pausing import PROCESS, Pauses
 from wire.errors import ErrorCode
 from wire.messages.alter_partition_reassignments import ReassignablePartition, ReassignableTopic
@@ -375,7 +375,7 @@ class Cluster:
 
 @asynccontextmanager
 async def cluster_in(world: MemoryWorld, brokers: int = 3, **settings: str) -> AsyncIterator[Cluster]:
-    """The offsets of every partition are looked at all the time, and at the end (offsets.py)."""
+    """The offsets of every partition are looked at all the time, and at the end (offset_invariants.py)."""
     async with trio.open_nursery() as nursery:
         made = Cluster(world, nursery, **settings)
         await made.start_store()

@@ -34,7 +34,7 @@ HEAD = """\
 # Conformance results
 
 These are the results of the [conformance suite](../../compat-tests/README.md) for several Kafka-compatible brokers.
-`python -m tests.suite.results` generates this page, and the suite's manual explains the outcomes.
+`python -m tests.conformance_suite.results` generates this page, and the suite's manual explains the outcomes.
 
 - A check is "unsupported", and does not count as a failure, if the broker does not advertise what it needs.
 - Apache Kafka and pykbroker run with the settings that make every case observable. The other brokers run with their
@@ -46,8 +46,8 @@ These are the results of the [conformance suite](../../compat-tests/README.md) f
 MUTATION_TESTING = """\
 ## Mutation testing of the suite
 
-Each mutant (tests/suite/planted) is a copy of pykbroker with one deliberate bug, which the suite must detect. A case
-counts for at most two mutants. Blind mutants were written without looking at the cases.
+Each mutant (tests/conformance_suite/mutants) is a copy of pykbroker with one deliberate bug, which the suite must detect.
+A case counts for at most two mutants. Blind mutants were written without looking at the cases.
 """
 
 UNDOCUMENTED = """\
@@ -129,7 +129,7 @@ class Entry:
 
 
 def comparison(entries: Sequence[Entry], mutation_score: str | None) -> str:
-    """Render the page. `planted` is the mutation score in Markdown, if there is one."""
+    """Render the page. `mutation_score` is in Markdown."""
     tested = [entry for entry in entries if entry.totals]
     absent = [entry.absent for entry in entries if entry.absent]
     columns = _row(

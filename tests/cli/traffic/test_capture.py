@@ -22,7 +22,7 @@ from pykbroker.cli.traffic.capture_decoder import ACK, SYN, CaptureDecoder
 from pykbroker.cli.traffic.reassembly import MAX_OUT_OF_ORDER_BYTES, TcpReassembler
 from pykbroker.cli.traffic.viewer import Printer
 from tests.cli.conftest import Run
-from tests.cli.traffic.talk import Seen, answer, request
+from tests.cli.traffic.sample_messages import Seen, answer, request
 from wire.messages.metadata import MetadataRequest, MetadataResponse
 
 CLIENTS = Path(__file__).with_name("clients.pcapng")

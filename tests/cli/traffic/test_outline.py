@@ -10,7 +10,7 @@ import pytest
 from pykbroker.cli.traffic.frames import MAX_COPY_BYTES
 from pykbroker.cli.traffic.outline import MAX_OUTLINE_BYTES
 from pykbroker.cli.traffic.summary import ExchangeSummary, TopicNameCache
-from tests.cli.traffic.talk import Talk, answer, request
+from tests.cli.traffic.sample_messages import Talk, answer, request
 from wire.messages.fetch import (
     FetchableTopicResponse,
     FetchRequest,

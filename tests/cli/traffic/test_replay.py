@@ -28,7 +28,7 @@ from pykbroker.cli.traffic.recording import (
 )
 from pykbroker.testing import Broker
 from tests.cli.conftest import Run
-from tests.cli.traffic.talk import answer, exchange, request
+from tests.cli.traffic.sample_messages import answer, exchange, request
 from tests.cli.traffic.test_tap import Tapped
 from wire.framing import LENGTH_BYTES
 from wire.messages.join_group import (

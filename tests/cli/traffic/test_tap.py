@@ -21,7 +21,7 @@ from pykbroker.cli.traffic.viewer import print_notice
 from pykbroker.client.cluster import Cluster
 from pykbroker.testing import Broker
 from tests.cli.conftest import Run
-from tests.cli.traffic.talk import Seen
+from tests.cli.traffic.sample_messages import Seen
 from wire.messages.metadata import MetadataRequest
 
 

@@ -17,7 +17,7 @@ from pykbroker.core.groups.share.commands import (
 from tests.core.groups.consumers import cluster, topic_id
 from tests.core.groups.driver import GROUP, PARKED
 from tests.core.groups.share_members import Sharer, Sharers
-from tests.work import at_most_lines
+from tests.cost_counters import at_most_lines
 from wire.errors import ErrorCode
 
 T, U = topic_id("t"), topic_id("u")

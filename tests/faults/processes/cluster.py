@@ -15,7 +15,7 @@ from pykbroker_conformance.harness.cluster import PykbrokerNode, PykbrokerZooKee
 from pykbroker_conformance.harness.process import PykbrokerProcess, free_port
 from pykbroker_conformance.harness.rawwire import parse_address
 from tests.broker.client import Client
-from tests.faults.processes import on_spoiled_disk
+from tests.faults.processes import faulty_disk_main
 from tests.faults.processes.links import CLIENTS, ZNODES, Links
 
 SETTINGS = {
@@ -60,7 +60,7 @@ class Disk:
 
 def on_its_disk(process: PykbrokerProcess, command: list[str]) -> list[str]:
     """The command line of `python -m pykbroker`, with a disk that can be spoiled."""
-    return [command[0], on_spoiled_disk.__file__, str(process.work_dir / "troubles"), *command[3:]]
+    return [command[0], faulty_disk_main.__file__, str(process.work_dir / "troubles"), *command[3:]]
 
 
 class Znodes(PykbrokerZooKeeper):

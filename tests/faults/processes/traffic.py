@@ -16,7 +16,7 @@ from typing import Any
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
 from tests.faults.processes.background import Background
-from tests.simulation.histories import History, judge, value_of
+from tests.simulation.history_check import History, judge, value_of
 
 STEP_S = 0.02
 MOST_UNDERWAY = 2000  # records of one partition: what waits for a leader stays in the client's memory

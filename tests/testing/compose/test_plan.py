@@ -22,7 +22,7 @@ from pykbroker.testing.compose.service import Service
 from pykbroker.testing.stack.network import LoopbackNetwork
 from pykbroker.testing.stack.running import Stack
 from tests.testing.compose.conftest import Load
-from tests.testing.test_run import free_port
+from tests.testing.test_run_command import free_port
 from wire.messages.describe_log_dirs import DescribeLogDirsRequest
 from wire.messages.metadata import MetadataRequest
 

@@ -8,9 +8,9 @@ from random import Random
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.wire.declared import MESSAGES, random_object, versions
+from tests.wire.message_samples import MESSAGES, random_object, versions
 from tests.wire.test_codegen import spoil
-from tests.wire.test_hostile import CLAIMS
+from tests.wire.test_hostile_lengths import CLAIMS
 from wire.framing import frame
 from wire.headers import build_request_header, build_response_header
 from wire.tool.decoding import Decoded, collect_errors, decode_body, decode_request, decode_response

@@ -7,7 +7,7 @@ from typing import Any
 import trio
 
 from pykbroker.core.cluster.znodes import broker_path
-from tests.faults.serving import Served, serve
+from tests.faults.in_memory_broker import Served, serve
 from tests.world.cluster import Cluster
 from tests.world.in_memory import on_cluster
 from wire.errors import ErrorCode

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.simulation.planted.bug import Bug, Edit
+from tests.simulation.mutants.bug import Bug, Edit
 
 ELECTION = "zk/ensemble/election.py"
 ELECTION_LINKS = "zk/ensemble/election_links.py"

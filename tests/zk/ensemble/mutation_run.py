@@ -9,13 +9,13 @@ import tempfile
 from collections.abc import Collection
 from pathlib import Path
 
-from tests.simulation.planted.bug import ROOT, Bug, plant
+from tests.simulation.mutants.bug import ROOT, Bug, plant
 from tests.zk.ensemble.mutants import MUTANTS
 
 TESTS = (
     "tests/zk/ensemble",
     "tests/config/test_quorum.py",
-    "tests/world/znodes/test_voter_mistakes.py",
+    "tests/world/znodes/test_voter_misconfiguration.py",
     "tests/world/security/test_controller_listener.py",
 )
 # The first would notice every mutant, because it compares texts. The second starts processes, which are not mutated.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.simulation.planted.bug import Bug, patched
+from tests.simulation.mutants.bug import Bug, patched
 from tests.zk.ensemble.mutants import MUTANTS
 
 

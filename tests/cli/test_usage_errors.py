@@ -1,0 +1,118 @@
+"""What people type wrongly: each answer has the cause, and what helps.
+
+More stand beside what they belong to: addresses, TLS and logins in test_unreachable.py, active groups in test_group.py,
+wrong commands in test_doc_examples.py, files in test_export.py.
+"""
+
+from __future__ import annotations
+
+import shlex
+
+import pytest
+
+from pykbroker.cli.serve import INTERRUPTED, run_reporting_errors
+from pykbroker.client.errors import no_response_error
+from pykbroker.errors import ExitCode, StartError
+from pykbroker.testing import Broker
+from tests.cli.conftest import Run
+
+OPTIONS = {
+    "--bootstrap-server x:1": "Options go after the command, as in `pykbroker topic list --bootstrap-server ...`",
+    "topics -b x:1": "Did you mean '--bootstrap-server'?",
+    "topics --broker-list x:1": "Did you mean '--bootstrap-server'?",
+    "topics --json": "Did you mean '--output json'?",
+    "topics --bootstrap-server SASL://x:1": "leave out SASL://",
+    "topics --bootstrap-server SSL://x:1": "--command-config FILE with security.protocol=SSL chooses TLS",
+    "topics --bootstrap-server ::1:9092": "put an IPv6 address in brackets, as in [::1]:9092",
+    "topics \N{EN DASH}bootstrap-server ::1:9092": "put an IPv6 address in brackets, as in [::1]:9092",
+    "topics \N{EM DASH}bootstrap-server=::1:9092": "put an IPv6 address in brackets, as in [::1]:9092",
+    "topics --bootstrap-server localhost:99999": "the highest port is 65535",
+    "topics --command-config missing.properties": "missing.properties: No such file or directory",
+    "consume orders --offset 3": "Did you mean '--from'?",
+    "consume orders --from-beginning": "Did you mean '--from beginning'?",
+    "consume orders -n 5": "Did you mean '--max-messages'?",
+    "consume orders --follow": "This command waits for new records by default.",
+    "consume orders --group readers": "`pykbroker kafka-console-consumer --group NAME` consumes as a member",
+    "group reset readers --to-earliest": "Did you mean '--to earliest'?",
+    "kafka-topics --zookeeper localhost:2181 --list": "Connect to a broker instead of ZooKeeper: --bootstrap-server",
+    "kafka-topics list": "Did you mean '--list'?",
+    "kafka-topics --create orders": "Did you mean '--topic orders'?",
+    "kafka-consumer-groups --describe readers": "Did you mean '--group readers'?",
+    "fault add fail --api Produce": "Did you mean 'api=VALUE'?",
+    "serve --port 9092": "Did you mean '--listen'?",
+    "start": "Did you mean 'pykbroker serve'?",
+    "metrics": "Did you mean 'pykbroker serve --metrics'?",
+    "backup orders": "Did you mean 'pykbroker export'?",
+}
+"""These reach no broker."""
+
+ASKED = {
+    "topic create orders": "Topic 'orders' already exists (TOPIC_ALREADY_EXISTS); `pykbroker topic alter` changes it",
+    "topic create 'my orders'": "characters other than ASCII alphanumerics",
+    "topic create x --replicas 3": "only 1 broker(s) are registered",
+    "topic create x --set retenton.ms=5": "nearest: retention.ms",
+    "topic create x --set retention.ms=1h": "not a whole number; give -1 or more",
+    "topic alter orders --partitions 1 --yes": "orders has 1 partition, and that number can only increase",
+    "config set topic ordrs retention.ms=5": "topic ordrs does not exist; did you mean orders?",
+    "config describe topic ordrs": "topic ordrs does not exist; did you mean orders?",
+    "config describe orders": "Did you mean 'topic orders'?",
+    "produce 'nu topic' x": "characters other than ASCII alphanumerics",
+    "produce orders x --header source": "--header source: expected NAME=VALUE",
+    "transactions describe shop": "`pykbroker transactions list` lists the transactional IDs",
+    "reassign move orders --brokers 5": "broker 5 is not available; the live brokers are 0",
+    "consume orders --from +5": "use -5 to count back from the end",
+    "kafka-console-consumer --topic ordrs": "topic ordrs does not exist; did you mean orders?",
+    "acl list": "set authorizer.class.name on the brokers to enable ACLs",
+}
+
+
+def test_what_a_command_line_lacks(anywhere: Run) -> None:
+    answers = {words: anywhere(*shlex.split(words)) for words in OPTIONS}
+    assert not {
+        words: done for words, done in answers.items() if OPTIONS[words] not in done.err or not done.code
+    }
+
+
+def test_options_of_a_command_before_its_name(run: Run, broker: Broker) -> None:
+    """As other tools have them."""
+    broker.create_topic("list")
+    for words in (
+        "--bootstrap-server {} topic list --output json",
+        "topic --output=json --bootstrap-server {} list",
+        "topic --bootstrap-server {} --output json",
+        "--output json topic --bootstrap-server {} describe list",
+    ):
+        done = run(*words.format(broker.bootstrap_servers).split())
+        assert (done.code, '"topic"' in done.out or '"name"' in done.out) == (0, True), (words, done)
+
+
+def test_what_a_broker_refuses(run: Run, broker: Broker) -> None:
+    broker.create_topic("orders")
+    answers = {words: run(*shlex.split(words)) for words in ASKED}
+    assert not {
+        words: done for words, done in answers.items() if ASKED[words] not in done.err or not done.code
+    }
+    assert run("config", "describe", "topics", "orders").code == 0
+    too_large = run("produce", "orders", stdin=b"x" * 2_000_000)
+    assert "the topic setting max.message.bytes limits the size of a batch" in too_large.err
+
+
+def test_zookeeper_is_no_broker() -> None:
+    said = str(
+        no_response_error(ConnectionResetError("closed"), "127.0.0.1:2181", "PLAINTEXT", is_first=True)
+    )
+    assert said == "127.0.0.1:2181: closed; 2181 is ZooKeeper's port, and brokers usually listen on 9092"
+
+
+def test_an_error_or_ctrl_c_in_a_nursery_ends_a_command_as_elsewhere(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    def ends_with(error: BaseException) -> int:
+        def command() -> int:
+            raise BaseExceptionGroup("outer", [BaseExceptionGroup("inner", [error])])
+
+        return run_reporting_errors(command)
+
+    assert ends_with(KeyboardInterrupt()) == INTERRUPTED
+    assert ends_with(StartError("no server took us", ExitCode.TEMPFAIL)) == ExitCode.TEMPFAIL
+    assert capsys.readouterr().err == "pykbroker: no server took us\n"

@@ -1,0 +1,26 @@
+"""The mutants, by area of the broker."""
+
+from __future__ import annotations
+
+from tests.conformance_suite.mutants.bug import Bug
+from tests.conformance_suite.mutants.bugs import (
+    admin,
+    fetch,
+    groups,
+    offsets,
+    produce,
+    restarts,
+    transactions,
+    wire_level,
+)
+
+BUGS: tuple[Bug, ...] = (
+    *produce.BUGS,
+    *fetch.BUGS,
+    *offsets.BUGS,
+    *groups.BUGS,
+    *transactions.BUGS,
+    *admin.BUGS,
+    *restarts.BUGS,
+    *wire_level.BUGS,
+)

@@ -1,0 +1,47 @@
+"""`pykbroker` whose disk can be spoiled: python faulty_disk_main.py FOLDER ARGUMENTS
+
+The arguments are those of `pykbroker`, and the process differs from it in one thing: its files are behind `FailingFiles`.
+FOLDER says what is wrong with all of them: it has an empty file of the name of each trouble. So it stays wrong when the
+process is started again, as with a real disk, and it needs neither root nor a file system that can be filled.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from pathlib import Path
+
+from pykbroker.cli import main
+from pykbroker.machine import world
+from pykbroker.machine.files import DiskFiles
+from pykbroker.testing.failing_disk import FailingFiles
+
+FULL, FSYNC_FAILS, UNREADABLE = "is_full", "fsync_fails", "is_unreadable"
+
+
+class TroubleInFolder:
+    """A `Trouble` of three files."""
+
+    delay_s = 0.0
+
+    def __init__(self, folder: str) -> None:
+        self._folder = folder
+
+    def _has(self, name: str) -> bool:
+        return os.path.exists(f"{self._folder}/{name}")
+
+    is_full = property(lambda self: self._has(FULL))
+    fsync_fails = property(lambda self: self._has(FSYNC_FAILS))
+    is_unreadable = property(lambda self: self._has(UNREADABLE))
+
+
+def run() -> int:
+    """Returns the exit code."""
+    folder = sys.argv.pop(1)
+    data_dir = str(Path(folder).parent)
+    world.DiskFiles = lambda: FailingFiles(DiskFiles(), TroubleInFolder(folder), (data_dir,))  # type: ignore[attr-defined]
+    return main()
+
+
+if __name__ == "__main__":
+    sys.exit(run())

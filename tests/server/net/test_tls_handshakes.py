@@ -1,0 +1,355 @@
+"""A listener with TLS: who comes in, as whom, and who is cut. On a network in memory, and on virtual time."""
+
+from __future__ import annotations
+
+import logging
+import ssl
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from contextvars import ContextVar
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+import trustme
+
+from pykbroker.config.broker import BrokerConfig
+from pykbroker.config.listener_settings import ListenerSettings
+from pykbroker.core.security.principals import ANONYMOUS, Principal
+from pykbroker.machine.files import DiskFiles
+from pykbroker.server.net import handshakes
+from pykbroker.server.net.certificate_reloader import CHECK_INTERVAL_S, CertificateReloader
+from pykbroker.server.net.connection import Connection
+from pykbroker.server.net.listener import Listener, ListenerLimits
+from pykbroker.server.net.memory_budget import MemoryBudget
+from pykbroker.server.net.tls_settings import ListenerTls
+from pykbroker.testing.clock import VirtualClock
+from pykbroker.testing.network import MemoryNetwork
+from pykbroker.testing.threads import InlineThreads
+from tests.server.memory_transport import Echo, frame
+
+KIND = trustme.KeyType.ECDSA
+AUTHORITY = trustme.CA(key_type=KIND)
+BROKER = AUTHORITY.issue_cert("broker", key_type=KIND).private_key_and_cert_chain_pem.bytes().decode()
+ALICE = AUTHORITY.issue_cert(
+    "alice.example",
+    common_name="alice",
+    organization_name="Example",
+    organization_unit_name="People",
+    key_type=KIND,
+)
+MALLORY = trustme.CA(key_type=KIND).issue_cert("alice.example", common_name="alice", key_type=KIND)
+
+
+class Port:
+    """A listener, and clients of it."""
+
+    def __init__(self, network: MemoryNetwork, listener: Listener, service: Echo) -> None:
+        self.network, self.listener, self.service = network, listener, service
+
+    async def connect(self, host: str = "client") -> trio.abc.Stream:
+        return await self.network.host(host).connect("broker", self.listener.port)
+
+    async def greet(self, certificate: trustme.LeafCert | None = None) -> trio.SSLStream[Any]:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        AUTHORITY.configure_trust(context)
+        if certificate is not None:
+            certificate.configure_cert(context)
+        stream = trio.SSLStream(await self.connect(), context, server_hostname="broker")
+        await stream.send_all(frame(b"hello"))
+        if await stream.receive_some() != frame(b"hello"):
+            raise trio.BrokenResourceError("it was closed")
+        return stream
+
+    async def principal(self, certificate: trustme.LeafCert | None = None) -> Principal:
+        stream = await self.greet(certificate)
+        [connection] = self.listener.connections
+        await trio.aclose_forcefully(stream)
+        await trio.sleep(0.1)
+        return connection.principal
+
+
+@asynccontextmanager
+async def port(login: Any = None, most: int = 1 << 30, **settings: str) -> AsyncIterator[Port]:
+    """settings: with _ for dots."""
+    clock, network, service = CLOCK.get(), MemoryNetwork(), Echo()
+    host = network.host("broker")
+    given = {"ssl.keystore.key": BROKER, "ssl.truststore.certificates": AUTHORITY.cert_pem.bytes().decode()}
+    given |= {name.replace("_", "."): value for name, value in settings.items()}
+    tls = ListenerTls(ListenerSettings(BrokerConfig(given), "SSL"), DiskFiles(), uses_sasl=False)
+    poller = host.new_poller(clock)
+    listener = Listener(
+        "SSL",
+        host.listen("", 0),
+        service,
+        poller,
+        ListenerLimits(1 << 20, most, 1 << 30, 0),
+        clock,
+        MemoryBudget(-1, clock),
+        sasl=login,
+        tls=tls,
+        threads=InlineThreads(),
+    )
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(poller.run)
+        nursery.start_soon(listener.run)
+        yield Port(network, listener, service)
+        nursery.cancel_scope.cancel()
+
+
+CLOCK: ContextVar[VirtualClock] = ContextVar("CLOCK")
+
+
+def run(check: Callable[[], Awaitable[None]]) -> None:
+    clock = VirtualClock()
+    CLOCK.set(clock)
+    trio.run(check, clock=clock.for_trio)
+
+
+async def is_cut(stream: trio.abc.Stream) -> bool:
+    try:
+        return not await stream.receive_some()
+    except trio.BrokenResourceError:
+        return True
+
+
+def test_certificate_determines_the_principal() -> None:
+    async def main() -> None:
+        async with port(ssl_client_auth="requested") as each:
+            assert await each.principal() == ANONYMOUS
+            assert await each.principal(ALICE) == Principal("User", "CN=alice,OU=People,O=Example")
+            with pytest.raises(trio.BrokenResourceError):
+                await each.principal(MALLORY)
+        rules = "RULE:^CN=(.*?),.*O=Example$/$1/U"
+        async with port(ssl_client_auth="required", ssl_principal_mapping_rules=rules) as each:
+            assert await each.principal(ALICE) == Principal("User", "ALICE")
+            with pytest.raises(trio.BrokenResourceError):
+                await each.principal()
+            other = AUTHORITY.issue_cert("bob.example", common_name="bob", key_type=KIND)
+            with pytest.raises(trio.BrokenResourceError):  # no rule speaks of him
+                await each.principal(other)
+        async with port() as each:
+            assert await each.principal(ALICE) == ANONYMOUS, "nobody has asked"
+
+    run(main)
+
+
+def test_unexpected_error_fails_only_one_handshake(monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail(*_: object) -> None:
+        raise ZeroDivisionError
+
+    async def main() -> None:
+        async with port() as each:
+            with monkeypatch.context() as patch:
+                patch.setattr(ListenerTls, "principal_of", fail)
+                with pytest.raises(trio.BrokenResourceError):
+                    await each.greet()
+            await each.greet()
+
+    run(main)
+
+
+def test_plaintext_client_is_logged_in_one_line(caplog: pytest.LogCaptureFixture) -> None:
+    async def main() -> None:
+        async with port() as each:
+            for _ in range(9):
+                stream = await each.connect()
+                await stream.send_all(frame(b"\0\x12\0\0\0\0\0\1"))
+                assert await is_cut(stream)
+            await (await each.greet()).aclose()
+
+    with caplog.at_level(logging.WARNING):
+        run(main)
+    [line] = caplog.messages
+    assert "security.protocol=SSL" in line
+
+
+def test_stalled_handshake_is_closed_and_blocks_no_others(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(handshakes, "MAX_CONCURRENT", 5)
+    hello = ssl.MemoryBIO()
+    with pytest.raises(ssl.SSLWantReadError):
+        ssl.create_default_context().wrap_bio(ssl.MemoryBIO(), hello, server_hostname="x").do_handshake()
+    words = hello.read()
+
+    async def main() -> None:
+        async with port() as each:
+            silent = [await each.connect() for _ in range(300)]
+            begun = [await each.connect() for _ in range(30)]
+            for stream in begun:
+                await stream.send_all(words)
+            client = await each.greet()
+            assert trio.current_time() < 4
+            assert len(each.listener.connections) == 1
+            unheard = [stream for stream in begun if stream.transport.receive(1 << 20) is None]  # type: ignore[attr-defined]
+            assert not unheard
+            await trio.sleep_until(9)
+            with trio.move_on_after(0.5) as scope:
+                await silent[0].receive_some()
+            assert scope.cancelled_caught, "it had ten seconds"
+            began = trio.current_time()
+            for stream in silent + begun:
+                while not await is_cut(stream):
+                    pass
+            assert trio.current_time() - began < 3
+            await client.send_all(frame(b"and I?"))
+            assert await client.receive_some() == frame(b"and I?")
+
+    run(main)
+
+
+def test_simultaneous_handshakes_queue(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Only who keeps the broker waiting gives way."""
+    monkeypatch.setattr(handshakes, "MAX_CONCURRENT", 5)
+
+    async def main() -> None:
+        async with port() as each, trio.open_nursery() as nursery:
+            for _ in range(60):
+                nursery.start_soon(each.greet)
+        assert each.service.served == [b"hello"] * 60
+
+    run(main)
+
+
+def test_simultaneous_handshakes_succeed_with_high_latency(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(handshakes, "MAX_CONCURRENT", 5)
+
+    async def main() -> None:
+        async with port() as each, trio.open_nursery() as nursery:
+            each.network.delay = lambda _start, _end: 0.15
+            for _ in range(20):
+                nursery.start_soon(each.greet)
+        assert each.service.served == [b"hello"] * 20
+
+    run(main)
+
+
+def test_pending_connections_are_evicted() -> None:
+    """max.connections are not for those who say nothing."""
+
+    async def main() -> None:
+        async with port(most=20) as each:
+            silent = [await each.connect() for _ in range(40)]
+            clients = [await each.greet() for _ in range(20)]
+            for stream in silent:
+                assert await is_cut(stream)
+            assert len(each.listener.connections) == 20
+            assert await is_cut(await each.connect()), "nobody is new"
+            for client in clients:
+                await client.send_all(frame(b"still here"))
+                assert await client.receive_some() == frame(b"still here")
+
+    run(main)
+
+
+def test_sasl_authentication_times_out() -> None:
+    class Login(Echo):
+        def serve(self, connection: Connection, buffer: Any, start: int, end: int) -> Any:
+            if bytes(buffer[start:end]) == b"let me in":
+                connection.service = service
+            return super().serve(connection, buffer, start, end)
+
+    async def main() -> None:
+        nonlocal service
+        async with port(login=Login()) as each:
+            service = each.service
+            patient, logged_in = await each.greet(), await each.greet()
+            await logged_in.send_all(frame(b"let me in"))
+            await logged_in.receive_some()
+            await trio.sleep(12)
+            assert await is_cut(patient)
+            await logged_in.send_all(frame(b"x"))
+            assert await logged_in.receive_some() == frame(b"x")
+            assert service.served == [b"x"]
+
+    service: Any = None
+    run(main)
+
+
+def test_new_certificates_need_no_restart(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    """A file that was replaced is noticed; one that cannot be used changes nothing."""
+    other = trustme.CA(key_type=KIND)
+    renewed = other.issue_cert("broker", key_type=KIND).private_key_and_cert_chain_pem.bytes()
+    file = tmp_path / "broker.pem"
+    file.write_text(BROKER)
+
+    async def main() -> None:
+        config = BrokerConfig({"ssl.keystore.location": str(file)})
+        tls = ListenerTls(ListenerSettings(config, "SSL"), DiskFiles(), uses_sasl=False)
+        certificates = CertificateReloader({"SSL": tls}, lambda: config, InlineThreads())
+        first = tls.context
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(certificates.run)
+            await trio.sleep(60)
+            assert tls.context is first, "nothing has changed"
+            file.write_text("half of")
+            await trio.sleep(60)
+            assert tls.context is first
+            [line] = [each for each in caplog.messages if "keeping the old ones" in each]
+            assert str(file) in line, "told once"
+            file.write_bytes(renewed)
+            await trio.sleep(CHECK_INTERVAL_S + 1)
+            second = tls.context
+            assert second is not first
+            certificates.settings_changed()
+            await trio.sleep(0.1)
+            assert tls.context is not second, "it was asked for"
+            nursery.cancel_scope.cancel()
+
+    with caplog.at_level(logging.INFO):
+        run(main)
+
+
+@pytest.mark.parametrize(
+    ("setting", "value"),
+    [
+        ("ssl.truststore.certificates", "-----BEGIN CERTIFICATE-----\nMI\u00e9\n-----END CERTIFICATE-----"),
+        ("ssl.truststore.location", "ca\0.pem"),
+        ("ssl.keystore.location", "broker\0.pem"),
+    ],
+)
+def test_invalid_tls_setting_does_not_stop_the_broker(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, setting: str, value: str
+) -> None:
+    """AlterConfigs may set it while the broker runs."""
+    file = tmp_path / "broker.pem"
+    file.write_text(BROKER)
+
+    async def main() -> None:
+        config = BrokerConfig({"ssl.keystore.location": str(file)})
+        tls = ListenerTls(ListenerSettings(config, "SSL"), DiskFiles(), uses_sasl=False)
+        first = tls.context
+        certificates = CertificateReloader({"SSL": tls}, lambda: config, InlineThreads())
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(certificates.run)
+            config = config.with_dynamic(broker={setting: value})
+            certificates.settings_changed()
+            await trio.sleep(CHECK_INTERVAL_S * 3)
+            assert tls.context is first
+            [line] = [each for each in caplog.messages if "keeping the old ones" in each]
+            assert setting in line, "told once, with its cause"
+            nursery.cancel_scope.cancel()
+
+    run(main)
+
+
+def test_dynamic_certificates_apply_after_a_restart(tmp_path: Path) -> None:
+    """The listener opens with those that the start was given."""
+    file, renewed = tmp_path / "broker.pem", tmp_path / "renewed.pem"
+    file.write_text(BROKER)
+    renewed.write_text(BROKER)
+
+    async def main() -> None:
+        static = BrokerConfig({"ssl.keystore.location": str(file)})
+        tls = ListenerTls(ListenerSettings(static, "SSL"), DiskFiles(), uses_sasl=False)
+        first = tls.context
+        config = static.with_dynamic(broker={"ssl.keystore.location": str(renewed)})
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(CertificateReloader({"SSL": tls}, lambda: config, InlineThreads()).run)
+            await trio.sleep(CHECK_INTERVAL_S / 100)
+            assert tls.context is not first
+            nursery.cancel_scope.cancel()
+
+    run(main)

@@ -1,0 +1,27 @@
+"""The mutants for `python -m tests.simulation --mutants`: plausible bugs that the simulation should detect.
+
+Each module covers one part of the broker. A mutant is applied to a copy of the source, so the product contains no hooks
+for it.
+"""
+
+from __future__ import annotations
+
+from tests.simulation.mutants import (
+    elections,
+    groups,
+    log,
+    metadata_store,
+    producers,
+    replication,
+    transactions,
+)
+
+BUGS = (
+    *replication.BUGS,
+    *elections.BUGS,
+    *log.BUGS,
+    *producers.BUGS,
+    *transactions.BUGS,
+    *groups.BUGS,
+    *metadata_store.BUGS,
+)

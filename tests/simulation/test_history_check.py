@@ -1,0 +1,75 @@
+"""The checker finds each kind of wrong history, and names the record."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from tests.simulation.history_check import ABORTED_END, History, judge, value_of
+
+
+def right() -> History:
+    """Four records, of which the third was tried twice."""
+    left = [(0, value_of(0, 1)), (1, value_of(1, 1)), (2, value_of(2, 2)), (3, value_of(3, 1))]
+    return History("t-0", {each: each for each in range(4)}, {"a reader": left[:3]}, left)
+
+
+def test_a_right_history() -> None:
+    assert judge(right()) == []
+
+
+def test_a_record_that_nobody_acknowledged_may_be_there_or_not() -> None:
+    history = right()
+    del history.acknowledged[3]
+    assert judge(history) == []
+    del history.left[3]
+    assert judge(history) == []
+
+
+def lose(history: History) -> None:
+    del history.left[3]
+
+
+def abort(history: History) -> None:
+    history.left[3] = (3, value_of(3, 1) + ABORTED_END)
+
+
+def replace(history: History) -> None:
+    history.read["a reader"][2] = (2, value_of(2, 1))
+
+
+def take_back(history: History) -> None:
+    history.read["a reader"].append((4, value_of(4, 1)))
+
+
+def double(history: History) -> None:
+    history.left.append((4, value_of(3, 1)))
+
+
+def swap(history: History) -> None:
+    history.left[2:] = [(2, value_of(3, 1)), (3, value_of(2, 2))]
+    history.read.clear()
+
+
+@pytest.mark.parametrize(
+    ("spoil", "found"),
+    [
+        (lose, "t-0: record 3 is lost: it was acknowledged at offset 3, but is not in the final log"),
+        (abort, "t-0: record 3 was aborted, but the final reader read it at offset 3"),
+        (
+            replace,
+            "t-0: record 2 was read before it was committed: a reader got 2.1 at offset 2, where the final log has 2.2",
+        ),
+        (
+            take_back,
+            "t-0: record 4 was read before it was committed: a reader got 4.1 at offset 4, where the final log has nothing",
+        ),
+        (double, "t-0: record 3 is duplicated: the final reader got it at offsets 3 and 4"),
+        (swap, "t-0: record 2 is out of order: the final reader got it at offset 3, after record 3"),
+    ],
+)
+def test_a_wrong_history(spoil: Callable[[History], None], found: str) -> None:
+    history = right()
+    spoil(history)
+    assert judge(history) == [found]

@@ -1,0 +1,210 @@
+"""Brokers in the memory world: they serve, stop, are killed and start again, many in one process."""
+
+from __future__ import annotations
+
+import gc
+import hashlib
+import os
+import random
+import subprocess
+import sys
+import threading
+from pathlib import Path
+
+import pytest
+import trio
+
+from pykbroker.broker import Broker
+from pykbroker.config.broker import BrokerConfig
+from pykbroker.config.paths import from_data_dir
+from pykbroker.errors import StartError
+from pykbroker.testing.client import Client
+from pykbroker.testing.world import MemoryWorld
+from tests.world.in_memory import in_world
+from tests.world.one_broker import broker_on, consume, create, produce, running, serving
+
+
+@in_world()
+async def test_two_brokers_serve_clients_in_one_process(world: MemoryWorld) -> None:
+    network = world.host("client").world.network
+    async with running(world.host("a")), running(world.host("b")):
+        for name in ("a", "b"):
+            async with await Client.connect(network, name, 9092) as client:
+                await create(client, "t")
+                await produce(client, "t", name.encode(), b"more")
+        for name in ("a", "b"):
+            async with await Client.connect(network, name, 9092) as client:
+                assert await consume(client, "t") == [name.encode(), b"more"]
+
+
+@in_world(delay_s=0.002)
+async def test_three_brokers_on_one_store(world: MemoryWorld) -> None:
+    """One of them has the znodes, the others come to them over the network; after a cut they register again."""
+    shared = {"zookeeper.connect": "a:2181"}
+    async with (
+        running(world.host("a"), "a:2181", **{"broker.id": "0"}) as first,
+        running(world.host("b"), **{"broker.id": "1"}, **shared),
+        running(world.host("c"), **{"broker.id": "2"}, **shared),
+    ):
+        assert await registered(first) == {0, 1, 2}
+        world.network.cut("a", "c")
+        await trio.sleep(300)
+        assert await registered(first) == {0, 1}
+        world.network.heal()
+        await trio.sleep(60)
+        assert await registered(first) == {0, 1, 2}
+
+
+async def registered(broker: Broker) -> set[int]:
+    """Ids of the brokers that have a session with the store."""
+    names, _ = await broker.store.children("/brokers/ids")
+    return set(map(int, names))
+
+
+@pytest.mark.parametrize("how", ["stop", "kill", "crash"])
+def test_what_was_acknowledged_is_there_after_the_next_start(how: str) -> None:
+    """With flush.messages=1 also after a power cut."""
+    world, dice = MemoryWorld(), random.Random(how)
+
+    async def main() -> None:
+        host = world.host("a")
+        written: list[bytes] = []
+        for number in range(5):
+            async with serving(host, **{"log.flush.interval.messages": "1"}) as client:
+                if number == 0:
+                    await create(client, "t")
+                assert await consume(client, "t") == written
+                for _ in range(3):
+                    value = f"{number}-{len(written)}".encode()
+                    assert await produce(client, "t", value) == len(written)
+                    written.append(value)
+                if how == "kill":
+                    host.kill()
+                elif how == "crash":
+                    host.crash(dice)
+                if how != "stop":
+                    with pytest.raises(trio.BrokenResourceError):
+                        await consume(client, "t")
+
+    world.run(main)
+
+
+@in_world()
+async def test_starts_and_stops_leave_nothing_behind(world: MemoryWorld) -> None:
+    """No thread, descriptor, task, open file, socket or object."""
+
+    def held() -> dict[str, int]:
+        gc.collect()
+        return {
+            "threads": threading.active_count(),
+            "descriptors": len(os.listdir("/dev/fd")),
+            "tasks": trio.lowlevel.current_statistics().tasks_living,
+            "files": sum(world.host(name).disk.open_files for name in "ab"),
+            "locks": sum(len(world.host(name).disk.locks) for name in "ab"),
+            "sockets": len(world.network.sources),
+            "brokers": sum(isinstance(each, Broker) for each in gc.get_objects()),
+        }
+
+    before = held()
+    for _ in range(50):
+        async with running(world.host("a")), running(world.host("b")):
+            pass
+    after = held()
+    # Earlier tests' idle threads end meanwhile.
+    assert all(after[kind] <= count for kind, count in before.items()), after
+
+
+def test_the_same_on_sockets_and_a_real_disk(tmp_path: Path) -> None:
+    async def start_and_stop() -> None:
+        ready = trio.Event()
+        broker = Broker(BrokerConfig({"listeners": "PLAINTEXT://127.0.0.1:0"}), from_data_dir(str(tmp_path)))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(broker.run, ready.set)
+            await ready.wait()
+            async with await Client.connect(
+                broker.world.network, "127.0.0.1", broker.ports.sockets[0][1].port
+            ) as client:
+                await client.ask("ApiVersions")
+            broker.stop()
+
+    async def main() -> None:
+        held = []
+        for _ in range(8):
+            await start_and_stop()
+            gc.collect()
+            held.append((len(os.listdir("/dev/fd")), trio.lowlevel.current_statistics().tasks_living))
+        assert held[1:] == held[:-1]
+
+    trio.run(main)
+
+
+@in_world()
+async def test_a_start_that_looks_for_its_store_can_be_stopped(world: MemoryWorld) -> None:
+    broker = broker_on(world.host("a"), **{"zookeeper.connect": "nobody:2181"})
+    async with trio.open_nursery() as nursery:
+
+        @nursery.start_soon
+        async def stop() -> None:
+            await trio.sleep(1)
+            broker.stop()
+
+        with trio.fail_after(10):
+            assert await broker.run(lambda: None) == 0
+
+
+@in_world()
+async def test_a_start_that_fails_leaves_nothing_behind(world: MemoryWorld) -> None:
+    host = world.host("a")
+    async with running(host):
+        with pytest.raises(StartError, match="port 9092 is in use"):
+            broker_on(host)
+        with pytest.raises(StartError, match="another broker"):
+            broker_on(host, listeners="PLAINTEXT://a:9093")
+        assert len(host.disk.locks) == 2
+        assert [*world.network.host("a").ports] == [9092]
+
+
+def history(seed: int) -> str:
+    """Two brokers with a slow network and crashes; a digest of all that came of it, times included."""
+    dice = random.Random(seed)
+    world = MemoryWorld(seed, delay=lambda start, end: dice.uniform(0.001, 0.2))
+
+    async def talk(name: str) -> None:
+        for _ in range(3):
+            host = world.host(name)
+            async with serving(host) as client:
+                answer = await client.ask("Metadata", topics=None)
+                if not answer.topics:
+                    await create(client, "t")
+                await produce(client, "t", name.encode())
+                await trio.sleep(dice.uniform(0, 100))
+                host.crash(dice)
+
+    async def main() -> str:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(talk, "a")
+            nursery.start_soon(talk, "b")
+        digest = hashlib.sha256(str(world.clock.now_ms()).encode())
+        for name in ("a", "b"):
+            for path, data in sorted(world.host(name).disk.contents().items()):
+                digest.update(path.encode() + b"=" + data)
+        return digest.hexdigest()
+
+    return world.run(main)
+
+
+def test_a_history_repeats_from_its_seed() -> None:
+    """Also in another process, where strings have other hashes."""
+    first = history(1)
+    assert history(1) == first != history(2)
+    command = "from tests.testing.test_in_memory_brokers import history; print(history(1))"
+    for hash_seed in ("1", "2"):
+        found = subprocess.run(
+            [sys.executable, "-c", command],
+            cwd=Path(__file__).parents[2],
+            env=os.environ | {"PYTHONHASHSEED": hash_seed},
+            capture_output=True,
+            text=True,
+            check=True,
+        )
+        assert found.stdout.strip() == first
