@@ -8,6 +8,7 @@ of an in-memory disk; on a real disk, the killed broker's writes are discarded.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any, TypeVar
 
@@ -17,7 +18,8 @@ from pykbroker.api.bound_apis import HandlerWrapper
 from pykbroker.broker import Broker as Server
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.paths import DataPaths
-from pykbroker.errors import StartError
+from pykbroker.config.topic_settings import NEVER
+from pykbroker.errors import ApiError, StartError
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.files import Files
 from pykbroker.machine.network import Network, SocketNetwork, reserve_ports
@@ -156,6 +158,8 @@ class Supervisor:
                 await self._changed.wait()
                 if self._start_error is not None:
                     raise self._start_error
+            with suppress(BrokerDownError):
+                await self.call(flush_recovered_logs)
 
     def _abort_server(self) -> None:
         # The next broker has its own copy of a MemoryDisk.
@@ -179,3 +183,19 @@ class Supervisor:
     async def _wait_down(self) -> None:
         while self.is_up:
             await self._changed.wait()
+
+
+async def flush_recovered_logs(server: Server) -> None:
+    """Make the recovered records of topics with `flush.messages` visible.
+
+    After a crash, the broker cannot tell which records reached the disk, and hides them until it has flushed them again.
+    It does that in the background, which a test that reads at once would race against.
+    """
+    for topic in list(server.metadata.image.topics.values()):
+        if server.replicas.settings.resolve(topic.config).flush_messages == NEVER:
+            continue
+        for each in topic.partitions:
+            with suppress(ApiError, OSError):  # The replica is on another broker, or a disk fault is active.
+                partition = server.replicas.partition(topic.name, each.index)
+                if partition.needs_flush and partition.log.failure is None:
+                    await partition.flush()

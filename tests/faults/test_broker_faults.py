@@ -52,9 +52,17 @@ def test_power_cut_loses_unsynced_records(broker: Broker) -> None:
     broker.produce("u", b"lost")
     assert send(broker, b"kept") is None
     broker.faults.power_cut()
-    # It is visible once it is flushed again.
-    assert [record.value for record in broker.records("t", 1)] == [b"kept"]
+    assert values(broker) == [b"kept"]
     assert broker.records("u") == []
+
+
+@pytest.mark.parametrize("fault", ["restart", "power_cut"])
+def test_flushed_records_are_visible_as_soon_as_the_broker_is_back(fault: str) -> None:
+    with Broker({"log.flush.interval.messages": "1"}) as broker:
+        broker.produce("t", b"kept")
+        with broker.faults.disk_slow(0.02):  # The background flush is then too late.
+            getattr(broker.faults, fault)()
+            assert values(broker) == [b"kept"]
 
 
 def test_down_for_a_while(broker: Broker) -> None:
