@@ -274,7 +274,11 @@ class Cluster:
                         node, format_address(address), format_address(self._bootstrap), error
                     ) from error
                 raise no_response_error(
-                    error, format_address(address), self.client.protocol, is_first=True
+                    error,
+                    format_address(address),
+                    self.client.protocol,
+                    is_first=True,
+                    was_connected=connection is not None,
                 ) from error
             versions = {row.api_key: (row.min_version, row.max_version) for row in response.api_keys}
             broker = self._brokers[address] = ConnectedBroker(connection, versions)

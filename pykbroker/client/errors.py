@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 from pykbroker.errors import ExitCode, StartError
@@ -23,6 +24,7 @@ ZOOKEEPER_PORT = 2181
 ZOOKEEPER_PORT_HINT = f"{ZOOKEEPER_PORT} is ZooKeeper's port, and brokers usually listen on 9092"
 TLS_ALERT = b"\x15\x03"
 """The first bytes of a TLS server's response to a plaintext client."""
+CLIENT_CERTIFICATE_HINT = "give --command-config FILE with ssl.keystore.location"
 
 
 class CommandError(StartError):
@@ -76,27 +78,47 @@ def error_of(code: int) -> ErrorCode:
     return ErrorCode(code)
 
 
-def no_response_error(error: Exception, address: str, protocol: str, is_first: bool) -> BrokerUnavailable:
-    """Explain why a request to `address` got no response. `is_first` means that it was the connection's first request."""
+def describe_failure(error: Exception) -> str:
+    """Return the text of a network error, without the source location that the `ssl` module adds."""
+    if isinstance(error, TimeoutError):
+        return "the request timed out"
+    return without_source_location(error)
+
+
+def without_source_location(error: Exception) -> str:
+    return re.sub(r" \(_ssl\.c:\d+\)|_ssl\.c:\d+: ", "", str(error))
+
+
+def no_response_error(
+    error: Exception, address: str, protocol: str, is_first: bool, was_connected: bool = False
+) -> BrokerUnavailable:
+    """Explain why a request to `address` got no response.
+
+    Args:
+        is_first: It was the connection's first request.
+        was_connected: The connection had been established, including its TLS handshake.
+    """
     reason = known_cause(error)
     if reason is None:
-        reason = "the request timed out" if isinstance(error, TimeoutError) else str(error)
         is_zookeepers = address.endswith(f":{ZOOKEEPER_PORT}")
-        reason += f"; {ZOOKEEPER_PORT_HINT if is_zookeepers else protocol_hint(protocol, is_first)}"
+        hint = ZOOKEEPER_PORT_HINT if is_zookeepers else protocol_hint(protocol, is_first, was_connected)
+        reason = f"{describe_failure(error)}; {hint}"
     return BrokerUnavailable(f"{address}: {reason}")
 
 
 def lost_broker_error(error: Exception, address: str) -> BrokerUnavailable:
     """Explain the failure of a broker that has responded before, so that the port and the security settings are right."""
-    reason = "the request timed out" if isinstance(error, TimeoutError) else str(error)
-    return BrokerUnavailable(f"{address}: {reason}; the broker may have stopped, so check its log")
+    return BrokerUnavailable(
+        f"{address}: {describe_failure(error)}; the broker may have stopped, so check its log"
+    )
 
 
 def advertised_address_error(
     node: int, address: str, bootstrap: str, error: Exception
 ) -> AdvertisedAddressUnreachable:
     """Explain that a broker is unreachable at the address that the bootstrap broker returned for it."""
-    cause = f"{bootstrap} responds, but broker {node} is advertised at {address}, which cannot be reached: {error}"
+    reason = without_source_location(error)
+    cause = f"{bootstrap} responds, but broker {node} is advertised at {address}, which cannot be reached: {reason}"
     return AdvertisedAddressUnreachable(f"{cause}; check that broker's advertised.listeners")
 
 
@@ -117,6 +139,8 @@ def known_cause(error: Exception) -> str | None:
         from pykbroker.machine.certificate_errors import describe_rejection
 
         return f"{describe_rejection(error)} (give client settings with --command-config FILE)"
+    if isinstance(error, ssl.SSLError) and "_ALERT_" in (reason := getattr(error, "reason", None) or ""):
+        return describe_alert(reason.partition("_ALERT_")[2])
     if isinstance(error, FrameError) and error.first.startswith(TLS_ALERT):
         return f"this port uses TLS; {command_config_hint('SSL')}, or SASL_SSL if it requires authentication"
     if isinstance(error, FrameError) and error.first == b"HTTP":
@@ -124,8 +148,27 @@ def known_cause(error: Exception) -> str | None:
     return None
 
 
-def protocol_hint(protocol: str, is_first: bool) -> str:
-    """Suggest another security protocol, because brokers silently disconnect a client that uses the wrong one."""
+def describe_alert(alert: str) -> str:
+    """Explain a TLS alert from the broker. `alert` is OpenSSL's name for it, such as UNKNOWN_CA."""
+    if alert == "CERTIFICATE_REQUIRED":
+        return f"the broker requires a client certificate; {CLIENT_CERTIFICATE_HINT}"
+    if "CERTIFICATE" in alert or alert == "UNKNOWN_CA":
+        fix = "ssl.keystore.location needs a valid one from a CA that the broker trusts"
+        return f"the broker rejected the client certificate ({alert}); {fix}"
+    return (
+        f"the broker rejected the TLS handshake ({alert}); check its log, the client certificate"
+        " (ssl.keystore.location), the TLS versions and the cipher suites"
+    )
+
+
+def protocol_hint(protocol: str, is_first: bool, was_connected: bool) -> str:
+    """Suggest other security settings, because brokers silently disconnect a client that uses the wrong ones."""
+    if protocol == "SSL" and not is_first:
+        return f"if this port requires SASL authentication, {command_config_hint('SASL_SSL')}"
+    if (
+        protocol == "SSL" and was_connected
+    ):  # TLS 1.3 checks the client after the handshake; a reset can hide the alert.
+        return f"if this port requires a client certificate, {CLIENT_CERTIFICATE_HINT}"
     if protocol.endswith("SSL"):
         plain = {"SSL": "PLAINTEXT", "SASL_SSL": "SASL_PLAINTEXT"}[protocol]
         return f"if this port does not use TLS, the client settings need security.protocol={plain}"

@@ -11,6 +11,7 @@ import pytest
 
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.record_reader import FetchedRecord, RecordReader
+from pykbroker.machine.dev_certificates import create_certificates
 from pykbroker.testing import Broker
 from pykbroker.testing import Cluster as Brokers
 from tests.cli.conftest import Run
@@ -88,6 +89,29 @@ def test_a_port_that_speaks_tls(anywhere: Run, guarded: Broker) -> None:
 def test_tls_on_a_port_that_speaks_none(run: Run, tmp_path: Path) -> None:
     done = run("topics", "--command-config", settings_file(tmp_path, security_protocol="SSL"))
     assert "if this port does not use TLS, the client settings need security.protocol=PLAINTEXT" in done.err
+    assert "_ssl.c" not in done.err
+
+
+@pytest.mark.parametrize("certificate", ["missing", "untrusted"])
+def test_rejected_client_certificate_is_explained(anywhere: Run, tmp_path: Path, certificate: str) -> None:
+    trusted, other = (create_certificates(str(tmp_path / name)) for name in ("trusted", "other"))
+    client = {"security_protocol": "SSL", "ssl_truststore_location": Path(trusted.ca).as_posix()}
+    if certificate == "untrusted":
+        client["ssl_keystore_location"] = Path(other.client).as_posix()
+    mutual_tls = {
+        "listeners": "SSL://127.0.0.1:0",
+        "ssl.keystore.location": trusted.broker,
+        "ssl.truststore.location": trusted.ca,
+        "ssl.client.auth": "required",
+    }
+    with Broker(mutual_tls) as broker:
+        where = "--bootstrap-server", broker.bootstrap_servers
+        done = anywhere(
+            "produce", "orders", "x", *where, "--command-config", settings_file(tmp_path, **client)
+        )
+    assert "ssl.keystore.location" in done.err
+    assert "PLAINTEXT" not in done.err
+    assert "_ssl.c" not in done.err
 
 
 def test_a_certificate_of_somebody_unknown(anywhere: Run, guarded: Broker, tmp_path: Path) -> None:
