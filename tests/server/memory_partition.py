@@ -52,6 +52,7 @@ class MemoryPartition:
         self.high_watermark = self.log.log_end_offset
         self.replicates = True
         self.in_sync = True
+        self.logged_rejections = 0
         self.fails_with: Exception | None = None
         self.faults = DiskFaults(self.topic, self.index)
         self.waiters = PartitionWaiters()
@@ -77,8 +78,9 @@ class MemoryPartition:
             self.replicate()
         return LogAppendInfo(base, self.log.log_end_offset - 1, -1, 0, False)
 
-    def check_min_insync_replicas(self) -> None:
+    def check_min_insync_replicas(self, quiet: bool = False) -> None:
         if not self.in_sync:
+            self.logged_rejections += not quiet
             raise ApiError(ErrorCode.NOT_ENOUGH_REPLICAS, "too few replicas are in sync")
 
     def may_be_deposed(self) -> bool:

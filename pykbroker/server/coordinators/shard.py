@@ -341,7 +341,7 @@ class Shard(Generic[Command, MachineRecord]):
         now_ms = self._clock.now_ms()
         machine = self.machine
         for command, ticket in queued:
-            if machine.is_read_only(command) or (error := self._write_error()) is None:
+            if machine.is_read_only(command) or (error := self._write_error(ticket)) is None:
                 decision = machine.decide(command, now_ms, ticket)
                 if decision.batches and (error := self._fencing_error(decision, batches, now_ms)) is not None:
                     self._fail_request(ticket, error)
@@ -362,11 +362,12 @@ class Shard(Generic[Command, MachineRecord]):
         elif self._has_work:
             self._wake()
 
-    def _write_error(self) -> ApiError | None:
+    def _write_error(self, ticket: Ticket | None) -> ApiError | None:
         if self._partition.faults.write_failed and trio.current_time() < self._read_only_until:
             return ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, f"the disk of {self.name} is not writable")
         try:
-            self._partition.check_min_insync_replicas()
+            # A command without a ticket is the coordinator's own. It is deferred, and no client is rejected.
+            self._partition.check_min_insync_replicas(quiet=ticket is None)
         except ApiError as error:
             return ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, error.message)
         return None

@@ -227,11 +227,13 @@ class Partition:
         if self.followers is not None:
             self.followers.min_isr = self.min_isr
 
-    def check_min_insync_replicas(self) -> None:
-        """Raise NOT_ENOUGH_REPLICAS if the ISR is smaller than `min.insync.replicas`."""
+    def check_min_insync_replicas(self, quiet: bool = False) -> None:
+        """Raise NOT_ENOUGH_REPLICAS if the ISR is smaller than `min.insync.replicas`, and log that unless `quiet`."""
         if not self.is_under_min_isr:
             return
-        if self._logged_isr != self.isr:  # Producers may retry without ever reporting the error.
+        if (
+            not quiet and self._logged_isr != self.isr
+        ):  # Producers may retry without ever reporting the error.
             self._logged_isr = self.isr
             logger.warning(
                 "Rejecting acks=all writes to %s (NOT_ENOUGH_REPLICAS): the ISR is %s of replicas %s, and"

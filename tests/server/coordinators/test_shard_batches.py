@@ -226,6 +226,7 @@ async def test_under_min_isr_rejects_writes_but_not_reads(autojump_clock: MockCl
         desk.shard.send(Note("nobody waits for it"))
         await trio.sleep(5)
         assert await desk.ask(Look()) == ("a",)
+        assert desk.partition.logged_rejections == 1, "only the client's write is logged"
         desk.partition.in_sync = True
         await trio.sleep(2)
         assert await desk.ask(Look()) == ("a", "nobody waits for it")
