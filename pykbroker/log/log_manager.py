@@ -295,12 +295,15 @@ class LogManager(BrokerLogs):
         high_watermarks: dict[TopicPartition, int] | None = None,
         run_all: RunAll = run_sequentially,
     ) -> list[OSError]:
-        """Flush and close all logs, and return the errors. Directories without errors get the clean shutdown file."""
+        """Flush and close all logs, and return one error for each directory and cause.
+
+        Directories without errors get the clean shutdown file.
+        """
         failures: list[OSError] = []
         clean: list[LogDir] = []
         for directory in self.dirs:
             failed = close_logs([*directory.logs.values()], run_all)
-            failures += failed
+            failures += {each.errno: each for each in failed}.values()
             is_clean = not failed and not directory.is_missing and not self._needs_recovery(directory)
             if is_clean and self._loaded:
                 clean.append(directory)

@@ -428,6 +428,11 @@ class ReplicaManager:
         )
         self._open(HostReplica(name, partition.topic_id, state))
 
+    def on_directory_missing(self, path: str) -> None:
+        """See `FailedLogDirs.on_directory_missing`."""
+        if self.failed_log_dirs is not None:
+            self.failed_log_dirs.on_directory_missing(path)
+
     def on_disk_recovered(self) -> None:
         """Retry the failed logs and notify the controller, after a disk has become usable again."""
         self.retry_failed()
@@ -494,5 +499,5 @@ class ReplicaManager:
         run_all = partial(run_in_parallel, self._threads.for_each)
         failures = self._log_dirs.close(broker_epoch, self.high_watermarks(), run_all)
         for failure in failures:
-            logger.error("Cannot close a log cleanly: %s", failure)
+            logger.error("Cannot close all logs cleanly: %s", failure)
         return not failures

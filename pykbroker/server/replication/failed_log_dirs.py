@@ -1,8 +1,8 @@
 """Taking replicas offline while their disk fails or is full, and bringing them back when it recovers.
 
-A full disk affects all logs in its log directory. Any other error affects only its own log. A failed read counts like a
-failed write, because followers that get no data would leave the ISR one by one until the leader is alone and rejects
-writes.
+A full disk or a missing directory affects all logs in that log directory. Any other error affects only its own log. A
+failed read counts like a failed write, because followers that get no data would leave the ISR one by one until the leader
+is alone and rejects writes.
 
 1. The broker stops fetching for the affected replicas, because a follower that keeps fetching an idle partition would
    count as in sync.
@@ -108,6 +108,18 @@ class FailedLogDirs:
             if each is partition or (error.errno in DISK_FULL_ERRNOS and directory_of(each) == directory):
                 self._set_offline(each, True)
         self._changed.set()
+
+    def on_directory_missing(self, directory: str) -> None:
+        """Take the replicas of a deleted, moved or unmounted directory offline, including those that get no writes."""
+        for each in self._partitions():
+            if (
+                not each.is_offline
+                and each.replicas != (self._broker_id,)
+                and directory_of(each) == directory
+            ):
+                self._failed_dirs.add(directory)
+                self._set_offline(each, True)
+                self._changed.set()
 
     def request_notification(self) -> None:
         """Notify the controller that a log has become unusable or usable. Its LeaderAndIsr request finds out which."""

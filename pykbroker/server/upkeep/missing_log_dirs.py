@@ -26,11 +26,23 @@ CHECK_INTERVAL_MS = 5_000
 
 
 class MissingLogDirs:
-    """Watches the log directories. `on_restored` is called when a missing one has returned."""
+    """Watches the log directories.
 
-    def __init__(self, log_dirs: LogManager, threads: Threads, on_restored: Callable[[], object]) -> None:
+    Args:
+        on_missing: Called with a directory's path at every check that finds it missing.
+        on_restored: Called when a missing directory has returned.
+    """
+
+    def __init__(
+        self,
+        log_dirs: LogManager,
+        threads: Threads,
+        on_missing: Callable[[str], object],
+        on_restored: Callable[[], object],
+    ) -> None:
         self._log_dirs = log_dirs
         self._threads = threads
+        self._on_missing = on_missing
         self._on_restored = on_restored
         self._missing: dict[str, OSError] = {}  # by path: the error with which its logs reject appends
         # The identities of each directory, by path. They are read now, because a long recovery may precede the first
@@ -71,6 +83,7 @@ class MissingLogDirs:
         directory.is_missing = True
         for log in directory.logs.values():
             log.failure = log.failure or error
+        self._on_missing(directory.path)
 
     def _restore(self, directory: LogDir) -> None:
         error = self._missing.pop(directory.path)

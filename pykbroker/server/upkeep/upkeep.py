@@ -60,7 +60,9 @@ class Upkeep:
         self._jumps = ClockJumpDetector(clock)
         self._threads = threads
         self.moves = LogMoves(replicas, log_dirs, clock, threads)
-        self._missing = MissingLogDirs(log_dirs, threads, replicas.on_disk_recovered)
+        self._missing = MissingLogDirs(
+            log_dirs, threads, replicas.on_directory_missing, replicas.on_disk_recovered
+        )
 
     async def run(self) -> None:
         """Run until cancelled."""

@@ -115,12 +115,44 @@ async def test_a_replica_is_in_sync_again_when_its_directory_is_back(cluster: Cl
     assert await cluster.values("t") == [b"one", b"two"]
 
 
+@pytest.mark.parametrize("leads", [True, False], ids=["leader", "follower"])
+@on_cluster(KEEPS_ALL)
+async def test_idle_replica_leaves_the_isr_while_its_directory_is_missing(
+    cluster: Cluster, leads: bool
+) -> None:
+    await cluster.create("t")
+    await cluster.produce("t", b"one")
+    leader = await cluster.leader("t")
+    away = leader if leads else cluster.others(leader)[0]
+    disk = cluster.host(away).disk
+    disk.rename(PLACE, ELSEWHERE)
+    for wait_s in (NOTICED_S, 60):
+        await trio.sleep(wait_s)
+        assert cluster.isr("t") == {0, 1, 2} - {away}
+        assert await cluster.leader("t") != away
+    disk.rename(ELSEWHERE, PLACE)
+    await cluster.until_in_sync("t")
+
+
+@on_cluster(brokers=1)
+async def test_shutdown_logs_one_error_for_a_missing_directory(
+    cluster: Cluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    for topic in ("t", "u", "v"):
+        await cluster.create(topic, replicas=1)
+        await cluster.produce(topic, b"one")
+    cluster.host(0).disk.rename(PLACE, ELSEWHERE)
+    await trio.sleep(NOTICED_S)
+    await cluster.stop(0)
+    assert caplog.text.count("Cannot close all logs cleanly") == 1
+
+
 @in_world()
 async def test_a_directory_that_was_away_from_the_beginning_comes_back(world: MemoryWorld) -> None:
     """A start that recovers logs may take long, and looks for directories only then."""
     host = world.host("a")
     log_dirs = LogManager.open(host.disk, [PLACE])
-    upkeep = MissingLogDirs(log_dirs, host.world.threads, lambda: None)
+    upkeep = MissingLogDirs(log_dirs, host.world.threads, lambda _: None, lambda: None)
     host.disk.rename(PLACE, ELSEWHERE)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(upkeep.run)
