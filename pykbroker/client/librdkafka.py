@@ -6,6 +6,7 @@ and with a hint. After that, librdkafka handles broker restarts and leader chang
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -76,6 +77,9 @@ def create_client(client_class: Callable[[dict[str, Any]], Any], settings: dict[
         settings = dict(settings)
         if settings.pop("group.protocol", "classic").lower() != "classic":
             raise CommandError(upgrade_hint("group.protocol=consumer", CONSUMER_PROTOCOL_SINCE), exit_code=2)
+    if settings.get("log_level") == QUIET and "debug" not in settings:
+        # No log level suppresses the line for a fatal error, which the command reports itself.
+        settings = settings | {"logger": logging.Logger("librdkafka", logging.CRITICAL + 1)}
     try:
         return client_class(settings)
     except KafkaException as error:

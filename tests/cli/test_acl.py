@@ -172,4 +172,5 @@ def test_read_only_user_can_consume_and_is_told_to_get_write_permission(
         done = anywhere("produce", "orders", "a pen", *where)
         assert done.code == 1
         assert "the user needs the WRITE permission on the topic" in done.err.splitlines()[-1]
+        assert "|FATAL|" not in done.err
         assert len(broker.records("orders")) == 1
