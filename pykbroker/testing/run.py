@@ -30,6 +30,8 @@ BOOTSTRAP_VARIABLES = (
 REGISTRY_VARIABLE = "SCHEMA_REGISTRY_URL"
 CONTROL_VARIABLE = "PYKBROKER_CONTROL_URL"
 NOT_EXECUTABLE, NOT_FOUND = 126, 127  # as in a shell
+INTERRUPTED = (129, 130, 131, 143, -1073741510)
+"""The exit statuses after SIGHUP, SIGINT, SIGQUIT and SIGTERM, and after Ctrl-C on Windows (0xC000013A)."""
 
 
 class RunPlan(NamedTuple):
@@ -89,7 +91,8 @@ def run(plan: RunPlan) -> int:
             if isinstance(error, FileNotFoundError):
                 raise StartError(f"{plan.command[0]}: command not found", NOT_FOUND) from None
             raise StartError(f"{plan.command[0]}: {error.strerror}", NOT_EXECUTABLE) from None
-    if not stack.activity.has_clients and not (control and control.pool.has_started_any):
+    was_used = stack.activity.has_clients or (control and control.pool.has_started_any)
+    if not was_used and status not in INTERRUPTED:
         report(
             f"warning: no client sent a request to {stack.bootstrap_servers}, so the command may have used another "
             "broker; read KAFKA_BOOTSTRAP_SERVERS in your tests, or give them the address with --export NAME or --port"

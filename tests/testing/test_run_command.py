@@ -81,6 +81,12 @@ print(*(f"{each.host}:{each.port}" for each in admin.list_topics().brokers.value
     assert done.stdout == f"localhost:{port}\n"
 
 
+@posix_only
+def test_interrupted_command_gets_no_warning() -> None:
+    done = run(program="import signal; signal.signal(2, signal.SIG_DFL); signal.raise_signal(2)")
+    assert (done.returncode, done.stderr) == (130, "")
+
+
 def test_inter_broker_traffic_is_not_a_client() -> None:
     done = run("--brokers", "2", "--set", "pykbroker.create.topics=orders:1:2", program="")
     assert "no client sent a request" in done.stderr
