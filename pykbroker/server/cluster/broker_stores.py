@@ -48,6 +48,7 @@ class BrokerStore:
     store: Store
     is_shared: bool  # Other brokers can join, and one of them can be the controller.
     servers = ""  # `zookeeper.connect`, or empty for an embedded store
+    is_quorum = False  # `servers` are the voters of a controller quorum.
 
     async def stored_change_count(self) -> ChangeCount:
         """Return the change count that this broker found in the store.
@@ -134,7 +135,9 @@ def open_store(
     has_run = local_count.number > 0
     arguments = broker_id, config, servers, world.clock, connect, world.files, f"{directory}.session", has_run
     if controller is None or not controller.plan.is_ensemble_member:
-        return EnsembleStore(*arguments)
+        store = EnsembleStore(*arguments)
+        store.is_quorum = controller is not None
+        return store
     from pykbroker.server.cluster.voter import QuorumVoter, VoterStore, set_aside_standalone_metadata
 
     with open_errors(directory):

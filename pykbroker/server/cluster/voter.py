@@ -177,6 +177,8 @@ class VoterStore(EnsembleStore):
     The voter has its own event loop, so that the other voters never wait for the broker's work.
     """
 
+    is_quorum = True
+
     def __init__(self, voter: QuorumVoter, threads: Threads, *arguments: Any) -> None:
         super().__init__(*arguments)
         self.voter, self._threads = voter, threads

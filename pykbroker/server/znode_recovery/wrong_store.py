@@ -19,11 +19,11 @@ MIN_EPHEMERAL_PORT = (
 )
 
 
-def check_same_store(copy: MetadataCopy, servers: str) -> None:
+def check_same_store(copy: MetadataCopy, servers: str, is_quorum: bool = False) -> None:
     """Raise StartError if the local copy has topics or configs, and comes from a different store.
 
     Call this after finding the metadata lost or outdated. `servers` is `zookeeper.connect`, or empty for an embedded
-    store.
+    store. With `is_quorum`, the broker has derived it from the quorum settings, and the operator never set it.
     """
     if not copy.znodes.keys() - {CONTROLLER_EPOCH} or not is_different_store(copy, servers):
         return
@@ -31,6 +31,13 @@ def check_same_store(copy: MetadataCopy, servers: str) -> None:
     previous, fix = "in the broker itself", "remove the setting"
     if copy.servers:
         previous, fix = f"at {copy.servers}", "use that address"
+    if is_quorum:
+        current = f"the controller quorum at {servers}"
+        if not copy.servers:
+            fix = (
+                "start this node as a voter with its former --data-dir or log.dirs (the metadata is in DIR/zk with"
+                " --data-dir, otherwise in LOG_DIR.zk) after stopping and emptying the other voters if they hold no data yet"
+            )
     raise StartError(
         f"{current}: this store lacks the cluster's latest metadata, which was last {previous}; {fix}, or copy the metadata"
         " here (docs/migration.md). If it is lost, run `pykbroker recover` with the same --data-dir, --config, --set and"

@@ -14,7 +14,7 @@ from pykbroker.config.broker import BrokerConfig
 from pykbroker.errors import StartError
 from pykbroker.log.metadata_copy import ChangeCount, MetadataCopy
 from pykbroker.server.cluster.broker_stores import open_database, serve_znodes
-from pykbroker.server.znode_recovery.wrong_store import is_different_store
+from pykbroker.server.znode_recovery.wrong_store import check_same_store, is_different_store
 from pykbroker.testing.disk import MemoryDisk
 from tests.world.cluster import KEEPS_ALL, Cluster
 from tests.world.in_memory import on_cluster
@@ -42,6 +42,13 @@ IN_BROKER = "was last in the broker itself; remove the setting"
 )
 def test_which_addresses_name_a_different_store(copy: MetadataCopy, now: str, expected: bool) -> None:
     assert is_different_store(copy, now) is expected
+
+
+def test_error_of_a_new_voter_names_the_quorum_and_the_metadata_directory() -> None:
+    copy = MetadataCopy(ChangeCount(1, "transactions"), {"/brokers/topics/t": b"{}"})
+    with pytest.raises(StartError, match=r"^the controller quorum at a:9093,b:9093: .* DIR/zk") as raised:
+        check_same_store(copy, "a:9093,b:9093", is_quorum=True)
+    assert "zookeeper.connect" not in str(raised.value)
 
 
 def config_of(settings: dict[str, str], broker_id: int = 0) -> BrokerConfig:
