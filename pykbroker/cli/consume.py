@@ -56,15 +56,18 @@ def consume(
     from pykbroker.client.topic_lookup import require_topics
 
     schemas = registry_client(registry)
-    ranges = resolve_target(
-        cluster, require_topics(cluster, [topic]), parse_target(start, "--from"), None, committed
-    )
+    topics, target = require_topics(cluster, [topic]), parse_target(start, "--from")
+    ranges = resolve_target(cluster, topics, target, None, committed)
     by_partition = {number: span for (_, number), span in ranges.items()}
     if missing := sorted(set(partitions) - by_partition.keys()):
         raise CommandError(
             f"topic {topic} has no partition {missing[0]} with a leader; it has {sorted(by_partition)}"
         )
     end_offsets = {number: by_partition[number].end for number in partitions or by_partition}
+    highest_end = max(end_offsets.values(), default=0)
+    if target.time is None and target.offset is not None and target.offset > highest_end:
+        outcome = "There is nothing to print." if stop_at_end else "Starting at the end instead."
+        print_notice(f"--from {start} is after the end of {topic} (offset {highest_end}). {outcome}")
     if stop_at_end:
         end_offsets = {
             number: end for number, end in end_offsets.items() if by_partition[number].target < end

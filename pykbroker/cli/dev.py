@@ -10,7 +10,7 @@ import click
 
 from pykbroker import program_log
 from pykbroker.cli.command_tree import command
-from pykbroker.cli.options import option
+from pykbroker.cli.options import integer_range, option
 from pykbroker.cli.serve import EMULATE, READY_FD, with_emulation
 from pykbroker.errors import StartError
 from pykbroker.program_log import LEVELS
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from pykbroker.testing.broker import Broker
     from pykbroker.testing.broker_pool import BrokerPool
 
-PORT = click.IntRange(0, 65535)
+PORT = integer_range(0, 65535)
 HOST = "127.0.0.1"
 
 

@@ -46,7 +46,7 @@ class Declaration(NamedTuple):
         if choices is not None:
             kwargs["type"] = click.Choice(choices)
         elif (minimum, maximum) != (None, None):
-            kwargs["type"] = click.IntRange(minimum, maximum)
+            kwargs["type"] = integer_range(minimum, maximum)
         elif "int" in annotation or "float" in annotation:
             kwargs.setdefault("type", int if "int" in annotation else float)
         is_required = not (is_flag or "None" in annotation or "default" in kwargs)
@@ -58,6 +58,15 @@ class Declaration(NamedTuple):
         kwargs |= {"is_flag": True} if is_flag else {"multiple": True} if is_repeated else {}
         kwargs.setdefault("required", is_required and not is_repeated)
         return ScriptOption([*flags, name], **kwargs)
+
+
+def integer_range(minimum: int | None, maximum: int | None) -> click.IntRange:
+    """Return Click's type for a bounded integer. Its own error for a word says "not a valid integer range"."""
+    import click
+
+    kind = click.IntRange(minimum, maximum)
+    kind.name = "integer"
+    return kind
 
 
 class Options:

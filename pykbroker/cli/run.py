@@ -8,11 +8,11 @@ import click
 
 from pykbroker import program_log
 from pykbroker.cli.command_tree import command
-from pykbroker.cli.options import argument, option
+from pykbroker.cli.options import argument, integer_range, option
 from pykbroker.cli.serve import EMULATE, READY_FD, with_emulation
 from pykbroker.program_log import LEVELS
 
-PORT = click.IntRange(0, 65535)
+PORT = integer_range(0, 65535)
 
 
 @command(

@@ -25,6 +25,7 @@ EQUIVALENT_OPTIONS = {
     "--host": "--listen",
     "--json": "--output json",
     "--limit": "--max-messages",
+    "--listen": "--port",
     "--offset": "--from",
     "--port": "--listen",
     "--server": "--bootstrap-server",

@@ -15,7 +15,7 @@ The broker (in server.properties, or each with --set NAME=VALUE):
   ssl.keystore.location={broker}
   ssl.truststore.type=PEM
   ssl.truststore.location={ca}
-  ssl.client.auth=requested
+  ssl.client.auth=required
 
 kafka-python:
   security_protocol="SSL", ssl_cafile="{ca}",
@@ -37,7 +37,8 @@ Java:
   ssl.keystore.password={password}
   ssl.key.password={password}
 
-A client with this certificate has the principal User:CN=client. Without it, the principal is User:ANONYMOUS."""
+A client with this certificate has the principal User:CN=client. The broker rejects clients without a certificate;
+to accept them as User:ANONYMOUS, set ssl.client.auth to requested."""
 
 
 @command_group("pykbroker tls dev certificates")

@@ -93,6 +93,9 @@ def test_where_reading_begins_and_ends(run: Run, broker: Broker) -> None:
     assert sorted(run(*everything, "--from", "-1").out.split()) == ["2", "3"]
     assert sorted(run(*everything, "--from", "1").out.split()) == ["2", "3"]
     assert run(*everything, "--from", "end").out == ""
+    assert run(*everything, "--from", "2") == (0, "", "")
+    notice = "--from 999 is after the end of orders (offset 2). There is nothing to print.\n"
+    assert run(*everything, "--from", "999").err.splitlines() == notice.splitlines()
     assert sorted(run(*everything, "--from", "2000-01-01").out.split()) == ["0", "1", "2", "3"]
     assert run("consume", "orders", "--partition", "0", "--max-messages", "1").out == "0\n"
 
