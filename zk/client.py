@@ -84,7 +84,7 @@ class ClientStore:
     Args:
         servers: A connect string; see `parse_connect`.
         timeout_ms: The session timeout to request. The server may grant another.
-        ticket: The ID and password of an existing session to resume. None creates a session.
+        session_credentials: The ID and password of an existing session to resume. None creates a session.
 
     Raises:
         ValueError: `servers` is malformed.

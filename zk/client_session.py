@@ -120,7 +120,7 @@ class ClientSession:
     Args:
         timeout_ms: The session timeout to request.
         watch_requests: Given the last zxid seen, yields (op, body) of the requests that register the watches again.
-        ticket: An existing session to resume.
+        session_credentials: An existing session to resume.
 
     Attributes:
         timeout_ms: The timeout that the server last granted.

@@ -65,9 +65,9 @@ class Connection:
     """A client connection.
 
     Attributes:
-        who: The client's identities, for ACL checks.
+        identities: The client's identities, for ACL checks.
         session_id: 0 until the handshake is complete.
-        tells_zxid: The transaction that must be committed before the queued packets may be sent.
+        required_zxid: The transaction that must be committed before the queued packets may be sent.
     """
 
     def __init__(self, server: Server, transport: Transport) -> None:

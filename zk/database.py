@@ -164,9 +164,9 @@ class Database:
             now_ms: The wall clock, for ctime, mtime and session IDs.
             run_blocking: Runs blocking file operations. The default uses a worker thread.
             reserve_bytes: The disk space to set aside for writes on a full disk.
-            first: Called before any other write. It may write, and may raise the same errors as this method.
+            on_open: Called before any other write. It may write, and may raise the same errors as this method.
             is_member: The server is part of an ensemble (zk/ensemble), so it writes nothing until a leader tells it to.
-            replayed: Called with each transaction after the latest snapshot.
+            on_replay: Called with each transaction after the latest snapshot.
             lock: The directory's lock, from `Storage.close_keeping_lock`.
             log_directory: ZooKeeper's dataLogDir; None keeps the log in `directory`.
 
@@ -196,7 +196,7 @@ class Database:
         """Close earlier processes' in-process sessions, and delete the ephemerals of closed sessions.
 
         Args:
-            all_of_them: Also close the network sessions, for callers whose clients cannot resume them.
+            include_network_sessions: Also close the network sessions, for callers whose clients cannot resume them.
 
         Raises:
             StorageError: The log cannot be written.
@@ -279,7 +279,7 @@ class Database:
         """Validate, log and apply an operation atomically. `wait_durable(tree.zxid)` then waits for its fsync.
 
         Args:
-            who: The client's identities. None skips the ACL checks.
+            identities: The client's identities. None skips the ACL checks.
 
         Raises:
             ZkError: The operation failed and changed nothing.

@@ -78,7 +78,7 @@ class CloseSession(NamedTuple):
     """Close the session and delete its ephemeral znodes.
 
     Attributes:
-        most: The maximum number of znodes to delete, or 0 for all. The rest remain until the next CloseSession.
+        max_ephemerals: The maximum number of znodes to delete, or 0 for all. The rest remain until the next CloseSession.
     """
 
     max_ephemerals: int = 0

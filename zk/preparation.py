@@ -112,7 +112,7 @@ def prepare_txn(
     """Return the transaction for an operation. The caller must know that the session is alive.
 
     Args:
-        who: The client's identities. None skips the ACL checks.
+        identities: The client's identities. None skips the ACL checks.
 
     Raises:
         ZkError: The operation is invalid. For a multi, this is a MultiError.

@@ -28,8 +28,8 @@ class WordCount:
     """The application's input and output.
 
     Attributes:
-        expected: How often each word was written.
-        counts: The counts that were read for each word.
+        expected_counts: How often each word was written.
+        of: The counts that were read for each word.
     """
 
     def __init__(self, bootstrap: str, prefix: str = "", protocol: str = "classic") -> None:

@@ -159,7 +159,7 @@ class QuotaUsage:
         """Charge `count` partitions that are about to be created or deleted.
 
         Args:
-            is_told: The request's version knows THROTTLING_QUOTA_EXCEEDED. Older clients proceed and are throttled
+            is_strict: The request's version knows THROTTLING_QUOTA_EXCEEDED. Older clients proceed and are throttled
                 afterwards.
 
         Raises:

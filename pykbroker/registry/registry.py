@@ -108,7 +108,7 @@ class Registry:
     """A schema registry. It listens from its creation until `close`, and connects at `start` or at the first request.
 
     Args:
-        way: The connection to the cluster.
+        cluster: The connection to the cluster.
         listeners: One or several. The first is advertised to the other registries.
         is_alone: The cluster has no other registry, so there is no leader election.
         authenticator: Checks every request. With None, anyone can use the registry.

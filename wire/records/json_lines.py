@@ -30,7 +30,7 @@ def to_json_line(
 
     Args:
         is_append_time: The timestamp type is LogAppendTime.
-        beside: Further fields as JSON text, each preceded by a comma.
+        extra_fields: Further fields as JSON text, each preceded by a comma.
     """
     offset, timestamp, key, value, headers = record
     kind = LOG_APPEND_TIME if is_append_time else CREATE_TIME

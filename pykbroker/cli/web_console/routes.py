@@ -50,7 +50,7 @@ class ConsoleApi(NamedTuple):
     Attributes:
         requests: The request log of the broker that `pykbroker dev` runs in this process.
         may_write: Whether POST routes are allowed (`--write`).
-        further: The additional brokers that tests have started in `pykbroker dev`.
+        additional_brokers: The additional brokers that tests have started in `pykbroker dev`.
         schemas: The schema registry for decoding and encoding records.
     """
 

@@ -35,7 +35,7 @@ class ReplicaLogReport(NamedTuple):
     Attributes:
         log: See `ReportedLogEnds`.
         latest_epoch: The latest leader epoch that the log knows, or -1.
-        is_sure: The broker has detected by itself that the metadata is outdated.
+        detected_locally: The broker has detected by itself that the metadata is outdated.
         incarnation: See leader_election.py.
     """
 

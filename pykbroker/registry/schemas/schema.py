@@ -66,7 +66,7 @@ class Schema(ABC):
 
     Attributes:
         text: The canonical text, which the registry stores, compares and returns.
-        characters: The length of the text and of all referenced texts, as an estimate of memory use.
+        total_length: The length of the text and of all referenced texts, as an estimate of memory use.
     """
 
     type: ClassVar[str]

@@ -209,7 +209,7 @@ def set_aside_standalone_metadata(
     """Rename metadata that this node stopped using when it joined a cluster, so that it cannot win an election.
 
     Args:
-        noted: What the log directories have recorded about the metadata that the broker used last.
+        local_count: What the log directories have recorded about the metadata that the broker used last.
     """
     data = f"{directory}/{DATA_NAME}"
     if (

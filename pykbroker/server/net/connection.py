@@ -435,7 +435,7 @@ class Connection:
             self.on_more(self)
 
     def _send_deferred(self) -> None:
-        """Send the responses that `_pump` deferred. Further input waits for the next turn (`machine.poller.Afterwards`)."""
+        """Send the responses that `_pump` deferred. Further input waits for the next turn (`DeferredCall`)."""
         if self.closed or not self._outgoing_bytes:
             return
         try:

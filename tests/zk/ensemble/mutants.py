@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from tests.simulation.mutants.bug import Bug, Edit
 
+DIGEST = "zk/ensemble/digest.py"
 ELECTION = "zk/ensemble/election.py"
 ELECTION_LINKS = "zk/ensemble/election_links.py"
 FOLLOWER = "zk/ensemble/follower.py"
 FORWARDED = "zk/ensemble/forwarded.py"
 IDENTITY = "zk/ensemble/identity.py"
 LEADER = "zk/ensemble/leader.py"
+PEER_LINK = "zk/ensemble/peer_link.py"
 QUORUM = "zk/ensemble/quorum.py"
 QUORUM_PEER = "zk/ensemble/quorum_peer.py"
 REPLICA = "zk/ensemble/replica.py"
@@ -333,5 +335,75 @@ MUTANTS = (
         TERM,
         "            raise StorageError(error) from error\n",
         "            raise ConnectionLoss(None, str(error)) from error\n",
+    ),
+    mutant(
+        "awaits-an-acknowledgement-that-has-arrived",
+        "A leader disconnects healthy followers if no write follows the one that was in flight during a tick.",
+        LEADER,
+        "learner.acked_zxid >= awaited[0]",
+        "learner.acked_zxid > awaited[0]",
+    ),
+    mutant(
+        "does-not-send-pending-snapshots-after-a-commit",
+        "A follower that needs a snapshot while a write is uncommitted does not receive it and times out.",
+        LEADER,
+        "self._complete_syncs() + self._send_snapshots() + admissions",
+        "self._complete_syncs() + admissions",
+    ),
+    mutant(
+        "skips-the-log-file-that-starts-at-the-truncation-point",
+        "Uncommitted transactions survive a truncation to the first zxid of a log file.",
+        REPLICA,
+        "for first, name in log_files if first <= zxid), None)",
+        "for first, name in log_files if first < zxid), None)",
+    ),
+    mutant(
+        "never-releases-pending-bytes",
+        "A follower stops responding on a client connection that has sent a total of 1 MiB of writes.",
+        SERVERS,
+        "            self._pending_bytes -= first.size\n",
+        "",
+    ),
+    mutant(
+        "does-not-cache-transactions-from-synchronization",
+        "A server that caught up by DIFF and later leads omits those transactions when it synchronizes a follower.",
+        TERM,
+        "                self._replica.cache(effect.txn.zxid, database.storage.last_txn)\n",
+        "                pass\n",
+    ),
+    mutant(
+        "forgets-commits-before-up-to-date",
+        "A follower ignores commits between NEW_LEADER and UP_TO_DATE, so its clients can hang until the next write.",
+        FOLLOWER,
+        "            self._committed_zxid = zxid\n",
+        "",
+    ),
+    mutant(
+        "doubles-the-resend-interval-without-a-limit",
+        "After a long network partition heals, the election can be delayed for as long as the partition lasted.",
+        ELECTION,
+        "self._resend_s = min(self._resend_s * 2, MAX_RESEND_S)",
+        "self._resend_s = self._resend_s * 2",
+    ),
+    mutant(
+        "unregisters-the-replacement-election-connection",
+        "Closing a replaced election connection unregisters its replacement, which then carries no further votes.",
+        ELECTION_LINKS,
+        "if self._links.get(server_id) is link:",
+        "if server_id in self._links:",
+    ),
+    mutant(
+        "counts-its-own-pause-as-silence",
+        "A follower that is slow to install a snapshot treats its own pause as the leader's silence and disconnects.",
+        PEER_LINK,
+        "        if self._is_paused():\n            self._heard_at = trio.current_time()\n",
+        "",
+    ),
+    mutant(
+        "omits-acls-from-the-digest",
+        "A follower whose ACLs differ from the leader's passes the digest check and keeps enforcing the wrong ACLs.",
+        DIGEST,
+        "_STAT.pack(*node[2:10]) + acl))",
+        "_STAT.pack(*node[2:10])))",
     ),
 )

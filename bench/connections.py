@@ -1,10 +1,10 @@
 """Measure the cost of new connections: SASL authentication, announced frames and stalled TLS handshakes.
 
-    python bench/newcomers.py                   everything, in under a minute
-    python bench/newcomers.py --only logins     any of: logins, announced, handshakes
-    python bench/newcomers.py --share 0.1       a tenth of the counts
+    python bench/connections.py                 everything, in under a minute
+    python bench/connections.py --only sasl     any of: sasl, announced, handshakes
+    python bench/connections.py --share 0.1     a tenth of the counts
 
-logins         authentications per second from four threads, and the event loop's CPU time per SASL message;
+sasl           authentications per second from four threads, and the event loop's CPU time per SASL message;
                the first row is a baseline of ApiVersions on one open connection
 announced      the memory for 1,000 connections that each announce 100 MiB and send one byte
 handshakes     10,000 TLS connections, half silent and half stalled after the ClientHello: when the broker
@@ -213,7 +213,7 @@ def measure_handshakes(broker: PykbrokerProcess, share: float) -> None:
 
 
 MEASURES = {
-    "logins": measure_authentication,
+    "sasl": measure_authentication,
     "announced": measure_announced,
     "handshakes": measure_handshakes,
 }
