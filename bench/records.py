@@ -25,7 +25,7 @@ from typing import Any, NamedTuple
 from wire.records.batch import Codec, read_header
 from wire.records.compression import compress, decompress
 from wire.records.convert import batch_to_messages, messages_to_batch
-from wire.records.legacy import open_wrapper, read_messages, write_message
+from wire.records.legacy import decompress_wrapper, read_messages, write_message
 from wire.records.parsing import RawRecords, find_by_timestamp, summarize_records, validate_records
 from wire.records.record import Record, build_batch, decompress_records, read_records
 
@@ -255,7 +255,7 @@ def our_messages(magic: int) -> Format:
 def our_wrappers(magic: int, codec: Codec) -> Format:
     batch = build_batch(RECORDS, codec=codec)
     wrapper = next(read_messages(batch_to_messages(batch, read_header(batch), 0, magic)))
-    return Format(f"v{magic}, {codec.name.lower()}", None, lambda: list(open_wrapper(wrapper)))
+    return Format(f"v{magic}, {codec.name.lower()}", None, lambda: list(decompress_wrapper(wrapper)))
 
 
 def our_conversion(magic: int, codec: Codec) -> Format:

@@ -14,7 +14,12 @@ import trio
 
 from pykbroker.broker import Broker
 from pykbroker.errors import StartError, StartInterrupted
-from pykbroker.machine.announcing import SWITCH_INTERVAL_S, connect_address, print_status, report_ready
+from pykbroker.machine.ready_notification import (
+    SWITCH_INTERVAL_S,
+    connect_address,
+    print_status,
+    report_ready,
+)
 from pykbroker.machine.this_process import handle_stop_signals, raise_open_files_limit
 from pykbroker.program_log import get_logger
 

@@ -96,10 +96,10 @@ def prepare_standard_streams() -> None:
         pass
     os.close(fd)
     if sys.platform == "win32":
-        from pykbroker.windows import endings, streams
+        from pykbroker.windows import stop_signals, streams
 
         streams.use_console_code_page()
-        endings.exit_on_blocked_ctrl_c()
+        stop_signals.exit_on_blocked_ctrl_c()
 
 
 def write_nonblocking(fd: int, data: bytes) -> bool:

@@ -490,11 +490,15 @@ class ClientSession:
         call.done.set()
 
     def _pop_in_flight(self, xid: int) -> Call:
-        """Remove and return the pending request with this xid. Raise WireError if it is not the next one."""
+        """Remove and return the pending request with this xid.
+
+        Raises:
+            WireError: The response is out of order, which only those to pings and authentication may be.
+        """
         if self._in_flight and self._in_flight[0].xid == xid:
             return self._in_flight.popleft()
         for call in self._in_flight:
-            if call.xid == xid in (proto.XID_PING, proto.XID_AUTH):  # These may overtake other responses.
+            if call.xid == xid in (proto.XID_PING, proto.XID_AUTH):
                 self._in_flight.remove(call)
                 return call
         raise WireError(f"unexpected response with xid {xid}")

@@ -346,7 +346,7 @@ class Connection:
     # -- responses and events
 
     def enqueue(self, packet: bytes) -> None:
-        """Append a packet to the send queue."""
+        """Queue a packet without sending it, and defer it if it needs a later zxid than the queue waits for."""
         if self._closed:
             return
         zxid = self.database.tree.zxid

@@ -66,7 +66,7 @@ def ttl_of(owner: int) -> int:
     return owner & MAX_TTL_MS if owner < 0 and owner >> 40 == _TTL_OWNER >> 40 else 0
 
 
-def is_session(owner: int) -> bool:
+def is_session_owner(owner: int) -> bool:
     """Return whether an `ephemeral_owner` is a session ID, as opposed to 0, a container or a TTL."""
     return owner > 0 or (owner < 0 and owner != CONTAINER_OWNER and not ttl_of(owner))
 

@@ -16,7 +16,7 @@ BLOCK_BYTES = 4096
 OUT_OF_SPACE = (errno.ENOSPC, errno.EDQUOT)
 
 
-class Reserve:
+class DiskReserve:
     """A reserve file of `size` bytes. Not thread-safe."""
 
     def __init__(self, files: Files, path: str, size: int) -> None:

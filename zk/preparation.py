@@ -14,7 +14,7 @@ from zk.data import (
     Acl,
     Perms,
     check_path,
-    is_session,
+    is_session_owner,
     parent_of,
 )
 from zk.errors import (
@@ -203,7 +203,7 @@ def _prepare_create(
     check_path(path)
     if pending.get(path) is not None if pending and path in pending else path in tree.nodes:
         raise NodeExists(path)
-    if is_session(parent.ephemeral_owner):
+    if is_session_owner(parent.ephemeral_owner):
         raise NoChildrenForEphemerals(path, f"{parent_path} is ephemeral and cannot have children")
     cversion = int32(parent.cversion + 1)
     txn = _create_txn(operation, path, acl, cversion)

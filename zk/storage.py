@@ -31,7 +31,7 @@ from typing import NamedTuple, TypeVarTuple
 
 from zk import snapshot as snapshots
 from zk import txnlog
-from zk.disk_reserve import OUT_OF_SPACE, Reserve
+from zk.disk_reserve import OUT_OF_SPACE, DiskReserve
 from zk.errors import CorruptStore, DirectoryInUse, ForeignDirectory
 from zk.files import DATA_NAME as DATA_NAME
 from zk.files import LOCK_NAME, OUT_OF_DESCRIPTORS, File, FileLock, Files
@@ -132,7 +132,7 @@ class Storage:
         self._retired: list[tuple[int, File]] = []
         self._dirty_directories: list[str] = []
         self._dirty = False
-        self._reserve: Reserve | None = None
+        self._reserve: DiskReserve | None = None
         self.last_zxid = 0
         self.last_txn = b""  # The last appended transaction, encoded.
         self.is_member = False  # The server is a full member of an ensemble, not a provisional one.
@@ -329,7 +329,7 @@ class Storage:
             ValueError: The transaction is larger than MAX_TXN_BYTES.
         """
         raw = encode(txn)
-        record = txnlog.record_of(raw)
+        record = txnlog.frame_record(raw)
         if len(record) > MAX_TXN_BYTES:
             raise ValueError(f"a transaction of {len(record)} bytes is larger than {MAX_TXN_BYTES}")
         self.write_with_reserve(len(record), self._append, txn.zxid, record)
@@ -356,7 +356,7 @@ class Storage:
 
     def allocate_reserve(self, size: int) -> None:
         """Set aside `size` bytes for writes on a full disk."""
-        self._reserve = Reserve(self._files, f"{self.directory}/{RESERVE_NAME}", size)
+        self._reserve = DiskReserve(self._files, f"{self.directory}/{RESERVE_NAME}", size)
         self._reserve.fill()
 
     def _append(self, zxid: int, record: bytes) -> None:

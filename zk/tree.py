@@ -30,7 +30,7 @@ from zk.data import (
     EventType,
     Stat,
     WatchEvent,
-    is_session,
+    is_session_owner,
     parent_of,
     ttl_of,
     ttl_owner,
@@ -146,7 +146,7 @@ class Tree:
 
     def _index_owner(self, path: str, owner: int) -> None:
         """Index an ephemeral, container or TTL znode for its later deletion."""
-        if is_session(owner):
+        if is_session_owner(owner):
             self.ephemerals.setdefault(owner, {})[path] = None
         else:
             self.containers[path] = None
@@ -173,7 +173,7 @@ class Tree:
             node.version,
             int32(node.cversion * 2 - count),
             node.aversion,
-            owner if owner >= 0 or is_session(owner) else 0,
+            owner if owner >= 0 or is_session_owner(owner) else 0,
             len(node.data) if node.data else 0,
             count,
             node.pzxid,

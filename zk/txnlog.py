@@ -23,7 +23,7 @@ _ZXID_OFFSET = 12  # The zxid follows the session ID and the cxid.
 _END_OF_RECORD = b"B"
 
 
-def record_of(raw: bytes) -> bytes:
+def frame_record(raw: bytes) -> bytes:
     """Frame an encoded transaction as a log record."""
     return b"".join((_RECORD_HEADER.pack(adler32(raw), len(raw)), raw, _END_OF_RECORD))
 

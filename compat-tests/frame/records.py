@@ -17,7 +17,7 @@ from wire.records.batch import (
     crc32c,
     iterate_batches,
 )
-from wire.records.legacy import open_wrapper, read_messages
+from wire.records.legacy import decompress_wrapper, read_messages
 from wire.records.record import Record, build_batch, read_records
 
 __all__ = ["BatchHeader", "Codec", "Record", "batch", "batches_in", "now_ms", "records_in"]
@@ -70,6 +70,6 @@ def _messages_in(data: bytes) -> list[Record]:
     """Decode v0 and v1 message sets, which a Fetch below v4 may return."""
     found = []
     for message in read_messages(data):
-        inner = open_wrapper(message) if message.codec else (message,)
+        inner = decompress_wrapper(message) if message.codec else (message,)
         found += [Record(each.offset, each.timestamp, each.key, each.value) for each in inner]
     return found

@@ -75,7 +75,7 @@ def pass_descriptor(fd: int) -> tuple[int, dict[str, Any]]:
 
 
 if sys.platform == "win32":
-    from pykbroker.windows.endings import ENDS_WITH_STDIN
+    from pykbroker.windows.stop_signals import ENDS_WITH_STDIN
 
     def shutdown_popen_arguments(environ: Mapping[str, str]) -> dict[str, Any]:
         return {"stdin": subprocess.PIPE, "env": {**environ, ENDS_WITH_STDIN: "1"}}

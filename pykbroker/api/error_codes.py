@@ -33,7 +33,7 @@ STORAGE_ERROR = ErrorCode.KAFKA_STORAGE_ERROR
 NOT_LEADER = ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
-class Rule(NamedTuple):
+class ErrorCodeFallback(NamedTuple):
     """Replace any of the `codes` with `replacement` in request versions lower than `below`."""
 
     codes: tuple[ErrorCode, ...]
@@ -41,34 +41,34 @@ class Rule(NamedTuple):
     below: int = ALL_VERSIONS
 
 
-def fenced(below: int) -> Rule:
+def producer_fenced_fallback(below: int) -> ErrorCodeFallback:
     """Replace PRODUCER_FENCED for versions that predate it (KIP-588)."""
-    return Rule((ErrorCode.PRODUCER_FENCED,), ErrorCode.INVALID_PRODUCER_EPOCH, below)
+    return ErrorCodeFallback((ErrorCode.PRODUCER_FENCED,), ErrorCode.INVALID_PRODUCER_EPOCH, below)
 
 
-def abortable(below: int) -> Rule:
+def transaction_abortable_fallback(below: int) -> ErrorCodeFallback:
     """Replace TRANSACTION_ABORTABLE for versions that predate it (KIP-890)."""
-    return Rule((ErrorCode.TRANSACTION_ABORTABLE,), ErrorCode.INVALID_TXN_STATE, below)
+    return ErrorCodeFallback((ErrorCode.TRANSACTION_ABORTABLE,), ErrorCode.INVALID_TXN_STATE, below)
 
 
-def stale_epoch(below: int) -> Rule:
+def stale_epoch(below: int) -> ErrorCodeFallback:
     """Replace STALE_MEMBER_EPOCH for versions without member epochs (KIP-1319)."""
-    return Rule((ErrorCode.STALE_MEMBER_EPOCH,), ErrorCode.ILLEGAL_GENERATION, below)
+    return ErrorCodeFallback((ErrorCode.STALE_MEMBER_EPOCH,), ErrorCode.ILLEGAL_GENERATION, below)
 
 
-def unknown_group(below: int) -> Rule:
+def unknown_group(below: int) -> ErrorCodeFallback:
     """Replace GROUP_ID_NOT_FOUND for versions that predate it (KIP-848)."""
-    return Rule((ErrorCode.GROUP_ID_NOT_FOUND,), ErrorCode.ILLEGAL_GENERATION, below)
+    return ErrorCodeFallback((ErrorCode.GROUP_ID_NOT_FOUND,), ErrorCode.ILLEGAL_GENERATION, below)
 
 
 # A coordinator that cannot use its log is replaced, or reloads the log.
-LOG_UNAVAILABLE = Rule((STORAGE_ERROR,), NOT_COORDINATOR)
-REDISCOVER_COORDINATOR = Rule((UNAVAILABLE, STORAGE_ERROR), NOT_COORDINATOR)
+LOG_UNAVAILABLE = ErrorCodeFallback((STORAGE_ERROR,), NOT_COORDINATOR)
+REDISCOVER_COORDINATOR = ErrorCodeFallback((UNAVAILABLE, STORAGE_ERROR), NOT_COORDINATOR)
 
-RULES: Mapping[str, tuple[Rule, ...]] = {
+RULES: Mapping[str, tuple[ErrorCodeFallback, ...]] = {
     # Auto-creating a topic failed temporarily. Sarama treats every unexpected code here as fatal.
     "Metadata": (
-        Rule(
+        ErrorCodeFallback(
             (ErrorCode.NOT_CONTROLLER, ErrorCode.REQUEST_TIMED_OUT, STORAGE_ERROR),
             ErrorCode.LEADER_NOT_AVAILABLE,
         ),
@@ -76,27 +76,29 @@ RULES: Mapping[str, tuple[Rule, ...]] = {
     # NOT_ENOUGH_REPLICAS makes a producer retry with the same leader. From version 12 on, it must receive
     # CONCURRENT_TRANSACTIONS, because it no longer adds partitions to the transaction itself.
     "Produce": (
-        Rule((CONCURRENT,), ErrorCode.NOT_ENOUGH_REPLICAS, below=12),
-        Rule((LOADING, UNAVAILABLE, NOT_COORDINATOR), ErrorCode.NOT_ENOUGH_REPLICAS),
-        fenced(below=ALL_VERSIONS),
-        abortable(below=11),
-        Rule((STORAGE_ERROR,), NOT_LEADER, below=4),
+        ErrorCodeFallback((CONCURRENT,), ErrorCode.NOT_ENOUGH_REPLICAS, below=12),
+        ErrorCodeFallback((LOADING, UNAVAILABLE, NOT_COORDINATOR), ErrorCode.NOT_ENOUGH_REPLICAS),
+        producer_fenced_fallback(below=ALL_VERSIONS),
+        transaction_abortable_fallback(below=11),
+        ErrorCodeFallback((STORAGE_ERROR,), NOT_LEADER, below=4),
     ),
     "Fetch": (
-        Rule((STORAGE_ERROR,), NOT_LEADER, below=6),
-        Rule((ErrorCode.OFFSET_NOT_AVAILABLE,), NOT_LEADER, below=11),
+        ErrorCodeFallback((STORAGE_ERROR,), NOT_LEADER, below=6),
+        ErrorCodeFallback((ErrorCode.OFFSET_NOT_AVAILABLE,), NOT_LEADER, below=11),
     ),
     "ListOffsets": (
-        Rule((STORAGE_ERROR,), NOT_LEADER, below=3),
-        Rule((ErrorCode.OFFSET_NOT_AVAILABLE,), ErrorCode.LEADER_NOT_AVAILABLE, below=5),
+        ErrorCodeFallback((STORAGE_ERROR,), NOT_LEADER, below=3),
+        ErrorCodeFallback((ErrorCode.OFFSET_NOT_AVAILABLE,), ErrorCode.LEADER_NOT_AVAILABLE, below=5),
     ),
-    "FindCoordinator": (Rule((STORAGE_ERROR,), UNAVAILABLE),),
+    "FindCoordinator": (ErrorCodeFallback((STORAGE_ERROR,), UNAVAILABLE),),
     "OffsetCommit": (LOG_UNAVAILABLE, unknown_group(below=9)),
-    "OffsetFetch": (Rule((UNAVAILABLE, NOT_COORDINATOR, STORAGE_ERROR), LOADING),),  # see offset_fetches.py
+    "OffsetFetch": (
+        ErrorCodeFallback((UNAVAILABLE, NOT_COORDINATOR, STORAGE_ERROR), LOADING),
+    ),  # see offset_fetches.py
     "JoinGroup": (REDISCOVER_COORDINATOR,),  # Sarama treats COORDINATOR_NOT_AVAILABLE as fatal
-    "SyncGroup": (REDISCOVER_COORDINATOR, Rule((LOADING,), ErrorCode.REBALANCE_IN_PROGRESS)),
+    "SyncGroup": (REDISCOVER_COORDINATOR, ErrorCodeFallback((LOADING,), ErrorCode.REBALANCE_IN_PROGRESS)),
     # The member need not react to a loading coordinator: its session restarts when the group is loaded.
-    "Heartbeat": (Rule((LOADING,), NONE), LOG_UNAVAILABLE),
+    "Heartbeat": (ErrorCodeFallback((LOADING,), NONE), LOG_UNAVAILABLE),
     "LeaveGroup": (LOG_UNAVAILABLE,),
     "DescribeGroups": (LOG_UNAVAILABLE,),
     "DeleteGroups": (LOG_UNAVAILABLE,),
@@ -104,24 +106,27 @@ RULES: Mapping[str, tuple[Rule, ...]] = {
     "ConsumerGroupHeartbeat": (LOG_UNAVAILABLE,),
     "ConsumerGroupDescribe": (LOG_UNAVAILABLE,),
     # These two are sent to every broker, so there is no other coordinator to find.
-    "ListGroups": (Rule((NOT_COORDINATOR, STORAGE_ERROR), UNAVAILABLE),),
-    "ListTransactions": (Rule((NOT_COORDINATOR, UNAVAILABLE, STORAGE_ERROR), LOADING),),
+    "ListGroups": (ErrorCodeFallback((NOT_COORDINATOR, STORAGE_ERROR), UNAVAILABLE),),
+    "ListTransactions": (ErrorCodeFallback((NOT_COORDINATOR, UNAVAILABLE, STORAGE_ERROR), LOADING),),
     # An idempotent producer has no coordinator, but the Java client would look for one after these codes.
-    "InitProducerId": (fenced(below=4), Rule((UNAVAILABLE, STORAGE_ERROR), LOADING)),
-    "AddPartitionsToTxn": (fenced(below=2), LOG_UNAVAILABLE),
-    "AddOffsetsToTxn": (fenced(below=2), LOG_UNAVAILABLE),
-    "EndTxn": (fenced(below=2), LOG_UNAVAILABLE),
+    "InitProducerId": (
+        producer_fenced_fallback(below=4),
+        ErrorCodeFallback((UNAVAILABLE, STORAGE_ERROR), LOADING),
+    ),
+    "AddPartitionsToTxn": (producer_fenced_fallback(below=2), LOG_UNAVAILABLE),
+    "AddOffsetsToTxn": (producer_fenced_fallback(below=2), LOG_UNAVAILABLE),
+    "EndTxn": (producer_fenced_fallback(below=2), LOG_UNAVAILABLE),
     "DescribeTransactions": (LOG_UNAVAILABLE,),
     # Kafka's transaction coordinator throws on an unexpected code, and then never completes the transaction.
-    "WriteTxnMarkers": (Rule((LOADING, UNAVAILABLE, NOT_COORDINATOR), NOT_LEADER),),
+    "WriteTxnMarkers": (ErrorCodeFallback((LOADING, UNAVAILABLE, NOT_COORDINATOR), NOT_LEADER),),
     "TxnOffsetCommit": (
-        fenced(below=ALL_VERSIONS),
-        abortable(below=4),
+        producer_fenced_fallback(below=ALL_VERSIONS),
+        transaction_abortable_fallback(below=4),
         unknown_group(below=6),
         stale_epoch(below=6),
         LOG_UNAVAILABLE,
-        Rule((CONCURRENT,), LOADING),
-        Rule((LOADING,), UNAVAILABLE, below=2),  # KAFKA-7296
+        ErrorCodeFallback((CONCURRENT,), LOADING),
+        ErrorCodeFallback((LOADING,), UNAVAILABLE, below=2),  # KAFKA-7296
     ),
 }
 

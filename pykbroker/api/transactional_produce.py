@@ -119,15 +119,15 @@ def verify(ctx: Context, request: ProduceRequest) -> MaybeAwaitable[Verification
     """
     if ctx.is_large:
         return verify_large_request(ctx, request)
-    return ask_coordinator(ctx, request, Verification(ctx.broker.metadata.image, request))
+    return verify_with_coordinator(ctx, request, Verification(ctx.broker.metadata.image, request))
 
 
 async def verify_large_request(ctx: Context, request: ProduceRequest) -> Verification:
     verification = await ctx.run_in_thread(Verification, ctx.broker.metadata.image, request)
-    return await maybe_await(ask_coordinator(ctx, request, verification))
+    return await maybe_await(verify_with_coordinator(ctx, request, verification))
 
 
-def ask_coordinator(
+def verify_with_coordinator(
     ctx: Context, request: ProduceRequest, verification: Verification
 ) -> MaybeAwaitable[Verification]:
     """Complete `verification`, asking the coordinator only about what the partitions' producer state cannot decide."""

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from pykbroker.cli.zookeeper import SNAPSHOT_EVERY, run_until_stopped
 from pykbroker.log.log_dir import formatted_for, read_meta_properties
-from pykbroker.machine.announcing import SWITCH_INTERVAL_S
+from pykbroker.machine.ready_notification import SWITCH_INTERVAL_S
 from pykbroker.machine.this_process import exit_code_queue, raise_open_files_limit
 from pykbroker.machine.world import World, real_world
 from pykbroker.process import run_loop

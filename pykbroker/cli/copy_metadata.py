@@ -28,7 +28,7 @@ from pykbroker.server.cluster.broker_stores import open_database, open_errors
 from pykbroker.text.words import pluralize
 from zk import snapshot as snapshots
 from zk.client import ClientStore, with_tls
-from zk.data import OPEN_ACL_UNSAFE, is_session
+from zk.data import OPEN_ACL_UNSAFE, is_session_owner
 from zk.ensemble.replica import CURRENT_EPOCH_FILE
 from zk.errors import NoAuth, NoNode, ZkError
 from zk.files import files_by_zxid
@@ -142,7 +142,7 @@ async def _read_directory(directory: str, world: World, config: BrokerConfig) ->
 
 def _persistent(nodes: dict[str, Node]) -> dict[str, Node]:
     """Return the znodes that no session owns."""
-    return {path: node for path, node in nodes.items() if not is_session(node.ephemeral_owner)}
+    return {path: node for path, node in nodes.items() if not is_session_owner(node.ephemeral_owner)}
 
 
 async def _write_directory(directory: str, snapshot: Snapshot, world: World, config: BrokerConfig) -> None:

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from pykbroker.config.broker import BrokerConfig
-from pykbroker.config.image_variables import is_a_container
+from pykbroker.config.image_variables import is_running_in_container
 from pykbroker.config.kraft_quorum import (
     INITIAL_CONTROLLERS_FILE,
     SERVERS,
@@ -57,7 +57,7 @@ def plan_quorum(config: BrokerConfig, paths: DataPaths) -> QuorumPlan | None:
         # run standalone.
         return _has_standalone_metadata(paths) if reaches is None else reaches
 
-    plan = plan_quorum_role(config, is_a_container(os.environ), is_local)
+    plan = plan_quorum_role(config, is_running_in_container(os.environ), is_local)
     if plan is None:
         return None
     voters = ", ".join(map(str, plan.voters))

@@ -24,7 +24,7 @@ def reassign() -> None:
 
 
 @reassign.command("pykbroker reassign list", name="list")
-def list_moves(output: str = OUTPUT, cluster: Cluster = CLUSTER) -> None:
+def print_reassignments(output: str = OUTPUT, cluster: Cluster = CLUSTER) -> None:
     """List ongoing reassignments."""
     from pykbroker.client.reassignment_requests import list_reassignments
 

@@ -114,7 +114,10 @@ async def _restore_topics(
     world: World,
     config: BrokerConfig,
 ) -> list[str]:
-    """Restore topics from their logs, and return a line for each."""
+    """Restore topics from their logs, and return a line for each.
+
+    This creates the cluster's znodes if they are missing, and moves stray logs back to their original directory names.
+    """
     session_timeout_ms = config.integer("zookeeper.session.timeout.ms")
     recovery = MetadataRecovery(
         broker_id, store, log_dirs, MetadataCache(), world.threads, session_timeout_ms

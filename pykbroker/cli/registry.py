@@ -53,8 +53,8 @@ def registry(
 ) -> int:
     """Run a schema registry until Ctrl-C. It stores its schemas in the cluster, in the topic _schemas."""
     from pykbroker.client.settings import read_client_settings
-    from pykbroker.config.image_variables import is_a_container
-    from pykbroker.machine.announcing import print_status, report_ready
+    from pykbroker.config.image_variables import is_running_in_container
+    from pykbroker.machine.ready_notification import print_status, report_ready
     from pykbroker.machine.this_process import exit_code_queue
     from pykbroker.registry.http.basic_auth import BrokerAuthenticator
     from pykbroker.registry.settings import CommandLine, read_settings
@@ -71,7 +71,7 @@ def registry(
         bootstrap_server,
         client,
     )
-    settings = read_settings(os.environ, command_line, in_container=is_a_container(os.environ))
+    settings = read_settings(os.environ, command_line, in_container=is_running_in_container(os.environ))
     uses_sasl = client is not None and client.protocol.startswith("SASL")
     if uses_sasl and settings.authenticator is None and not settings.allows_anonymous:
         settings = settings._replace(

@@ -21,8 +21,8 @@ from threading import Event, Lock
 from typing import TYPE_CHECKING, Any
 
 from pykbroker.errors import ConfigError, ExitCode, StartError
-from pykbroker.machine.announcing import print_status
 from pykbroker.machine.daemon_thread import DaemonThread
+from pykbroker.machine.ready_notification import print_status
 from pykbroker.program_log import get_logger
 from pykbroker.text.addresses import parse_host_port
 
@@ -195,7 +195,7 @@ def run_child() -> int:
 def configure_process(log_level: str) -> None:
     """Prepare this process to run a registry."""
     from pykbroker import program_log
-    from pykbroker.machine.announcing import SWITCH_INTERVAL_S
+    from pykbroker.machine.ready_notification import SWITCH_INTERVAL_S
     from pykbroker.machine.this_process import raise_open_files_limit
 
     program_log.configure(log_level)

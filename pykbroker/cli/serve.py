@@ -147,10 +147,10 @@ def run_node(config: BrokerConfig, paths: DataPaths, options: ServeOptions) -> i
 
 def log_loopback_hint(has_listeners: bool) -> None:
     """Log a hint if the broker runs in a container with the default listener, which the host cannot reach."""
-    from pykbroker.config.image_variables import is_a_container
+    from pykbroker.config.image_variables import is_running_in_container
     from pykbroker.program_log import get_logger
 
-    if not has_listeners and is_a_container(os.environ):
+    if not has_listeners and is_running_in_container(os.environ):
         text = "Only programs in this container can reach the broker; use --listen 0.0.0.0:9092 to accept other clients"
         get_logger("pykbroker.settings").info(text)
 

@@ -14,8 +14,13 @@ from typing import TYPE_CHECKING
 import trio
 
 from pykbroker.errors import ConfigError, ExitCode
-from pykbroker.machine.announcing import SWITCH_INTERVAL_S, connect_address, print_status, report_ready
 from pykbroker.machine.network import ListeningSocket
+from pykbroker.machine.ready_notification import (
+    SWITCH_INTERVAL_S,
+    connect_address,
+    print_status,
+    report_ready,
+)
 from pykbroker.machine.this_process import raise_open_files_limit
 from pykbroker.machine.world import real_world
 from pykbroker.process import configure_gc, run_loop, stop_on_signals

@@ -193,7 +193,7 @@ class Receiver:
             self._refresh_metadata()
         first = self._consumer.poll(POLL_TIMEOUT_S)
         if first is None:
-            require_reader()
+            require_open_stdout()
             return []
         messages = [first, *self._consumer.consume(MAX_POLL_RECORDS, self._linger_s)]
         records = [
@@ -437,7 +437,7 @@ def supports_consumer_protocol(cluster: Cluster) -> bool:
     return levels.get("group.version", 0) > 0
 
 
-def require_reader() -> None:
+def require_open_stdout() -> None:
     """Raise BrokenPipeError if standard output has lost its reader. An idle consumer writes nothing that would reveal it."""
     if not has_reader(STANDARD_OUTPUT):
         raise BrokenPipeError(errno.EPIPE, "the reader is gone")

@@ -18,7 +18,7 @@ from pykbroker.client.librdkafka import (
 from pykbroker.client.record_receiver import (
     POLL_TIMEOUT_S,
     ConsumedRecord,
-    require_reader,
+    require_open_stdout,
     to_consumed_record,
 )
 from pykbroker.client.topic_requests import auto_create_unless_typo
@@ -57,7 +57,7 @@ class ShareReceiver:
             self.is_reading = True
             self._outage.end()
         else:
-            require_reader()
+            require_open_stdout()
         return records
 
     def acknowledge(self, records: Sequence[ConsumedRecord]) -> None:

@@ -118,7 +118,7 @@ def image_defaults(
 
     `values` are the settings read from `environ`, and `origins` names the variable that each came from.
     """
-    in_container = is_a_container(environ)
+    in_container = is_running_in_container(environ)
     advertised = "advertised.listeners"
     lines = []
     with suppress(ConfigError):  # The validation of advertised.listeners reports this later.
@@ -151,7 +151,7 @@ def default_listeners(advertised: str | None, in_container: bool) -> str | None:
     )
 
 
-def is_a_container(environ: Mapping[str, str]) -> bool:
+def is_running_in_container(environ: Mapping[str, str]) -> bool:
     return (
         os.getpid() == 1
         or "container" in environ

@@ -93,7 +93,7 @@ def load(
             if dropped := sorted(name for name in environ if name.startswith("KAFKA_") and name not in kept):
                 warnings.append(f"Ignoring {', '.join(dropped)}, as Bitnami's image does when {file} exists")
             environ = kept
-    from_file, from_sets = file_layer(file, files), sets_layer(sets)
+    from_file, from_sets = file_layer(file, files), set_options_layer(sets)
     fallbacks, from_environ, skipped = environ_layers(
         environ or {}, files, from_file.values, from_sets.values
     )
@@ -184,7 +184,7 @@ def lines_layer(lines: Iterable[PropertyLine]) -> Layer:
     )
 
 
-def sets_layer(sets: Iterable[str]) -> Layer:
+def set_options_layer(sets: Iterable[str]) -> Layer:
     given: dict[str, str] = {}
     for text in sets:
         name, equals, value = text.partition("=")

@@ -17,7 +17,7 @@ def exposure_warnings(
     config: BrokerConfig, controller_listeners: Sequence[ListenerAddress], zookeeper_listen: str | None
 ) -> Iterator[str]:
     """Yield one warning for each metadata port without authentication, if the settings ask for security anywhere."""
-    if not asks_for_security(config, controller_listeners):
+    if not is_security_configured(config, controller_listeners):
         return
     for listener in controller_listeners:
         if listener.protocol == "PLAINTEXT":
@@ -36,7 +36,9 @@ def exposure_warnings(
         )
 
 
-def asks_for_security(config: BrokerConfig, controller_listeners: Sequence[ListenerAddress] = ()) -> bool:
+def is_security_configured(
+    config: BrokerConfig, controller_listeners: Sequence[ListenerAddress] = ()
+) -> bool:
     listeners = *broker_listeners(config), *controller_listeners
     prefixes = tuple(f"{LISTENER_PREFIX}{each.name.lower()}." for each in controller_listeners)
     return (

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from pykbroker.config import zoo_cfg, zookeeper_variables
-from pykbroker.config.image_variables import is_a_container
+from pykbroker.config.image_variables import is_running_in_container
 from pykbroker.config.zoo_cfg import WILDCARD_HOSTS, ZooCfg
 from pykbroker.errors import ConfigError
 from pykbroker.text.addresses import bracket_host, split_address
@@ -48,7 +48,7 @@ class ZooKeeperPlan(NamedTuple):
 
 def plan_zookeeper(file: str | None, environ: Mapping[str, str], options: ZooKeeperOptions) -> ZooKeeperPlan:
     """Combine the three sources of configuration. Raise StartError."""
-    in_container = is_a_container(environ)
+    in_container = is_running_in_container(environ)
     if file is None and in_container:
         file = next(filter(os.path.isfile, zookeeper_variables.MOUNTED_FILES), None)
     from_environ = zookeeper_variables.environment_properties(environ)

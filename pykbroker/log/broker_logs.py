@@ -20,7 +20,12 @@ from contextlib import suppress
 
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.errors import StartError
-from pykbroker.log.checkpoints import PARTITION_METADATA, is_copy, matches_topic_id, read_topic_id
+from pykbroker.log.checkpoints import (
+    PARTITION_METADATA,
+    is_partition_metadata_copied,
+    matches_topic_id,
+    read_topic_id,
+)
 from pykbroker.log.epochs import EPOCH_FILE
 from pykbroker.log.file_pool import FilePool
 from pykbroker.log.log import Log
@@ -122,7 +127,9 @@ class BrokerLogs:
             raise OSError(errno.EIO, f"{type(error).__name__}: {error}", path) from error
         # Every truncation also caps these checkpoints (offset_checkpoints.py), so a shorter log has lost records.
         checkpointed = max(points.get(key, 0), directory.checkpoints.high_watermarks.offsets.get(key, 0))
-        if log.log_end_offset < checkpointed or (directory.is_original and is_copy(self.files, path)):
+        if log.log_end_offset < checkpointed or (
+            directory.is_original and is_partition_metadata_copied(self.files, path)
+        ):
             self.suspect.add(key)
         log.cleaned_upto = directory.checkpoints.cleaned_upto.offsets.get(key, 0)
         directory.logs[key] = self.logs[key] = log

@@ -96,7 +96,7 @@ def read_topic_id(files: Files, directory: str) -> bytes | None:
         return None
 
 
-def is_copy(files: Files, directory: str) -> bool:
+def is_partition_metadata_copied(files: Files, directory: str) -> bool:
     """Return whether a log's partition.metadata is a copy of the file that the broker wrote."""
     path = f"{directory}/{PARTITION_METADATA}"
     try:

@@ -24,7 +24,7 @@ MIN_SEGMENT_CHARGE_BYTES = 128 * 1024
 """The least that a segment is charged, because its aborted transactions stay in memory as long as its indexes."""
 
 
-class HoldsIndexes(Protocol):
+class EvictableSegment(Protocol):
     """A segment whose indexes the pool can evict from memory."""
 
     def evict_indexes(self) -> None: ...
@@ -93,7 +93,7 @@ class FilePool:
         self.pinned = 0  # the number of pinned handles
         self.max_index_bytes = MAX_INDEX_MEMORY_BYTES
         self._open: OrderedDict[FileHandle, None] = OrderedDict()
-        self._loaded: OrderedDict[HoldsIndexes, int] = OrderedDict()  # the index bytes of each segment
+        self._loaded: OrderedDict[EvictableSegment, int] = OrderedDict()  # the index bytes of each segment
         self._loaded_bytes = 0
 
     @classmethod
@@ -123,7 +123,7 @@ class FilePool:
     def forget(self, handle: FileHandle) -> None:
         self._open.pop(handle, None)
 
-    def track_indexes(self, segment: HoldsIndexes, size: int) -> None:
+    def track_indexes(self, segment: EvictableSegment, size: int) -> None:
         """Record that a segment has `size` bytes of indexes in memory, and evict the oldest ones if over the limit."""
         self.untrack_indexes(segment)
         size = max(size, MIN_SEGMENT_CHARGE_BYTES)
@@ -134,7 +134,7 @@ class FilePool:
         self._loaded[segment] = size
         self._loaded_bytes += size
 
-    def untrack_indexes(self, segment: HoldsIndexes) -> None:
+    def untrack_indexes(self, segment: EvictableSegment) -> None:
         self._loaded_bytes -= self._loaded.pop(segment, 0)
 
     def close(self) -> None:

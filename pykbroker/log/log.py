@@ -303,7 +303,7 @@ class Log(SegmentedLog):
         between the segments.
         """
         fits_index = last_offset - self.log_end_offset <= MAX_RELATIVE_OFFSET
-        return self.roll(self.log_end_offset if fits_index else base_offset, now_ms)
+        return self.roll_segment(self.log_end_offset if fits_index else base_offset, now_ms)
 
     # Reading
 

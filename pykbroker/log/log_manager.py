@@ -47,7 +47,7 @@ from pykbroker.log.log_dir import (
     read_meta_properties,
     start_errors,
 )
-from pykbroker.log.log_names import DELETE, FUTURE, is_known, parse_log_name
+from pykbroker.log.log_names import DELETE, FUTURE, is_expected_subdirectory, parse_log_name
 from pykbroker.log.offset_checkpoints import CheckpointJob, OffsetCheckpointFile
 from pykbroker.log.recovery_job import MIN_JOB_BYTES, RecoveryJob, bytes_to_scan
 from pykbroker.machine.files import Files
@@ -162,7 +162,7 @@ class LogManager(BrokerLogs):
         """Reject unknown subdirectories in a new log directory, whose path is probably a mistake. In our own, only warn."""
         path = directory.path
         for name, is_directory in self.files.listdir(path):
-            if not is_directory or is_known(name):
+            if not is_directory or is_expected_subdirectory(name):
                 continue
             if directory.properties is None:
                 raise StartError(

@@ -31,7 +31,7 @@ def parse_log_name(name: str) -> TopicPartition | None:
     return match["topic"], int(match["partition"])
 
 
-def is_known(name: str) -> bool:
+def is_expected_subdirectory(name: str) -> bool:
     """Return whether a subdirectory with this name is expected in a log directory."""
     return parse_log_name(name) is not None or name.endswith(MARKS) or name in NOT_OURS
 

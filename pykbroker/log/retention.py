@@ -106,11 +106,11 @@ def has_nothing_to_delete(log: Log, now_ms: int) -> bool:
     return (
         len(log.segments) == 1
         and not log.files_to_delete
-        and only_segment_stays(log.segments[0], log.settings, now_ms)
+        and is_sole_segment_retained(log.segments[0], log.settings, now_ms)
     )
 
 
-def only_segment_stays(segment: RetentionSegment, settings: TopicSettings, now_ms: int) -> bool:
+def is_sole_segment_retained(segment: RetentionSegment, settings: TopicSettings, now_ms: int) -> bool:
     """Return True if a log's only segment certainly stays."""
     if not segment.size or "delete" not in settings.cleanup_policy:
         return True
@@ -137,7 +137,7 @@ def delete_old_segments(
     if result:
         next_offset = result[-1].next_offset
         if next_offset == log.log_end_offset:
-            log.roll(next_offset, now_ms)
+            log.roll_segment(next_offset, now_ms)
         log.increment_log_start_offset(next_offset)
     return result
 

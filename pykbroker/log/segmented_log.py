@@ -35,7 +35,7 @@ class SegmentedLog(FlushedLog):
 
     # Rolling
 
-    def roll(self, base_offset: int, now_ms: int) -> LogSegment:
+    def roll_segment(self, base_offset: int, now_ms: int) -> LogSegment:
         """Start a new segment at `base_offset`, which is at least the log end offset. It replaces an empty active one."""
         if self.failure is not None:
             raise self._offline_error(self.failure)

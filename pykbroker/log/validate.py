@@ -203,7 +203,11 @@ def validate_batch(
         or attributes & BROKER_ONLY_BITS
         or (rules.codec is not None and codec != rules.codec)
         or timestamp - now_ms > rules.after_max_ms
-        or (codec and from_client and not is_plausible(base_ms, timestamp, now_ms, count, length))
+        or (
+            codec
+            and from_client
+            and not can_trust_compressed_header(base_ms, timestamp, now_ms, count, length)
+        )
     ):
         return _validate_deeply(view[:size], header, rules, now_ms)
     if from_client and not codec:
@@ -232,7 +236,7 @@ def is_slow_to_validate(
         or header.attributes & BROKER_ONLY_BITS
         or (rules.codec is not None and codec != rules.codec)
         or header.max_timestamp - now_ms > rules.after_max_ms
-        or not is_plausible(
+        or not can_trust_compressed_header(
             header.base_timestamp, header.max_timestamp, now_ms, header.count, header.batch_length
         )
     )
@@ -245,7 +249,7 @@ def is_slow_to_validate(
     return header.count > SLOW_RECORD_COUNT or size > SLOW_CHECKSUM_BYTES
 
 
-def is_plausible(base_ms: int, max_ms: int, now_ms: int, count: int, length: int) -> bool:
+def can_trust_compressed_header(base_ms: int, max_ms: int, now_ms: int, count: int, length: int) -> bool:
     """Return whether a compressed batch's header can be trusted without decompressing the records.
 
     It cannot if the largest timestamp is below the base timestamp, or so far from now that a wrong value would matter.

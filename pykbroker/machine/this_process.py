@@ -26,7 +26,7 @@ OnStop = Callable[[int], object]
 """Receives the exit code. It can be called at any time, from a signal handler or from another thread."""
 
 if sys.platform == "win32":
-    from pykbroker.windows.endings import block_stop_signals, handle_stop_signals, unblock_stop_signals
+    from pykbroker.windows.stop_signals import block_stop_signals, handle_stop_signals, unblock_stop_signals
 else:
     EXIT_CODES = {signal.SIGTERM: 0, signal.SIGINT: 128 + signal.SIGINT, signal.SIGHUP: 128 + signal.SIGHUP}
 

@@ -150,7 +150,7 @@ async def collect_snapshot(broker: Services) -> MetricsSnapshot:
                 continue
             await turns.yield_if_due()
             replica = open_replica(broker, name, each.index) if broker_id in each.replicas else None
-            spare = 1 if replica is None else spare_replicas(replica)
+            spare = 1 if replica is None else min_isr_margin(replica)
             row = PartitionRow(f'{text},partition="{each.index}"}}', each, replica, spare)
             if is_reported:
                 led.append(row)
@@ -170,7 +170,7 @@ async def collect_snapshot(broker: Services) -> MetricsSnapshot:
     return MetricsSnapshot(topics, led, held, counts, groups, states, offsets, ends, left_out)
 
 
-def spare_replicas(partition: Partition) -> int:
+def min_isr_margin(partition: Partition) -> int:
     if not partition.is_leader:
         return 1
     return len(partition.isr) - min(partition.settings.min_insync_replicas, len(partition.replicas))

@@ -13,7 +13,7 @@ from pykbroker.config.broker import BrokerConfig, base_setting
 from pykbroker.config.kraft_quorum import SERVERS, VOTERS, plan_quorum_role
 from pykbroker.config.loading import broker_listeners, load
 from pykbroker.errors import ConfigError
-from pykbroker.machine.announcing import print_status, report_ready
+from pykbroker.machine.ready_notification import print_status, report_ready
 from pykbroker.machine.this_process import exit_code_queue, raise_open_files_limit
 from pykbroker.program_log import get_logger
 from pykbroker.testing.broker import HOST, Broker

@@ -11,8 +11,8 @@ from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.machine.announcing import print_status, report_ready
 from pykbroker.machine.foreground import run_in_foreground
+from pykbroker.machine.ready_notification import print_status, report_ready
 from pykbroker.machine.this_process import exit_code_queue, raise_open_files_limit
 from pykbroker.testing.dev import load_settings, read_environment
 from pykbroker.testing.stack.running import Stack

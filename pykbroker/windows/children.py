@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 import trio
 
-from pykbroker.windows.endings import ENDS_WITH_STDIN
+from pykbroker.windows.stop_signals import ENDS_WITH_STDIN
 
 assert sys.platform == "win32"
 

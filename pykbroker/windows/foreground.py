@@ -15,8 +15,8 @@ from ctypes import wintypes
 
 assert sys.platform == "win32"
 
-from pykbroker.windows.endings import handle_stop_signals  # noqa: E402
 from pykbroker.windows.programs import ProcessGroup  # noqa: E402
+from pykbroker.windows.stop_signals import handle_stop_signals  # noqa: E402
 
 CREATE_SUSPENDED = 0x4
 resume_process = ctypes.WinDLL("ntdll").NtResumeProcess

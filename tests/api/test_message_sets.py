@@ -25,8 +25,8 @@ from wire.records.compression import TooLarge
 from wire.records.legacy import (
     Message,
     build_wrapper,
+    decompress_wrapper,
     message_bounds,
-    open_wrapper,
     read_messages,
     write_message,
 )
@@ -76,7 +76,7 @@ def messages(row: Any) -> list[Message]:
     """All that are whole, those in wrappers too."""
     found: list[Message] = []
     for each in read_messages(bytes(row.records)):
-        found += open_wrapper(each) if each.codec else [each]
+        found += decompress_wrapper(each) if each.codec else [each]
     return found
 
 
@@ -215,7 +215,7 @@ def test_a_bomb_is_refused(broker: DataPath) -> None:
     assert len(bomb) < 200_000
     assert produce(broker, bomb).error_code == ErrorCode.INVALID_RECORD
     with pytest.raises(TooLarge):
-        list(open_wrapper(next(read_messages(bomb))))
+        list(decompress_wrapper(next(read_messages(bomb))))
 
 
 def test_errors_of_the_request_come_before_those_of_its_records(broker: DataPath) -> None:

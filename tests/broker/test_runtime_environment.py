@@ -16,7 +16,7 @@ from trio.testing import MockClock
 
 from pykbroker.errors import StartError
 from pykbroker.late_imports import import_codecs, import_remaining
-from pykbroker.machine.announcing import report_ready
+from pykbroker.machine.ready_notification import report_ready
 from pykbroker.testing.threads import InlineThreads
 from pykbroker_conformance.harness.process import pass_descriptor, request_shutdown, shutdown_popen_arguments
 from tests.broker.process import ENVIRON, Serve

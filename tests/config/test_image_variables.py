@@ -16,7 +16,7 @@ from pykbroker.errors import ConfigError, StartError
 @pytest.fixture(autouse=True)
 def no_container(monkeypatch: pytest.MonkeyPatch) -> None:
     """The tests may run in one."""
-    monkeypatch.setattr(image_variables, "is_a_container", lambda environ: "container" in environ)
+    monkeypatch.setattr(image_variables, "is_running_in_container", lambda environ: "container" in environ)
 
 
 def given(**environ: str) -> dict[str, str]:

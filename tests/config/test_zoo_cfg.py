@@ -19,7 +19,7 @@ THREE = "server.1=a:2888:3888\nserver.2=b:2888:3888\nserver.3=c:2888:3888\n"
 @pytest.fixture(autouse=True)
 def outside_a_container(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(zookeeper_plan, "is_a_container", lambda environ: "container" in environ)
+    monkeypatch.setattr(zookeeper_plan, "is_running_in_container", lambda environ: "container" in environ)
     monkeypatch.setattr(zookeeper_variables, "VOLUMES", {})
     monkeypatch.setattr(zookeeper_variables, "MOUNTED_FILES", ("mounted.cfg",))
 

@@ -143,7 +143,7 @@ def test_aborted_records_go_at_once_and_their_marker_later(disk: Any, open_log: 
     run.end(1, True, False)  # 4
     run.write(2, b"c")  # 5
     run.end(2, True, False)  # 6
-    run.log.roll(7, run.now_ms)
+    run.log.roll_segment(7, run.now_ms)
     run.write(0, b"d")
     seen = []
     for later_ms in (0, 10, 49, 50):
@@ -168,7 +168,7 @@ def test_a_producer_known_by_its_marker_keeps_its_epoch(disk: Any, open_log: Cal
     run = Run(disk, open_log)
     run.write(1, b"a")
     run.end(1, False, True)
-    run.log.roll(2, run.now_ms)
+    run.log.roll_segment(2, run.now_ms)
     run.write(0, b"b")
     for _ in range(4):
         run.compact(60)

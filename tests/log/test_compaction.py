@@ -142,7 +142,7 @@ def append(log: Log, *keys: str, now_ms: int = 1000, **how: Any) -> None:
 
 
 def rolled(log: Log) -> None:
-    log.roll(log.log_end_offset, 1000)
+    log.roll_segment(log.log_end_offset, 1000)
 
 
 def test_the_last_value_of_each_key_stays(disk: Any, open_log: Callable[..., Log]) -> None:
@@ -261,7 +261,7 @@ def test_a_hole_at_the_end_of_a_segment_is_clean(disk: Any, open_log: Callable[.
     """A Kafka may have left it. The pass that reaches it is over, and no other follows."""
     log = open_log(disk, **COMPACT)
     append(log, "a=1")
-    log.roll(5, 1000)
+    log.roll_segment(5, 1000)
     log.append_as_follower(build_batch([Record(0, 1, b"a", b"2")], base_offset=5), 1000)
     assert compact(log, 1000) is not None
     assert log.cleaned_upto == 5

@@ -12,7 +12,12 @@ import pytest
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.errors import ApiError
 from pykbroker.log.log import Log
-from pykbroker.log.retention import RetentionBreach, delete_old_segments, find_breaches, only_segment_stays
+from pykbroker.log.retention import (
+    RetentionBreach,
+    delete_old_segments,
+    find_breaches,
+    is_sole_segment_retained,
+)
 from pykbroker.log.segmented_log import DELETE_BATCH_SIZE
 from tests.batches import first_offsets
 from wire.errors import ErrorCode
@@ -66,7 +71,7 @@ def test_a_glance_sees_what_a_closer_look_would(policy: str) -> None:
         only = Old(0, size, NOW_MS - 10, known_ms)
         bounds = {"retention_ms": ms, "retention_bytes": most_bytes, "cleanup_policy": policy}
         found = decide([only], **bounds)
-        seen.add(is_left := only_segment_stays(only, TopicSettings(**bounds), NOW_MS))
+        seen.add(is_left := is_sole_segment_retained(only, TopicSettings(**bounds), NOW_MS))
         assert not (is_left and found)
         assert is_left or found or known_ms < 0, "it could have been seen"
     assert seen == {True} | {policy == "compact"}

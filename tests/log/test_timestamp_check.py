@@ -77,7 +77,7 @@ def test_fresh_records_without_a_time_are_not_compacted_too_early(
     disk.now_ms = lambda: NOW_MS
     log = open_log(disk, cleanup_policy=("compact",), min_compaction_lag_ms=DAY_MS)
     log.append_as_follower(batch(0, -1) + batch(1, NOW_MS - 2 * DAY_MS), NOW_MS)
-    log.roll(2, NOW_MS)
+    log.roll_segment(2, NOW_MS)
     assert plan_for_log(log, 2, log.settings, NOW_MS).first_uncleanable == 0
     assert plan_for_log(log, 2, log.settings, NOW_MS + DAY_MS).first_uncleanable == 2
 

@@ -21,7 +21,7 @@ CTRL_C, CTRL_BREAK, CLOSED = 0, 1, 2
 SERVES = """
 import os, sys, threading
 from pykbroker.cli import main
-from pykbroker.windows.endings import handlers
+from pykbroker.windows.stop_signals import handlers
 
 def hear():
     event = int(os.read(0, 10))

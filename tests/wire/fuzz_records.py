@@ -14,7 +14,7 @@ from wire.records import batch as batches
 from wire.records.batch import MAGIC_OFFSET, MAGIC_V2, Codec, iterate_batches, read_header, verify_crc
 from wire.records.compression import compress
 from wire.records.convert import batch_to_messages, messages_to_batch
-from wire.records.legacy import build_wrapper, open_wrapper, read_messages, write_message
+from wire.records.legacy import build_wrapper, decompress_wrapper, read_messages, write_message
 from wire.records.parsing import summarize_records
 from wire.records.record import Record, build_batch, decompress_records, read_records
 
@@ -100,7 +100,7 @@ def read_set(data: bytes) -> None:
     )
     for message in read_messages(data, verify=False):
         if message.codec != Codec.NONE:
-            consume(open_wrapper(message, UNPACKED_BYTES))
+            consume(decompress_wrapper(message, UNPACKED_BYTES))
 
 
 def consume(messages: Iterable[Any]) -> None:

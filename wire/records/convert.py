@@ -39,7 +39,7 @@ from wire.records.legacy import (
     Message,
     UnsupportedCodec,
     build_wrapper,
-    open_wrapper,
+    decompress_wrapper,
     write_message,
 )
 from wire.records.parsing import decode_records
@@ -63,7 +63,7 @@ def messages_to_batch(messages: Iterator[Message], limit: int = DEFAULT_LIMIT) -
     if codec == Codec.NONE:
         messages = _check_uniform(first, messages)
     elif next(messages, None) is None:
-        messages = open_wrapper(first, limit)
+        messages = decompress_wrapper(first, limit)
     else:
         raise InvalidRecord(WRAPPER_NOT_ALONE)
     body = bytearray()

@@ -148,7 +148,7 @@ def read_messages(data: bytes, *, verify: bool = True, base_offset: int = 0) -> 
         yield _new_message(Message, (base_offset + offset, magic, attributes, timestamp, key, value))
 
 
-def open_wrapper(wrapper: Message, limit: int = DEFAULT_LIMIT) -> Iterator[Message]:
+def decompress_wrapper(wrapper: Message, limit: int = DEFAULT_LIMIT) -> Iterator[Message]:
     """Yield the inner messages of a wrapper, with absolute offsets, and with its timestamp if that is LogAppendTime.
 
     In v1 the base offset follows from the last message, so all sizes are scanned before the first message is yielded.
@@ -232,7 +232,7 @@ def build_wrapper(
     """Compress a message set into a wrapper. `timestamp` is the messages' largest one, or the log append time."""
     compressed = compress(codec, messages, level)
     if codec == Codec.LZ4 and magic == 0:
-        compressed = break_lz4(compressed)
+        compressed = with_legacy_lz4_checksum(compressed)
     out = bytearray()
     write_message(out, magic, last_offset, timestamp, None, compressed, attributes | codec)
     return bytes(out)
@@ -246,7 +246,7 @@ def repair_lz4(frame: Buffer) -> bytes:
     return _with_checksum(frame, _LZ4_MAGIC_SIZE)
 
 
-def break_lz4(frame: Buffer) -> bytes:
+def with_legacy_lz4_checksum(frame: Buffer) -> bytes:
     """Return the frame with the header checksum that readers of v0 expect."""
     return _with_checksum(frame, 0)
 

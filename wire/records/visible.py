@@ -61,10 +61,10 @@ def visible_batches(data: bytes, aborted: Iterable[tuple[int, int]] = ()) -> Ite
 
 def legacy_batches(data: bytes) -> Iterator[VisibleBatch]:
     """Yield each message of format v0 or v1 as a batch. A wrapper's batch has its inner messages."""
-    from wire.records.legacy import open_wrapper, read_messages
+    from wire.records.legacy import decompress_wrapper, read_messages
 
     for message in read_messages(data):
-        inside = (message,) if message.codec == Codec.NONE else open_wrapper(message)
+        inside = (message,) if message.codec == Codec.NONE else decompress_wrapper(message)
         records = [Record(each.offset, each.timestamp, each.key, each.value) for each in inside]
         yield VisibleBatch(message.attributes & TIMESTAMP_TYPE_BIT != 0, records)
 

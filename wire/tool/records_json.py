@@ -214,7 +214,7 @@ def _encode_wrapped(messages: Any, codec: int, magic: int, path: str) -> bytes:
         raise WireError(f"legacy messages do not support codec {codec}", path)
     inside = b"".join(_encode_batch(one, f"{path}[{index}]") for index, one in enumerate(messages))
     compressed = compress(Codec(codec), inside)
-    return legacy.break_lz4(compressed) if codec == Codec.LZ4 and magic == 0 else compressed
+    return legacy.with_legacy_lz4_checksum(compressed) if codec == Codec.LZ4 and magic == 0 else compressed
 
 
 def _encode_batch(data: Any, path: str) -> bytes:

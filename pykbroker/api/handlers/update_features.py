@@ -35,7 +35,7 @@ async def handle(ctx: Context, request: UpdateFeaturesRequest) -> UpdateFeatures
     updates = await ctx.maybe_offload(to_updates, ctx.version, request)
     changed = {}
     for update in updates:
-        if config.release is not None and is_fixed(update, config.release):
+        if config.release is not None and repeats_emulated_level(update, config.release):
             continue
         setting = SETTINGS.get(update.feature)
         level = 0 if setting is None else config.integer(setting)
@@ -53,7 +53,7 @@ async def handle(ctx: Context, request: UpdateFeaturesRequest) -> UpdateFeatures
     return UpdateFeaturesResponse(results=results, error_message=None)
 
 
-def is_fixed(update: FeatureUpdate, release: Release) -> bool:
+def repeats_emulated_level(update: FeatureUpdate, release: Release) -> bool:
     """Return whether the update repeats the level of a feature that an emulation reports but cannot change.
 
     Raises:

@@ -8,8 +8,8 @@ import trio
 
 from pykbroker.cli.cluster.member import ClusterProcess, LineReader
 from pykbroker.cli.cluster.view import POLL_INTERVAL_S, ClusterView
-from pykbroker.machine.announcing import print_status
 from pykbroker.machine.children import Child
+from pykbroker.machine.ready_notification import print_status
 from pykbroker.machine.standard_streams import read_stdin
 from wire.messages.metadata import MetadataResponse
 

@@ -22,12 +22,12 @@ from pykbroker.cli.cluster.member import ClusterPlan, ClusterProcess, LineReader
 from pykbroker.cli.cluster.view import POLL_INTERVAL_S, ClusterView
 from pykbroker.cli.registry_process import arguments_for
 from pykbroker.config.loading import NamedOptions, broker_listeners, load, parse_listen_option
-from pykbroker.config.metadata_exposure import EXPOSED, asks_for_security
+from pykbroker.config.metadata_exposure import EXPOSED, is_security_configured
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.log.log_dir import read_meta_properties
-from pykbroker.machine.announcing import connect_address, print_status, report_ready
 from pykbroker.machine.children import Child, get_fork
 from pykbroker.machine.files import Files
+from pykbroker.machine.ready_notification import connect_address, print_status, report_ready
 from pykbroker.machine.this_process import block_stop_signals, raise_open_files_limit, unblock_stop_signals
 from pykbroker.machine.world import World, real_world
 from pykbroker.process import run_loop, stop_on_signals
@@ -194,7 +194,7 @@ class Supervisor:
                 await nursery.start(self._supervise, self._registry)
                 ready_line += f"; schema registry at http://{self._registry.listen}"
             config = load(None, self._plan.environ(), self._plan.sets, NamedOptions(self._plan.listen)).config
-            if asks_for_security(config):
+            if is_security_configured(config):
                 address = self._metadata_server.listen
                 logger.warning(
                     "The metadata server at %s has no authentication: any local user %s", address, EXPOSED

@@ -44,7 +44,7 @@ def list_groups(cluster: Cluster, params: Params) -> Any:
     return {"all": len(listed), "fitting": len(matching), "from": start, "rows": rows}
 
 
-def list_readers(cluster: Cluster, params: Params) -> Any:
+def list_topic_groups(cluster: Cluster, params: Params) -> Any:
     """List the groups that consume topic `name`."""
     topic = params.text("name")
     require_topics(cluster, [topic])

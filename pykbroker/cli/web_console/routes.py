@@ -30,7 +30,7 @@ GET_ROUTES: Mapping[str, Handler] = {
     "settings": topics.show_settings,
     "records": records.list_records,
     "record": records.show_record,
-    "readers": groups.list_readers,
+    "readers": groups.list_topic_groups,
     "groups": groups.list_groups,
     "group": groups.show_group,
     "lags": groups.list_lags,

@@ -108,7 +108,7 @@ def elect_leader(
     """
     intact = intact_replicas(partition, incarnations)
     if not intact:
-        return _elect_outside_isr(partition, incarnations, eligible, unclean)
+        return _elect_eligible_or_unclean_leader(partition, incarnations, eligible, unclean)
     isr = partition.isr
     if not intact.isdisjoint(responsive):
         isr = tuple(each for each in isr if each in intact)
@@ -123,7 +123,7 @@ def elect_leader(
     return with_new_epoch(partition, leader, isr, incarnations)
 
 
-def _elect_outside_isr(
+def _elect_eligible_or_unclean_leader(
     partition: PartitionImage, incarnations: Incarnations, eligible: Collection[int], unclean: bool
 ) -> PartitionImage:
     """Apply the two exceptions to the rules, or leave the partition without a leader."""

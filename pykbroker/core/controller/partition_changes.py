@@ -45,7 +45,7 @@ def without_departing_broker(
     )
 
 
-def elect_on_request(
+def elect_preferred_or_unclean_leader(
     partition: PartitionImage, incarnations: Incarnations, unclean: bool, eligible: Collection[int] = ()
 ) -> PartitionImage:
     """Return the partition after a preferred or an unclean election (ElectLeaders, KIP-460).

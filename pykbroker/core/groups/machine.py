@@ -188,7 +188,7 @@ class GroupMachine:
             error = group.validate_offset_commit(ctx, command, self.directory.image or ClusterImage())
         else:
             error = ErrorCode.NONE if command.generation < 0 else ErrorCode.GROUP_ID_NOT_FOUND
-        return error if error is not ErrorCode.NONE else offsets.commit(ctx, command)
+        return error if error is not ErrorCode.NONE else offsets.commit_offsets(ctx, command)
 
     def _end_transaction(self, ctx: DecisionContext, command: EndGroupTransaction) -> ErrorCode:
         ctx.out.batches.append(Marker(*command))
@@ -223,7 +223,7 @@ class GroupMachine:
         """Delete expired offsets, and then empty groups without offsets. `decide` restarts the timer while groups exist."""
         self._is_expiration_scheduled = False
         for group in self.groups.values():
-            if group.keeps_offsets and offsets.expire(ctx, group, self.offsets) and group.can_expire:
+            if group.keeps_offsets and offsets.expire_offsets(ctx, group, self.offsets) and group.can_expire:
                 ctx.out.records.extend(group.tombstones())
 
     # --- ListGroups and DeleteGroups ---------------------------------------------------------------------------------

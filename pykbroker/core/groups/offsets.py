@@ -89,7 +89,7 @@ class Offsets:
 # --- commit -----------------------------------------------------------------------------------------------------------
 
 
-def commit(ctx: DecisionContext, command: CommitOffsets) -> CommitResult:
+def commit_offsets(ctx: DecisionContext, command: CommitOffsets) -> CommitResult:
     """Write the offsets of a commit that the group has already validated."""
     rules = ctx.rules
     max_bytes = rules.max_batch_bytes()
@@ -174,7 +174,7 @@ def delete(
     return results
 
 
-def expire(ctx: DecisionContext, group: Group, offsets: Offsets) -> bool:
+def expire_offsets(ctx: DecisionContext, group: Group, offsets: Offsets) -> bool:
     """Write tombstones for the group's expired offsets (KIP-211), and return whether no offsets remain."""
     group_id = group.group_id
     if offsets.pending.partitions_of(group_id):

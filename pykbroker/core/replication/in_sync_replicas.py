@@ -213,7 +213,7 @@ class LeaderState:
 
     # The ISR.
 
-    def propose_isr(
+    def shrink_or_expand_isr(
         self, high_watermark: int, leader_end: int, now_ms: int, eligible: Iterable[int]
     ) -> IsrProposal | None:
         """Create a proposal to shrink or expand the ISR, or return None if none is needed or one is pending.

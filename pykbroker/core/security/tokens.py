@@ -85,7 +85,7 @@ def is_token_id(text: str) -> bool:
     )
 
 
-def secret_of(token_id: str, key: bytes) -> bytes:
+def token_hmac(token_id: str, key: bytes) -> bytes:
     """Return the token's secret, which Kafka calls its HMAC."""
     return hmac.digest(key, token_id.encode(), "sha512")
 

@@ -127,7 +127,7 @@ class TransactionMachine:
             ImageChanged: self._ignore,
             ProducerIdAllocated: self._on_id_allocated,
             MarkersWritten: self._complete,
-            TransactionTimedOut: self._abort_on_timeout,
+            TransactionTimedOut: self._abort_transaction_on_timeout,
             WriteCompletions: self._write_completions,
             Expire: self._expire,
         }
@@ -419,7 +419,7 @@ class TransactionMachine:
         ctx.out.records += [each for each in current if each.state in COMPLETE]
         self._unwritten.clear()
 
-    def _abort_on_timeout(
+    def _abort_transaction_on_timeout(
         self, ctx: TransactionContext, command: TransactionTimedOut, _ticket: Ticket | None
     ) -> None:
         old = self.transactions.get(command.transactional_id)

@@ -27,8 +27,8 @@ from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.listeners import ListenerAddress
 from pykbroker.config.loading import advertised_listeners, broker_listeners
 from pykbroker.errors import ConfigError
-from pykbroker.machine.announcing import connect_address
 from pykbroker.machine.clock import SystemClock
+from pykbroker.machine.ready_notification import connect_address
 from pykbroker.machine.web_server import HttpError
 from pykbroker.registry.http.basic_auth import MECHANISMS, BrokerAuthenticator
 from pykbroker.registry.registry import Authenticator, ClusterAccess

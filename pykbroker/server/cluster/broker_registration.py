@@ -19,7 +19,7 @@ from pykbroker.machine.clock import Clock, random_uuid
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import recovery_progress
 from pykbroker.server.cluster.controller_election import ControllerTerm, election_steps
-from pykbroker.server.cluster.image_loading import subtree
+from pykbroker.server.cluster.image_loading import list_subtree_children_first
 from pykbroker.server.cluster.watches import OneShotWatch
 from pykbroker.uuids import format_uuid
 from zk.errors import ConnectionLoss, MultiError, NodeExists, NoNode
@@ -178,5 +178,5 @@ async def deregister(store: Store, broker_id: int) -> bool:
         return False
     if not stat.ephemeral_owner:
         logger.warning("Deleting %s: it belongs to no session, so it represents no broker", path)
-    await store.multi([Delete(each) for each in await subtree(store, path)])
+    await store.multi([Delete(each) for each in await list_subtree_children_first(store, path)])
     return True

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import NO_CONTROLLER
 from pykbroker.program_log import get_logger
-from pykbroker.server.cluster.image_loading import subtree
+from pykbroker.server.cluster.image_loading import list_subtree_children_first
 from zk.data import WatchEvent
 from zk.errors import MultiError, NoNode
 from zk.operations import Create, Delete, SetData, Step
@@ -104,7 +104,7 @@ async def election_steps(
     if current is not None:
         if current.controller_id != NO_CONTROLLER:
             return [], ControllerTerm(current.controller_id, epoch, version)
-        *descendants, _ = await subtree(store, znodes.CONTROLLER)
+        *descendants, _ = await list_subtree_children_first(store, znodes.CONTROLLER)
         steps += [*map(Delete, descendants), Delete(znodes.CONTROLLER, current.version)]
     steps.append(Create(znodes.CONTROLLER, znodes.format_controller(broker_id, now_ms), ephemeral=True))
     data = znodes.format_controller_epoch(epoch + 1)

@@ -352,20 +352,20 @@ async def removal_steps(store: Store, topics: Sequence[str]) -> list[list[Step]]
             znodes.topic_path(topic),
         )
     ]
-    trees = await subtrees(store, roots)
+    trees = await list_subtrees_children_first(store, roots)
     return [
         [Delete(path) for tree in reversed(trees[at : at + 3]) for path in tree]
         for at in range(0, len(trees), 3)
     ]
 
 
-async def subtree(store: Store, path: str) -> list[str]:
+async def list_subtree_children_first(store: Store, path: str) -> list[str]:
     """Return a path and all its descendants, in an order in which they can be deleted."""
-    return (await subtrees(store, [path]))[0]
+    return (await list_subtrees_children_first(store, [path]))[0]
 
 
-async def subtrees(store: Store, roots: Sequence[str]) -> list[list[str]]:
-    """Return the `subtree` of each root."""
+async def list_subtrees_children_first(store: Store, roots: Sequence[str]) -> list[list[str]]:
+    """Return the paths in the subtree of each root, with children before their parents."""
 
     async def list_children(node: tuple[int, str]) -> list[tuple[int, str]] | None:
         root, path = node

@@ -293,7 +293,7 @@ class Controller:
             config = self._config()
             if config.boolean("auto.leader.rebalance.enable"):
                 try:
-                    await self.state_machine.rebalance_leaders(
+                    await self.state_machine.elect_preferred_leaders(
                         config.integer("leader.imbalance.per.broker.percentage")
                     )
                 except ApiError as error:

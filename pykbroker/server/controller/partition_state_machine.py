@@ -38,7 +38,7 @@ from pykbroker.core.controller.leader_election import (
 )
 from pykbroker.core.controller.partition_changes import (
     diff_partitions,
-    elect_on_request,
+    elect_preferred_or_unclean_leader,
     imbalanced_partitions,
     map_partitions,
     with_newer_states,
@@ -345,11 +345,13 @@ class PartitionStateMachine:
                         "The replicas' logs are being compared, and the most complete one will be elected."
                     )
                     raise ApiError(ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE, reason)
-                return elect_on_request(partition, incarnations, unclean, eligible_replicas.get(key, ()))
+                return elect_preferred_or_unclean_leader(
+                    partition, incarnations, unclean, eligible_replicas.get(key, ())
+                )
 
             return await self._decide_each(image, keys, decide)
 
-    async def rebalance_leaders(self, percentage: int) -> None:
+    async def elect_preferred_leaders(self, percentage: int) -> None:
         """Elect the preferred leaders of the brokers whose leader imbalance exceeds `percentage`."""
         keys = imbalanced_partitions(self._writer.image, percentage)
         if keys:

@@ -238,7 +238,9 @@ class ZnodeRequests:
                 logger.error("Ignoring a malformed request in ZooKeeper: %s", error)
             except NoNode:
                 continue
-            await self._store.multi([Delete(each) for each in await image_loading.subtree(self._store, path)])
+            await self._store.multi(
+                [Delete(each) for each in await image_loading.list_subtree_children_first(self._store, path)]
+            )
 
 
 def _with_added_partitions(

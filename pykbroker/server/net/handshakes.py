@@ -96,12 +96,15 @@ class Handshakes:
         return True
 
     def _on_first_bytes(self, transport: Transport, spawn: Callable[..., None], _ended: bool) -> bool:
-        """Handle the client's first bytes. The first event may only mean that the socket is writable."""
+        """Queue the handshake if the client's first bytes are a TLS ClientHello, and close the connection if they are not.
+
+        As a poller callback (`OnReady`), it returns False because it never leaves work unfinished.
+        """
         try:
             first = transport.receive(FIRST_BYTES)
         except OSError:
             first = b""
-        if first is None:
+        if first is None:  # The first event may only mean that the socket is writable.
             return False
         if first and CLIENT_HELLO_PREFIX.startswith(first[: len(CLIENT_HELLO_PREFIX)]):
             self._poller.remove(transport.fileno())

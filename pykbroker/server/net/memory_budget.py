@@ -21,7 +21,7 @@ MAX_OVERSIZE_FACTOR = 4
 EVICTION_SHARE = 0.25  # The share of the limit to free at once, so that eviction does not run for every read.
 
 
-class Holder(Protocol):
+class BudgetedConnection(Protocol):
     """The part of a connection that the budget uses."""
 
     def close(self, reason: str | None = None) -> None:
@@ -35,10 +35,10 @@ class MemoryBudget:
         self.limit = limit
         self.total = 0
         self._now_ms = clock.monotonic_ms
-        self._held: dict[Holder, tuple[int, int]] = {}  # (bytes, since when it has held any)
+        self._held: dict[BudgetedConnection, tuple[int, int]] = {}  # (bytes, since when it has held any)
         self._pool: list[bytearray] = []
 
-    def hold(self, holder: Holder, count: int) -> None:
+    def hold(self, holder: BudgetedConnection, count: int) -> None:
         """Record that `holder` now holds `count` bytes. This may close it and other connections."""
         if count == 0:
             self.release(holder)
@@ -49,7 +49,7 @@ class MemoryBudget:
         if self.total > self.limit >= 0:
             self._evict()
 
-    def release(self, holder: Holder) -> None:
+    def release(self, holder: BudgetedConnection) -> None:
         before, _ = self._held.pop(holder, (0, 0))
         self.total -= before
 

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable
 from ipaddress import ip_address
 
 from pykbroker.config.broker import BrokerConfig
-from pykbroker.config.image_variables import is_a_container
+from pykbroker.config.image_variables import is_running_in_container
 from pykbroker.config.listeners import ListenerAddress
 from pykbroker.config.loading import advertised_listeners
 from pykbroker.program_log import get_logger
@@ -28,7 +28,7 @@ CONNECT_TIMEOUT_S = 5.0
 def check_in_background(config: BrokerConfig) -> None:
     """Check the advertised addresses in a daemon thread, because DNS can take seconds and must not delay shutdown."""
     advertised = advertised_listeners(config)
-    if advertised and not is_a_container(os.environ):
+    if advertised and not is_running_in_container(os.environ):
         threading.Thread(target=warn_unreachable, args=(advertised, logger.warning), daemon=True).start()
 
 

@@ -52,7 +52,7 @@ def propose_isr(partition: Partition, live: Iterable[int]) -> IsrProposal | None
     if partition.followers is None or not partition.is_leader:
         return None
     log_end = partition.log.log_end_offset
-    return partition.followers.propose_isr(
+    return partition.followers.shrink_or_expand_isr(
         partition.high_watermark, log_end, partition.clock.monotonic_ms(), live
     )
 

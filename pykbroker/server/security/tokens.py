@@ -84,7 +84,7 @@ class DelegationTokenManager:
         return iter(self._tokens.values())
 
     def secret(self, token: DelegationToken) -> bytes:
-        return tokens.secret_of(token.id, self._key)
+        return tokens.token_hmac(token.id, self._key)
 
     def credential(self, token_id: str) -> TokenCredential | None:
         """Return the credential for authenticating with a token, or None if it is unknown or has expired."""
@@ -253,7 +253,7 @@ class DelegationTokenManager:
             self._count_by_requester[previous.requester] -= 1
             if not self._count_by_requester[previous.requester]:
                 del self._count_by_requester[previous.requester]
-        secret = hash_secret(tokens.secret_of(token_id, self._key))
+        secret = hash_secret(tokens.token_hmac(token_id, self._key))
         if token is None:
             self._ids.pop(secret, None)
             return

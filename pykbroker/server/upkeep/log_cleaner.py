@@ -129,7 +129,7 @@ class LogCleaner:
         now_ms = self._now_ms()
         try:
             if needs_roll:
-                log.roll(log.log_end_offset, now_ms)
+                log.roll_segment(log.log_end_offset, now_ms)
             plan = plan_for_log(log, partition.last_stable_offset, settings, now_ms)
         except OSError as error:
             self._log_failure(partition, error)

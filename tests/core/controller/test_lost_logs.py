@@ -5,7 +5,7 @@ from __future__ import annotations
 from pykbroker.core.cluster.image import EligibleLeaders, PartitionImage
 from pykbroker.core.controller.eligible_leaders import electable_replicas
 from pykbroker.core.controller.leader_election import awaits_comparison, elect_leader
-from pykbroker.core.controller.partition_changes import elect_on_request
+from pykbroker.core.controller.partition_changes import elect_preferred_or_unclean_leader
 from pykbroker.core.controller.partitions_without_logs import (
     with_recovered_log,
     without_incarnation,
@@ -60,8 +60,8 @@ def test_the_last_in_sync_leaves_nobody() -> None:
     assert with_recovered_log(waiting, 1, 6) is waiting  # an older copy
     back = with_recovered_log(waiting, 1, 7)
     assert (back.isr, dict(back.lost)) == ((1,), {})
-    assert elect_on_request(waiting, {1: 1, 3: 1}, unclean=True).leader == 3
-    assert elect_on_request(waiting, {1: 1}, unclean=True).leader == 1
+    assert elect_preferred_or_unclean_leader(waiting, {1: 1, 3: 1}, unclean=True).leader == 3
+    assert elect_preferred_or_unclean_leader(waiting, {1: 1}, unclean=True).leader == 1
 
 
 def test_when_all_have_lost_it_there_is_nothing_to_wait_for() -> None:

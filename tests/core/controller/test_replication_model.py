@@ -25,7 +25,10 @@ from pykbroker.core.controller.leader_election import (
     isr_incarnations_for,
     with_sole_leader,
 )
-from pykbroker.core.controller.partition_changes import elect_on_request, without_departing_broker
+from pykbroker.core.controller.partition_changes import (
+    elect_preferred_or_unclean_leader,
+    without_departing_broker,
+)
 from pykbroker.core.controller.partitions_without_logs import without_log
 from pykbroker.core.controller.reassignment import (
     is_reassigning,
@@ -287,7 +290,7 @@ class History:
     def elect(self, _: int) -> None:
         """An administrator does, where nobody is in sync; what the new leader lacks is lost."""
         if not self.partition.isr:
-            self.partition = elect_on_request(self.partition, self._lives(), unclean=True)
+            self.partition = elect_preferred_or_unclean_leader(self.partition, self._lives(), unclean=True)
             log = self.replicas[self.partition.leader].log
             del self.acknowledged[common_length(log, self.acknowledged) :]
 

@@ -8,7 +8,10 @@ import pytest
 
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage, PartitionImage, TopicImage
 from pykbroker.core.controller.leader_election import Incarnations
-from pykbroker.core.controller.partition_changes import elect_on_request, imbalanced_partitions
+from pykbroker.core.controller.partition_changes import (
+    elect_preferred_or_unclean_leader,
+    imbalanced_partitions,
+)
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
@@ -17,14 +20,14 @@ ALIVE = {1: 1, 2: 1, 3: 1}
 
 def test_preferred_election_elects_the_first_replica() -> None:
     before = PartitionImage(0, 2, 5, (2, 1), (1, 2, 3), 9, isr_incarnations={2: 1, 1: 1})
-    assert elect_on_request(before, ALIVE, unclean=False) == before._replace(
+    assert elect_preferred_or_unclean_leader(before, ALIVE, unclean=False) == before._replace(
         leader=1, leader_epoch=6, partition_epoch=10
     )
 
 
 def test_unclean_election_elects_any_live_replica() -> None:
     before = PartitionImage(0, -1, 5, (1,), (1, 2, 3), 9)
-    after = elect_on_request(before, {2: 1, 3: 1}, unclean=True)
+    after = elect_preferred_or_unclean_leader(before, {2: 1, 3: 1}, unclean=True)
     assert after == PartitionImage(
         0, 2, 6, (2,), (1, 2, 3), 10, leader_recovery_state=1, isr_incarnations={2: 1}
     )
@@ -42,7 +45,7 @@ def test_unclean_election_elects_any_live_replica() -> None:
 def test_election_error_codes(leader: int, isr: tuple[int, ...], unclean: bool, code: ErrorCode) -> None:
     live = ALIVE if leader > 0 else {}
     with pytest.raises(ApiError) as refusal:
-        elect_on_request(PartitionImage(0, leader, 5, isr, (1, 2, 3), 9), live, unclean)
+        elect_preferred_or_unclean_leader(PartitionImage(0, leader, 5, isr, (1, 2, 3), 9), live, unclean)
     assert refusal.value.code == code
 
 
@@ -62,7 +65,9 @@ def test_preferred_election_error_states_the_reason(
     isr: tuple[int, ...], live: Incarnations, why: str
 ) -> None:
     with pytest.raises(ApiError, match=re.escape(f"replica 1 {why}.")):
-        elect_on_request(PartitionImage(0, 2, 5, isr, (1, 2), 9, isr_incarnations=ALIVE), live, unclean=False)
+        elect_preferred_or_unclean_leader(
+            PartitionImage(0, 2, 5, isr, (1, 2), 9, isr_incarnations=ALIVE), live, unclean=False
+        )
 
 
 def test_leaders_are_rebalanced_above_the_imbalance_percentage() -> None:

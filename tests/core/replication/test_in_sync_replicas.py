@@ -47,9 +47,9 @@ def test_a_follower_that_falls_behind_leaves_the_isr() -> None:
     led = leadership()
     fetch(led, 2, 10, 10, 500)
     fetch(led, 3, 5, 10, 500)
-    assert led.propose_isr(5, 20, 900, ALL) is None, "both had all there was less than a second ago"
+    assert led.shrink_or_expand_isr(5, 20, 900, ALL) is None, "both had all there was less than a second ago"
     fetch(led, 2, 20, 20, 1_100)
-    question = led.propose_isr(5, 20, 1_101, ALL)
+    question = led.shrink_or_expand_isr(5, 20, 1_101, ALL)
     assert question == IsrProposal((1, 2), 0, {})
     assert led.high_watermark(5, 20, 1_101) == 5, "until the controller has written it, 3 is waited for"
     led.update(ALL, (1, 2), 1)
@@ -62,23 +62,23 @@ def test_a_follower_under_a_steady_load_keeps_up_although_it_never_has_all() -> 
     for now_ms in range(0, 5_000, 100):
         fetch(led, 2, end, end + 10, now_ms)  # it asks for what came since its last fetch
         end += 10
-        assert led.propose_isr(0, end, now_ms, ALL[:2]) is None
+        assert led.shrink_or_expand_isr(0, end, now_ms, ALL[:2]) is None
 
 
 def test_a_follower_that_reaches_the_high_watermark_comes_in() -> None:
     led = leadership((1, 2), epoch_start=4)
     fetch(led, 2, 10, 10)
     fetch(led, 3, 9, 10)
-    assert led.propose_isr(10, 10, 0, ALL) is None
+    assert led.shrink_or_expand_isr(10, 10, 0, ALL) is None
     fetch(led, 3, 10, 10)
-    assert led.propose_isr(10, 10, 0, (1, 2)) is None, "its broker is not alive"
-    question = led.propose_isr(10, 10, 0, ALL)
+    assert led.shrink_or_expand_isr(10, 10, 0, (1, 2)) is None, "its broker is not alive"
+    question = led.shrink_or_expand_isr(10, 10, 0, ALL)
     assert question is not None
     assert question.isr == ALL
     assert led.high_watermark(10, 15, 0) == 10, "who may be in the ISR by now is waited for"
-    assert led.propose_isr(10, 10, 0, ALL) is None, "one question at a time"
+    assert led.shrink_or_expand_isr(10, 10, 0, ALL) is None, "one question at a time"
     led.drop_proposal()
-    assert led.propose_isr(10, 10, 0, ALL) == question
+    assert led.shrink_or_expand_isr(10, 10, 0, ALL) == question
 
 
 def test_below_the_start_of_the_epoch_nobody_comes_in() -> None:
@@ -86,19 +86,19 @@ def test_below_the_start_of_the_epoch_nobody_comes_in() -> None:
     led = leadership((1, 2), epoch_start=8)
     fetch(led, 2, 10, 10)
     fetch(led, 3, 7, 10)
-    assert led.propose_isr(5, 10, 0, ALL) is None
+    assert led.shrink_or_expand_isr(5, 10, 0, ALL) is None
 
 
 def test_who_stands_still_does_not_come_back_before_he_has_fetched() -> None:
     """The high watermark stays where he is, since the ISR is too small without him."""
     led = leadership((1, 2), min_isr=2)
     fetch(led, 2, 10, 10)
-    assert led.propose_isr(10, 20, 1_001, (1, 2)) == IsrProposal((1,), 0, {})
+    assert led.shrink_or_expand_isr(10, 20, 1_001, (1, 2)) == IsrProposal((1,), 0, {})
     led.update(ALL, (1,), 1)
     assert led.high_watermark(10, 20, 1_001) == 10
-    assert led.propose_isr(10, 20, 1_001, (1, 2)) is None
+    assert led.shrink_or_expand_isr(10, 20, 1_001, (1, 2)) is None
     fetch(led, 2, 20, 20, 5_000)
-    assert led.propose_isr(10, 20, 5_000, (1, 2)) == IsrProposal((1, 2), 1, {2: 9})
+    assert led.shrink_or_expand_isr(10, 20, 5_000, (1, 2)) == IsrProposal((1, 2), 1, {2: 9})
 
 
 def test_an_old_answer_changes_nothing() -> None:
@@ -148,7 +148,8 @@ class Course:
 
     def ask(self) -> None:
         self.question = (
-            self.led.propose_isr(self.high_watermark, self.ends[1], self.now_ms, ALL) or self.question
+            self.led.shrink_or_expand_isr(self.high_watermark, self.ends[1], self.now_ms, ALL)
+            or self.question
         )
 
     def answer(self) -> None:

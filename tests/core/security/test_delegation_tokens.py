@@ -18,7 +18,7 @@ from pykbroker.core.security.tokens import (
     parse_token,
     password_of,
     renew_token,
-    secret_of,
+    token_hmac,
 )
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
@@ -101,7 +101,7 @@ def test_what_has_expired_stays_so() -> None:
 
 def test_the_secret_is_an_hmac_of_the_id() -> None:
     """HMAC-SHA512, by a vector of RFC 4231: brokers of Apache Kafka take the same tokens."""
-    secret = secret_of("what do ya want for nothing?", b"Jefe")
+    secret = token_hmac("what do ya want for nothing?", b"Jefe")
     assert secret.hex().startswith("164b7a7bfcf819e2e395fbe73b56e0a387bd64222e831fd6")
     assert password_of(secret).startswith("Fkt6e/z4GeLjlfvnO1bgo4e9ZCIugx/W")
 

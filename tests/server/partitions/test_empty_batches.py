@@ -33,7 +33,7 @@ def fill(broker: DataPath, *segments: bytes) -> Any:
     partition = broker.partition()
     for number, records in enumerate(segments):
         if number:
-            partition.log.roll(partition.log.log_end_offset, NOW_MS)
+            partition.log.roll_segment(partition.log.log_end_offset, NOW_MS)
         partition.log.append_as_follower(records, NOW_MS)
     partition.high_watermark = partition.log_end_offset
     return partition

@@ -25,8 +25,8 @@ from wire.records.legacy import (
     Message,
     UnsupportedCodec,
     build_wrapper,
+    decompress_wrapper,
     message_bounds,
-    open_wrapper,
     read_messages,
     write_message,
 )
@@ -61,7 +61,7 @@ def down(batch: bytes, magic: int, from_offset: int = 0, limit: int = 1 << 20) -
 def opened(data: bytes) -> list[Message]:
     found: list[Message] = []
     for message in read_messages(data):
-        found += open_wrapper(message) if message.codec else [message]
+        found += decompress_wrapper(message) if message.codec else [message]
     return found
 
 

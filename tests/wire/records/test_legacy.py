@@ -21,13 +21,13 @@ from wire.records.compression import TooLarge, compress
 from wire.records.legacy import (
     Message,
     UnsupportedCodec,
-    break_lz4,
     build_wrapper,
+    decompress_wrapper,
     message_bounds,
-    open_wrapper,
     read_messages,
     repair_lz4,
     verify_crc,
+    with_legacy_lz4_checksum,
     write_message,
     xxh32,
 )
@@ -67,7 +67,7 @@ def opened(data: bytes, limit: int = 1 << 20) -> list[Message]:
     """All messages of a set, those in wrappers too."""
     found: list[Message] = []
     for message in read_messages(data):
-        found += open_wrapper(message, limit) if message.codec else [message]
+        found += decompress_wrapper(message, limit) if message.codec else [message]
     return found
 
 
@@ -258,7 +258,7 @@ def test_lz4_frame_that_states_a_false_size_or_none_is_bounded() -> None:
     honest = bytearray(lz4.frame.compress(inner, store_size=True, block_linked=False))
     for stated in (0, 1, 100, 1 << 62, (1 << 64) - 1):
         honest[6:14] = stated.to_bytes(8, "little")
-        for frame in (break_lz4(honest), repair_lz4(honest)):
+        for frame in (with_legacy_lz4_checksum(honest), repair_lz4(honest)):
             with pytest.raises((TooLarge, CorruptBatch)):
                 opened(lz4_wrapper(frame), 10_000)
     without = lz4.frame.compress(inner, store_size=False, block_linked=False)
@@ -299,7 +299,7 @@ def test_lz4_of_v0_has_its_flaw_and_that_of_v1_has_not() -> None:
 def test_lz4_of_v0_is_read_with_the_flaw_and_without(store_size: bool) -> None:
     """Some producers of that time wrote what LZ4 demands."""
     right = lz4.frame.compress(written(0, ENTRIES), store_size=store_size)
-    wrong = break_lz4(right)
+    wrong = with_legacy_lz4_checksum(right)
     assert wrong != right
     assert repair_lz4(wrong) == right
     for frame in (right, wrong):

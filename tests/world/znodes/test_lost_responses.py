@@ -36,7 +36,7 @@ async def test_brokers_hear_soon_of_a_leader_that_was_elected_so(
 
     monkeypatch.setattr(controller.store, "multi", unanswered)
     with pytest.raises(ApiError):
-        await controller.controller.state_machine.rebalance_leaders(0)
+        await controller.controller.state_machine.elect_preferred_leaders(0)
     await cluster.until(lambda: cluster.partition("t", known_by=other).leader == preferred, 10)
 
 

@@ -112,7 +112,9 @@ async def test_topics_that_somebody_writes_by_hand(cluster: Cluster) -> None:
         await store.multi([SetData(path, more) for path in paths])
         await until_each_has(3)
         # He deletes their znodes, which are written anew.
-        below = [each for path in paths for each in await image_loading.subtree(store, path)]
+        below = [
+            each for path in paths for each in await image_loading.list_subtree_children_first(store, path)
+        ]
         await store.multi([Delete(each) for each in below])
         began = trio.current_time()
         while len((await store.children("/brokers/topics"))[0]) < TOPICS:  # noqa: ASYNC110 - looked at from outside

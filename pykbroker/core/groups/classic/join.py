@@ -11,8 +11,8 @@ from pykbroker.core.groups.classic.rebalance import (
     complete_join_if_ready,
     join_result,
     joined_members,
-    prepare,
     prepare_or_complete,
+    prepare_rebalance,
     remove_member,
     reply_to_join,
     reply_to_sync,
@@ -184,12 +184,12 @@ def replace_static(
             ctx.out.records.append(record)
             reply_without_rebalance(ctx, group, member, command, old_leader)
         else:
-            prepare(
+            prepare_rebalance(
                 ctx, group, f"static member {new_id} rejoined with another protocol or oversized metadata"
             )
     elif group.state is ClassicGroupState.COMPLETING_REBALANCE:
         # The leader may already be computing an assignment for the old member ID.
-        prepare(ctx, group, f"static member {new_id} rejoined during the sync phase")
+        prepare_rebalance(ctx, group, f"static member {new_id} rejoined during the sync phase")
     else:
         complete_join_if_ready(ctx, group)
 

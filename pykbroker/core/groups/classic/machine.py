@@ -107,7 +107,7 @@ class ClassicGroupManager(GroupManager):
         ctx.out.timers.extend(member.session_timer for member in group.members.values())
         if len(group.members) > ctx.rules.max_size:
             reason = f"its {len(group.members)} members exceed group.max.size={ctx.rules.max_size}"
-            rebalance.prepare(ctx, group, reason)
+            rebalance.prepare_rebalance(ctx, group, reason)
 
     def parked(self) -> Iterator[Ticket]:
         for group in self.directory.by_id.values():

@@ -37,12 +37,12 @@ CAN_REBALANCE = (ClassicGroupState.EMPTY, ClassicGroupState.STABLE, ClassicGroup
 def prepare_or_complete(ctx: DecisionContext, group: ClassicGroup, reason: str) -> None:
     """Start a rebalance, or complete the join phase of the current one if all members have joined."""
     if group.state in CAN_REBALANCE:
-        prepare(ctx, group, reason)
+        prepare_rebalance(ctx, group, reason)
     else:
         complete_join_if_ready(ctx, group)
 
 
-def prepare(ctx: DecisionContext, group: ClassicGroup, reason: str) -> None:
+def prepare_rebalance(ctx: DecisionContext, group: ClassicGroup, reason: str) -> None:
     out = ctx.out
     if group.state is ClassicGroupState.COMPLETING_REBALANCE:
         fail_sync_requests(ctx, group, ErrorCode.REBALANCE_IN_PROGRESS)
@@ -69,7 +69,7 @@ def prepare(ctx: DecisionContext, group: ClassicGroup, reason: str) -> None:
 def on_downgraded(ctx: DecisionContext, group: ClassicGroup, _command: GroupDowngraded) -> None:
     """Rebalance a downgraded group to redistribute the partitions of the member that left."""
     if group.state is ClassicGroupState.STABLE:
-        prepare(ctx, group, "the last consumer protocol member left")
+        prepare_rebalance(ctx, group, "the last consumer protocol member left")
 
 
 def wait_for_joins(ctx: DecisionContext, group: ClassicGroup) -> None:
@@ -235,7 +235,7 @@ def complete_sync(ctx: DecisionContext, group: ClassicGroup, assignments: Mappin
     record = ctx.encode_if_fits(GroupRecord(group.group_id, stored))
     if record is None:
         fail_sync_requests(ctx, group, ErrorCode.UNKNOWN_SERVER_ERROR)
-        prepare(ctx, group, "the leader's assignment is larger than max.message.bytes")
+        prepare_rebalance(ctx, group, "the leader's assignment is larger than max.message.bytes")
         return
     ctx.out.records.append(record)
     for stored_member in stored.members:
@@ -255,7 +255,7 @@ def sync_expired(ctx: DecisionContext, group: ClassicGroup, command: SyncExpired
     late = sorted(group.unsynced_ids)
     for member_id in late:
         remove_member(ctx, group, member_id)
-    prepare(ctx, group, f"{len(late)} members did not send SyncGroup within the rebalance timeout")
+    prepare_rebalance(ctx, group, f"{len(late)} members did not send SyncGroup within the rebalance timeout")
 
 
 # --- parked requests --------------------------------------------------------------------------------------------------

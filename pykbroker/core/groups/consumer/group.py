@@ -24,7 +24,7 @@ OWNER_CHUNK_SIZE = 32  # The owner index is copied on write in chunks of this ma
 Consumer = GroupMember[Subscriber, CurrentAssignment]
 
 
-class Volatile(NamedTuple):
+class VolatileState(NamedTuple):
     """The state of a consumer group that is not stored.
 
     Attributes:
@@ -47,7 +47,7 @@ class ConsumerGroup(SubscribedGroup[Assignment, CurrentAssignment]):
     no_target = EMPTY_MAP
     no_current = CurrentAssignment()
 
-    def __init__(self, group_id: str, volatile: Volatile) -> None:
+    def __init__(self, group_id: str, volatile: VolatileState) -> None:
         super().__init__(group_id, volatile)
         self.matched: dict[str, MatchedTopics] = {}
         self.has_partition_metadata = False

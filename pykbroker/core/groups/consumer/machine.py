@@ -31,7 +31,7 @@ from pykbroker.core.groups.consumer.commands import (
     DescribedConsumer,
     TopicsMatched,
 )
-from pykbroker.core.groups.consumer.group import ConsumerGroup, Draft, Volatile
+from pykbroker.core.groups.consumer.group import ConsumerGroup, Draft, VolatileState
 from pykbroker.core.groups.consumer.heartbeat import check_request, heartbeat, leave
 from pykbroker.core.groups.consumer.migration import fence_members, upgrade
 from pykbroker.core.groups.consumer.patterns import apply_matches
@@ -47,7 +47,7 @@ from pykbroker.errors import ApiError
 class ConsumerGroupManager(ModernGroupManager):
     group_class = ConsumerGroup
     rules_class = ConsumerRules
-    initial_volatile = Volatile()
+    initial_volatile = VolatileState()
     read_commands = (DescribeConsumerGroup,)
 
     @staticmethod
