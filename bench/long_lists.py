@@ -17,7 +17,7 @@ from typing import Any
 
 from bystander import TOPIC, bystander
 
-from pykbroker.api.api_table import APIS, Api
+from pykbroker.api.served_versions import APIS, Api
 from pykbroker_conformance.harness import rawwire
 from pykbroker_conformance.harness.process import PykbrokerProcess
 from wire import schema

@@ -59,7 +59,7 @@ def modules() -> Iterator[str]:
             if module.name not in EXCLUDED_MODULES:
                 yield module.name
     yield from SINGLE_MODULES
-    from pykbroker.api.api_table import APIS
+    from pykbroker.api.served_versions import APIS
 
     for api in APIS:
         yield f"wire.messages.{api.module}"

@@ -1,6 +1,6 @@
 """Authorization of requests before they reach their handlers.
 
-The API table (api_table.py) lists the permissions that each API requires. Denied resources are removed from the
+The API table (served_versions.py) lists the permissions that each API requires. Denied resources are removed from the
 request, and their errors are merged into the response:
 
     Produce(orders, salaries) --> WRITE on orders: allowed, on salaries: denied --> the handler appends to orders

@@ -7,7 +7,7 @@ import struct
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.api.api_table import Api
+from pykbroker.api.served_versions import Api
 from pykbroker.errors import ApiError
 from pykbroker.machine.transport import Buffer
 from pykbroker.program_log import get_logger

@@ -28,7 +28,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import trio
 
-from pykbroker.api.api_table import BY_KEY
 from pykbroker.api.bound_apis import (
     API_VERSIONS,
     LARGE_REQUEST_BYTES,
@@ -42,6 +41,7 @@ from pykbroker.api.context import Context
 from pykbroker.api.error_codes import client_error
 from pykbroker.api.long_requests import RequestThreads, free
 from pykbroker.api.repeated_produce import MAX_MISSES, RepeatedProduce, make_template
+from pykbroker.api.served_versions import BY_KEY
 from pykbroker.errors import ApiError
 from pykbroker.machine.transport import Buffer
 from pykbroker.program_log import RepetitionCounter, get_logger

@@ -12,9 +12,9 @@ from collections.abc import Callable, Mapping
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.api.api_table import APIS, BY_KEY
 from pykbroker.api.bound_apis import API_VERSIONS, PRODUCE, BoundApi, HandlerWrapper
 from pykbroker.api.dispatch import Dispatcher
+from pykbroker.api.served_versions import APIS, BY_KEY
 from pykbroker.api.single_voter import QUORUM_APIS
 from pykbroker.core.cluster.features import SETTINGS
 from pykbroker.server.net.connection import ProtocolError

@@ -1,4 +1,4 @@
-"""The building blocks of the permissions in the API table (api_table.py), which authorization.py enforces.
+"""The building blocks of the permissions in the API table (served_versions.py), which authorization.py enforces.
 
     READ.on(GROUP), READ.on(TOPIC)        OffsetCommit needs READ on the group and on each topic that it names
 

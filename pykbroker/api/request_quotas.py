@@ -24,9 +24,9 @@ from typing import TYPE_CHECKING, Any
 
 import trio
 
-from pykbroker.api.api_table import APIS
 from pykbroker.api.long_requests import ON_THREAD_CPU_TIME
 from pykbroker.api.operations import AclOperation
+from pykbroker.api.served_versions import APIS
 from pykbroker.errors import ApiError
 from pykbroker.server.security.quotas import ClientAccount, ClientQuotas, MutationQuota
 from wire.errors import ErrorCode

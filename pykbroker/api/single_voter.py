@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from pykbroker.api.api_table import ALTER, CLUSTER, DESCRIBE, Api
 from pykbroker.api.context import Context
+from pykbroker.api.served_versions import ALTER, CLUSTER, DESCRIBE, Api
 from pykbroker.core.cluster.topics import CLUSTER_METADATA_TOPIC
 from pykbroker.errors import ApiError
 from pykbroker.server.cluster.broker_stores import InProcessStore

@@ -226,9 +226,9 @@ async def collect_share_offsets(broker: Services, rows: list[OffsetsRow], turns:
     for machine in broker.groups.machines():
         sharing: list[Any] = [each for each in machine.groups.values() if each.group_type == SHARE]
         for group in sharing:
-            for topic_id, made in list(group.states.made.items()):
+            for topic_id, initialized in list(group.states.initialized.items()):
                 await turns.yield_if_due()
-                partitions = tuple(made.partitions)
+                partitions = tuple(initialized.partitions)
                 if topic_id not in names:
                     continue
                 if len(partitions) > remaining:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import trio
 
-from pykbroker.api.api_table import APIS
+from pykbroker.api.served_versions import APIS
 from wire.client_protocol import ClientProtocol
 
 if TYPE_CHECKING:

@@ -9,8 +9,8 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from pykbroker.api import named_resources
-from pykbroker.api.api_table import APIS as SERVED
 from pykbroker.api.named_resources import NamedPartition, TopicNames
+from pykbroker.api.served_versions import APIS as SERVED
 from pykbroker.testing.arguments import check_type
 from pykbroker.testing.loop import blocked_loop_hint
 

@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, cast
 
-from pykbroker.api.api_table import APIS
 from pykbroker.api.context import Context
 from pykbroker.api.error_codes import client_error
+from pykbroker.api.served_versions import APIS
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import BrokerImage
 from pykbroker.core.security.principals import ANONYMOUS, Principal

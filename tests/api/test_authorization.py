@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from pykbroker.api.api_table import APIS, Api
 from pykbroker.api.client_authorizer import ClientAuthorizer
 from pykbroker.api.named_resources import CLUSTER_NAME, TopicNames, known_name, merge
 from pykbroker.api.operations import TOPIC_OPERATIONS, AclOperation, ResourceType, operation_bits
+from pykbroker.api.served_versions import APIS, Api
 from pykbroker.server.net.connection import Connection
 from tests.faults.in_memory_broker import TOPICS, Served, serve
 from tests.faults.test_request_faults import codes, filled

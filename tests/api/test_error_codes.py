@@ -14,10 +14,10 @@ from typing import Any
 
 import pytest
 
-from pykbroker.api.api_table import APIS
 from pykbroker.api.bound_apis import BoundApi
 from pykbroker.api.dispatch import Dispatcher
 from pykbroker.api.error_codes import client_code
+from pykbroker.api.served_versions import APIS
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.errors import ApiError
 from pykbroker.server.cluster.metadata_cache import MetadataCache

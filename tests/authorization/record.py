@@ -10,7 +10,7 @@ from typing import Any
 
 import trio
 
-from pykbroker.api.api_table import APIS
+from pykbroker.api.served_versions import APIS
 from pykbroker_conformance.harness.rawwire import parse_address
 from pykbroker_conformance.reference.kafka import VERSIONS
 from tests.authorization.matrix import ADMIN, MESSAGES, cells, collect, write

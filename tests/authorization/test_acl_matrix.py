@@ -13,9 +13,9 @@ from typing import Any, NamedTuple
 import pytest
 import trio
 
-from pykbroker.api.api_table import APIS
 from pykbroker.api.bound_apis import BoundApi
 from pykbroker.api.context import Context
+from pykbroker.api.served_versions import APIS
 from pykbroker.broker import Broker
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.security.principals import Principal

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from pykbroker.api.api_table import Api
+from pykbroker.api.served_versions import Api
 from tests.broker.client import batch, framed
 from tests.wire.message_samples import BITS
 from wire import schema

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from pykbroker.api.api_table import APIS, Api
+from pykbroker.api.served_versions import APIS, Api
 from tests.broker.client import Client, batch
 from tests.broker.extreme_requests import KNOWN, extremes
 from tests.broker.process import Serve

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import ExitStack
 
-from pykbroker.api.api_table import APIS
+from pykbroker.api.served_versions import APIS
 from tests.broker.client import Client, batch, framed
 from tests.broker.process import Serve
 from tests.wire.fuzz import numbered

@@ -105,7 +105,8 @@ def get(url: str, **headers: str) -> int | None:
 def test_every_row_has_a_test() -> None:
     page = (Path(__file__).parents[2] / "docs" / "security.md").read_text()
     rows = re.findall(r"^\| ", page.partition("## Ports\n")[2].partition("\n#")[0], re.MULTILINE)[1:]
-    assert len(rows) == len([name for name in globals() if name.startswith("test_")]) - 1
+    others = {"test_every_row_has_a_test", "test_controller_only_node_warns_about_the_ports_of_a_broker"}
+    assert len(rows) == len({name for name in globals() if name.startswith("test_")} - others)
 
 
 def test_broker_listener(start: Start) -> None:

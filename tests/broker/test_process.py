@@ -61,21 +61,21 @@ def test_ctrl_c_during_the_first_imports_is_no_failure(module: str, exit_code: i
 
 LOSES_ITS_SESSION = """
 import sys
-from pykbroker.config.loading import Options, load
+from pykbroker.config.loading import NamedOptions, load
 from pykbroker.process import run
 from pykbroker.registration import Registration
 from zk.errors import SessionExpired
 
-enter, lost = Registration.enter, []
+register, lost = Registration.register, []
 
 async def loses_the_first(registration, load):
-    await enter(registration, load)
+    await register(registration, load)
     if not lost:
         lost.append(registration)
         raise SessionExpired()
 
-Registration.enter = loses_the_first
-loaded = load(options=Options(listen="127.0.0.1:0", data_dir=sys.argv[1]))
+Registration.register = loses_the_first
+loaded = load(options=NamedOptions(listen="127.0.0.1:0", data_dir=sys.argv[1]))
 sys.exit(run(loaded.config, loaded.paths))
 """
 

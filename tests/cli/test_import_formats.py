@@ -209,7 +209,7 @@ def test_parquet_that_may_mean_two_things(made: Any, tmp_path: Path) -> None:
         ({"key": [[1]]}, "key has the type list"),
         ({"timestamp": [[1]]}, "timestamp must be an integer"),
         ({"partition": [-1]}, "partition must be an integer from 0"),
-        ({"Value": ["b"]}, "both stand for the field value"),
+        ({"Value": ["b"]}, "are both the field value"),
         (
             {"headers": [[{"title": "a", "value": "b"}]]},
             'a header must have the form {"name": ..., "value": ...}',

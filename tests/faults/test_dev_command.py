@@ -87,7 +87,7 @@ def ready(*_):
     threading.Condition.wait = interrupted
     threading.Timer(0.2, os.kill, (os.getpid(), signal.SIGTERM)).start()
 
-dev.tell_ready = ready
+dev.report_ready = ready
 sys.exit(main(["dev", "--port", "0", "--console", "0"]))
 """
 

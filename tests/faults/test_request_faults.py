@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import trio
 
-from pykbroker.api.api_table import APIS, Api
+from pykbroker.api.served_versions import APIS, Api
 from pykbroker.testing.faults import Faults
 from pykbroker.testing.requests import Requests
 from tests.faults.in_memory_broker import TOPICS, Served, serve

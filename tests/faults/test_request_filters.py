@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from pykbroker.api.api_table import APIS, Api
 from pykbroker.api.named_resources import NamedPartition, merge, split
+from pykbroker.api.served_versions import APIS, Api
 from pykbroker.testing.requests import Filter, Request, estimate_size
 from tests.faults.test_request_faults import filled
 from wire.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResource

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 import pykbroker.api.handlers
-from pykbroker.api.api_table import APIS, Api
 from pykbroker.api.protocol_document import page
+from pykbroker.api.served_versions import APIS, Api
 
 ROOT = Path(__file__).parents[2]
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.api.api_table import APIS
+from pykbroker.api.served_versions import APIS
 
 ROOT = Path(__file__).parents[2]
 
@@ -42,7 +42,7 @@ def test_names_and_edits_are_unique() -> None:
 
 
 def test_an_edit_that_does_not_fit_is_refused() -> None:
-    absent = Edit("pykbroker/api/api_table.py", "no such text", "")
+    absent = Edit("pykbroker/api/served_versions.py", "no such text", "")
     with pytest.raises(DoesNotApply, match="0 times"):
         patched(Bug("absent", (), "", (absent,)))
 

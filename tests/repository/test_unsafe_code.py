@@ -29,7 +29,7 @@ YAML_WITHOUT_CONSTRUCTORS = {  # these parse text into nodes, and create no othe
     )
 }
 OWN_CODE = {  # files with such a call, and of what they make code
-    "pykbroker/api/api_table.py": "a module of its own table",
+    "pykbroker/api/served_versions.py": "a module of its own table",
     "pykbroker/cli/command_tree.py": "a module of its own table",
     "pykbroker/core/groups/group_types.py": "a file of a folder in its own table",
     "pykbroker/late_imports.py": "a name in the text of this program",

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from pykbroker.api.api_table import BY_KEY
 from pykbroker.api.bound_apis import BoundApi, close_on_mismatch
+from pykbroker.api.served_versions import BY_KEY
 from pykbroker.server.net.connection import ProtocolError
 from tests.broker.client import Client, batch, fetch_fields
 from tests.broker.process import Serve

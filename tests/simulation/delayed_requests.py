@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import trio
 
-from pykbroker.api.api_table import BY_KEY
+from pykbroker.api.served_versions import BY_KEY
 from pykbroker.core.cluster.topics import SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC
 from pykbroker.testing.sockets import MemoryTransport
 from tests.simulation.commit_check import is_needed, partition_states, state_of

@@ -66,8 +66,8 @@ def test_registry_is_rejected_if_it_cannot_authenticate() -> None:
 def test_console_of_a_secured_broker_requires_a_token(
     sasl: str | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def entrance(*_: object, has_secrets: bool) -> SimpleNamespace:
-        return SimpleNamespace(url="with token" if has_secrets else "open")
+    def entrance(*_: object, requires_token: bool) -> SimpleNamespace:
+        return SimpleNamespace(url="with token" if requires_token else "open")
 
     monkeypatch.setattr("pykbroker.cli.web_console.listener.ConsoleListener", entrance)
     with Broker(sasl=sasl) as broker:

@@ -16,8 +16,8 @@ from __future__ import annotations
 import struct
 from collections.abc import Mapping
 
-from pykbroker.api.api_table import APIS, BY_KEY
 from pykbroker.api.context import Context
+from pykbroker.api.served_versions import APIS, BY_KEY
 from wire.errors import ErrorCode
 from wire.messages.api_versions import (
     ApiVersion,

@@ -211,8 +211,10 @@ class ModernGroupManager(GroupManager):
             ctx.rollback()
             result = self.error_result(command, result)
         else:
-            for name in ("records", "timers", "effects", "notes"):
-                getattr(ctx.out, name).extend(getattr(draft.out, name))
+            ctx.out.records.extend(draft.out.records)
+            ctx.out.timers.extend(draft.out.timers)
+            ctx.out.effects.extend(draft.out.effects)
+            ctx.out.log_messages.extend(draft.out.log_messages)
             self._adopt(ctx, group, draft.volatile)
         self._complete_first(ctx, queue, result)
 

@@ -101,7 +101,7 @@ def test_partition_state_after_an_unclean_election() -> None:
 
 
 def test_partition_state_records_isr_incarnations() -> None:
-    state = partition(0, (2, 1), whole={2: 7, 1: -(2**40)})
+    state = partition(0, (2, 1), isr_incarnations={2: 7, 1: -(2**40)})
     text = znodes.format_state(state, 3)
     assert text.endswith(b',"isr":[2,1],"whole":{"2":7,"1":-1099511627776}}')
     assert znodes.parse_state("t", 0, text, 0, Assignment(ORDERS_ID, ((2, 1),), {}, {}, 3)) == state

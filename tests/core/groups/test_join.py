@@ -131,7 +131,7 @@ def test_only_the_leader_sees_the_members() -> None:
 def test_a_protocol_name_twice_counts_once() -> None:
     d = Driver()
     d.stable(protocols=(*RANGE, *RANGE))
-    assert d.groups[GROUP].offers == {"range": 1}
+    assert d.groups[GROUP].protocol_counts == {"range": 1}
 
 
 # --- the initial delay ----------------------------------------------------------------------------------------------

@@ -385,7 +385,7 @@ class Place:
     def __init__(self, hall: Hall, index: int) -> None:
         self.hall, self.index = hall, index
         self.log = self
-        self.cuts = 0
+        self.truncations = 0
 
     def append_marker(self, *_ending: Any) -> int:
         self.hall.heard.append(self.hall.told)

@@ -135,9 +135,9 @@ async def be_silent(stream: trio.abc.Stream) -> None:
         (close, "the connection was closed"),
         (close_half_way, "the connection was closed"),
         (announce_too_much, f"is above the limit of {MAX_RESPONSE_BYTES}"),
-        (answer_another_question, "answer 7 to request 1"),
+        (answer_another_question, "correlation ID 7; the last request had 1"),
         (answer_nonsense, "invalid Kafka response"),
-        (say_more_than_asked, "answer 1 to request 2"),
+        (say_more_than_asked, "correlation ID 1; the last request had 2"),
         (be_silent, "no response within 30 s"),
     ],
 )

@@ -25,7 +25,7 @@ class Reader:
     def watch(self, on_ready: Callable[[bool], bool]) -> None:
         self.on_ready = on_ready
 
-    def again(self) -> None:
+    def reschedule(self) -> None:
         """`turn` is called anyway."""
 
     def close(self) -> None:
