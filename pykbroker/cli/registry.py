@@ -96,8 +96,7 @@ def wait_for_broker(settings: RegistrySettings, exit_codes: SimpleQueue[int]) ->
     """
     from ssl import SSLEOFError, SSLError
 
-    from pykbroker.client.connection import AuthenticationFailed
-    from pykbroker.client.errors import BrokerUnavailable
+    from pykbroker.client.errors import AuthenticationFailed, BrokerUnavailable
     from pykbroker.machine.clock import SystemClock
 
     clock = SystemClock()

@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from pykbroker.client.connection import (
     DEFAULT_OPTIONS,
-    AuthenticationFailed,
     BrokerConnection,
     Connect,
     ConnectionOptions,
@@ -25,6 +24,7 @@ from pykbroker.client.connection import (
 )
 from pykbroker.client.errors import (
     AdvertisedAddressUnreachable,
+    AuthenticationFailed,
     BrokerUnavailable,
     CommandError,
     advertised_address_error,

@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn, cast
 
+from pykbroker.client.errors import AuthenticationFailed, NoResponse
 from pykbroker.machine.clock import SystemClock
 from pykbroker.text.words import parse_list
 from wire.client_protocol import ClientProtocol, Response
@@ -36,14 +37,6 @@ class ConnectionOptions(NamedTuple):
 
 
 DEFAULT_OPTIONS = ConnectionOptions()
-
-
-class NoResponse(OSError):
-    """The broker closed the connection, or its response is invalid."""
-
-
-class AuthenticationFailed(NoResponse):
-    """The broker rejected the credentials or the SASL mechanism."""
 
 
 class BrokerConnection:

@@ -27,6 +27,14 @@ TLS_ALERT = b"\x15\x03"
 CLIENT_CERTIFICATE_HINT = "give --command-config FILE with ssl.keystore.location"
 
 
+class NoResponse(OSError):
+    """The broker closed the connection, or its response is invalid."""
+
+
+class AuthenticationFailed(NoResponse):
+    """The broker rejected the credentials or the SASL mechanism."""
+
+
 class CommandError(StartError):
     """An error that ends a command, by default with exit code 1. `is_final` means that a retry would fail too."""
 
@@ -126,8 +134,6 @@ def known_cause(error: Exception) -> str | None:
     """Return the cause and the fix if the error has only one possible cause."""
     import socket
     import ssl
-
-    from pykbroker.client.connection import AuthenticationFailed
 
     if isinstance(error, AuthenticationFailed):
         return str(error)

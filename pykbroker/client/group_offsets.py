@@ -13,6 +13,7 @@ from pykbroker.client.errors import require_success
 from pykbroker.client.group_descriptions import find_group
 from pykbroker.client.group_requests import (
     SHARE_TYPE,
+    CommittedOffset,
     Group,
     GroupMember,
     send_to_coordinator,
@@ -66,14 +67,6 @@ class PartitionLag(NamedTuple):
 def committed_offsets(cluster: Cluster, name: str) -> dict[TopicPartition, int]:
     commits = fetch_offsets(cluster, {name: cluster.coordinator(name)})[name]
     return {tp: commit.offset for tp, commit in commits.items()}
-
-
-class CommittedOffset(NamedTuple):
-    """A committed offset. `lag` is set only where the coordinator counts it. Kafka counterpart: OffsetAndMetadata."""
-
-    offset: int
-    leader_epoch: int | None = None
-    lag: int | None = None
 
 
 def fetch_offsets(

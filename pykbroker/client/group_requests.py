@@ -41,6 +41,14 @@ CONSUMING_TYPES = (CONSUMER_TYPE, STREAMS_TYPE, SHARE_TYPE, "")
 """The protocol types of groups that can have lag. The empty string stands for an unreported type."""
 
 
+class CommittedOffset(NamedTuple):
+    """A committed offset. `lag` is set only where the coordinator counts it. Kafka counterpart: OffsetAndMetadata."""
+
+    offset: int
+    leader_epoch: int | None = None
+    lag: int | None = None
+
+
 class GroupMember(NamedTuple):
     """A group member and its assignment. `row` is its entry in the response, whose class depends on the group type."""
 

@@ -7,8 +7,7 @@ from collections.abc import Iterable, Mapping
 from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import error_of, require_success
-from pykbroker.client.group_offsets import CommittedOffset
-from pykbroker.client.group_requests import send_to_coordinator
+from pykbroker.client.group_requests import CommittedOffset, send_to_coordinator
 from pykbroker.client.topic_lookup import group_by_topic
 from wire.messages.alter_share_group_offsets import (
     AlterShareGroupOffsetsRequest,

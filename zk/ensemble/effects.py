@@ -7,14 +7,12 @@ never learns of an accepted epoch that a power cut can take back.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from zk.access import Identity
+from zk.ensemble.learner import LearnerHandler
 from zk.ensemble.packets import Request
 from zk.transactions import Txn
-
-if TYPE_CHECKING:
-    from zk.ensemble.leader import LearnerHandler
 
 
 class Send(NamedTuple):

@@ -46,6 +46,7 @@ from zk.ensemble.effects import (
     SyncDone,
     TouchSessions,
 )
+from zk.ensemble.learner import LearnerHandler
 from zk.ensemble.packets import PROTOCOL_VERSION, SIGNATURE, Packet, PacketType, ProtocolError, pack
 from zk.ensemble.quorum import has_member_majority, is_quorum
 from zk.jute import INT
@@ -81,26 +82,6 @@ class History(Protocol):
 
     def capture_snapshot(self) -> Callable[[], bytes]:
         """Capture the tree as it is now, and return a function that encodes it."""
-
-
-class LearnerHandler:
-    """The leader's state for one follower connection. `link` is the caller's handle for that connection."""
-
-    def __init__(self, link: object, now: float) -> None:
-        self.link = link
-        self.server_id = 0  # Unknown until FOLLOWER_INFO.
-        self.heard_at = now
-        self.has_accepted_epoch = False
-        self.last_zxid = 0  # The end of its log when it accepted the epoch.
-        self.is_forwarding = False  # It receives proposals and commits.
-        self.has_adopted_epoch = False
-        self.is_serving = False  # It serves clients, and so replies to pings.
-        self.acked_zxid = 0
-        self.acked_ping = 0
-        self.pending_snapshot: tuple[int, Callable[[], bytes]] | None = None  # Sent once it is committed.
-        self.awaited_ack: tuple[int, float] | None = (
-            None  # A zxid that it has to acknowledge, and since when.
-        )
 
 
 class PendingSync(NamedTuple):

@@ -23,7 +23,8 @@ from zk.ensemble.effects import Effect
 from zk.ensemble.follower import Follower
 from zk.ensemble.forwarded import process_forwarded
 from zk.ensemble.identity import IdentityMismatch, PeerVerifier
-from zk.ensemble.leader import Leader, LearnerHandler
+from zk.ensemble.leader import Leader
+from zk.ensemble.learner import LearnerHandler
 from zk.ensemble.packets import Packet, PacketType, ProtocolError, pack
 from zk.ensemble.peer_link import PeerLink
 from zk.ensemble.peer_log import RateLimitedLog, describe

@@ -9,8 +9,7 @@ from pykbroker.cli.web_console import brokers, changes, groups, records, topics
 from pykbroker.cli.web_console.client_pool import ClientPool
 from pykbroker.cli.web_console.params import Params
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.connection import AuthenticationFailed
-from pykbroker.client.errors import BrokerUnavailable, NotFound
+from pykbroker.client.errors import AuthenticationFailed, BrokerUnavailable, NotFound
 from pykbroker.client.settings import ClientSettings
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.machine.web_server import HttpError

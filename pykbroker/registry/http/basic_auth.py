@@ -11,8 +11,7 @@ from hashlib import sha256
 from threading import Lock
 
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.connection import AuthenticationFailed
-from pykbroker.client.errors import BrokerUnavailable
+from pykbroker.client.errors import AuthenticationFailed, BrokerUnavailable
 from pykbroker.client.settings import JAAS, ClientSettings
 from pykbroker.errors import ConfigError, StartError
 from pykbroker.machine.clock import SystemClock

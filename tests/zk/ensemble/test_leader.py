@@ -8,7 +8,8 @@ import pytest
 
 from zk.ensemble.config import EnsembleConfig, ServerAddress, Timeouts
 from zk.ensemble.effects import Effect, Send, SyncDone
-from zk.ensemble.leader import UP_TO_DATE, Leader, LearnerHandler
+from zk.ensemble.leader import UP_TO_DATE, Leader
+from zk.ensemble.learner import LearnerHandler
 from zk.ensemble.packets import Packet, PacketType, ProtocolError, follower_info
 from zk.jute import INT
 from zk.server import Limits
