@@ -7,10 +7,10 @@ from collections.abc import Callable, Collection, Iterable
 import pytest
 
 from zk.ensemble.config import EnsembleConfig, ServerAddress, Timeouts
-from zk.ensemble.effects import Effect, Send, SyncDone
+from zk.ensemble.effects import Disconnect, Effect, Send, SyncDone
 from zk.ensemble.leader import UP_TO_DATE, Leader
 from zk.ensemble.learner import LearnerHandler
-from zk.ensemble.packets import Packet, PacketType, ProtocolError, follower_info
+from zk.ensemble.packets import Packet, PacketType, ProtocolError, follower_info, pack
 from zk.jute import INT
 from zk.server import Limits
 
@@ -78,3 +78,23 @@ def test_provisional_server_is_admitted_when_all_voters_acknowledge_a_later_tran
     zxid = term.write()
     assert admission not in term.receive(3, Packet(PacketType.ACK, zxid))
     assert admission in term.receive(2, Packet(PacketType.ACK, zxid))
+
+
+def test_followers_stay_connected_after_acknowledging_the_last_write() -> None:
+    term = Term()
+    zxid = term.write()
+    term.leader.tick(0)  # The leader now awaits their acknowledgements.
+    for each in term.learners:
+        term.receive(each, Packet(PacketType.ACK, zxid))
+        term.leader.receive(term.learners[each], Packet(PacketType.PING, 1), 100)
+    assert not any(isinstance(each, Disconnect) for each in term.leader.tick(100))
+
+
+def test_snapshot_with_an_uncommitted_write_is_sent_when_that_commits() -> None:
+    term = Term()
+    zxid = term.write()
+    term.learners[3] = term.leader.add_learner(3, 0)
+    snapshot = Send(pack(Packet(PacketType.SNAP, zxid)), term.learners[3])
+    term.receive(3, follower_info(3, 0, is_provisional=True))
+    assert snapshot not in term.receive(3, Packet(PacketType.ACK_EPOCH, 0, INT.pack(0)))
+    assert snapshot in term.receive(2, Packet(PacketType.ACK, zxid))
