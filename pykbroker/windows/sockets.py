@@ -17,7 +17,7 @@ wsa_poll = ctypes.WinDLL("ws2_32").WSAPoll
 class PollFd(ctypes.Structure):
     """A WSAPOLLFD."""
 
-    _fields_ = [("fd", ctypes.c_size_t), ("events", ctypes.c_short), ("happened", ctypes.c_short)]
+    _fields_ = [("fd", ctypes.c_size_t), ("events", ctypes.c_short), ("revents", ctypes.c_short)]
 
 
 class poll:  # Named like select.poll.
