@@ -98,3 +98,10 @@ def test_snapshot_with_an_uncommitted_write_is_sent_when_that_commits() -> None:
     term.receive(3, follower_info(3, 0, is_provisional=True))
     assert snapshot not in term.receive(3, Packet(PacketType.ACK_EPOCH, 0, INT.pack(0)))
     assert snapshot in term.receive(2, Packet(PacketType.ACK, zxid))
+
+
+def test_new_connection_of_a_follower_replaces_the_old_one() -> None:
+    term = Term()
+    old, term.learners[2] = term.learners[2], term.leader.add_learner(2, 0)
+    assert Disconnect(old, "it opened a new connection") in term.receive(2, follower_info(2, 1))
+    assert old not in term.leader.learners
