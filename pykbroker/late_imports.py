@@ -9,6 +9,7 @@ and not when the first compressed record arrives.
 from __future__ import annotations
 
 import pkgutil
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from importlib import import_module
@@ -29,11 +30,11 @@ T = TypeVar("T")
 START_DELAY_S = 0.3
 PAUSE_S = 0.005  # between two imports
 PACKAGES = (
+    "pykbroker.server",  # First, because background tasks such as the log cleaner need it without any request.
     "pykbroker.api",
     "pykbroker.config",
     "pykbroker.core",
     "pykbroker.log",
-    "pykbroker.server",
     "pykbroker.text",
     "wire.records",
     "zk",
@@ -73,6 +74,8 @@ async def import_remaining(threads: Threads) -> None:
         await run_with_fd_retry(threads, crc32c, b"")
     with suppress(ImportError, OSError):
         for name in await run_with_fd_retry(threads, lambda: [*modules()]):
+            if name in sys.modules:
+                continue
             with suppress(ImportError, OSError):
                 await run_with_fd_retry(threads, import_module, name)
             await trio.sleep(PAUSE_S)
