@@ -132,7 +132,7 @@ def pattern(run: Run, count: int) -> None:
             run.join("ConsumerGroupHeartbeat", "g", number, subscribed_topic_regex="t.*[0-9]+", **fields)
 
 
-def rights(run: Run, count: int) -> None:
+def acls(run: Run, count: int) -> None:
     of_topic = {"resource_type": 2, "resource_name": "t", "resource_pattern_type": 3}
     may_read = {"host": "*", "operation": 3, "permission_type": 3}
     rows = [AclCreation(**of_topic, principal=f"User:u{n}", **may_read) for n in range(count + SAMPLES)]
@@ -227,7 +227,7 @@ def restart(run: Run, count: int) -> None:
 JOBS: dict[Callable[[Run, int], None], tuple[int, ...]] = {
     members: (100, 300, 1000),
     pattern: (500, 1500, 5000),
-    rights: (100, 1000, 3000),
+    acls: (100, 1000, 3000),
     users: (1000, 3000, 10_000),
     quotas: (1000, 3000, 10_000),
     scrape: (1000, 3000, 10_000),
