@@ -136,7 +136,7 @@ def acls(run: Run, count: int) -> None:
     of_topic = {"resource_type": 2, "resource_name": "t", "resource_pattern_type": 3}
     may_read = {"host": "*", "operation": 3, "permission_type": 3}
     rows = [AclCreation(**of_topic, principal=f"User:u{n}", **may_read) for n in range(count + SAMPLES)]
-    title = f"one more right on a resource that {count:,} users have"
+    title = f"add an ACL to a resource with {count:,} users"
     run.measure_single_additions(
         title, rows, lambda some: run.add("CreateAcls", 2, "creations", some, "results")
     )
