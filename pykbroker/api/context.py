@@ -19,6 +19,7 @@ from pykbroker.server.controller.topic_admin import no_quota
 if TYPE_CHECKING:
     from pykbroker.api.services import Services
     from pykbroker.core.coordinator_machine import CommandWithResult
+    from pykbroker.core.fetch_sessions import SessionKey, SessionPartition
     from pykbroker.server.coordinators.coordinator import Coordinator
     from pykbroker.server.coordinators.pending_results import PendingLoad, PendingResult
     from pykbroker.server.net.connection import Connection
@@ -58,6 +59,7 @@ class Context:
         is_large: The request or its response is large, so slow steps run in worker threads.
         broker_list_cache: The image's brokers, and the broker list for Metadata responses that was built from them for this
             client.
+        follower_progress: What the last response reported to a follower that got no fetch session.
         quota_usage: The request's quota accounting, or None while no quotas exist.
         software: The name and version of the client software, from ApiVersions.
         warn_about_client: Logs a rate-limited warning about the client.
@@ -70,6 +72,7 @@ class Context:
         "client_id",
         "connection",
         "correlation_id",
+        "follower_progress",
         "is_large",
         "quota_usage",
         "software",
@@ -93,6 +96,7 @@ class Context:
         self.broker_list_cache: tuple[object, tuple[list[MetadataResponseBroker], frozenset[int]]] | None = (
             None
         )
+        self.follower_progress: dict[SessionKey, SessionPartition] | None = None
         self.quota_usage: QuotaUsage | None = None
         self.software = ("unknown", "unknown")
         self._threads = threads

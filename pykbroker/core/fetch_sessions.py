@@ -182,6 +182,26 @@ PartitionResponses = list[tuple[SessionPartition, "PartitionData"]]
 """Each partition with its response, in the order of the plan."""
 
 
+def record_sent(responses: PartitionResponses) -> dict[SessionKey, SessionPartition]:
+    """Record the offsets of a full response in its partitions, and return them by key."""
+    for partition, response in responses:
+        partition.sent_high_watermark = -1 if are_offsets_ignored(response) else response.high_watermark
+        partition.sent_log_start_offset = response.log_start_offset
+    return {partition.key: partition for partition, _ in responses}
+
+
+def restore_sent(partitions: Iterable[SessionPartition], sent: Mapping[SessionKey, SessionPartition]) -> None:
+    """Copy the offsets from `record_sent` to the next request of a follower that has no session.
+
+    Otherwise each of its requests would seem to need the high watermark at once, and it would fetch in a busy loop.
+    """
+    for partition in partitions:
+        last = sent.get(partition.key)
+        if last is not None and last.current_leader_epoch == partition.current_leader_epoch:
+            partition.sent_high_watermark = last.sent_high_watermark
+            partition.sent_log_start_offset = last.sent_log_start_offset
+
+
 class FetchSessionCache:
     """The fetch session cache of one broker.
 
@@ -302,11 +322,7 @@ class FetchSessionCache:
         ):
             if not self._evict_for((plan.privileged, count, 0), plan.privileged, now_ms):
                 return NO_SESSION
-        partitions: dict[SessionKey, SessionPartition] = {}
-        for partition, response in responses:
-            partition.sent_high_watermark = -1 if are_offsets_ignored(response) else response.high_watermark
-            partition.sent_log_start_offset = response.log_start_offset
-            partitions[partition.key] = partition
+        partitions = record_sent(responses)
         session_id = NO_SESSION
         while session_id == NO_SESSION or session_id in self._sessions:
             session_id = self._new_id() & MAX_EPOCH

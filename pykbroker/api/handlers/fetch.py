@@ -43,11 +43,14 @@ from pykbroker.api.fetch_reading import (
 from pykbroker.api.long_requests import maybe_await
 from pykbroker.api.partitions import LEADER_ERRORS, PARTITION_ERRORS, node_endpoints
 from pykbroker.core.fetch_sessions import (
+    NO_SESSION,
     FetchPlan,
     PartitionResponses,
     SessionKey,
     SessionPartition,
+    record_sent,
     requested_partitions,
+    restore_sent,
 )
 from pykbroker.errors import ApiError
 from pykbroker.log.epochs import NO_EPOCH
@@ -108,6 +111,9 @@ def fetch(
         if not is_follower:
             return reject_follower(ctx, plan, replica_id)
         isolation = READ_ALL
+        if ctx.follower_progress:
+            restore_sent(plan.partitions, ctx.follower_progress)
+            ctx.follower_progress = None
         update_follower_state(ctx, plan.partitions, request.replica_state)
     fetch_pass = read_at_once(ctx, request, plan, isolation)
     if fetch_pass is None:
@@ -312,9 +318,12 @@ def finish_session(
         return broker.fetches.sessions.finish_throttled(plan)
     if fetch_pass.throttled_bytes:
         broker.replicas.throttles.sending.record(fetch_pass.throttled_bytes, broker.clock.monotonic_ms())
-    return broker.fetches.sessions.finish(
+    error, session_id, responses = broker.fetches.sessions.finish(
         plan, fetch_pass.responses, ctx.version >= 13, broker.clock.monotonic_ms()
     )
+    if plan.privileged and session_id == NO_SESSION:
+        ctx.follower_progress = record_sent(responses)
+    return error, session_id, responses
 
 
 def build_response(

@@ -28,3 +28,24 @@ async def test_idle_followers_fetch_at_most_every_five_seconds(
     monkeypatch.setattr(fetch, "record_follower_fetch", count_fetch)
     await trio.sleep(60)
     assert 0 < fetches <= 2 * 10 * 13  # Two followers, ten partitions, one fetch every 5 s.
+
+
+@on_cluster(settings={"max.incremental.fetch.session.cache.slots": "0"})
+async def test_idle_followers_without_a_session_wait_between_fetches(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fetches, too_many = 0, trio.Event()
+
+    def count_fetch(partition: Partition, *arguments: int) -> bool:
+        nonlocal fetches
+        fetches += partition.topic == "t"
+        if fetches > 2 * 25:  # Two followers, one fetch every 0.5 s, and a few more at first.
+            too_many.set()
+        return record_follower_fetch(partition, *arguments)
+
+    monkeypatch.setattr(fetch, "record_follower_fetch", count_fetch)
+    await cluster.create_topic("t", 1)
+    with trio.move_on_after(10):
+        await too_many.wait()
+    assert fetches > 0
+    assert not too_many.is_set()
