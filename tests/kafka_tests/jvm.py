@@ -22,6 +22,9 @@ ADAPTER = HERE / "adapter"
 METHOD_TIMEOUT_S = 1800
 """Ends a JVM that hangs although JUnit has interrupted its test. One method can have dozens of invocations."""
 
+LEAKED_THREADS = "unexpected threads during @"
+"""Kafka's harness reports this when a failed test has left a client open. It would fail every later test in that JVM."""
+
 NAMESPACES = ["unshare", "--map-root-user", "--net", "--pid", "--kill-child", "--mount-proc"]
 """Some tests connect to fixed ports, and failed ones leave processes. In namespaces, neither affects this machine."""
 
@@ -110,11 +113,14 @@ class Jvm:
         timer = threading.Timer(METHOD_TIMEOUT_S, process.kill)
         timer.daemon = True
         timer.start()
-        results, commit = [], self._source.commit
+        results: list[Result] = []
+        commit = self._source.commit
         try:
             print(method, log, sep="\t", file=process.stdin, flush=True)
             while (line := process.stdout.readline()).endswith("\n"):
                 if line == "\n":
+                    if any(LEAKED_THREADS in result.reason for result in results):
+                        self.close()
                     return results or [Result(method, "", FAILED, 0, commit, "JUnit found no such test")]
                 outcome, seconds, invocation, reason = line[:-1].split("\t")
                 results.append(Result(method, invocation, outcome, float(seconds), commit, reason))

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
-from tests.kafka_tests.jvm import ROOT
+from tests.kafka_tests.jvm import ROOT, Build, Jvm, Source
 from tests.kafka_tests.known import DEFAULT_DIFFERENCE, DIFFERENCE, KnownFailure, known_failures, matches
 from tests.kafka_tests.report import print_report
 from tests.kafka_tests.results import DEFAULT, EMULATED, FAILED, INTERNALS, PASSED, Journal, Result
@@ -68,3 +70,25 @@ def test_journal_keeps_the_latest_complete_run_of_each_method(tmp_path: Path) ->
         file.write(f"{METHOD}\t1\tfai")
     Journal(path).record([other])
     assert Journal(path).latest == {METHOD: [result(PASSED)], other.method: [other]}
+
+
+@pytest.mark.parametrize(
+    ("reason", "jvm_count"), [("expected: <3>", 1), ("Found 1 unexpected threads during @AfterAll", 2)]
+)
+def test_jvm_is_replaced_only_after_a_test_leaks_threads(tmp_path: Path, reason: str, jvm_count: int) -> None:
+    script = f"import sys\nfor _ in sys.stdin: print('failed', 0, '', '{reason}\\n', sep='\\t', flush=True)"
+    started = []
+
+    class FailingJvm(Jvm):
+        def _start(self) -> subprocess.Popen[str]:
+            pipe = subprocess.PIPE
+            started.append(
+                subprocess.Popen([sys.executable, "-c", script], stdin=pipe, stdout=pipe, text=True)
+            )
+            return started[-1]
+
+    jvm = FailingJvm(Build(tmp_path, tmp_path), Source(tmp_path, "commit"), EMULATED, tmp_path)
+    reasons = [each.reason for _ in range(2) for each in jvm.run(METHOD)]
+    for process in started:
+        process.communicate()
+    assert (reasons, len(started)) == ([reason] * 2, jvm_count)
