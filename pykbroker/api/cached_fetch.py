@@ -45,19 +45,15 @@ FIRST_WITH_TOPIC_IDS, FIRST_WITHOUT_REPLICA_ID = 13, 15
 CONSUMER_ID = b"\xff" * 4
 TOPIC_ID_SIZE = 16
 NO_SESSION = bytes(4) + b"\xff" * 4  # session ID 0 and epoch -1
-REQUEST_HEAD = Struct(
-    ">iiib8sB"
-)  # max wait, min bytes, max bytes, isolation level, session, number of topics + 1
-ENTRY = Struct(
-    ">iiqi8xiB"
-)  # index, leader epoch, offset, last fetched epoch, max bytes, number of tagged fields
+# max wait, min bytes, max bytes, isolation level, session, number of topics + 1
+REQUEST_HEAD = Struct(">iiib8sB")
+# index, leader epoch, offset, last fetched epoch, max bytes, number of tagged fields
+ENTRY = Struct(">iiqi8xiB")
 REQUEST_TAIL = b"\x01\x01\x00"  # no forgotten topics, no rack, no tagged fields
-RESPONSE_HEAD = Struct(
-    ">ii11xB"
-)  # length, correlation ID, no tags, throttle time, error or session, number of topics + 1
-ROW_HEAD = Struct(
-    ">i2xqqqBi"
-)  # index, high watermark, last stable offset, log start, aborted transactions, read replica
+# length, correlation ID, no tags, throttle time, error or session, number of topics + 1
+RESPONSE_HEAD = Struct(">ii11xB")
+# index, high watermark, last stable offset, log start, aborted transactions, read replica
+ROW_HEAD = Struct(">i2xqqqBi")
 IDLE_ROW_SIZE = ROW_HEAD.size + 2
 NO_TAGS = b"\x00"
 NO_RECORDS = b"\x01" + NO_TAGS
@@ -228,6 +224,8 @@ class CachedFetch(DelayedOperation[Answer]):
     def try_complete(self) -> Answer | Coroutine[Any, Any, Answer] | None:
         try:
             answer = self.read(self.is_expired or self.ctx.connection.ended)
+            if answer is None and self.waiter.has_closed_partition():
+                answer = self.read(must_respond=True)
         except UNUSUAL:
             return self._pass_to_handler()
         if answer is None:
@@ -237,15 +235,15 @@ class CachedFetch(DelayedOperation[Answer]):
     async def _pass_to_handler(self) -> Answer:
         self.waiter.close()
         request, _ = self.bound.parse(self.body, 0, len(self.body))
-        request.max_wait_ms = round((self.deadline - trio.current_time()) * 1000)
+        wait_s = 0 if self.waiter.has_closed_partition() else self.deadline - trio.current_time()
+        request.max_wait_ms = round(wait_s * 1000)
         return await self.encode_later(self.bound, self.ctx, request, self._handle(request))
 
     async def _handle(self, request: FetchRequest) -> FetchResponse:
         requested = requested_partitions(request, self.ctx.version >= FIRST_WITH_TOPIC_IDS)
         for (topic, _), each in requested.items():
-            each.topic = self.names[
-                topic
-            ]  # The error for a deleted topic depends on whether its name is known.
+            # The error for a deleted topic depends on whether its name is known.
+            each.topic = self.names[topic]
         return await maybe_await(fetch.fetch(self.ctx, request, requested))
 
 

@@ -128,11 +128,8 @@ class DelayedResponder:
             connection.spawn(connection.await_response, encode_later(operation.complete_in_task(result)))
         else:
             operation.waiter.close()
-            del (
-                operation,
-                encode,
-                encode_later,
-            )  # They refer to the request, whose buffer is about to be reused.
+            # These refer to the request, whose buffer is about to be reused.
+            del operation, encode, encode_later
             connection.complete(result)
         return False
 

@@ -62,7 +62,7 @@ class FetchPass:
         byte_count: The size of all records read.
         throttled_bytes: The part of `byte_count` that counts towards the replication throttle.
         respond_now: The response must be sent now, even with fewer than min_bytes.
-        watched: The partitions that may get more records, each with its `read_progress` at the time of the read.
+        watched: The partitions that may get more records, each with the version of its log at the time of the read.
         skipped: The partitions of a session that were not read, because they have not changed.
         is_idle: The fetcher already knows the current state of every partition.
     """
@@ -124,7 +124,7 @@ def read_partitions(
             if requested.is_reported and is_unchanged(partition, requested, isolation):
                 requested.idle_replica, requested.idle_isolation = partition, isolation
                 requested.idle_version = partition.log.version
-                fetch_pass.watched.append((partition, read_progress(partition, isolation)))
+                fetch_pass.watched.append((partition, partition.log.version))
                 fetch_pass.is_idle = fetch_pass.is_idle and not partition.in_doubt
                 continue
             fetch_pass.is_idle = False
@@ -149,7 +149,7 @@ def read_partitions(
                 )
         except FlushPending as error:
             responses.append((requested, error_row(ctx, requested, error)))
-            fetch_pass.watched.append((partition, read_progress(partition, isolation)))
+            fetch_pass.watched.append((partition, partition.log.version))
             continue
         except PARTITION_ERRORS as error:
             row = error_row(ctx, requested, error)
@@ -207,18 +207,8 @@ def read_partitions(
                 )
             if 0 <= requested.sent_log_start_offset < result.log_start_offset:
                 fetch_pass.respond_now = True  # DeleteRecords waits for all replicas
-        progress = (
-            result.last_stable_offset if isolation == READ_COMMITTED else read_progress(partition, isolation)
-        )
-        fetch_pass.watched.append((partition, progress))
+        fetch_pass.watched.append((partition, partition.log.version))
     return fetch_pass
-
-
-def read_progress(partition: Partition, isolation: int) -> int:
-    """Return a number that changes when this reader has new records or, for a follower, a new high watermark."""
-    if isolation == READ_COMMITTED:
-        return partition.last_stable_offset
-    return partition.high_watermark + (partition.log.log_end_offset if isolation == READ_ALL else 0)
 
 
 def is_unchanged(partition: Partition, requested: SessionPartition, isolation: int) -> bool:

@@ -352,3 +352,27 @@ def test_bug_in_a_waiting_fetch_becomes_an_error_response(monkeypatch: pytest.Mo
         assert response.error_code == ErrorCode.UNKNOWN_SERVER_ERROR
 
     run(test)
+
+
+def test_fetch_by_name_does_not_wait_for_a_replica_that_was_replaced() -> None:
+    async def test(h: History) -> None:
+        h.broker.partition("t", 0)
+        clients = h.send_to_both(encode_request(12, request_of([0], max_wait_ms=30_000)))
+        await trio.testing.wait_all_tasks_blocked()
+        h.recreate()
+        h.broker.partition("t", 0)
+        await trio.testing.wait_all_tasks_blocked()
+        assert [client.response is not None for client in clients] == [True, True]
+
+    run(test)
+
+
+def test_fetch_notices_a_replica_that_closes_between_its_read_and_its_wait() -> None:
+    async def test(h: History) -> None:
+        h.broker.partition("t", 0)
+        clients = h.send_to_both(encode_request(16, request_of([0], max_wait_ms=30_000, session_epoch=0)))
+        h.broker.delete_topics("t")
+        await trio.testing.wait_all_tasks_blocked()
+        assert [client.response is not None for client in clients] == [True, True]
+
+    run(test)

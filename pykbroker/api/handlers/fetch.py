@@ -37,7 +37,6 @@ from pykbroker.api.fetch_reading import (
     error_row,
     find_partition,
     read_partitions,
-    read_progress,
     skip_idle,
 )
 from pykbroker.api.long_requests import maybe_await
@@ -269,7 +268,7 @@ class DelayedFetch(DelayedOperation[FetchResponse]):
             # An idle follower requests a long wait, which applies only while none of its partitions changes.
             normal_wait_s = self.ctx.broker.config.integer("replica.fetch.wait.max.ms") / 1000
             self.deadline = min(self._last_deadline, trio.current_time() + normal_wait_s)
-        if has_changed(fetch_pass, self.isolation):  # Other connections may have run since the read began.
+        if has_changed(fetch_pass):  # Other connections may have run since the read began.
             self.waiter.wake()
 
     def try_complete(self) -> FetchResponse | Coroutine[Any, Any, FetchResponse | None] | None:
@@ -286,17 +285,22 @@ class DelayedFetch(DelayedOperation[FetchResponse]):
         return await respond_offloaded(self.ctx, self.plan, fetch_pass)
 
     def _ends_with(self, fetch_pass: FetchPass) -> bool:
-        if self.is_expired or self.ctx.connection.ended or can_complete(self.ctx, self.request, fetch_pass):
+        if (
+            self.is_expired
+            or self.ctx.connection.ended
+            or can_complete(self.ctx, self.request, fetch_pass)
+            or self.waiter.has_closed_partition()
+        ):
             return True
         self._wait_again(fetch_pass)
         return False
 
 
-def has_changed(fetch_pass: FetchPass, isolation: int) -> bool:
+def has_changed(fetch_pass: FetchPass) -> bool:
     for each in fetch_pass.skipped:
         if each.idle_version != each.idle_replica.log.version or each.idle_replica.in_doubt:
             return True
-    return any(read_progress(partition, isolation) != seen for partition, seen in fetch_pass.watched)
+    return any(partition.log.version != seen for partition, seen in fetch_pass.watched)
 
 
 def respond(ctx: Context, plan: FetchPlan, fetch_pass: FetchPass) -> FetchResponse:

@@ -69,6 +69,7 @@ class PartitionWaiters:
 
 class HasWaiters(Protocol):
     waiters: PartitionWaiters
+    closed: bool
 
 
 class FetchWakeupQueue:
@@ -163,6 +164,10 @@ class FetchWaiter:
         before, self._state = self._state, state
         if before == RUNNING:
             self._wakeup_queue.release()
+
+    def has_closed_partition(self) -> bool:
+        """Return whether the fetch must not wait again, because a replica that replaces a closed one would not wake it."""
+        return any(partition.closed for partition in self._partitions)
 
     def rearm(self, missing_bytes: int) -> None:
         """Prepare to wait again."""
