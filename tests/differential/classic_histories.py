@@ -131,6 +131,15 @@ class ClassicSide(Side):
 
     # --- responses
 
+    @property
+    def owes_response(self) -> bool:
+        """Whether a request is in flight that does not wait for other members."""
+        return any(
+            each.in_flight in (HEARTBEAT, LEAVE, OFFSET_COMMIT)
+            or (each.in_flight == JOIN and not (each.id or each.instance))
+            for each in self.classic_members.values()
+        )
+
     def poll(self) -> bool:
         """Process the responses that have arrived, and return whether there were any."""
         names = {sock: name for name, sock in self._socks.items()}
@@ -320,11 +329,11 @@ class ClassicHistory(History):
         while time.monotonic() - began < STEP_TIMEOUT_S:
             if sum(side.poll() for side in self._sides):  # `any` would skip the second side
                 last = time.monotonic()
-            responded, quiet_s = (
-                [{(row[0], row[1]) for row in side.received} for side in self._sides],
-                time.monotonic() - last,
-            )
-            if responded[0] == responded[1] and quiet_s > QUIET_S:
+            if any(side.owes_response for side in self._sides):
+                last = time.monotonic()
+            # A member can get two JoinGroup responses in one step, so these are not sets.
+            ours, theirs = (sorted(row[:2] for row in side.received) for side in self._sides)
+            if ours == theirs and time.monotonic() - last > QUIET_S:
                 break
             time.sleep(0.002)
         for side in self._sides:
@@ -373,6 +382,7 @@ class MixedHistory(ClassicHistory):
             until = time.monotonic() + STEP_TIMEOUT_S / 10
             while any(each.in_flight for each in side.classic_members.values()) and time.monotonic() < until:
                 side.poll()
+                time.sleep(0.002)
         error, state, _, _, members = side.describe()
         if error:  # The group is a classic group again.
             return side.describe_classic()

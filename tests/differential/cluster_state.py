@@ -20,8 +20,11 @@ from pykbroker.client.errors import CommandError
 from pykbroker.client.group_descriptions import list_all_groups
 from pykbroker.client.group_offsets import committed_offsets
 from pykbroker.client.quota_requests import ENTITY_TYPES, describe_client_quotas
+from pykbroker.client.reassignment_requests import list_reassignments
 from pykbroker.client.topic_lookup import EARLIEST, LATEST, all_topics, list_offsets
 from pykbroker.core.security.acls import AclFilter
+
+REASSIGNING = "a reassignment is in progress"
 
 
 def cluster_state(bootstrap: str) -> list[str]:
@@ -31,6 +34,8 @@ def cluster_state(bootstrap: str) -> list[str]:
 
 
 def topics(cluster: Cluster) -> Iterator[str]:
+    if list_reassignments(cluster):
+        yield REASSIGNING
     found = [topic for topic in all_topics(cluster) if not topic.is_internal]
     first, end = list_offsets(cluster, found, EARLIEST), list_offsets(cluster, found, LATEST)
     for topic in found:

@@ -48,7 +48,7 @@ from pykbroker_conformance.reference.cluster import KafkaCluster
 from pykbroker_conformance.reference.kafka import COMMON, NEWEST, VERSIONS
 from pykbroker_conformance.reference.observable import ACL_AUTHORIZER
 from pykbroker_conformance.reference.scripts import CLASSES, KafkaScripts, ScriptResult
-from tests.differential.cluster_state import cluster_state
+from tests.differential.cluster_state import REASSIGNING, cluster_state
 
 LISTS = Path(__file__).with_name("lines")
 KNOWN = Path(__file__).with_name("known_lines.toml")
@@ -284,7 +284,8 @@ def state_differences(sides: Sequence[Side], before: Sequence[set[str]] = (set()
             for side in sides
         )
         only = [ours - theirs, theirs - ours]
-        if (only[0] <= before[0] and only[1] <= before[1]) or time.monotonic() > deadline:
+        has_settled = only[0] <= before[0] and only[1] <= before[1] and REASSIGNING not in ours | theirs
+        if has_settled or time.monotonic() > deadline:
             return only
         time.sleep(0.05)
 
