@@ -168,7 +168,6 @@ class Term:
     async def _lead(self, on_started: Callable[[], None]) -> None:
         identity = self._verifier.own_identity
         leader = self.leader = Leader(self._config, self._replica, trio.current_time(), identity)
-        self._flush_from_now_on()
         on_started()
         while True:
             await trio.sleep(self._config.timeouts.tick_s / 2)
