@@ -183,3 +183,10 @@ def test_follower_appends_large_batches_after_an_offset_gap(
         batches = large(base_offset=base, leader_epoch=3)
         log.append_as_follower(batches, 2000, log.write_large_batches(batches, log.log_end_offset))
     assert (log.log_start_offset, segment_bases(log), offsets(log)) == (0, [0, 42], [40, 50])
+
+
+def test_segment_of_a_large_batch_stays_preallocated(disk: MemoryDisk, open_log: Callable[..., Log]) -> None:
+    log = open_log(disk, preallocate=True, segment_bytes=10_000)
+    for batch in (SMALL, large(), SMALL):
+        append(log, batch)
+        assert disk.size(log.segments[-1].handle.path) == 10_000

@@ -7,9 +7,9 @@ compares the indexes with the batches after every append, truncation, eviction a
 from __future__ import annotations
 
 from contextlib import closing
-from itertools import accumulate, pairwise
+from itertools import accumulate, count, pairwise, product
 from random import Random
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -108,7 +108,10 @@ class History:
         assert has_rolled == (is_large or is_full) or (may_have_been_sealed and not (has_rolled or is_large))
 
     def flush(self) -> None:
+        unflushed = [each for each in self.log.segments[:-1] if each.base_offset >= self.log.recovery_point]
         self.log.flush()
+        for segment, suffix in product(unflushed, (INDEX_SUFFIX, TIME_INDEX_SUFFIX)):
+            assert self.disk.is_synced(segment.prefix + suffix)
 
     def truncate(self) -> None:
         self.log.truncate_to(max(self.log.log_end_offset - self.rng.randint(1, 8), 0))
@@ -127,6 +130,7 @@ class History:
     def restart(self) -> None:
         clean = self.rng.random() < 0.5
         self.log.close() if clean else self.log.abandon()
+        assert self.disk.open_files == 0
         self.check_extent()
         if not clean and (offsets := [end for _, end in self.written if end > self.log.recovery_point]):
             self.maybe_corrupt(self.rng.choice(offsets) - 1)
@@ -191,3 +195,33 @@ async def test_indexes_describe_the_batches(seed: int) -> None:
     history = History(Random(seed))
     steps = {history.append: 20, history.truncate: 2, history.evict: 1, history.restart: 2, history.flush: 1}
     await run_history(history.rng, steps, 100, history.check)
+
+
+def log_of_many_batches() -> tuple[MemoryDisk, Log]:
+    disk = MemoryDisk()
+    log = Log.open(disk, PATH, "t", 0, TopicSettings(), NOW_MS)
+    for timestamp in range(1, 9):
+        log.append(build_batch([Record(0, timestamp, None, bytes(20_000))]), 0, NOW_MS)
+    return disk, log
+
+
+def test_rebuild_is_repeated_after_any_failed_read() -> None:
+    for reads in count():
+        disk, log = log_of_many_batches()
+        with patch.object(disk, "before", Mock(side_effect=[*[None] * reads, OSError("a read failed")])):
+            try:
+                log.segments[0].rebuild_indexes()
+            except OSError:
+                pass
+            else:
+                break
+        check_indexes(disk, log.segments[0], 0)
+    assert reads > 1
+
+
+def test_rebuild_after_a_crash_reports_each_byte_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pykbroker.log.recovery.SCAN_CHUNK_BYTES", 30_000)
+    (disk, log), progress = log_of_many_batches(), []
+    Log.open(disk.after_kill(), PATH, "t", 0, log.settings, NOW_MS, clean=False, pace=progress.append)
+    assert len(progress) > 2
+    assert sum(progress) == log.segments[0].size

@@ -37,7 +37,7 @@ def _excluded_parts(node: ast.AST) -> Iterator[ast.expr | ast.stmt]:
         case ast.Call(func=ast.Name("dataclass")):
             # `frozen` and `slots` only reject assignments that the type checker rejects too.
             yield from (keyword.value for keyword in node.keywords if keyword.arg in ("frozen", "slots"))
-        case ast.Assign([ast.Name(name)], value) if _LIMIT_NAME.fullmatch(name):
+        case ast.Assign([target], value) if _names_limits(target):
             # Only a test that repeats the number could tell a timeout of 500 ms from one of 501 ms.
             yield from (part for part in ast.walk(value) if isinstance(part, ast.Constant))
         case ast.Assign([ast.Name(name)], ast.BinOp(op=ast.BitOr()) | ast.Subscript()) if (
@@ -46,6 +46,11 @@ def _excluded_parts(node: ast.AST) -> Iterator[ast.expr | ast.stmt]:
             yield node  # A type alias.
         case ast.stmt() if _only_logs(node):
             yield node
+
+
+def _names_limits(target: ast.expr) -> bool:
+    names = target.elts if isinstance(target, ast.Tuple) else [target]
+    return all(isinstance(each, ast.Name) and _LIMIT_NAME.fullmatch(each.id) for each in names)
 
 
 def _only_logs(statement: ast.stmt) -> bool:

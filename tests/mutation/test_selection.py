@@ -107,3 +107,10 @@ def test_score_leaves_out_only_surviving_equivalent_mutants() -> None:
 def test_no_survivor_has_two_classifications() -> None:
     survivors = tomllib.loads(SURVIVORS.read_text(encoding="utf-8"))
     assert not survivors["equivalent"].keys() & survivors["not_equivalent"].keys()
+
+
+@pytest.mark.parametrize(
+    ("source", "count"), [("WAIT_S = 1", 1), ("WAIT_S, MAX_TRIES = 1, 2", 2), ("WAIT_S, NO_EPOCH = 1, 2", 0)]
+)
+def test_numbers_of_named_limits_are_excluded(source: str, count: int) -> None:
+    assert len(excluded_spans(source)) == count

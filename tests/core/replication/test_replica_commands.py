@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage, DeletedTopic, PartitionImage
 from pykbroker.core.replication.replica_commands import (
-    EPOCH_DURING_DELETE,
     HostReplica,
     StopReplica,
     commands_for,
@@ -12,6 +11,8 @@ from pykbroker.core.replication.replica_commands import (
     without_own_leadership,
 )
 from tests.support.handlers.storage_broker import topic
+
+EPOCH_DURING_DELETE = -2  # Apache Kafka's brokers expect this value in StopReplica.
 
 NOTHING = ClusterImage(controller_epoch=4)
 ONE = NOTHING.with_topics(

@@ -6,6 +6,7 @@ import math
 
 import pytest
 
+from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.replication.throttle import UNLIMITED_RATE, ReplicationThrottle, is_throttled_replica
 
 
@@ -47,3 +48,10 @@ def test_throttled_replica_list_matches_wildcard_and_pairs() -> None:
     assert is_throttled_replica(("0:1", "3:7"), 3, 7)
     assert not is_throttled_replica(("0:1", "3:7"), 3, 1)
     assert not is_throttled_replica((), 0, 0)
+
+
+def test_bytes_copied_at_the_default_rate_do_not_count_towards_a_later_limit() -> None:
+    throttle = ReplicationThrottle(BrokerConfig({}).integer("leader.replication.throttled.rate"))
+    throttle.record(1_000, 0)
+    throttle.rate = 10
+    assert throttle.wait_ms(0) == 0

@@ -141,7 +141,9 @@ def readable_records(data: bytes) -> list[Record]:
 
 
 @pytest.mark.parametrize("key", [None, *KEYS, b"e" * 8191])
-@pytest.mark.parametrize("value", [None, b"", b"v" * 100])
+@pytest.mark.parametrize(
+    "value", [None, b"", b"v" * 100, pytest.param(b"v" * 8150, id="length ends in 0x7f")]
+)
 def test_fast_parser_returns_the_key_or_leaves_it_to_the_full_one(
     key: bytes | None, value: bytes | None
 ) -> None:

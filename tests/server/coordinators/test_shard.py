@@ -239,6 +239,9 @@ async def test_waiting_for_replication_times_out(autojump_clock: MockClock) -> N
         with pytest.raises(ApiError, match="COORDINATOR_NOT_AVAILABLE"):
             await harness.submit(commit(1))
         assert trio.current_time() - started == pytest.approx(5.0)
+        with pytest.raises(ApiError, match="COORDINATOR_NOT_AVAILABLE"):
+            await harness.submit(commit(2))
+        assert trio.current_time() - started == pytest.approx(10.0), "the shard paused after the timeout"
 
 
 async def test_machine_bug_propagates_once_and_reloads_the_shard(autojump_clock: MockClock) -> None:

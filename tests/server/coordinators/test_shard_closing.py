@@ -8,12 +8,14 @@ import pytest
 import trio
 
 from pykbroker.core.coordinator_machine import Decision
+from pykbroker.errors import ApiError
 from pykbroker.server.coordinators import shard as shard_module
 from pykbroker.server.coordinators.shard import ShardState
 from tests.support.clocks import BusyClock
 from tests.support.handlers.memory_partition import MemoryPartition
 from tests.support.handlers.shard_harness import ShardHarness
 from tests.support.random_histories import fixed_task_order as fixed_task_order
+from wire.errors import ErrorCode
 from wire.records.record import Record, build_batch
 
 RECORDS = 7
@@ -81,3 +83,17 @@ async def test_shard_stops_at_once_whenever_it_is_closed(
     assert [each.key for each in partition.records()] == harness.machine.applied
     assert progress[-1] == (1 + 2 * RECORDS, 1 + 2 * RECORDS, 2)
     assert len({applied for applied, _, _ in progress}) > 4, "the large decisions were not applied in parts"
+
+
+@pytest.mark.parametrize("error", [OSError("the disk is full"), ApiError(ErrorCode.NOT_ENOUGH_REPLICAS)])
+@pytest.mark.parametrize("records_per_turn", [2, 100])
+async def test_failed_write_after_loading_closes_the_shard_and_is_reported(
+    autojump_clock: object, monkeypatch: pytest.MonkeyPatch, error: Exception, records_per_turn: int
+) -> None:
+    monkeypatch.setattr(shard_module, "RECORDS_PER_TURN", records_per_turn)
+    partition = MemoryPartition()
+    partition.fails_with = error
+    with trio.fail_after(1):
+        async with trio.open_nursery() as nursery:
+            harness = ShardHarness(WritingMachine, partition, nursery)
+    assert (harness.shard.state, harness.failures, harness.effects) == (ShardState.CLOSED, 1, [])

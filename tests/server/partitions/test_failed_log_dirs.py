@@ -5,12 +5,15 @@ from __future__ import annotations
 import errno
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
+import pytest
 import trio
 
 from pykbroker.server.partitions.failed_log_dirs import FailedLogDirs
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.support.world.decorators import in_world
+from zk.errors import ConnectionLoss, SessionExpired
 
 
 def replica() -> Any:
@@ -51,3 +54,17 @@ async def test_recovery_is_reported_after_the_offline_replicas_were_stopped(worl
         await trio.sleep(60)
         nursery.cancel_scope.cancel()
     assert len(notifications) == 2
+
+
+@pytest.mark.parametrize(("error", "attempts"), [(ConnectionLoss, 2), (SessionExpired, 1)])
+@in_world()
+async def test_notification_is_retried_only_within_the_session(
+    world: MemoryWorld, error: type[Exception], attempts: int
+) -> None:
+    store: Any = SimpleNamespace(create=AsyncMock(side_effect=[error(), None]))
+    machine = world.host("b0").world
+    dirs = FailedLogDirs(store, 0, list, lambda _: None, machine.files, machine.threads)
+    dirs.request_notification()
+    with trio.move_on_after(60):
+        await dirs.run()
+    assert store.create.await_count == attempts

@@ -11,7 +11,7 @@ from zk import schemas
 from zk.access import MAX_CREDENTIAL_LENGTH, digest_id
 from zk.client_session import Credential
 from zk.data import Acl, KeeperState, Perms, WatchEvent
-from zk.errors import AuthFailed, BadArguments, BadVersion, MultiError, NoAuth, NodeExists
+from zk.errors import AuthFailed, BadArguments, BadVersion, MultiError, NoAuth, NodeExists, NoNode
 from zk.fourletter import NOT_SERVING
 from zk.operations import CloseSession, Create, SetData
 from zk.proto import Op
@@ -219,3 +219,17 @@ async def test_forwarded_write_that_arrives_after_its_session_has_ended_is_rejec
     leader.replica.database.submit(CloseSession(), client.session_id)
     assert await client.frame() is None
     assert not any(each.paths for each in await ensemble.roles())
+
+
+@ROLES
+@with_ensemble()
+async def test_check_outside_a_multi_compares_the_version(ensemble: Ensemble, role: int) -> None:
+    client = await raw_client(ensemble, (await ensemble.roles())[role])
+    await create(client, "/a")
+    for path, version, code in (
+        ("/a", 0, 0),
+        ("/a", -1, 0),
+        ("/a", 1, BadVersion.code),
+        ("/b", 0, NoNode.code),
+    ):
+        assert await client.request(Op.CHECK, schemas.VersionRequest, path=path, version=version) == code

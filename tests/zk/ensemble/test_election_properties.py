@@ -153,3 +153,16 @@ def test_only_votes_of_other_voters_for_a_voter_count(
     outbox = election.receive(sender, Notification(state, leader, 5, election.round, 5), 0)
     counts = (sender, leader, state, has_withdrawn) == (2, 2, PeerState.LOOKING, False)
     assert (bool(outbox), election.vote.leader) == (counts, 2 if counts else 1)
+
+
+@pytest.mark.parametrize("rounds_ahead", [-1, 0, 1])
+@pytest.mark.parametrize("state", [PeerState.LEADING, PeerState.FOLLOWING])
+def test_decision_of_a_minority_counts_only_in_its_round_and_if_its_leader_leads(
+    rounds_ahead: int, state: int
+) -> None:
+    election = Election(1, frozenset({1, 2, 3}))
+    election.start(1, 1, 0)
+    sender = 2 if state == PeerState.LEADING else 3
+    outbox = election.receive(sender, Notification(state, 2, 5, election.round + rounds_ahead, 5), 0)
+    counts = (rounds_ahead, state) == (0, PeerState.LEADING)
+    assert (bool(outbox), election.vote.leader) == (counts, 2 if counts else 1)
