@@ -112,7 +112,7 @@ class ApacheKafka(BrokerProcess):
 
     name = "kafka-4.4.0"
     version = "4.4.0"
-    start_timeout_s = 60.0
+    start_timeout_s = 180.0  # The JVM needs more than a minute on a busy machine.
     artifact = "kafka-4.4.0"
 
     def __init__(

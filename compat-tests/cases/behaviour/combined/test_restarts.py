@@ -30,6 +30,7 @@ from wire.messages.txn_offset_commit import TxnOffsetCommitRequest
 
 OFFSET_APIS = (*TRANSACTION_APIS, AddOffsetsToTxnRequest, TxnOffsetCommitRequest, OffsetCommitRequest)
 SHORT_SESSION_MS = 3000
+LONG_TRANSACTION_MS = 600_000  # Outlasts a slow restart.
 
 restart_case = partial(case, versions="latest", feature="restart", also=TRANSACTION_APIS, guards_data=True)
 
@@ -48,7 +49,8 @@ def restart(kafka: Kafka, broker: BrokerProcess, topic: Topic, group: str | None
 )
 def test_transactional_offsets(kafka: Kafka, own_broker: BrokerProcess) -> None:
     """Committed, aborted and pending transactional offsets keep their state in a restart, and pending ones can commit."""
-    topic, group, producer = kafka.topic(3), kafka.group(), transactional(kafka)
+    topic, group = kafka.topic(3), kafka.group()
+    producer = transactional(kafka, timeout_ms=LONG_TRANSACTION_MS)
     for partition, end in enumerate((producer.commit, producer.abort, None)):
         assert commit(kafka, group, topic, 1, partition) == 0
         assert (producer.add_offsets(group), producer.commit_offset(group, topic, 5, partition)) == (0, 0)
@@ -71,7 +73,7 @@ def test_transactional_offsets(kafka: Kafka, own_broker: BrokerProcess) -> None:
 @restart_case(EndTxnRequest, why="TransactionStateManager; redpanda-data/redpanda#30003")
 def test_transaction_without_records_so_far(kafka: Kafka, own_broker: BrokerProcess) -> None:
     """A transaction that only added a partition before a restart can write there afterwards and commit."""
-    topic, producer = kafka.topic(), transactional(kafka)
+    topic, producer = kafka.topic(), transactional(kafka, timeout_ms=LONG_TRANSACTION_MS)
     producer.add(topic)
     restart(kafka, own_broker, topic)
     producer.wait_state("Ongoing")

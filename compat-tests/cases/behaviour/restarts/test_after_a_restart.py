@@ -73,7 +73,8 @@ def test_producer_ids_go_on(kafka: Kafka, own_broker: BrokerProcess) -> None:
 )
 def test_transactions(kafka: Kafka, own_broker: BrokerProcess) -> None:
     """After a restart, an aborted transaction stays aborted, and an open transaction can continue and commit atomically."""
-    topic, other, failed, lasting = kafka.topic(), kafka.topic(), transactional(kafka), transactional(kafka)
+    topic, other, failed = kafka.topic(), kafka.topic(), transactional(kafka)
+    lasting = transactional(kafka, timeout_ms=600_000)  # Outlasts a slow restart.
     failed.write(topic, b"aborted")
     failed.abort()
     lasting.write(topic, b"before")
