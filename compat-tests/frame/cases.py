@@ -131,6 +131,8 @@ class Check(NamedTuple):
                 raise NotSupported(
                     f"the broker does not advertise {api_name(api)} v{version}", _use_item_location=True
                 )
+            if version > subject.version(api):
+                raise NotObservable("no valid Metadata response has topic IDs", _use_item_location=True)
         for need in case.needs:
             if not need.served(subject):
                 raise NotSupported(f"the broker does not advertise {need}", _use_item_location=True)
@@ -166,7 +168,7 @@ def case(
         needs: Further preconditions (needs.py).
         line: "3.9" or "4.x", if the case applies to only one Kafka release line.
         differs: The entry in docs/differences.md, if the case also accepts pykbroker's different behavior.
-        guards_data: Any failure of the case means that records or offsets are lost, duplicated or exposed.
+        guards_data: A wrong response in the case means that records or offsets are lost, duplicated or exposed.
     """
     if not why or not feature:
         raise TypeError("a case requires non-empty `feature` and `why` arguments")

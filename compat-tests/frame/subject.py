@@ -23,6 +23,8 @@ from wire.text_encoding import decode_text
 BROKER_RESOURCE = 4  # ConfigResource.Type.BROKER
 METADATA, FIRST_4X_METADATA = 3, 13  # Metadata v13 was added in Kafka 4.0.
 FIRST_4X_METADATA_LEVEL = 22  # metadata.version of 4.0-IV0
+FIRST_METADATA_WITH_IDS = 10
+LAST_BY_TOPIC_NAME = {0: 12, 1: 12, 8: 9, 9: 9}  # By API key: Produce, Fetch, OffsetCommit and OffsetFetch.
 
 
 @dataclass(frozen=True)
@@ -103,8 +105,14 @@ class Subject:
         return lowest <= version <= highest
 
     def version(self, message: Message) -> int:
-        """Return the highest version that both sides support, or `wire`'s highest if the API is not advertised."""
-        _, highest = self.announced.get(message.key or 0, (0, message.versions.last))
+        """Return the highest version that both sides support, or `wire`'s highest if the API is not advertised.
+
+        A version that names topics by ID counts only if Metadata provides the IDs.
+        """
+        key = message.key or 0
+        _, highest = self.announced.get(key, (0, message.versions.last))
+        if highest > LAST_BY_TOPIC_NAME.get(key, highest) and self.metadata_version < FIRST_METADATA_WITH_IDS:
+            highest = LAST_BY_TOPIC_NAME[key]
         return min(highest, message.versions.last)
 
     @cached_property
