@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from pykbroker_conformance.frame.cases import Case, api_name
+from pykbroker_conformance.frame.connection import Closed, InvalidResponse, NoResponse
 from pykbroker_conformance.frame.former_differences import FORMER_NAMES
 from pykbroker_conformance.frame.kafka import Kafka
 from pykbroker_conformance.frame.polling import NeverTrue
@@ -32,6 +33,8 @@ from pykbroker_conformance.frame.setup_steps import StepKeepsFailing, failed_ste
 ROOT = Path(__file__).parents[1]
 MAX_MESSAGE_CHARS = 4000  # A failure message can contain a whole response.
 RESPONSE_ERROR = re.compile(r"\berror_code: -?[1-9]\d* (\w+)")
+NO_EVIDENCE = NoResponse, Closed, InvalidResponse, OSError, pytest.fail.Exception
+"""Failures that say nothing about the stored data. The last one is the time limit of a check."""
 
 Operands = tuple[str, Any, Any]
 """The operator and the two values of a comparison."""
@@ -81,8 +84,11 @@ def result_of(
                 report.sections.append(("last exchange", _last_exchange(result)))
     if verdict == FAIL and call.excinfo is not None:
         _add_diagnosis(result, call.excinfo, operands)
-        if case is not None and case.guards_data and not result.step:
+        has_evidence = not (result.step or call.excinfo.errisinstance(NO_EVIDENCE))
+        if case is not None and case.guards_data and has_evidence:
             result.severity = DATA_LOSS
+        if result.severity == DATA_LOSS and _is_fetch_rejected(result):
+            result.severity = CLIENT_FAILS
     elif verdict == FAIL:
         result.title, result.severity = NOW_PASSES, COSMETIC
     return result
@@ -115,6 +121,14 @@ def _add_diagnosis(
     ):
         result.step, result.severity = step, CLIENT_FAILS
         result.title = f"The suite cannot {step}. {result.title}"
+
+
+def _is_fetch_rejected(result: Result) -> bool:
+    """Return whether the last request was a Fetch whose error, and not the log, explains that records are missing."""
+    if not result.exchanges or request_name(result.exchanges[-1]) != "Fetch":
+        return False
+    code = RESPONSE_ERROR.search(result.exchanges[-1]["response"])
+    return code is not None and code[1] != "OFFSET_OUT_OF_RANGE"
 
 
 def _kind(item: pytest.Item) -> str:

@@ -51,6 +51,25 @@ def test_failed_step_is_reported_once_and_a_written_file_makes_the_run_pass(tmp_
     assert (tmp_path / "again.txt").read_text() == (tmp_path / "known.txt").read_text()
 
 
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("error", "severity"), [("OFFSET_OUT_OF_RANGE", "data loss"), ("UNKNOWN_SERVER_ERROR", "client fails")]
+)
+def test_failed_request_is_not_data_loss(tmp_path: Path, error: str, severity: str) -> None:
+    cases = "test_sequence_numbers_start_again", "test_settings_and_offsets_are_not_inherited"
+    with Broker() as broker:
+        broker.faults.on("Fetch", times=None).fail(error)
+        broker.faults.on("DeleteRecords", times=None).close_connection()
+        command = [sys.executable, "-m", "pykbroker", "conformance", broker.bootstrap_servers]
+        command += [f"combined/test_recreated_topics.py::{name}" for name in cases]
+        subprocess.run([*command, "--workers=1", "--output=report.json"], cwd=tmp_path)
+    checks = json.loads((tmp_path / "report.json").read_text())["checks"]
+    assert {each["title"]: each["severity"] for each in checks} == {
+        f"Fetch: the error is {error} instead of NONE": severity,
+        "DeleteRecords: the broker closed the connection": "client fails",
+    }
+
+
 @pytest.mark.parametrize(
     ("statement", "operands", "text", "severity"),
     [
@@ -77,6 +96,12 @@ def test_failed_step_is_reported_once_and_a_written_file_makes_the_run_pass(tmp_
             ("==", [], [b"a"]),
             "`committed_values(kafka, topic)` is [] instead of [b'a']",
             "data loss",
+        ),
+        (
+            "assert row.aborted_transactions is None",
+            ("is", [], None),
+            "aborted_transactions is [] instead of None",
+            "cosmetic",
         ),
         ("assert row.error_message", ("==", 1, 2), "error_message is missing", "cosmetic"),
     ],

@@ -139,6 +139,8 @@ def _describe(found: Comparison, api: str) -> Diagnosis:
     text = f"{name} is {_shorten(repr(found.actual))} {relation} {_shorten(repr(found.expected))}"
     if found.expected == NO_VALUE and "committed_offset" not in source:
         return Diagnosis(text, COSMETIC)  # Clients ignore a field that Kafka leaves unset.
+    if found.expected is None and found.actual == []:
+        return Diagnosis(text, COSMETIC)
     severity = _severity_of(source)
     return Diagnosis(text, CLIENT_FAILS if found.actual is None and severity == DATA_LOSS else severity)
 

@@ -80,7 +80,7 @@ def test_transaction_outlives_its_topic(kafka: Kafka, commits: bool) -> None:
     assert committed_values(kafka, topic) == [b"before", b"after"]
 
 
-@recreation_case(FetchRequest, versions="13+", why="KIP-516; twmb/franz-go@1ef0614b")
+@recreation_case(FetchRequest, versions="13+", why="KIP-516; twmb/franz-go@1ef0614b", guards_data=False)
 def test_fetch_session_does_not_read_the_new_topic(kafka: Kafka) -> None:
     """A fetch session for the deleted topic's ID returns an error, and none of the new topic's records."""
     old = kafka.topic()

@@ -187,6 +187,7 @@ def test_search_by_time_among_markers(kafka: Kafka) -> None:
     ProduceRequest,
     why="KIP-98; streamnative/kop#1645; streamnative/kop#335; Jepsen, Bufstream 0.1.0 (spurious zero offsets)",
     also=(InitProducerIdRequest, FetchRequest),
+    guards_data=False,
 )
 def test_retry_and_new_batches_in_one_request(kafka: Kafka) -> None:
     """In one Produce, a retry, a new batch and a batch after a gap each get their own base offset or error."""
@@ -197,9 +198,9 @@ def test_retry_and_new_batches_in_one_request(kafka: Kafka) -> None:
     entries = [(topic, index, producer.batch(b"a", b"b", sequence=2 * index)) for index in range(3)]
     response = kafka.ask(produce_to(*entries))
     results = [part(response, topic, index) for index in range(3)]
+    assert [len(kafka.records(topic, partition=index)) for index in range(3)] == [3, 5, 3]
     assert [each.error_code for each in results] == [0, 0, ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER]
     assert [each.base_offset for each in results] == [1, 3, -1]
-    assert [len(kafka.records(topic, partition=index)) for index in range(3)] == [3, 5, 3]
 
 
 @transaction_case(FetchRequest, why="twmb/franz-go@d990b5f8; streamnative/kop#1898", guards_data=False)
