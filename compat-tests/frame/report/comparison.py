@@ -42,6 +42,8 @@ These are the results of the [conformance suite](../../compat-tests/README.md) f
 - Apache Kafka and pykbroker run with the settings that make every case observable. The other brokers run with their
   defaults and with `--check-timeout`, and are restarted when they crash or hang.
 - A check is "not run" if another version of its case failed slowly, or if the run reached its time limit.
+- Each row has the cases that existed on its date. "Minutes" depends on the machine's load, and is no benchmark.
+- The manual lists the [confirmed data findings](../../compat-tests/README.md#confirmed-data-findings-in-other-brokers).
 - For repeated runs the table shows the last. "Identical" means that every check had the same outcome in all of them.
 """
 
