@@ -102,7 +102,9 @@ def test_group_coordinator_is_killed(kafka: Kafka, outages: Outages) -> None:
     assert (member.commit(topic, 3), member.commit(topic, 7)) == (0, 0)
     outages.fail_over(kafka.coordinator(member.group))
     kafka.wait_coordinator(member.group)
-    assert committed(kafka, member.group, topic).committed_offset == 7
+    # Without require_stable, a new coordinator of Kafka 4.4 can return the previous commit.
+    _, (offsets,) = fetched(kafka, member.group, {topic: [0]}, require_stable=True)
+    assert offsets.partitions[0].committed_offset == 7
     stale = member.commit(topic, 1, generation_id_or_member_epoch=member.generation - 1)
     assert (stale, member.commit(topic, 8)) == (ErrorCode.ILLEGAL_GENERATION, 0)
 
