@@ -105,7 +105,7 @@ def test_fetch_session_follows_the_last_stable_offset(kafka: Kafka) -> None:
 
 @transaction_case(FetchRequest, why="DelayedFetch.tryComplete; twmb/franz-go@6a85da74", guards_data=False)
 def test_commit_satisfies_min_bytes(kafka: Kafka) -> None:
-    """For a waiting read_committed Fetch, a transaction's records count toward min_bytes once it commits."""
+    """A transaction's records count toward the min_bytes of a waiting read_committed Fetch once it commits."""
     topic, producer = kafka.topic(), transactional(kafka)
     request = fetch_request(topic, max_wait_ms=120_000, min_bytes=1000, isolation_level=READ_COMMITTED)
     connection = kafka.connection(about=request)
@@ -118,7 +118,7 @@ def test_commit_satisfies_min_bytes(kafka: Kafka) -> None:
 
 @transaction_case(FetchRequest, why="ReplicaManager.readFromLog; twmb/franz-go@7aa90507")
 def test_each_partition_has_its_own_limit_and_aborts(kafka: Kafka) -> None:
-    """In one Fetch, each partition has its own partition_max_bytes and its own list of aborted transactions."""
+    """Each partition of a Fetch has its own partition_max_bytes and its own list of aborted transactions."""
     topic, producer = kafka.topic(2), transactional(kafka)
     producer.write(topic, b"x" * 600, partition=0)
     producer.abort()
@@ -190,7 +190,7 @@ def test_search_by_time_among_markers(kafka: Kafka) -> None:
     guards_data=False,
 )
 def test_retry_and_new_batches_in_one_request(kafka: Kafka) -> None:
-    """In one Produce, a retry, a new batch and a batch after a gap each get their own base offset or error."""
+    """A retry, a new batch and a batch after a gap in one Produce each get their own base offset or error."""
     topic, producer = kafka.topic(3), idempotent(kafka)
     for partition in range(3):
         kafka.produce(topic, b"plain", partition=partition)
