@@ -287,9 +287,8 @@ class Dispatcher:
 
     @cached_property
     def _try_fetch(self) -> Callable[..., Any]:
-        from pykbroker.api.cached_fetch import (
-            try_fetch,
-        )  # Like a handler, it is imported at its first request.
+        # Like a handler, the module is imported at its first request.
+        from pykbroker.api.cached_fetch import try_fetch
 
         return try_fetch
 

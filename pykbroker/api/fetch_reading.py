@@ -12,6 +12,7 @@ Kafka counterpart: ReplicaManager.readFromLog.
 
 from __future__ import annotations
 
+import weakref
 from collections.abc import Callable, Sequence
 
 from pykbroker.api.context import Context
@@ -63,7 +64,7 @@ class FetchPass:
         throttled_bytes: The part of `byte_count` that counts towards the replication throttle.
         respond_now: The response must be sent now, even with fewer than min_bytes.
         watched: The partitions that may get more records, each with the version of its log at the time of the read.
-        skipped: The partitions of a session that were not read, because they have not changed.
+        skipped: The log version of each replica of a session that was not read, because it has not changed.
         is_idle: The fetcher already knows the current state of every partition.
     """
 
@@ -75,7 +76,7 @@ class FetchPass:
         self.throttled_bytes = 0
         self.respond_now = False
         self.is_idle = True
-        self.skipped: list[SessionPartition] = []
+        self.skipped: dict[Partition, int] = {}
         self.watched: list[tuple[Partition, int]] = []
 
 
@@ -83,20 +84,20 @@ def skip_idle(
     ctx: Context, partitions: Sequence[SessionPartition], isolation: int, fetch_pass: FetchPass
 ) -> Sequence[SessionPartition]:
     """Return the partitions of a session that must be read, and add the others to `fetch_pass.skipped`."""
-    changed, skipped = [], []
+    changed, skipped = [], {}
     for each in partitions:
-        replica = each.idle_replica
         if (
             each.idle_isolation == isolation
+            and (replica := each.idle_replica()) is not None
             and each.idle_version == replica.log.version
             and not replica.in_doubt
         ):
-            skipped.append(each)
+            skipped[replica] = each.idle_version
         else:
             changed.append(each)
     may_read = ctx.topic_authorizer(AclOperation.READ) if skipped and isolation != READ_ALL else None
     if may_read is not None:
-        topics = {each.idle_replica.topic for each in skipped}
+        topics = {replica.topic for replica in skipped}
         if len(topics) > MAX_AUTHORIZED_TOPICS or not all(map(may_read, topics)):
             return partitions
     fetch_pass.skipped = skipped
@@ -122,7 +123,7 @@ def read_partitions(
                 authorize_read(ctx, requested, may_read)
             partition = find_partition(ctx, requested)
             if requested.is_reported and is_unchanged(partition, requested, isolation):
-                requested.idle_replica, requested.idle_isolation = partition, isolation
+                requested.idle_replica, requested.idle_isolation = weakref.ref(partition), isolation
                 requested.idle_version = partition.log.version
                 fetch_pass.watched.append((partition, partition.log.version))
                 fetch_pass.is_idle = fetch_pass.is_idle and not partition.in_doubt

@@ -51,6 +51,7 @@ class SessionPartition:
         is_reported: Whether the current request parameters got a response, so that only changes need to be sent.
         idle_replica, idle_version, idle_isolation: The `Partition`, the version of its log and the isolation level at which
             there was last nothing to send. The isolation level is -1 if that does not apply to the current parameters.
+            The reference is weak, so that an abandoned session does not keep a deleted topic's log in memory.
     """
 
     __slots__ = (

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import gc
+import weakref
 from collections import Counter
 from contextlib import suppress
 from pathlib import PurePosixPath
@@ -374,5 +376,22 @@ def test_fetch_notices_a_replica_that_closes_between_its_read_and_its_wait() -> 
         h.broker.delete_topics("t")
         await trio.testing.wait_all_tasks_blocked()
         assert [client.response is not None for client in clients] == [True, True]
+
+    run(test)
+
+
+def test_abandoned_session_does_not_keep_a_deleted_log_in_memory() -> None:
+    async def test(h: History) -> None:
+        session = h.broker.client.send(16, request_of([0], session_epoch=0)).session_id
+        for epoch in 1, 2:
+            assert not h.broker.client.send(
+                16, FetchRequest(session_id=session, session_epoch=epoch)
+            ).responses
+        log = weakref.ref(h.broker.partition("t", 0).log)
+        h.broker.delete_topics("t")
+        gc.collect()
+        assert log() is None
+        (deleted,) = h.broker.client.send(16, FetchRequest(session_id=session, session_epoch=3)).responses
+        assert deleted.partitions[0].error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
     run(test)

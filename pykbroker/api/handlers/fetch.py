@@ -255,7 +255,7 @@ class DelayedFetch(DelayedOperation[FetchResponse]):
         fetch_pass = self._first_pass
         del self._first_pass
         watched = [partition for partition, _ in fetch_pass.watched]
-        watched += [each.idle_replica for each in fetch_pass.skipped]
+        watched += fetch_pass.skipped
         self.deadline = self._last_deadline = trio.current_time() + self.request.max_wait_ms / 1000
         self.waiter = FetchWaiter(watched, 0, self.ctx.broker.fetches.wakeup_queue, self.isolation, on_resume)
         self._wait_again(fetch_pass)
@@ -297,8 +297,8 @@ class DelayedFetch(DelayedOperation[FetchResponse]):
 
 
 def has_changed(fetch_pass: FetchPass) -> bool:
-    for each in fetch_pass.skipped:
-        if each.idle_version != each.idle_replica.log.version or each.idle_replica.in_doubt:
+    for partition, seen in fetch_pass.skipped.items():
+        if partition.log.version != seen or partition.in_doubt:
             return True
     return any(partition.log.version != seen for partition, seen in fetch_pass.watched)
 

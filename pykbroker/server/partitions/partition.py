@@ -70,7 +70,7 @@ class Partition:
     """One replica on this broker."""
 
     __slots__ = (  # noqa: RUF023 - in the order of the constructor
-        "topic", "topic_id", "index", "is_internal", "log", "closed", "is_offline",
+        "__weakref__", "topic", "topic_id", "index", "is_internal", "log", "closed", "is_offline",
         "role", "is_leader", "in_doubt", "leader", "leader_epoch", "replicas", "isr", "followers", "high_watermark",
         "epoch_start_offset",
         "settings", "flush_messages", "is_leader_throttled", "is_follower_throttled",
