@@ -10,6 +10,7 @@ from pykbroker_conformance.frame.logs import consume
 from pykbroker_conformance.frame.partitions import deletion_of, part
 from pykbroker_conformance.frame.records import now_ms
 from pykbroker_conformance.frame.transactions import (
+    LONG_TRANSACTION_MS,
     READ_COMMITTED,
     TRANSACTION_APIS,
     idempotent,
@@ -27,7 +28,7 @@ class LogState:
     def __init__(self, kafka: Kafka, topic: Topic) -> None:
         self._kafka, self._topic, self._latest_ms = kafka, topic, now_ms() + 600_000
         assert kafka.produce(topic, b"deleted").error_code == 0
-        self._writer = transactional(kafka, timeout_ms=600_000)
+        self._writer = transactional(kafka, timeout_ms=LONG_TRANSACTION_MS)
         for end in self._writer.abort, self._writer.commit, None:
             self._writer.write(topic, b"transactional")
             if end is not None:

@@ -53,6 +53,7 @@ TRANSACTION_APIS = (  # The usual `also` of a transaction case.
     DescribeTransactionsRequest,
 )
 READ_COMMITTED = 1
+LONG_TRANSACTION_MS = 600_000  # A transaction timeout that outlasts a slow restart.
 UNFINISHED_STATES = ("Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence")
 # A leader returns these when it could not verify the transaction with the coordinator; the second from Produce v12 on.
 RETRIABLE_ERRORS = (ErrorCode.NOT_ENOUGH_REPLICAS, ErrorCode.CONCURRENT_TRANSACTIONS)

@@ -102,7 +102,7 @@ def test_group_coordinator_is_killed(kafka: Kafka, outages: Outages) -> None:
     assert (member.commit(topic, 3), member.commit(topic, 7)) == (0, 0)
     outages.fail_over(kafka.coordinator(member.group))
     kafka.wait_coordinator(member.group)
-    # Without require_stable, a new coordinator of Kafka 4.4 can return the previous commit.
+    # Without require_stable, Kafka 4 reads at the new leader's high watermark, which can be before the last commit.
     _, (offsets,) = fetched(kafka, member.group, {topic: [0]}, require_stable=True)
     assert offsets.partitions[0].committed_offset == 7
     stale = member.commit(topic, 1, generation_id_or_member_epoch=member.generation - 1)

@@ -9,6 +9,7 @@ from pykbroker_conformance.frame.groups import Member, add, commit, committed, f
 from pykbroker_conformance.frame.log_state import LOG_STATE_APIS, LogState
 from pykbroker_conformance.frame.logs import CLEANER, CompactedLog, recreate
 from pykbroker_conformance.frame.transactions import (
+    LONG_TRANSACTION_MS,
     TRANSACTION_APIS,
     committed_values,
     idempotent,
@@ -30,7 +31,6 @@ from wire.messages.txn_offset_commit import TxnOffsetCommitRequest
 
 OFFSET_APIS = (*TRANSACTION_APIS, AddOffsetsToTxnRequest, TxnOffsetCommitRequest, OffsetCommitRequest)
 SHORT_SESSION_MS = 3000
-LONG_TRANSACTION_MS = 600_000  # Outlasts a slow restart.
 
 restart_case = partial(case, versions="latest", feature="restart", also=TRANSACTION_APIS, guards_data=True)
 

@@ -7,7 +7,12 @@ from pykbroker_conformance.frame.cases import NotObservable
 from pykbroker_conformance.frame.groups import Member, add, commit, committed, stable, synced
 from pykbroker_conformance.frame.kafka import fetch_request
 from pykbroker_conformance.frame.partitions import deletion_of, part, topic_with
-from pykbroker_conformance.frame.transactions import committed_values, idempotent, transactional
+from pykbroker_conformance.frame.transactions import (
+    LONG_TRANSACTION_MS,
+    committed_values,
+    idempotent,
+    transactional,
+)
 from pykbroker_conformance.harness.process import BrokerProcess
 from wire.errors import ErrorCode
 from wire.messages.delete_groups import DeleteGroupsRequest
@@ -74,7 +79,7 @@ def test_producer_ids_go_on(kafka: Kafka, own_broker: BrokerProcess) -> None:
 def test_transactions(kafka: Kafka, own_broker: BrokerProcess) -> None:
     """After a restart, an aborted transaction stays aborted, and an open transaction can continue and commit atomically."""
     topic, other, failed = kafka.topic(), kafka.topic(), transactional(kafka)
-    lasting = transactional(kafka, timeout_ms=600_000)  # Outlasts a slow restart.
+    lasting = transactional(kafka, timeout_ms=LONG_TRANSACTION_MS)
     failed.write(topic, b"aborted")
     failed.abort()
     lasting.write(topic, b"before")
