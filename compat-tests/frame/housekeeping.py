@@ -74,6 +74,16 @@ def _scram_users(kafka: Kafka) -> set[tuple[str, str]]:
     }
 
 
+def detect_topic_ids(subject: Subject) -> None:
+    """Create a topic to find out whether the broker assigns IDs. If it does not, cases use topic names, as clients do.
+
+    The cases report a broker that cannot create the topic.
+    """
+    with closing(Kafka(subject)) as kafka, suppress(Exception):
+        if subject.provides_topic_ids:
+            subject.assigns_topic_ids = kafka.topic().id != NO_ID
+
+
 def protect_foreign_resources(subject: Subject) -> None:
     """Record what exists on the broker, and keep the cases from changing it (foreign_changes.py)."""
     with closing(Kafka(subject)) as kafka:

@@ -45,6 +45,7 @@ class Subject:
         given_line: The value of --line.
         allows_cluster_changes: Cases may change what the run did not create (foreign_changes.py).
         foreign_identifiers: The topics, topic IDs, groups and transactional IDs that existed before the run.
+        assigns_topic_ids: False if a new topic got the ID zero (`housekeeping.detect_topic_ids`).
     """
 
     bootstrap: str
@@ -62,6 +63,7 @@ class Subject:
     shared: dict[str, Any] = field(default_factory=dict)  # Resources that several cases reuse.
     allows_cluster_changes: bool = True
     foreign_identifiers: frozenset[str | bytes] = frozenset()
+    assigns_topic_ids: bool = True
 
     @property
     def address(self) -> tuple[str, int]:
@@ -111,9 +113,13 @@ class Subject:
         """
         key = message.key or 0
         _, highest = self.announced.get(key, (0, message.versions.last))
-        if highest > LAST_BY_TOPIC_NAME.get(key, highest) and self.metadata_version < FIRST_METADATA_WITH_IDS:
+        if highest > LAST_BY_TOPIC_NAME.get(key, highest) and not self.provides_topic_ids:
             highest = LAST_BY_TOPIC_NAME[key]
         return min(highest, message.versions.last)
+
+    @property
+    def provides_topic_ids(self) -> bool:
+        return self.assigns_topic_ids and self.metadata_version >= FIRST_METADATA_WITH_IDS
 
     @cached_property
     def line(self) -> str | None:

@@ -95,6 +95,12 @@ def test_an_empty_list_was_all(kafka: Kafka) -> None:
     assert topic.name in {row.name for row in ask(kafka, []).topics}
 
 
+@case(MetadataRequest, versions=f"{IDS_FROM}+", feature=FEATURE, why="KIP-516")
+def test_topic_has_an_id(kafka: Kafka) -> None:
+    """A topic's ID is not zero, which would make clients use the older request versions with topic names."""
+    assert one(kafka, by_name(kafka.topic().name)).topic_id != NO_ID
+
+
 @case(MetadataRequest, feature=FEATURE, why=WHY)
 def test_the_whole_topic(kafka: Kafka, version: int) -> None:
     """A topic is returned with each partition's leader, leader epoch, replicas, ISR and offline replicas."""
