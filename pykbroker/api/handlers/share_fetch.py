@@ -101,6 +101,8 @@ async def open_session(
     ctx: Context, request: ShareFetchRequest, partitions_in_request: Sequence[TopicIdPartition]
 ) -> ShareSession:
     """Open a share session. If the cache is full, delay the error by max_wait_ms so that the client does not spin."""
+    if ctx.connection.closed:  # Nothing would ever close the session.
+        raise ApiError(ErrorCode.SHARE_SESSION_NOT_FOUND)
     member = session_key(request.group_id, request.member_id)
     try:
         return ctx.broker.sharing.manager.open_session(member, partitions_in_request, ctx.connection)

@@ -121,6 +121,9 @@ class OpenSharePartition:
             wake()
 
 
+StateWrites = Sequence[tuple[OpenSharePartition, list[StateBatch]]]
+
+
 class SharePartitionManager:
     """The share sessions and open share-partitions of this broker.
 
@@ -356,9 +359,7 @@ class SharePartitionManager:
             return error.code
         return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
-    async def _write(
-        self, writes: Sequence[tuple[OpenSharePartition, list[StateBatch]]], keep_on_failure: bool = False
-    ) -> list[ErrorCode]:
+    async def _write(self, writes: StateWrites, keep_on_failure: bool = False) -> list[ErrorCode]:
         """Write state changes of one group to the share coordinator, and return an error code for each partition.
 
         A change that cannot be written is rolled back, unless `keep_on_failure` is set.
@@ -533,14 +534,21 @@ class SharePartitionManager:
         for session_key in [
             session_key for session_key, each in self._connections.items() if each is connection
         ]:
-            self._nursery.start_soon(self.close_session, session_key)
+            # Only the write may wait: the next request can need this session's slot, or open the member's next session.
+            self._nursery.start_soon(
+                self._write_releases, session_key.group_id, self._end_session(session_key)
+            )
 
     async def close_session(self, session_key: ShareSessionKey) -> None:
         """Close a member's session, and release the records that it has acquired."""
+        await self._write_releases(session_key.group_id, self._end_session(session_key))
+
+    def _end_session(self, session_key: ShareSessionKey) -> StateWrites:
+        """Remove a session, start releasing its records, and return the changes to write."""
         session = self.sessions.close(session_key)
         self._connections.pop(session_key, None)
         if session is None:
-            return
+            return []
         writes, settings = [], self.settings(session_key.group_id)
         for topic_partition in session.partitions:
             opened = self._open.get(ShareKey(session_key.group_id, *topic_partition))
@@ -548,7 +556,10 @@ class SharePartitionManager:
                 changes = opened.shared.release(session_key.member_id, settings)
                 if changes:
                     writes.append((opened, changes))
+        return writes
+
+    async def _write_releases(self, group_id: str, writes: StateWrites) -> None:
         await self._write(writes)
-        if session_key.group_id not in self.sessions.count_by_group:
-            for opened in [each for each in self._open.values() if each.key.group_id == session_key.group_id]:
+        if group_id not in self.sessions.count_by_group:
+            for opened in [each for each in self._open.values() if each.key.group_id == group_id]:
                 self._close_if_unused(opened)

@@ -7,7 +7,9 @@ from typing import Any
 
 import pytest
 import trio
+import trio.testing
 
+from pykbroker.api.handlers import share_fetch
 from pykbroker.core.share_state.commands import StateCommand, WriteState
 from pykbroker.server.coordinators.share_states import ShareStatePersister
 from pykbroker.testing.data.contents import records
@@ -203,3 +205,29 @@ async def test_lag_excludes_offsets_with_nothing_to_deliver(cluster: Cluster, ca
     groups = [DescribeShareGroupOffsetsRequestGroup(group_id=GROUP, topics=None)]
     (group,) = (await cluster.request(coordinator, "DescribeShareGroupOffsets", 1, groups=groups)).groups
     assert group.topics[0].partitions[0].lag == 0
+
+
+@on_cluster(SETTINGS)
+async def test_session_ends_before_the_next_request_when_its_connection_closes(cluster: Cluster) -> None:
+    await cluster.create_topic("t")
+    leader = await cluster.leader("t")
+    manager = cluster.brokers[leader].sharing.manager
+    async with await cluster.connect(leader) as client:
+        await ShareMember(cluster).fetch(client)
+        (connection,) = manager._connections.values()
+        connection.close()
+        assert not manager.sessions.by_member
+
+
+@on_cluster(SETTINGS)
+async def test_request_on_a_closed_connection_leaves_no_session(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await cluster.create_topic("t")
+    leader = await cluster.leader("t")
+    monkeypatch.setattr(share_fetch, "check_share_groups_enabled", lambda ctx: ctx.connection.close())
+    async with await cluster.connect(leader) as client:
+        with pytest.raises(trio.BrokenResourceError):
+            await ShareMember(cluster).fetch(client)
+    await trio.testing.wait_all_tasks_blocked()
+    assert not cluster.brokers[leader].sharing.manager.sessions.by_member
