@@ -65,7 +65,7 @@ class Behavior:
     accepts_message_sets = True
     """Whether Produce v0-2 work. Kafka 4 advertises these versions but closes the connection. [old-api-versions]"""
     rejects_old_fetch_of_zstd_topic = True
-    """Whether Fetch before v10 fails for a topic with `compression.type=zstd`."""
+    """Whether Fetch before v10 fails for a topic with `compression.type=zstd`. [old-fetch-of-zstd-topic]"""
 
     # --- groups and transactions
 

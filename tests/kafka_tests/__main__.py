@@ -24,7 +24,7 @@ from tests.kafka_tests.known import (
     matches,
     not_applicable,
 )
-from tests.kafka_tests.report import LABELS, category, print_report
+from tests.kafka_tests.report import LABELS, category, obsolete_entries, print_report
 from tests.kafka_tests.results import APACHE, DEFAULT, EMULATED, MODES, Journal, Result
 
 
@@ -116,6 +116,8 @@ def main() -> int:
             jvms = [Jvm(built, source, mode, output / mode) for _ in range(options.jobs)]
             run_methods(due, jvms, journal, mode, known)
     verdicts = [print_report(mode, methods, journal.latest, known) for mode, journal in journals.items()]
+    for entry in obsolete_entries({mode: journal.latest for mode, journal in journals.items()}, known):
+        print(f"{entry.pattern} passed, but known_failures.toml lists it under {entry.reason!r}.")
     print(f"\nThe results and a log for each test are in {output}.")
     return 0 if all(verdicts) else 1
 

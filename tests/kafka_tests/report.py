@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 
 from tests.kafka_tests.known import DEFAULT_DIFFERENCE, DIFFERENCE, JVM, WORDING, KnownFailure, explanation
-from tests.kafka_tests.results import FAILED, INTERNALS, PASSED, SKIPPED, Result
+from tests.kafka_tests.results import DEFAULT, EMULATED, FAILED, INTERNALS, PASSED, SKIPPED, Result
 
 UNLISTED = "unlisted"
 LABELS = {
@@ -49,8 +49,21 @@ def print_report(
     for result, name in zip(results, categories, strict=True):
         if name == UNLISTED:
             print(f"FAILED {result.name}: {result.reason:.300}")
-    for entry in known:
-        outcomes = {result.outcome for result in results if entry.applies_to(result.method, mode)}
-        if outcomes == {PASSED}:
-            print(f"{entry.pattern} passed, but known_failures.toml lists it under {entry.reason!r}.")
     return not missing and not counts[UNLISTED]
+
+
+def obsolete_entries(
+    latest: Mapping[str, Mapping[str, Sequence[Result]]], known: Sequence[KnownFailure]
+) -> list[KnownFailure]:
+    """Return the entries whose tests have passed in every mode that they apply to. `latest` has each mode's results."""
+
+    def has_passed(entry: KnownFailure, mode: str) -> bool:
+        by_method = latest.get(mode, {})
+        methods = [method for method in by_method if entry.applies_to(method, mode)]
+        return {result.outcome for method in methods for result in by_method[method]} == {PASSED}
+
+    return [
+        entry
+        for entry in known
+        if has_passed(entry, DEFAULT) and (entry.kind == DEFAULT_DIFFERENCE or has_passed(entry, EMULATED))
+    ]

@@ -11,7 +11,7 @@ import pytest
 
 from tests.kafka_tests.jvm import ROOT, Build, Jvm, Source
 from tests.kafka_tests.known import DEFAULT_DIFFERENCE, DIFFERENCE, KnownFailure, known_failures, matches
-from tests.kafka_tests.report import print_report
+from tests.kafka_tests.report import obsolete_entries, print_report
 from tests.kafka_tests.results import DEFAULT, EMULATED, FAILED, INTERNALS, PASSED, Journal, Result
 
 METHOD = "kafka.server.FetchRequestTest#testLimits"
@@ -59,6 +59,23 @@ def test_patterns(pattern: str, expected: bool) -> None:
 def test_only_listed_failures_pass(mode: str, results: list[Result] | None, passes: bool) -> None:
     known = [KnownFailure(DEFAULT_DIFFERENCE, "row", "FetchRequestTest#testLimits", "Test.scala:5 ")]
     assert print_report(mode, [METHOD], {METHOD: results} if results else {}, known) is passes
+
+
+@pytest.mark.parametrize(
+    ("kind", "outcomes", "is_obsolete"),
+    [
+        (DIFFERENCE, {EMULATED: PASSED, DEFAULT: PASSED}, True),
+        (DIFFERENCE, {EMULATED: PASSED, DEFAULT: FAILED}, False),
+        (DIFFERENCE, {DEFAULT: PASSED}, False),
+        (DEFAULT_DIFFERENCE, {DEFAULT: PASSED}, True),
+    ],
+)
+def test_entry_is_obsolete_if_no_mode_needs_it(
+    kind: str, outcomes: dict[str, str], is_obsolete: bool
+) -> None:
+    known = [KnownFailure(kind, "row", "FetchRequestTest", "")]
+    latest = {mode: {METHOD: [result(outcome)]} for mode, outcome in outcomes.items()}
+    assert obsolete_entries(latest, known) == (known if is_obsolete else [])
 
 
 def test_journal_keeps_the_latest_complete_run_of_each_method(tmp_path: Path) -> None:
