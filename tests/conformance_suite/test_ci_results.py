@@ -103,6 +103,12 @@ def test_failed_request_is_not_data_loss(tmp_path: Path, error: str, severity: s
             "aborted_transactions is [] instead of None",
             "cosmetic",
         ),
+        (
+            "assert len(batches_in(row.records)) == 1",
+            ("==", 4, 1),
+            "`len(batches_in(row.records))` is 4 instead of 1",
+            "client fails",
+        ),
         ("assert row.error_message", ("==", 1, 2), "error_message is missing", "cosmetic"),
     ],
 )

@@ -24,9 +24,7 @@ RELATIONS = {
     ">=": "but must be at least",
 }  # fmt: skip
 
-READS_DATA = re.compile(
-    r"\b(records|records_in|batches_in|\w*values|committed_offset|last_stable_offset|aborted\w*)\b"
-)
+READS_DATA = re.compile(r"\b(records|records_in|\w*values|committed_offset|last_stable_offset|aborted\w*)\b")
 """Matches source that compares which records or committed offsets a client sees."""
 IS_DECORATION = re.compile(r"\b(error_message|documentation|throttle_time_ms|\w*authorized_operations)\b")
 DATA_APIS = {"Produce", "EndTxn", "OffsetCommit", "TxnOffsetCommit", "WriteTxnMarkers", "ShareAcknowledge"}
@@ -148,6 +146,8 @@ def _describe(found: Comparison, api: str) -> Diagnosis:
 def _severity_of(source: str) -> str:
     if IS_DECORATION.search(source):
         return COSMETIC
+    if "batches_in" in source:  # Batch headers and boundaries can be wrong although every record is there.
+        return CLIENT_FAILS
     return DATA_LOSS if READS_DATA.search(source.replace(".values()", "")) else CLIENT_FAILS
 
 
