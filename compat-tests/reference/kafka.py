@@ -11,6 +11,7 @@ import base64
 import os
 import shutil
 import subprocess
+import time
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -300,6 +301,17 @@ class ApacheKafkaWithZooKeeper(ApacheKafka):
             "zookeeper.connect": self.zookeeper.bootstrap,
         }
         write_properties(properties, {**self._settings(), **addresses})
+
+    def wait_ready(self) -> None:
+        """Wait for the broker. It exits if the session of a killed predecessor is still open, and is then started again."""
+        deadline = time.monotonic() + self.start_timeout_s
+        while True:
+            try:
+                return super().wait_ready()
+            except StartFailed as error:
+                if "NodeExistsException" not in str(error) or time.monotonic() > deadline:
+                    raise
+            self.launch()
 
     def close(self) -> None:
         broker_files, self._own_work_dir = self._own_work_dir, False

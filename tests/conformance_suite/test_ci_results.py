@@ -14,6 +14,7 @@ from pykbroker.testing import Broker
 from pykbroker_conformance.frame import eventually, known_failures
 from pykbroker_conformance.frame.polling import NeverTrue
 from pykbroker_conformance.frame.report.diagnosis import diagnose
+from pykbroker_conformance.harness.process import StartFailed
 from wire.errors import ErrorCode
 
 CASES = (
@@ -114,6 +115,13 @@ def test_failed_request_is_not_data_loss(tmp_path: Path, error: str, severity: s
 )
 def test_title_names_what_was_wrong(statement: str, operands: Any, text: str, severity: str) -> None:
     assert diagnose(AssertionError(), statement, operands, "Produce") == (text, severity)
+
+
+def test_failed_restart_is_not_blamed_on_a_response() -> None:
+    assert (
+        diagnose(StartFailed("exited with code 1"), "outages.restore()", None, "Fetch").text
+        == "the broker did not start"
+    )
 
 
 def test_python_error_is_explained() -> None:

@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from pykbroker_conformance.frame.report.results import CLIENT_FAILS, COSMETIC, DATA_LOSS
+from pykbroker_conformance.harness.process import StartFailed
 from wire.errors import ErrorCode
 
 MAX_VALUE_CHARS = 70
@@ -42,6 +43,7 @@ EXCEPTIONS = (
     (ValueError, "too many values", "the response has more entries than expected"),
     ((LookupError, StopIteration), "", MISSING_ENTRY),
     ((TypeError, AttributeError), "NoneType", "the response has null where a value is expected"),
+    (StartFailed, "", "the broker did not start"),
     (ConnectionError, "", "the broker closed or refused the connection"),
     (TimeoutError, "", "the broker stopped reading from the connection"),
     (BaseException, "DID NOT RAISE", "the broker accepted what Kafka rejects"),
