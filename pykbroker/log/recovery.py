@@ -92,6 +92,7 @@ class LogLoader:
     pace: Callable[[int], None] = lambda _: None
     is_new: bool = False  # the directory was just created
     names: list[str] = field(default_factory=list)
+    _segments: list[LogSegment] = field(default_factory=list)  # all that this attempt may have opened
 
     def load(self, *, recovery_point: int, log_start_offset: int, clean: bool) -> LoadedLog:
         """Load the log, and recover it if necessary. The offsets come from the checkpoints, or are 0.
@@ -99,6 +100,14 @@ class LogLoader:
         Raises:
             StartError: The log contains an unsupported message format.
         """
+        try:
+            return self._load(recovery_point, log_start_offset, clean)
+        except BaseException:
+            for segment in self._segments:
+                segment.retire()
+            raise
+
+    def _load(self, recovery_point: int, log_start_offset: int, clean: bool) -> LoadedLog:
         if not self.is_new:
             self._list_names()
         epochs = LeaderEpochCache(self.pool.files, self.directory)
@@ -175,15 +184,19 @@ class LogLoader:
             file.close()
         return ends[-1] if ends else base_offset
 
+    def _new_segment(self, base_offset: int, size: int) -> LogSegment:
+        self._segments.append(
+            LogSegment(self.pool, self.directory, base_offset, size, self.limits, self.now_ms)
+        )
+        return self._segments[-1]
+
     def _list_segments(self) -> list[LogSegment]:
         segments: list[LogSegment] = []
         for name in self.names:
             stem = name[:OFFSET_DIGITS]
             if name[OFFSET_DIGITS:] == LOG_SUFFIX and stem.isdigit():
                 size = self.pool.files.size(f"{self.directory}/{name}")
-                segments.append(
-                    LogSegment(self.pool, self.directory, int(stem), size, self.limits, self.now_ms)
-                )
+                segments.append(self._new_segment(int(stem), size))
         segments.sort(key=lambda segment: segment.base_offset)
         for segment in segments[:-1]:
             segment.sealed = True
@@ -233,7 +246,7 @@ class LogLoader:
 
     def _start_empty(self, loaded: LoadedLog, offset: int) -> None:
         """Start the log at `offset` with one empty segment."""
-        segment = LogSegment(self.pool, self.directory, offset, 0, self.limits, self.now_ms)
+        segment = self._new_segment(offset, 0)
         segment.create()
         loaded.needs_sync = True
         loaded.segments[:] = [segment]

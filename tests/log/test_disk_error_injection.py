@@ -8,6 +8,7 @@ does. Readers must then see the same in both logs, and in what a power cut leave
 from __future__ import annotations
 
 import errno
+import gc
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -259,6 +260,10 @@ class History:
             (self.append if self.rng.random() < 0.5 else self.rng.choice(others))()
         assert observable_state(self.failing.log) == observable_state(self.reference.log)
         self.flush()
+        self.failing.log.abandon()
+        if self.failing.disk.open_files:
+            gc.collect()  # The traceback of a failed read refers to a slice, which pins its file.
+        assert self.failing.disk.open_files == 0
 
 
 @pytest.mark.parametrize("part", range(3))
