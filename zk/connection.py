@@ -367,8 +367,12 @@ class Connection:
         if self.unsent_bytes > MAX_UNSENT_BYTES or (is_full and self.unsent_bytes > share):
             self.close()  # The session survives, and SetWatches recovers the missed events.
         elif not self._closed:
-            self._is_held = True
-            self.server.hold(self)
+            self._hold()
+
+    def _hold(self) -> None:
+        """Send nothing until `required_zxid` is committed."""
+        self._is_held = True
+        self.server.hold(self)
 
     def _send(self) -> bool:
         """Send the packets that may be sent, and return True if none remain. Raise OSError."""
@@ -382,8 +386,7 @@ class Connection:
                 return True
             self._unsent, self._deferred = self._deferred, []
             self.required_zxid = self._deferred_zxid
-        self._is_held = True
-        self.server.hold(self)
+        self._hold()
         return False
 
     def _send_all(self) -> bool:

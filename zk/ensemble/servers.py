@@ -122,8 +122,7 @@ class QuorumConnection(Connection):
         elif self.database.committed_zxid >= self.required_zxid:
             self.transport.reschedule()
         else:
-            self._is_held = True
-            self.server.hold(self)
+            self._hold()
 
     def _resume_reading(self) -> None:
         self._is_paused, self._has_frames = False, self.session_id != 0

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 from pykbroker.core.cluster.image import NO_LEADER, ClusterImage
 from pykbroker.core.cluster.topics import TRANSACTION_STATE_TOPIC
 from pykbroker.errors import ApiError
+from pykbroker.log.epochs import NO_EPOCH
 from pykbroker.machine.clock import Clock
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.server.coordinators.coordinator import Coordinator
@@ -46,8 +47,6 @@ if TYPE_CHECKING:
     PendingErrors = PendingResult[ErrorCode | list[ErrorCode]] | PendingLoad[ErrorCode | list[ErrorCode]]
 else:
     Base = Coordinator  # Startup does not import the type arguments.
-
-NO_EPOCH = -1
 
 
 class TransactionCoordinator(Base):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from pykbroker.core.fetch_sessions import NO_SESSION, next_epoch
 from pykbroker.partition_ids import TopicIdPartition
 from wire.messages.fetch import (
     FetchPartition,
@@ -13,8 +14,6 @@ from wire.messages.fetch import (
     ForgottenTopic,
     ReplicaState,
 )
-
-NO_SESSION = 0
 
 # The leader epoch, fetch offset, last fetched epoch and log start offset.
 FetchPosition = tuple[int, int, int, int]
@@ -97,5 +96,5 @@ class FetchSessionHandler:
             self.__init__()  # type: ignore[misc]
             return False
         self.id = response.session_id
-        self.epoch = self.epoch % (2**31 - 1) + 1 if self.id != NO_SESSION else 0
+        self.epoch = next_epoch(self.epoch) if self.id != NO_SESSION else 0
         return True
