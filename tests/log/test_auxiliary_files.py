@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any
 from unittest.mock import Mock
 
@@ -14,6 +15,9 @@ from pykbroker.log.epochs import LeaderEpochCache
 from pykbroker.log.file_pool import MIN_SEGMENT_CHARGE_BYTES, FileHandle, FilePool
 from pykbroker.log.index import OffsetIndex, TimeIndex
 from pykbroker.log.log_dir import read_meta_properties
+from pykbroker.log.offset_checkpoints import OffsetCheckpointFile
+from pykbroker.testing.simulated.disk import MemoryFile
+from tests.support.log.sample_log import BATCHES
 from wire.records.record import Record, build_batch
 
 
@@ -232,3 +236,41 @@ def test_number_of_loaded_indexes_is_bounded(disk: Any, open_log: Any) -> None:
     assert len(loaded) <= 64 + 1
     assert all(log.read(offset, 1, 400) for offset in range(400))
     assert len([segment for segment in log.segments if segment._index is not None]) <= 64 + 1
+
+
+@pytest.mark.parametrize("fsync_fails", [False, True])
+def test_writing_an_offset_checkpoint_leaves_no_open_file(disk: Any, fsync_fails: bool) -> None:
+    disk.mkdir("/d")
+    disk.fsync_fails = fsync_fails
+    with suppress(OSError):
+        OffsetCheckpointFile(disk, "/d", "offsets").write(b"0\n0\n")
+    assert (disk.fsyncs, disk.open_files) == (1, 0)
+
+
+def test_saving_indexes_writes_only_their_new_entries(
+    disk: Any, open_log: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    log, write, sizes = open_log(disk, index_interval_bytes=0), MemoryFile.pwritev, []
+
+    def counted_write(file: MemoryFile, buffers: Any, size: int, position: int) -> None:
+        sizes.append(size)
+        write(file, buffers, size, position)
+
+    for batch in BATCHES:
+        log.append(batch, 0, 1000)
+        with monkeypatch.context() as patch:
+            patch.setattr(MemoryFile, "pwritev", counted_write)
+            log.segments[-1].save_indexes()
+    assert (
+        0 < sum(sizes) == sum(len(data) for path, data in disk.contents().items() if path.endswith("index"))
+    )
+
+
+@pytest.mark.parametrize("clean", [False, True])
+def test_unchanged_log_needs_no_flush_after_a_restart(disk: Any, open_log: Any, clean: bool) -> None:
+    log = open_log(disk)
+    log.append(BATCHES[0], 0, 1000)
+    log.close()
+    disk.fsyncs = 0
+    open_log(disk, recovery_point=log.log_end_offset, clean=clean).flush()
+    assert disk.fsyncs == 0

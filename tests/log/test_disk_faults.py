@@ -48,8 +48,8 @@ def test_torn_write_is_truncated_before_the_next_append(disk: Any, open_log: Cal
     log.append(BATCH, 0, 1000)
     disk.capacity = used(disk) + 100
     disk.truncate_fails = True
-    for _ in range(2):
-        with pytest.raises(OSError, match=r"space|Input/output"):
+    for cause in "space", "Input/output":  # The failed truncation must not hide that the disk is full.
+        with pytest.raises(OSError, match=cause):
             log.append(BATCH, 0, 1000)
     assert first_offsets(log) == [0]
     disk.truncate_fails, disk.capacity = False, None

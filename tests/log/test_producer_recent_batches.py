@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from random import Random
+
 import pytest
 
 from pykbroker.config.topic_settings import TopicSettings
+from pykbroker.log.last_batches import MAX_BATCHES
 from pykbroker.log.log import Log
+from pykbroker.log.validate import AppendOrigin
 from pykbroker.testing.simulated.disk import MemoryDisk
+from wire.records.markers import EndMarker, build_marker
 from wire.records.record import Record, build_batch
 
 PRODUCERS = 10
@@ -30,3 +35,48 @@ def test_recent_batches_of_interleaved_producers_survive_a_clean_shutdown(
     log.close()
     log = Log.open(disk, "/t-0", "t", 0, settings, 1000, recovery_point=end, clean=True)
     assert {each: entry.batches for each, entry in log.producers.entries.items()} == before
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_recent_batches_survive_a_clean_shutdown_after_every_step(seed: int) -> None:
+    """A batch or a marker with a new epoch empties a producer's recent batches, and a restart must not restore them."""
+    rng, disk, settings = Random(seed), MemoryDisk(), TopicSettings(segment_bytes=500)
+    log = Log.open(disk, "/t-0", "t", 0, settings, 1000)
+    epochs, sequences = [0] * 3, [0] * 3
+    for _ in range(40):
+        producer = rng.randrange(3)
+        if rng.random() < 0.2:
+            epochs[producer], sequences[producer] = epochs[producer] + 1, 0
+        if rng.random() < 0.3:
+            marker = build_marker(EndMarker(False, 0), producer, epochs[producer], 1000)
+            log.append(marker, 0, 1000, AppendOrigin.COORDINATOR)
+        else:
+            records = [Record(0, 1000, None, b"")]
+            batch = build_batch(
+                records,
+                producer_id=producer,
+                producer_epoch=epochs[producer],
+                base_sequence=sequences[producer],
+            )
+            log.append(batch, 0, 1000)
+            sequences[producer] += 1
+        before = {each: entry.batches for each, entry in log.producers.entries.items()}
+        log.close()
+        log = Log.open(disk, "/t-0", "t", 0, settings, 1000, recovery_point=log.log_end_offset, clean=True)
+        assert {each: entry.batches for each, entry in log.producers.entries.items()} == before
+
+
+def test_restart_reads_no_older_segment_once_it_has_enough_batches() -> None:
+    def reads_at_startup(segments: int) -> int:
+        records = [Record(0, 1000, None, b"")]
+        disk, settings = MemoryDisk(), TopicSettings(segment_bytes=MAX_BATCHES * len(build_batch(records)))
+        log = Log.open(disk, "/t-0", "t", 0, settings, 1000)
+        for sequence in range(segments * MAX_BATCHES):
+            log.append(build_batch(records, producer_id=1, producer_epoch=0, base_sequence=sequence), 0, 1000)
+        log.close()
+        calls: list[str] = []
+        disk.before = calls.append
+        Log.open(disk, "/t-0", "t", 0, settings, 1000, recovery_point=log.log_end_offset, clean=True)
+        return calls.count("read")
+
+    assert reads_at_startup(5) == reads_at_startup(2) >= MAX_BATCHES

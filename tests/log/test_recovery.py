@@ -330,6 +330,21 @@ def test_compaction_gaps_are_distinguished_from_lost_records(
     assert first_offsets(open_log(disk, **COMPACTED)) == found
 
 
+@pytest.mark.parametrize("base_offset", [0, 6, 12])
+@pytest.mark.parametrize("bytes_left", [0, 30, len(BATCHES[0])])
+def test_recovery_leaves_no_end_file_after_the_log_end(
+    disk: Any, open_log: Callable[..., Log], base_offset: int, bytes_left: int
+) -> None:
+    """A stale end file would make the next recovery take a valid gap for lost records."""
+    log = open_log(disk, **COMPACTED)
+    fill(log)
+    log.abandon()
+    del file_data(disk, f"/d/t-0/{base_offset:020}.log")[bytes_left:]
+    end = open_log(disk, **COMPACTED).log_end_offset
+    assert end < base_offset + 6
+    assert [offset for offset in end_files(disk) if offset > end] == []
+
+
 def test_follower_keeps_offset_gaps_of_a_topic_that_is_no_longer_compacted(
     disk: Any, open_log: Callable[..., Log]
 ) -> None:

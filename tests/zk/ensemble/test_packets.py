@@ -150,3 +150,15 @@ def test_rounds_and_epochs_without_a_successor_are_rejected() -> None:
 def test_snapshot_file_is_the_sent_snapshot_with_a_header() -> None:
     snapshot = snapshots.Snapshot(1, {}, {})
     assert snapshots.encode(snapshot).startswith(snapshots.HEADER)
+
+
+@pytest.mark.parametrize("oldest", range(5))
+async def test_committed_zxid_is_a_transaction_up_to_the_commit(oldest: int) -> None:
+    history, epoch_start = [1, 2, 1 << 32, (1 << 32) + 1, (1 << 32) + 2], 1 << 32
+    replica = open_replica(MemoryDisk())
+    replica.zxids = history[oldest:]
+    for zxid in history:
+        replica.commit(zxid)
+        assert replica.committed_zxid == max(
+            (each for each in replica.zxids if epoch_start != each <= zxid), default=0
+        )
