@@ -23,12 +23,7 @@ from pykbroker_conformance.former_names import serve_former_names  # noqa: E402
 from pykbroker_conformance.frame import known_failures, plugin, time_limits  # noqa: E402
 from pykbroker_conformance.frame.cases import NotObservable  # noqa: E402
 from pykbroker_conformance.frame.connector import connector_from_settings  # noqa: E402
-from pykbroker_conformance.frame.housekeeping import (  # noqa: E402
-    clean_up,
-    detect_topic_ids,
-    ensure_scram_users,
-    protect_foreign_resources,
-)
+from pykbroker_conformance.frame.housekeeping import clean_up, ensure_scram_users, protect_foreign_resources  # noqa: E402
 from pykbroker_conformance.frame.names import unique_name  # noqa: E402
 from pykbroker_conformance.frame.needs import Brokers  # noqa: E402
 from pykbroker_conformance.frame.plugin import SUBJECT  # noqa: E402
@@ -258,7 +253,6 @@ def running_subject(request: pytest.FixtureRequest, running_broker: Broker) -> I
         subject.description["allows_cluster_changes"] = True
     elif isinstance(running_broker, ExternalBroker):
         protect_foreign_resources(subject)
-    detect_topic_ids(subject)
     yield subject
     if isinstance(running_broker, ExternalBroker):
         clean_up(subject)

@@ -132,7 +132,9 @@ class Check(NamedTuple):
                     f"the broker does not advertise {api_name(api)} v{version}", _use_item_location=True
                 )
             if version > subject.version(api):
-                raise NotObservable("no valid Metadata response has topic IDs", _use_item_location=True)
+                raise NotObservable(
+                    "no valid Metadata response has topic IDs other than zero", _use_item_location=True
+                )
         for need in case.needs:
             if not need.served(subject):
                 raise NotSupported(f"the broker does not advertise {need}", _use_item_location=True)

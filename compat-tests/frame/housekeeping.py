@@ -12,7 +12,7 @@ from pykbroker_conformance.frame.foreign_changes import is_foreign
 from pykbroker_conformance.frame.kafka import NO_ID, Kafka
 from pykbroker_conformance.frame.names import is_own
 from pykbroker_conformance.frame.security import HASHES
-from pykbroker_conformance.frame.subject import Account, Subject
+from pykbroker_conformance.frame.subject import LAST_BY_TOPIC_NAME, Account, Subject
 from wire.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
     ScramCredentialUpsertion,
@@ -23,6 +23,7 @@ from wire.messages.describe_user_scram_credentials import DescribeUserScramCrede
 from wire.messages.list_groups import ListGroupsRequest
 from wire.messages.list_transactions import ListTransactionsRequest
 from wire.messages.metadata import MetadataRequest
+from wire.schema import Message
 
 MECHANISM_NUMBERS = {"SCRAM-SHA-256": 1, "SCRAM-SHA-512": 2}
 ITERATIONS = 4096  # Kafka's minimum.
@@ -74,14 +75,18 @@ def _scram_users(kafka: Kafka) -> set[tuple[str, str]]:
     }
 
 
-def detect_topic_ids(subject: Subject) -> None:
-    """Create a topic to find out whether the broker assigns IDs. If it does not, cases use topic names, as clients do.
+def detect_topic_ids(subject: Subject, api: Message) -> None:
+    """Create a topic if none has shown yet whether the broker assigns IDs, and the usable versions of `api` depend on that.
 
-    The cases report a broker that cannot create the topic.
+    The check reports a broker that cannot create topics.
     """
-    with closing(Kafka(subject)) as kafka, suppress(Exception):
-        if subject.provides_topic_ids:
-            subject.assigns_topic_ids = kafka.topic().id != NO_ID
+    if api.key not in LAST_BY_TOPIC_NAME or subject.assigns_topic_ids is not None:
+        return
+    try:
+        with closing(Kafka(subject)) as kafka:
+            kafka.topic()
+    except Exception:
+        subject.assigns_topic_ids = True  # Do not wait for the same failure before every check.
 
 
 def protect_foreign_resources(subject: Subject) -> None:
@@ -118,8 +123,8 @@ def _transactional_ids(kafka: Kafka) -> Iterator[str]:
 
 
 def clean_up(subject: Subject) -> None:
-    """Delete the topics and groups that this process created, ignoring error codes."""
-    with closing(Kafka(subject)) as kafka:
+    """Delete the topics and groups that this process created, ignoring error codes and a broker that has exited."""
+    with closing(Kafka(subject)) as kafka, suppress(ConnectionRefusedError):
         if kafka.announces(DeleteGroupsRequest):
             for group in _created(subject, subject.groups, _groups(kafka)):
                 kafka.ask(DeleteGroupsRequest(groups_names=[group]))

@@ -116,6 +116,8 @@ class Kafka(Brokers):
 
             row = eventually(ready_topic)
             topic_id = row.topic_id
+        if self.subject.assigns_topic_ids is None:
+            self.subject.assigns_topic_ids = topic_id != NO_ID
         for index in range(partitions):
             eventually(lambda index=index: self._offset(name, index, LATEST).error_code == 0)
         return Topic(name, bytes(topic_id), partitions)

@@ -17,6 +17,7 @@ import pytest
 from pykbroker_conformance.frame import known_failures
 from pykbroker_conformance.frame.cases import Check
 from pykbroker_conformance.frame.check_results import ROOT, Operands, case_of, result_of
+from pykbroker_conformance.frame.housekeeping import detect_topic_ids
 from pykbroker_conformance.frame.kafka import Kafka
 from pykbroker_conformance.frame.report.results import (
     BLOCKED,
@@ -88,6 +89,8 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 def check(request: pytest.FixtureRequest, subject: Subject) -> Check:
     """Return the current check with a concrete version, or skip it if it cannot run on this broker."""
     planned: Check = request.param
+    if planned.api is not None:
+        detect_topic_ids(subject, planned.api)
     return planned.resolve(subject)
 
 

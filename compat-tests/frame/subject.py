@@ -45,7 +45,7 @@ class Subject:
         given_line: The value of --line.
         allows_cluster_changes: Cases may change what the run did not create (foreign_changes.py).
         foreign_identifiers: The topics, topic IDs, groups and transactional IDs that existed before the run.
-        assigns_topic_ids: False if a new topic got the ID zero (`housekeeping.detect_topic_ids`).
+        assigns_topic_ids: False if the run's first topic got the ID zero, and None before that topic exists.
     """
 
     bootstrap: str
@@ -63,7 +63,7 @@ class Subject:
     shared: dict[str, Any] = field(default_factory=dict)  # Resources that several cases reuse.
     allows_cluster_changes: bool = True
     foreign_identifiers: frozenset[str | bytes] = frozenset()
-    assigns_topic_ids: bool = True
+    assigns_topic_ids: bool | None = None
 
     @property
     def address(self) -> tuple[str, int]:
@@ -119,7 +119,7 @@ class Subject:
 
     @property
     def provides_topic_ids(self) -> bool:
-        return self.assigns_topic_ids and self.metadata_version >= FIRST_METADATA_WITH_IDS
+        return self.assigns_topic_ids is not False and self.metadata_version >= FIRST_METADATA_WITH_IDS
 
     @cached_property
     def line(self) -> str | None:

@@ -1,12 +1,14 @@
 """The API versions that the suite uses when a broker's Metadata responses provide no topic IDs."""
 
+from types import SimpleNamespace
+
 import pytest
 
-from pykbroker_conformance.frame.brokers import Topic
 from pykbroker_conformance.frame.cases import Case, Check, NotObservable
 from pykbroker_conformance.frame.housekeeping import detect_topic_ids
 from pykbroker_conformance.frame.kafka import NO_ID, Kafka
 from pykbroker_conformance.frame.subject import Subject
+from wire.messages.api_versions import ApiVersionsRequest
 from wire.messages.fetch import FetchRequest
 
 CASE = Case((FetchRequest,), "all", "fetch", "KIP-516", (), (), None, None)
@@ -32,12 +34,19 @@ def test_check_that_needs_topic_ids_is_not_observable() -> None:
 def test_only_the_topic_id_zero_selects_topic_names(
     monkeypatch: pytest.MonkeyPatch, topic_id: bytes | None, fetch_version: int
 ) -> None:
-    def create_topic(_: Kafka) -> Topic:
+    def metadata(*_: object, **__: object) -> object:
         if topic_id is None:
             raise ConnectionResetError
-        return Topic("orders", topic_id, 1)
+        partitions = [SimpleNamespace(leader_id=0, error_code=0)]
+        return SimpleNamespace(
+            topics=[SimpleNamespace(error_code=0, topic_id=topic_id, partitions=partitions)]
+        )
 
-    monkeypatch.setattr(Kafka, "topic", create_topic)
+    monkeypatch.setattr(Kafka, "_metadata", metadata)
+    monkeypatch.setattr(Kafka, "_offset", lambda *_: SimpleNamespace(error_code=0))
     subject = subject_with(12)
-    detect_topic_ids(subject)
+    vars(subject).update(nodes={0: subject.address})
+    detect_topic_ids(subject, ApiVersionsRequest)
+    assert subject.assigns_topic_ids is None, "a check without topics must not create one"
+    detect_topic_ids(subject, FetchRequest)
     assert subject.version(FetchRequest) == fetch_version
