@@ -30,6 +30,7 @@ class Member:
     seen: list[Received] = field(default_factory=list)
     error: BaseException | None = None
     thread: threading.Thread | None = None
+    ignored_errors: tuple[int, ...] = ()  # A poll that reports one of these does not end the member.
     _pending: dict[int, list[Received]] = field(default_factory=dict)
 
     def polled(self, records: Iterable[Received]) -> None:

@@ -14,7 +14,9 @@ from pykbroker_conformance.clients.drivers.base import Driver, Message
 from pykbroker_conformance.clients.members import Group
 from pykbroker_conformance.clients.offsets import wait_committed
 from pykbroker_conformance.clients.topics import MakeTopic, Names
+from pykbroker_conformance.frame.subject import Subject
 from pykbroker_conformance.harness.process import BrokerProcess
+from wire.errors import ErrorCode
 
 Interruption = Callable[[BrokerProcess], None]
 
@@ -93,6 +95,7 @@ def test_an_idempotent_producer_lives_on(
 @both
 def test_a_group_lives_on(
     driver: Driver,
+    subject: Subject,
     own_broker: BrokerProcess,
     make_topic: MakeTopic,
     fresh_name: Names,
@@ -106,6 +109,11 @@ def test_a_group_lives_on(
         group.wait_assignment_sizes(2, 2)
         sent = driver.produce(topic, [Message(b"a", partition=i % 4) for i in range(100)])
         group.wait_processed(100)
+        if (
+            subject.line == "3.9"
+        ):  # In ZooKeeper mode, a broker responds before the controller has sent it the topics.
+            for member in group.members:
+                member.ignored_errors = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,)
         interruption(own_broker)
         make_topic.wait_for_leaders(topic, 4)
         sent += driver.produce(topic, [Message(b"b", partition=i % 4) for i in range(100)])

@@ -204,9 +204,9 @@ class ConfluentDriver(base.Driver):
             while not member.leaving.is_set():
                 messages = consumer.consume(500, 0.05)
                 for message in messages:
-                    if message.error():
+                    if message.error() and message.error().code() not in member.ignored_errors:
                         raise BrokerError(message.error().code(), str(message.error()))
-                member.polled(map(_received, messages))
+                member.polled(_received(message) for message in messages if not message.error())
                 if member.has_uncommitted:
                     _try_commit(consumer, member)
                 member.set_assignment(tp.partition for tp in consumer.assignment())
