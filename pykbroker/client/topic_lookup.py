@@ -8,7 +8,7 @@ from copy import copy
 from typing import TYPE_CHECKING, Any
 
 from pykbroker.client import TopicPartition
-from pykbroker.client.cluster import Cluster
+from pykbroker.client.cluster import Cluster, attempts
 from pykbroker.client.errors import NotFound, broker_error
 from pykbroker.text.words import closest_name
 from wire.errors import ErrorCode
@@ -30,6 +30,11 @@ if TYPE_CHECKING:
 
 LATEST, EARLIEST, MAX_TIMESTAMP = -1, -2, -3
 """The special timestamps of ListOffsets. MAX_TIMESTAMP selects the record with the largest timestamp (KIP-734)."""
+ELECTION_ERRORS = (
+    ErrorCode.NOT_LEADER_OR_FOLLOWER,
+    ErrorCode.LEADER_NOT_AVAILABLE,
+    ErrorCode.OFFSET_NOT_AVAILABLE,
+)
 
 
 def group_by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
@@ -126,15 +131,26 @@ def list_offsets(
 ) -> dict[TopicPartition, int]:
     """Return each partition's first offset at or after a time in milliseconds, or -1 if there is none.
 
-    Partitions without a leader are omitted.
+    Partitions without a leader are omitted. The request is retried for those whose leader has just changed.
 
     Args:
         time: May also be LATEST or EARLIEST.
         committed_only: LATEST means the last stable offset.
-        skip_errors: Also omit the partitions for which the leader returns an error.
+        skip_errors: Also omit the partitions for which the leader returns an error, without a retry.
     """
+    entries: dict[TopicPartition, ListOffsetsPartitionResponse] = {}
+    moved: dict[str, list[int]] = {}
+    for _ in attempts():
+        if moved:
+            topics = [
+                with_partitions(each, moved[each.name or ""]) for each in require_topics(cluster, moved)
+            ]
+        entries |= list_offsets_entries(cluster, topics, time, committed_only)
+        moved = group_by_topic(key for key, row in entries.items() if row.error_code in ELECTION_ERRORS)
+        if skip_errors or not moved:
+            break
     offsets = {}
-    for (name, number), row in list_offsets_entries(cluster, topics, time, committed_only).items():
+    for (name, number), row in entries.items():
         if not row.error_code:
             offsets[name, number] = row.offset
         elif not skip_errors:

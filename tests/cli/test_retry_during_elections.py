@@ -19,6 +19,8 @@ from tests.support.cli.fixtures import Run
         ("DeleteGroups", "COORDINATOR_LOAD_IN_PROGRESS", "group delete readers --yes"),
         ("Produce", "NOT_LEADER_OR_FOLLOWER", "produce orders x"),
         ("Fetch", "NOT_LEADER_OR_FOLLOWER", "consume orders --max-messages 1"),
+        ("ListOffsets", "NOT_LEADER_OR_FOLLOWER", "group reset readers --topic orders --to 1 --execute"),
+        ("ListOffsets", "OFFSET_NOT_AVAILABLE", "lag readers"),
         ("ListPartitionReassignments", "NOT_CONTROLLER", "reassign list"),
         ("CreateTopics", "NOT_CONTROLLER", "topic create invoices"),
         ("AlterClientQuotas", "NOT_CONTROLLER", "config set user alice producer_byte_rate=1000"),
