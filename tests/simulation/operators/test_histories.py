@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pykbroker.core.controller import log_choice
+from pykbroker.server.controller import log_comparison
 from tests.simulation.operators.history import outcome
 from tests.simulation.operators.plans import Plan, Step
 
@@ -20,6 +21,8 @@ def test_nodes_find_each_other_after_stale_dns(uses_quorum: bool) -> None:
 
 
 def test_history_detects_an_election_that_does_not_wait(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(log_choice, "awaited_replicas", lambda partition, ends: [])
+    # The controller imports log_comparison lazily. An import during this test would keep the stand-in permanently.
+    for module in log_choice, log_comparison:
+        monkeypatch.setattr(module, "awaited_replicas", lambda partition, ends: [])
     plans = (plan("stop", "cut_all_power", "return_late", seed=seed) for seed in range(10))
     assert any("acknowledged writes were given up" in str(outcome(each).failure) for each in plans)
