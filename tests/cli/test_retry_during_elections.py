@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+from typing import Any
+
 import pytest
 
 from pykbroker.client import record_sender
+from pykbroker.client.topic_lookup import LATEST, list_offsets
 from pykbroker.testing import Broker
 from tests.support.cli.fixtures import Run
+from wire.errors import ErrorCode
+from wire.messages.metadata import MetadataResponsePartition, MetadataResponseTopic
 
 
 @pytest.mark.parametrize(
@@ -35,6 +41,27 @@ def test_command_retries_a_retriable_error(
     done = run(*words.split())
     assert done.code == 0, done.err
     assert fault.hits == 1
+
+
+def test_list_offsets_repeats_only_the_moved_partition_at_its_new_leader() -> None:
+    def orders(*leaders: int) -> MetadataResponseTopic:
+        rows = [
+            MetadataResponsePartition(partition_index=index, leader_id=each)
+            for index, each in enumerate(leaders)
+        ]
+        return MetadataResponseTopic(name="orders", partitions=rows)
+
+    def send(request: Any, node: int) -> Any:
+        (partition,) = request.topics[0].partitions
+        nodes.append(node)
+        code = ErrorCode.NOT_LEADER_OR_FOLLOWER if node == 2 else ErrorCode.NONE
+        row = SimpleNamespace(partition_index=partition.partition_index, error_code=code, offset=10 * node)
+        return SimpleNamespace(topics=[SimpleNamespace(name="orders", partitions=[row])])
+
+    nodes: list[int] = []
+    cluster: Any = SimpleNamespace(send=send, metadata=lambda _: SimpleNamespace(topics=[orders(1, 3)]))
+    assert list_offsets(cluster, [orders(1, 2)], LATEST) == {("orders", 0): 10, ("orders", 1): 30}
+    assert nodes == [1, 2, 3]
 
 
 def test_produce_retries_a_storage_error_and_reports_the_wait(
