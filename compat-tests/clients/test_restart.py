@@ -109,9 +109,8 @@ def test_a_group_lives_on(
         group.wait_assignment_sizes(2, 2)
         sent = driver.produce(topic, [Message(b"a", partition=i % 4) for i in range(100)])
         group.wait_processed(100)
-        if (
-            subject.line == "3.9"
-        ):  # In ZooKeeper mode, a broker responds before the controller has sent it the topics.
+        # In ZooKeeper mode, a broker responds before the controller has sent it the topics.
+        if subject.line == "3.9":
             for member in group.members:
                 member.ignored_errors = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,)
         interruption(own_broker)

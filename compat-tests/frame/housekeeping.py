@@ -76,9 +76,10 @@ def _scram_users(kafka: Kafka) -> set[tuple[str, str]]:
 
 
 def detect_topic_ids(subject: Subject, api: Message) -> None:
-    """Create a topic if none has shown yet whether the broker assigns IDs, and the usable versions of `api` depend on that.
+    """Find out whether the broker assigns topic IDs, if some versions of `api` need them.
 
-    The check reports a broker that cannot create topics.
+    This creates a topic, unless the run already has one. If that fails, the checks use all advertised versions, and report
+    the failure when they create their own topics.
     """
     if api.key not in LAST_BY_TOPIC_NAME or subject.assigns_topic_ids is not None:
         return

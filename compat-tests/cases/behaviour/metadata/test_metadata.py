@@ -52,14 +52,14 @@ def test_brokers(kafka: Kafka) -> None:
 
 @case(MetadataRequest, versions="1+", feature=FEATURE, why=WHY)
 def test_controller(kafka: Kafka) -> None:
-    """From v1, controller_id is the ID of one of the listed brokers."""
+    """controller_id is the ID of one of the listed brokers in v1 and later."""
     answer = ask(kafka, [])
     assert answer.controller_id in {broker.node_id for broker in answer.brokers}
 
 
 @case(MetadataRequest, versions="2+", feature=FEATURE, why=WHY)
 def test_cluster_id(kafka: Kafka) -> None:
-    """From v2, the response has a stable cluster ID of 22 characters (a base64-encoded UUID)."""
+    """The response has a stable cluster ID of 22 characters (a base64-encoded UUID) in v2 and later."""
     first, second = ask(kafka, []), ask(kafka, [])
     assert first.cluster_id == second.cluster_id
     assert len(first.cluster_id) == 22
@@ -67,7 +67,7 @@ def test_cluster_id(kafka: Kafka) -> None:
 
 @case(MetadataRequest, versions="13+", feature=FEATURE, why="KIP-1102")
 def test_no_error_of_the_whole(kafka: Kafka) -> None:
-    """From v13, a successful response has a top-level error code of 0."""
+    """A successful response has a top-level error code of 0 in v13 and later."""
     assert ask(kafka, []).error_code == 0
 
 
@@ -76,21 +76,21 @@ def test_no_error_of_the_whole(kafka: Kafka) -> None:
 
 @case(MetadataRequest, versions="1+", feature=FEATURE, why=WHY)
 def test_null_is_all_topics(kafka: Kafka) -> None:
-    """From v1, a null topic list returns all topics."""
+    """A null topic list returns all topics in v1 and later."""
     first, second = kafka.topic(), kafka.topic()
     assert {first.name, second.name} <= {row.name for row in ask(kafka, None).topics}
 
 
 @case(MetadataRequest, versions="1+", feature=FEATURE, why=WHY)
 def test_an_empty_list_is_none(kafka: Kafka) -> None:
-    """From v1, an empty topic list returns no topics."""
+    """An empty topic list returns no topics in v1 and later."""
     kafka.topic()
     assert not ask(kafka, []).topics
 
 
 @case(MetadataRequest, versions="0", feature=FEATURE, why=WHY)
 def test_an_empty_list_was_all(kafka: Kafka) -> None:
-    """In v0, an empty topic list returns all topics."""
+    """An empty topic list returns all topics in v0."""
     topic = kafka.topic()
     assert topic.name in {row.name for row in ask(kafka, []).topics}
 
@@ -142,7 +142,7 @@ def test_unknown_topic(kafka: Kafka) -> None:
 
 @case(MetadataRequest, versions="4+", feature=FEATURE, why="KAFKA-5291")
 def test_nothing_is_created_against_the_clients_will(kafka: Kafka) -> None:
-    """With allow_auto_topic_creation=false, the broker does not create an unknown topic."""
+    """The broker does not create an unknown topic if allow_auto_topic_creation is false."""
     name = kafka.name("nowhere")
     for _ in range(2):
         assert one(kafka, by_name(name)).error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -176,7 +176,7 @@ def test_the_longest_name(kafka: Kafka) -> None:
     differs="auto-creation-returns-leader",
 )
 def test_auto_creation(kafka: Kafka, version: int) -> None:
-    """With auto-creation enabled, an unknown topic is created with num.partitions partitions. The first response can be
+    """Auto-creation gives an unknown topic num.partitions partitions. The first response can be
     a retriable error.
     """
     name = kafka.name("auto")
@@ -253,7 +253,7 @@ def made_again(kafka: Kafka, topic: Topic) -> Topic | None:
 
 @case(MetadataRequest, versions="12+", feature="topic ids", why="KIP-516")
 def test_by_id(kafka: Kafka) -> None:
-    """From v12, a topic can be requested by ID, and the response has both its name and its ID."""
+    """A topic can be requested by ID from v12, and the response has both its name and its ID."""
     topic = kafka.topic(2)
     row = one(kafka, by_id(topic.id))
     assert (row.error_code, row.name, bytes(row.topic_id)) == (0, topic.name, topic.id)
@@ -293,7 +293,7 @@ def test_an_id_with_a_name(kafka: Kafka) -> None:
     why="KIP-516; KafkaApis.handleTopicMetadataRequest",
 )
 def test_ids_too_early(kafka: Kafka) -> None:
-    """In v10 and v11, a topic ID or a null name returns INVALID_REQUEST for every topic in the request."""
+    """A topic ID or a null name returns INVALID_REQUEST for every topic in the request in v10 and v11."""
     topic = kafka.topic()
     for wanted in (by_id(topic.id), [MetadataRequestTopic(name=None)]):
         rows = ask(kafka, [*wanted, *by_name(topic.name)]).topics
@@ -320,7 +320,7 @@ def test_operations_that_nobody_asked_for(kafka: Kafka) -> None:
     why="KIP-430; AuthHelper.authorizedOperations",
 )
 def test_operations_on_a_topic(kafka: Kafka) -> None:
-    """From v8, topic_authorized_operations is an AclOperation bit field that includes DESCRIBE for a visible topic."""
+    """topic_authorized_operations (v8+) is an AclOperation bit field that includes DESCRIBE for a visible topic."""
     topic = kafka.topic()
     row = one(kafka, by_name(topic.name), include_topic_authorized_operations=True)
     assert row.topic_authorized_operations > 0
@@ -330,7 +330,7 @@ def test_operations_on_a_topic(kafka: Kafka) -> None:
 
 @case(MetadataRequest, versions="8-10", feature="authorized operations", why="KIP-430, KIP-700")
 def test_operations_on_the_cluster(kafka: Kafka) -> None:
-    """In v8 to v10, cluster_authorized_operations is returned on request as an AclOperation bit field."""
+    """cluster_authorized_operations is returned on request as an AclOperation bit field in v8 to v10."""
     answer = ask(kafka, [], include_cluster_authorized_operations=True)
     assert answer.cluster_authorized_operations not in (NOT_ASKED, -1)
     assert not answer.cluster_authorized_operations & 0b111
