@@ -11,9 +11,11 @@ import base64
 import json
 from random import Random
 from typing import Any, NamedTuple
+from zipfile import ZipFile
 
 import pytest
 
+from pykbroker.cli.kafka_scripts.java_errors import java_exception
 from pykbroker_conformance.harness.fetched import Unavailable
 from pykbroker_conformance.reference.kafka import jars
 from tests.programs.message_facts.make import definitions
@@ -21,6 +23,7 @@ from tests.support.paths import ROOT
 from tests.support.wire.kafka_classes import JsonFormat, reread
 from tests.support.wire.kafka_definitions import CHANGED_IN_KAFKA_4, CURRENT, OLD, DefinedVersion, defined
 from tests.support.wire.message_samples import by_name, random_object
+from wire.errors import ErrorCode
 from wire.messages.fetch import FetchRequest, FetchTopic
 
 ROUNDS = 3
@@ -152,3 +155,13 @@ def test_definition_tables_match_the_jars(release: str) -> None:
     )
     text = (ROOT / f"tests/programs/message_facts/kafka-{release}.json").read_text()
     assert json.loads(text)["messages"] == theirs
+
+
+def test_scripts_name_exception_classes_that_kafka_has() -> None:
+    try:
+        (jar,) = jars(f"kafka-{CURRENT}").glob("kafka-clients-*")
+    except Unavailable as reason:
+        pytest.skip(str(reason))
+    with ZipFile(jar) as archive:
+        classes = {name.removesuffix(".class").replace("/", ".") for name in archive.namelist()}
+    assert {java_exception(code) for code in ErrorCode if code} <= classes

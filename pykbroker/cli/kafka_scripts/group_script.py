@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Any
 
 from pykbroker.cli.client_options import Cluster
 from pykbroker.cli.kafka_scripts.group_options import Columns, GroupKind, GroupOptions, TopicGroupOptions
+from pykbroker.cli.kafka_scripts.java_errors import java_error
 from pykbroker.cli.kafka_scripts.reset_offsets import check_reset, reset_offsets
 from pykbroker.cli.kafka_scripts.script import (
     MIN_COLUMN_WIDTH,
     format_cell,
-    java_error,
     print_failure,
     print_rows,
 )

@@ -3,8 +3,9 @@ from __future__ import annotations
 import click
 
 from pykbroker.cli.client_options import Cluster, connection_options
+from pykbroker.cli.kafka_scripts.java_errors import java_error
 from pykbroker.cli.kafka_scripts.json_files import read_rows
-from pykbroker.cli.kafka_scripts.script import java_error, script
+from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import flag, option
 from pykbroker.cli.tables import print_lines
 from pykbroker.client import TopicPartition

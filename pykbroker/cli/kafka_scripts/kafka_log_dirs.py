@@ -4,7 +4,8 @@ import json
 from collections.abc import Mapping, Sequence
 
 from pykbroker.cli.client_options import CLUSTER, Cluster
-from pykbroker.cli.kafka_scripts.script import java_exception, script
+from pykbroker.cli.kafka_scripts.java_errors import java_exception
+from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import flag, option
 from pykbroker.cli.reassign import parse_broker_ids
 from pykbroker.cli.tables import print_lines

@@ -21,7 +21,7 @@ from pykbroker.cli.client_options import parse_pairs
 from pykbroker.cli.command_tree import Command
 from pykbroker.cli.script_option import ScriptOption
 from pykbroker.cli.tables import print_lines
-from pykbroker.client.errors import CommandError, error_of, print_notice
+from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.config.properties import parse_properties
 from pykbroker.errors import StartError
 from pykbroker.text.files import read_text
@@ -231,16 +231,6 @@ def parse_bool_property(name: str, text: str | None) -> bool:
         return parse_bool(text or "")
     except ValueError as error:
         raise CommandError(f"{name}={text}: {error}", exit_code=2) from None
-
-
-def java_error(code: int, message: str | None = None) -> str:
-    """Format an error as Kafka's scripts do: the Java exception's name, and the message."""
-    return f"{java_exception(code)}: {message or error_of(code).meaning}"
-
-
-def java_exception(code: int) -> str:
-    name = "".join(map(str.capitalize, error_of(code).name.split("_")))
-    return f"org.apache.kafka.common.errors.{name}Exception"
 
 
 def java_text(text: str | None) -> str:
