@@ -177,6 +177,8 @@ class AuthorizingHandler:
     ) -> WireStruct | None:
         if isinstance(response, Awaitable):
             response = await response
+        if not denials and not self._changes_response:
+            return response
         return await ctx.maybe_offload(self._complete, ctx, response, denials)
 
     def allows_all(self, ctx: Context, request: WireStruct) -> bool:

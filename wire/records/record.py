@@ -112,7 +112,7 @@ def build_batch(
         _, timestamp, key, value, headers = record
         write_record(body, index, timestamp - base_timestamp, key, value, headers)
     compressed = compress(codec, body, level)
-    max_timestamp = max(record.timestamp for record in listed)
+    max_timestamp = max([record.timestamp for record in listed])
     if log_append_time_ms is not None:
         attributes |= TIMESTAMP_TYPE_BIT
         max_timestamp = log_append_time_ms
@@ -143,17 +143,29 @@ def write_record(
     headers: Sequence[Header] = (),
 ) -> None:
     """Append one encoded record to `out`."""
-    parts = [b"\x00", _varint(timestamp_delta), _varint(offset_delta)]  # No attributes are defined.
-    parts += (NULL,) if key is None else (_varint(len(key)), key)
-    parts += (NULL,) if value is None else (_varint(len(value)), value)
-    parts.append(_varint(len(headers)))
+    body = b"".join(
+        (
+            b"\x00",  # No attributes are defined.
+            _varint(timestamp_delta),
+            _varint(offset_delta),
+            NULL if key is None else _varint(len(key)),
+            key or b"",
+            NULL if value is None else _varint(len(value)),
+            value or b"",
+            _encode_headers(headers) if headers else b"\x00",
+        )
+    )
+    out += _varint(len(body))
+    out += body
+
+
+def _encode_headers(headers: Sequence[Header]) -> bytes:
+    parts = [_varint(len(headers))]
     for name, content in headers:
         encoded = name.encode("utf-8", "surrogateescape")
         parts += _varint(len(encoded)), encoded
         parts += (NULL,) if content is None else (_varint(len(content)), content)
-    body = b"".join(parts)
-    out += _varint(len(body))
-    out += body
+    return b"".join(parts)
 
 
 def record_size(offset_delta: int, key_length: int, value_length: int) -> int:

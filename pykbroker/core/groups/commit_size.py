@@ -22,14 +22,22 @@ class CommitSize:
         self._key += utf8_length(group_id)
         self._is_flexible = not has_expiry and version == OFFSET_VALUE_VERSION
         self._count = 0
+        self._last: tuple[str, str, int] | None = None  # What determined the size of the last record.
+        self._last_size = 0
         self.total = HEADER_SIZE
 
     def add(self, topic: str, metadata: str) -> None:
+        shape = topic, metadata, self._count.bit_length()
+        if shape != self._last:
+            self._last, self._last_size = shape, self._record_size(topic, metadata)
+        self.total += self._last_size
+        self._count += 1
+
+    def _record_size(self, topic: str, metadata: str) -> int:
         length = utf8_length(metadata)
         if length >= ONE_BYTE_LENGTH and self._is_flexible:
             length += ((length + 1).bit_length() - 1) // 7  # The length is a varint, with 7 bits per byte.
-        self.total += record_size(self._count, self._key + utf8_length(topic), self._value + length)
-        self._count += 1
+        return record_size(self._count, self._key + utf8_length(topic), self._value + length)
 
 
 @cache

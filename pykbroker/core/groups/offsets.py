@@ -22,7 +22,6 @@ from pykbroker.core.groups.commands import (
     DeleteOffsets,
     FetchedOffset,
     FetchOffsets,
-    OffsetToCommit,
 )
 from pykbroker.core.groups.commit_size import CommitSize
 from pykbroker.core.groups.decision_context import DecisionContext
@@ -33,6 +32,8 @@ from wire.errors import ErrorCode
 
 MAX_TIMESTAMP_MS = 2**63 - 1
 TopicOffsets = dict[str, dict[int, StoredOffset]]  # Keyed by topic, then by partition.
+
+_new_tuple = tuple.__new__  # saves a function call compared with the NamedTuple constructor
 
 
 class Offsets:
@@ -64,7 +65,10 @@ class Offsets:
 
     def _put(self, key: GroupPartition, stored: StoredOffset) -> None:
         group_id, topic, partition = key
-        self.by_group.setdefault(group_id, {}).setdefault(topic, {})[partition] = stored
+        try:
+            self.by_group[group_id][topic][partition] = stored
+        except KeyError:
+            self.by_group.setdefault(group_id, {})[topic] = {partition: stored}
 
     def _remove(self, key: GroupPartition) -> None:
         group_id, topic, partition = key
@@ -123,14 +127,16 @@ def commit_offsets(ctx: DecisionContext, command: CommitOffsets) -> CommitResult
     expires_ms = (
         -1 if command.retention_ms == -1 else min(ctx.now_ms + command.retention_ms, MAX_TIMESTAMP_MS)
     )
-    for offset in command.offsets:
-        metadata = offset.metadata or ""
-        if len(metadata) > rules.offset_metadata_max_bytes:
+    for topic, partition, offset, leader_epoch, metadata, timestamp_ms, topic_id in command.offsets:
+        text = metadata or ""
+        if len(text) > rules.offset_metadata_max_bytes:
             results.append(ErrorCode.OFFSET_METADATA_TOO_LARGE)
             continue
         results.append(ErrorCode.NONE)
-        records.append(offset_record(ctx, command.group_id, offset, metadata, expires_ms))
-        sizes.add(offset.topic, metadata)
+        committed_ms = ctx.now_ms if timestamp_ms == -1 else timestamp_ms
+        stored = _new_tuple(StoredOffset, (offset, leader_epoch, text, committed_ms, expires_ms, topic_id))
+        records.append(_new_tuple(OffsetRecord, (command.group_id, topic, partition, stored)))
+        sizes.add(topic, text)
         if sizes.total > max_bytes:
             return ErrorCode.INVALID_COMMIT_OFFSET_SIZE
     if command.producer is None:
@@ -138,16 +144,6 @@ def commit_offsets(ctx: DecisionContext, command: CommitOffsets) -> CommitResult
     elif records:
         ctx.out.batches.append(TransactionBatch(command.producer, tuple(records)))
     return results
-
-
-def offset_record(
-    ctx: DecisionContext, group_id: str, offset: OffsetToCommit, metadata: str, expires_ms: int
-) -> OffsetRecord:
-    committed_ms = ctx.now_ms if offset.timestamp_ms == -1 else offset.timestamp_ms
-    stored = StoredOffset(
-        offset.offset, offset.leader_epoch, metadata, committed_ms, expires_ms, offset.topic_id
-    )
-    return OffsetRecord(group_id, offset.topic, offset.partition, stored)
 
 
 # --- fetch ------------------------------------------------------------------------------------------------------------

@@ -44,7 +44,7 @@ class PendingOffsets:
 
     def supersede(self, key: GroupPartition) -> None:
         """Supersede all pending offsets of the partition after a non-transactional commit."""
-        if key in self:
+        if self._pending and key in self:
             self._supersede_before(key, self._last_sequence + 1)
 
     def _supersede_before(self, key: GroupPartition, sequence: int) -> None:

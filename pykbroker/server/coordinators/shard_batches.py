@@ -14,6 +14,8 @@ MAX_RECORD_OVERHEAD = (
     23  # Four varints of five bytes, the attributes, a timestamp delta of 0, and no headers.
 )
 
+_new_tuple = tuple.__new__  # saves a function call compared with the NamedTuple constructor
+
 
 class RecordRun(NamedTuple):
     """Consecutive records that can share a batch. `producer` is None unless they are transactional."""
@@ -32,7 +34,7 @@ def add_records(
     now_ms: int,
     producer: Producer | None = None,
 ) -> None:
-    records = [Record(0, now_ms, key, value) for key, value in encoded]
+    records = [_new_tuple(Record, (0, now_ms, key, value, ())) for key, value in encoded]
     last = batches[-1] if batches else None
     if isinstance(last, RecordRun) and last.producer == producer:
         last.records.extend(records)
