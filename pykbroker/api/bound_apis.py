@@ -76,9 +76,6 @@ class Cache:
         """Return None if the request needs the handler. Otherwise call either `on_cached` or `handle` of the API."""
         raise NotImplementedError
 
-    def close(self) -> None:
-        """Release what the cache holds outside of the connection."""
-
 
 class Hooks(NamedTuple):
     """How a feature takes part in the requests of one API version. The API's cache stays on.

@@ -19,7 +19,6 @@ import trio
 
 from pykbroker.api.bound_apis import BoundApi, Cache, Encoded, ResponseBody
 from pykbroker.api.context import Context
-from pykbroker.api.delayed_operations import DelayedOperation
 from pykbroker.api.fetch_reading import (
     FIRST_WITH_TOPIC_IDS,
     FIRST_WITH_ZSTD,
@@ -36,7 +35,6 @@ from pykbroker.server.net.connection import SEND_ABOVE
 from pykbroker.server.partitions.fetch_cache import Row, TableKey
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import ISOLATION_LEVELS
-from pykbroker.server.partitions.waiters import FetchWaiter
 from wire.encoded_elements import element_of, with_encoded
 from wire.errors import ErrorCode, WireError
 from wire.messages.fetch import FetchPartition, FetchRequest, FetchResponse, PartitionData
@@ -53,12 +51,9 @@ class NeedsHandler(Exception):
 
 
 class CachedFetches(Cache):
-    """`waiter` is that of the connection's last fetch, which the next one reuses if it has the same partitions."""
-
     def __init__(self, bound: BoundApi) -> None:
         super().__init__(bound)
         version = bound.version
-        self.waiter: FetchWaiter | None = None
         self._uncached_left = 0
         # Whether an older version may read a partition depends on the topic's settings.
         self.max_request_bytes = 64 * 1024 if version >= FIRST_WITH_ZSTD else 0
@@ -81,12 +76,8 @@ class CachedFetches(Cache):
             self.bound.on_cached(ctx, body)
         return operation if response is None else response
 
-    def close(self) -> None:
-        if self.waiter is not None:
-            self.waiter.close_if_suspended()
 
-
-class CachedFetch(DelayedOperation[ResponseBody]):
+class CachedFetch(fetch.WaitingFetch[ResponseBody]):
     """One request, whose partition entries are still encoded.
 
     Attributes:
@@ -189,23 +180,9 @@ class CachedFetch(DelayedOperation[ResponseBody]):
         return row
 
     def watch(self, on_resume: Callable[[], None] | None) -> None:
-        """Wait for the partitions. They usually still have the suspended waiter of the last request."""
-        ctx, isolation, waiter = self.ctx, self.request.isolation_level, self.cache.waiter
         self.deadline = trio.current_time() + self.request.max_wait_ms / 1000
         assert self.partitions is not None
-        if waiter is None or not waiter.reuse(self.partitions, isolation, on_resume):
-            waiter = self.cache.waiter = FetchWaiter(
-                self.partitions, 1, ctx.broker.fetches.wakeup_queue, isolation, on_resume
-            )
-        self.waiter = waiter
-        ctx.connection.when_ended(waiter.wake)
-        ctx.connection.on_expire = self.expire
-
-    def finish(self) -> None:
-        if self.ctx.connection.closed:
-            self.waiter.close()
-        else:
-            self.waiter.suspend()
+        self.watch_partitions(self.partitions, self.request.isolation_level, on_resume)
 
     def __await__(self) -> Generator[object, None, ResponseBody]:
         """Read again first, because other connections have run since `read` if a task waits for this."""

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from pykbroker.server.coordinators.coordinator import Coordinator
     from pykbroker.server.coordinators.pending_results import PendingLoad, PendingResult
     from pykbroker.server.net.connection import Connection
+    from pykbroker.server.partitions.waiters import FetchWaiter
     from wire.messages.fetch import FetchRequest
     from wire.messages.metadata import MetadataResponseBroker
     from wire.messages.share_fetch import ShareFetchRequest
@@ -66,6 +67,7 @@ class Context:
         is_large: The request or its response is large, so slow steps run in worker threads.
         broker_list_cache: The image's brokers, and the broker list for Metadata responses that was built from them for this
             client.
+        fetch_waiter: The waiter of the last Fetch, which may still be registered with its partitions.
         follower_progress: What the last response reported to a follower that got no fetch session.
         quota_usage: The request's quota accounting, or None while no quotas exist.
         software: The name and version of the client software, from ApiVersions.
@@ -80,6 +82,7 @@ class Context:
         "client_id",
         "connection",
         "correlation_id",
+        "fetch_waiter",
         "follower_progress",
         "is_large",
         "quota_usage",
@@ -109,6 +112,7 @@ class Context:
         self.broker_list_cache: tuple[object, tuple[list[MetadataResponseBroker], frozenset[int]]] | None = (
             None
         )
+        self.fetch_waiter: FetchWaiter | None = None
         self.follower_progress: dict[SessionKey, SessionPartition] | None = None
         self.quota_usage: HandlerQuotas | None = None
         self.software = ("unknown", "unknown")

@@ -90,12 +90,6 @@ class DispatchState(Context):
     responder: DelayedResponder | None
     quota_usage: QuotaUsage | None
 
-    def replace_cache(self, bound: BoundApi, cache_type: type[Cache]) -> Cache:
-        if (old := self.caches.get(bound.api.key)) is not None:
-            old.close()
-        cache = self.caches[bound.api.key] = cache_type(bound)
-        return cache
-
 
 class Dispatcher:
     """The request pipeline of one broker."""
@@ -165,7 +159,7 @@ class Dispatcher:
             if bound.cache_type is not None and not (bound.diversions and bound.is_diverted(ctx)):
                 cache = ctx.caches.get(bound.api.key)
                 if cache is None or cache.bound is not bound:
-                    cache = ctx.replace_cache(bound, bound.cache_type)
+                    cache = ctx.caches[bound.api.key] = bound.cache_type(bound)
                 if end - at < cache.max_request_bytes:
                     request = bytes(buffer[at:end])
                     result = cache.respond(ctx, request)
@@ -221,8 +215,8 @@ class Dispatcher:
         if (ctx := connection.context) is not None:
             if ctx.responder is not None:
                 ctx.responder.connection_closed()
-            for cache in ctx.caches.values():
-                cache.close()
+            if ctx.fetch_waiter is not None:
+                ctx.fetch_waiter.close_if_suspended()
         if reason is None:
             logger.debug("%s disconnected", connection.peer)
         else:

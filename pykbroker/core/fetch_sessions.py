@@ -125,9 +125,23 @@ def are_offsets_ignored(response: PartitionData) -> bool:
 
 
 class FetchSession:
-    """The partitions of one fetcher. Its next request must carry `epoch`."""
+    """The partitions of one fetcher.
 
-    __slots__ = ("created_ms", "epoch", "id", "last_used_ms", "partitions", "privileged", "uses_topic_ids")
+    Attributes:
+        epoch: The epoch that its next request must carry.
+        recorded_ms: When the leader last recorded a follower's fetch offsets for all partitions.
+    """
+
+    __slots__ = (
+        "created_ms",
+        "epoch",
+        "id",
+        "last_used_ms",
+        "partitions",
+        "privileged",
+        "recorded_ms",
+        "uses_topic_ids",
+    )
 
     def __init__(
         self,
@@ -141,8 +155,7 @@ class FetchSession:
         self.privileged = privileged
         self.uses_topic_ids = uses_topic_ids
         self.partitions = partitions
-        self.created_ms = now_ms
-        self.last_used_ms = now_ms
+        self.created_ms = self.last_used_ms = self.recorded_ms = now_ms
         self.epoch = 1
 
     @property

@@ -8,6 +8,10 @@ Any client can send a replica ID. The request counts as a follower's only if it 
 clients are never sent. A follower reads up to the log end offset, and its fetch offset advances the high watermark. Any
 other fetch with a replica ID is rejected.
 
+A follower fetches once for each acks=all request, and most of its partitions are idle. Recording those changes only the
+time of their last fetch, so a session does that once per `IDLE_RECORD_INTERVAL_MS`. A fetch that omits it waits no longer
+than that interval, so that the next one follows soon.
+
 Versions:
 
 - v0 to v3 return message sets (message_sets.py). Up to v2 the size limit applies even to the first batch. v3 adds
@@ -24,6 +28,7 @@ Kafka counterpart: ReplicaManager.fetchMessages and DelayedFetch.
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Mapping, Sequence
+from typing import TypeVar
 
 import trio
 
@@ -55,6 +60,7 @@ from pykbroker.errors import ApiError
 from pykbroker.log.epochs import NO_EPOCH
 from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.server.partitions.follower_tracking import record_follower_fetch
+from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import ISOLATION_LEVELS, READ_ALL
 from pykbroker.server.partitions.waiters import FetchWaiter
 from wire.errors import ErrorCode
@@ -67,10 +73,13 @@ from wire.messages.fetch import (
     ReplicaState,
 )
 
+T = TypeVar("T")
+
 FIRST_WITH_BROKER_EPOCH = 15
 PER_PARTITION_ERRORS = (*UNKNOWN_TOPIC_ERRORS, *LEADER_ERRORS, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
 PARTITIONS_PER_YIELD = 50  # reading 1,000 partitions takes 10 ms
+IDLE_RECORD_INTERVAL_MS = 100
 MAX_INLINE_PARTITIONS = 1000  # a larger response is built in a worker thread
 
 new_topic = FetchableTopicResponse.cls
@@ -113,7 +122,7 @@ def fetch(
         if ctx.follower_progress:
             restore_sent(plan.partitions, ctx.follower_progress)
             ctx.follower_progress = None
-        update_follower_state(ctx, plan.partitions, request.replica_state)
+        update_follower_state(ctx, partitions_to_record(ctx, request, plan), request.replica_state)
     fetch_pass = read_at_once(ctx, request, plan, isolation)
     if fetch_pass is None:
         return fetch_in_chunks(ctx, request, plan, isolation)
@@ -163,6 +172,20 @@ def has_valid_broker_epoch(ctx: Context, request: FetchRequest) -> bool:
     state = request.replica_state
     broker = ctx.broker.metadata.image.brokers.get(state.replica_id)
     return broker is not None and broker.epoch == state.replica_epoch
+
+
+def partitions_to_record(ctx: Context, request: FetchRequest, plan: FetchPlan) -> list[SessionPartition]:
+    """Return the partitions whose fetch offsets must be recorded now. If that omits some, shorten the request's wait."""
+    session, now_ms = plan.session, ctx.broker.clock.monotonic_ms()
+    if session is None:
+        return plan.partitions
+    if now_ms - session.recorded_ms < IDLE_RECORD_INTERVAL_MS:
+        active = [each for each in plan.partitions if each.idle_isolation != READ_ALL]
+        if len(active) < len(plan.partitions):
+            request.max_wait_ms = min(request.max_wait_ms, IDLE_RECORD_INTERVAL_MS)
+            return active
+    session.recorded_ms = now_ms
+    return plan.partitions
 
 
 def update_follower_state(ctx: Context, partitions: Sequence[SessionPartition], state: ReplicaState) -> None:
@@ -240,7 +263,32 @@ async def reject_follower(ctx: Context, plan: FetchPlan, replica_id: int) -> Fet
     return await respond_offloaded(ctx, plan, fetch_pass)
 
 
-class DelayedFetch(DelayedOperation[FetchResponse]):
+class WaitingFetch(DelayedOperation[T]):
+    """A fetch that waits. The connection keeps its waiter, because the next fetch usually has the same partitions."""
+
+    ctx: Context
+
+    def watch_partitions(
+        self, partitions: set[Partition], isolation: int, on_resume: Callable[[], None] | None
+    ) -> None:
+        """Wait for any new byte, for the end of the connection, or until the connection expires the request."""
+        ctx, waiter = self.ctx, self.ctx.fetch_waiter
+        if waiter is None or not waiter.reuse(partitions, isolation, on_resume):
+            queue = ctx.broker.fetches.wakeup_queue
+            waiter = ctx.fetch_waiter = FetchWaiter(partitions, 1, queue, isolation, on_resume)
+        self.waiter = waiter
+        # Wake up through the queue, because thousands of clients may disconnect at once.
+        ctx.connection.when_ended(waiter.wake)
+        ctx.connection.on_expire = self.expire
+
+    def finish(self) -> None:
+        if self.ctx.connection.closed:
+            self.waiter.close()
+        else:
+            self.waiter.suspend()
+
+
+class DelayedFetch(WaitingFetch[FetchResponse]):
     """A fetch that responds when there are enough bytes, when max_wait_ms has passed, or when the client closes its side."""
 
     def __init__(
@@ -253,14 +301,11 @@ class DelayedFetch(DelayedOperation[FetchResponse]):
     def watch(self, on_resume: Callable[[], None] | None) -> None:
         fetch_pass = self._first_pass
         del self._first_pass
-        watched = [partition for partition, _ in fetch_pass.watched]
-        watched += fetch_pass.skipped
+        watched = {partition for partition, _ in fetch_pass.watched}
+        watched.update(fetch_pass.skipped)
         self.deadline = self._last_deadline = trio.current_time() + self.request.max_wait_ms / 1000
-        self.waiter = FetchWaiter(watched, 0, self.ctx.broker.fetches.wakeup_queue, self.isolation, on_resume)
+        self.watch_partitions(watched, self.isolation, on_resume)
         self._wait_again(fetch_pass)
-        # Wake up through the queue, because thousands of clients may disconnect at once.
-        self.ctx.connection.when_ended(self.waiter.wake)
-        self.ctx.connection.on_expire = self.expire
 
     def _wait_again(self, fetch_pass: FetchPass) -> None:
         self.waiter.rearm(self._min_bytes - fetch_pass.available_bytes)

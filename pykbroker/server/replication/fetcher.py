@@ -4,7 +4,9 @@ A fetcher requests the records after the ends of its logs, for all partitions in
 unchanged. Each request also tells the leader how far the logs have got, and the leader holds it until there is new
 data. To keep that delay short, the next request is sent from the callback that handles the response
 (server/peers/request_chain.py). The fetcher's task does only the work that has to wait. A fetch session (KIP-227)
-leaves out the idle partitions.
+leaves out the idle partitions. Only a response moves a log's end, so while nothing else happens, a request is built from
+the partitions of the last response. All others are examined once per `SCAN_INTERVAL_MS`, since retention may have moved
+their log start offsets.
 
 Divergence. A request carries the leader epoch of each log's last record. If the leader's log differs there, the
 response says where the logs diverge, and the follower truncates and fetches again (KIP-595). After OFFSET_OUT_OF_RANGE,
@@ -65,6 +67,7 @@ LEADER_NOT_READY_ERRORS = (
 MIN_BACKOFF_MS = 10  # The first backoff for those errors. It doubles with each retry.
 NEW_PARTITION_WAIT_S = 0.02  # How long a newly added partition waits for a pending request that lacks it.
 DRAIN_WAIT_MS = 5
+SCAN_INTERVAL_MS = 100
 # Appending this much takes a millisecond. The fetcher's task appends the rest.
 MAX_INLINE_BYTES = 1024 * 1024
 FOREVER = float("inf")
@@ -149,6 +152,7 @@ class ReplicaFetcher:
         self._session = FetchSessionHandler()
         self._is_idle = False  # The last response was empty.
         self._is_draining = False
+        self._scan_at_ms: int | None = None  # When all partitions must be examined again. None means now.
         self.is_reachable = True
 
     def drain(self) -> None:
@@ -167,6 +171,7 @@ class ReplicaFetcher:
     def add_partition(self, partition: Partition) -> None:
         key = partition.topic_id, partition.index
         self.partitions[key] = partition
+        self._scan_at_ms = None
         self._delayed.pop(key, None)
         if self._pending and self._pending.get(key, NEVER_FETCHED)[0] != partition.leader_epoch:
             self._fetch_scope.deadline = min(
@@ -179,6 +184,7 @@ class ReplicaFetcher:
         key = partition.topic_id, partition.index
         if self.partitions.get(key) is partition:
             del self.partitions[key]
+            self._scan_at_ms = None
             self._delayed.pop(key, None)
 
     def failing_partitions(self) -> list[Partition]:
@@ -195,7 +201,7 @@ class ReplicaFetcher:
                     if partition is not None:
                         await work(key, partition)
                 self._deferred.clear()
-                request = self._build_request()
+                request = self._build_request(self._all_positions())
                 if request is None:
                     await self._wait_for_partitions()
                 else:
@@ -215,10 +221,37 @@ class ReplicaFetcher:
         due = [each.until_ms - now_ms for each in self._delayed.values() if each.until_ms > now_ms]
         return min([*due, self._rules.wait_ms])
 
-    def _fetch_positions(self) -> dict[TopicIdPartition, FetchPosition]:
+    def _next_positions(
+        self, last: dict[TopicIdPartition, FetchPosition], response: FetchResponse
+    ) -> dict[TopicIdPartition, FetchPosition]:
+        """Return the positions after a response to `last`, without examining the idle partitions if that is possible."""
+        if (
+            self._scan_at_ms is None
+            or self._scan_at_ms <= self._clock.monotonic_ms()
+            or self._delayed
+            or self._sync_wait_ms
+            or self._is_draining
+            or len(last) < len(self.partitions)
+        ):
+            return self._all_positions()
+        keys = [
+            (bytes(topic.topic_id), data.partition_index)
+            for topic in response.responses
+            for data in topic.partitions
+        ]
+        changed = self._fetch_positions([key for key in keys if key in last])
+        return last | changed if len(changed) == len(keys) else self._all_positions()
+
+    def _all_positions(self) -> dict[TopicIdPartition, FetchPosition]:
+        self._scan_at_ms = self._clock.monotonic_ms() + SCAN_INTERVAL_MS
+        return self._fetch_positions(list(self.partitions))
+
+    def _fetch_positions(self, keys: list[TopicIdPartition]) -> dict[TopicIdPartition, FetchPosition]:
+        """Return the positions of those partitions that can be fetched now."""
         now_ms = self._clock.monotonic_ms()
         positions, is_syncing = {}, False
-        for key, partition in list(self.partitions.items()):
+        for key in keys:
+            partition = self.partitions[key]
             delayed = self._delayed.get(key)
             if delayed is not None and delayed.until_ms > now_ms:
                 continue
@@ -245,9 +278,8 @@ class ReplicaFetcher:
         )
         return positions
 
-    def _build_request(self) -> FetchRequest | None:
-        """Build a request for all partitions that can be fetched now, or return None if there are none."""
-        positions = self._fetch_positions()
+    def _build_request(self, positions: dict[TopicIdPartition, FetchPosition]) -> FetchRequest | None:
+        """Build a request for these positions, or return None if there are none."""
         if not positions:
             return None
         self._pending = positions
@@ -288,7 +320,7 @@ class ReplicaFetcher:
             return None
         if self._fetch_scope.deadline != FOREVER:
             self._fetch_scope.deadline = FOREVER  # The next request includes the added partition.
-        return self._build_request()
+        return self._build_request(self._next_positions(positions, response))
 
     def _process_response(
         self, response: FetchResponse, positions: dict[TopicIdPartition, FetchPosition]

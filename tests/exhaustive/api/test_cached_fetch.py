@@ -361,7 +361,7 @@ def suspended_client(h: History) -> Client:
 def test_next_fetch_of_the_same_partitions_reuses_the_waiter() -> None:
     async def test(h: History) -> None:
         client = suspended_client(h)
-        waiter, request = client.context.caches[1].waiter, request_of([1, 0], max_wait_ms=500)
+        waiter, request = client.context.fetch_waiter, request_of([1, 0], max_wait_ms=500)
         request.topics[0].partitions[1].fetch_offset = 1
         assert client.send(encode_request(16, request)) is None
         assert [*h.broker.partition("t", 1).waiters.fetches[0]] == [waiter]

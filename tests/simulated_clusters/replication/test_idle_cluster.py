@@ -1,6 +1,8 @@
-"""Followers in an idle cluster fetch rarely, because each fetch of thousands of partitions costs CPU time."""
+"""Idle partitions cost little: followers fetch rarely in an idle cluster, and skip idle partitions in a busy one."""
 
 from __future__ import annotations
+
+from collections import Counter
 
 import pytest
 import trio
@@ -8,8 +10,10 @@ import trio
 from pykbroker.api.handlers import fetch
 from pykbroker.server.partitions.follower_tracking import record_follower_fetch
 from pykbroker.server.partitions.partition import Partition
+from pykbroker.server.replication.fetcher import ReplicaFetcher
 from tests.support.world.cluster import Cluster
 from tests.support.world.decorators import on_cluster
+from wire.records.record import Record, build_batch
 
 
 @on_cluster()
@@ -49,3 +53,50 @@ async def test_idle_followers_without_a_session_wait_between_fetches(
         await too_many.wait()
     assert fetches > 0
     assert not too_many.is_set()
+
+
+@on_cluster()
+async def test_replicating_a_record_does_not_visit_the_idle_partitions(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await cluster.create_topic("t")
+    await cluster.create_topic("idle", 150)
+    await cluster.produce("t", b"first")
+    await trio.sleep(20)
+    visits = Counter[str]()
+
+    def count(owner, name, amount):
+        original = getattr(owner, name)
+
+        def counted(*arguments):
+            visits[name] += amount(*arguments)
+            return original(*arguments)
+
+        monkeypatch.setattr(owner, name, counted)
+
+    count(fetch, "record_follower_fetch", lambda *_: 1)
+    count(ReplicaFetcher, "_fetch_positions", lambda _, keys: len(keys))
+    count(fetch, "FetchWaiter", lambda partitions, *_: len(partitions))
+    leader, began = await cluster.leader("t"), trio.current_time()
+    for _ in range(200):
+        assert not (await cluster.send_batch(leader, "t", build_batch([Record(0, 0, None, b"x")]))).error_code
+    scans = 2 + (trio.current_time() - began) / 0.1
+    assert scans < 40
+    assert visits["record_follower_fetch"]
+    assert max(visits.values()) <= 2 * (
+        2 * 200 + 51 * scans
+    )  # Each of two followers has 50 idle partitions here.
+
+
+@on_cluster()
+async def test_busy_follower_is_not_silent_in_idle_partitions(cluster: Cluster) -> None:
+    await cluster.create_topic("t", 6)
+    leader, batch = await cluster.leader("t"), build_batch([Record(0, 0, None, b"x")])
+    for _ in range(100):
+        await cluster.send_batch(leader, "t", batch)
+        await trio.sleep(0.02)
+    broker = cluster.brokers[leader]
+    led = [each for each in broker.replicas if each.followers is not None]
+    assert len(led) == 2
+    for partition in led:
+        assert not partition.followers.has_silent_follower(partition.clock.monotonic_ms() - 300)
