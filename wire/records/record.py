@@ -149,9 +149,9 @@ def write_record(
             _varint(timestamp_delta),
             _varint(offset_delta),
             NULL if key is None else _varint(len(key)),
-            key or b"",
+            b"" if key is None else key,
             NULL if value is None else _varint(len(value)),
-            value or b"",
+            b"" if value is None else value,
             _encode_headers(headers) if headers else b"\x00",
         )
     )

@@ -189,3 +189,13 @@ def test_unknown_codec_and_corrupt_data_raise_different_errors() -> None:
         read_records(batch, read_header(batch)._replace(attributes=5))
     with pytest.raises(CorruptBatch):
         read_records(batch[:70] + b"\0\0\0\0" + batch[74:])
+
+
+@pytest.mark.parametrize("content", [b"", b"\x00", b"data"])
+@pytest.mark.parametrize(
+    "kind", [bytearray, memoryview, type("Falsy", (bytes,), {"__bool__": lambda _: False})]
+)
+def test_any_buffer_is_encoded_like_bytes(kind: type, content: bytes) -> None:
+    """The truth value of a buffer need not depend on its length. That of a NumPy array does not."""
+    expected = build_batch([Record(0, 0, content, content)])
+    assert build_batch([Record(0, 0, kind(content), kind(content))]) == expected
