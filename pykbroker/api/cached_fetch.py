@@ -183,6 +183,7 @@ class CachedFetch(fetch.WaitingFetch[ResponseBody]):
         self.deadline = trio.current_time() + self.request.max_wait_ms / 1000
         assert self.partitions is not None
         self.watch_partitions(self.partitions, self.request.isolation_level, on_resume)
+        self.watch_connection()
 
     def __await__(self) -> Generator[object, None, ResponseBody]:
         """Read again first, because other connections have run since `read` if a task waits for this."""
@@ -201,9 +202,9 @@ class CachedFetch(fetch.WaitingFetch[ResponseBody]):
         return response
 
     async def _pass_to_handler(self) -> FetchResponse:
+        wait_s = 0 if self.waiter.has_closed_partition() else self.deadline - trio.current_time()
         self.waiter.close()
         request = self.cache.bound.decode(self.body, 0, len(self.body))
-        wait_s = 0 if self.waiter.has_closed_partition() else self.deadline - trio.current_time()
         request.max_wait_ms = round(wait_s * 1000)
         requested = requested_partitions(request, self.ctx.version >= FIRST_WITH_TOPIC_IDS)
         names = {topic_id: name for name, _, topic_id, _ in self.topics}

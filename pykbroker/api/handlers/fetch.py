@@ -271,15 +271,18 @@ class WaitingFetch(DelayedOperation[T]):
     def watch_partitions(
         self, partitions: set[Partition], isolation: int, on_resume: Callable[[], None] | None
     ) -> None:
-        """Wait for any new byte, for the end of the connection, or until the connection expires the request."""
+        """Wait for any new byte."""
         ctx, waiter = self.ctx, self.ctx.fetch_waiter
         if waiter is None or not waiter.reuse(partitions, isolation, on_resume):
             queue = ctx.broker.fetches.wakeup_queue
             waiter = ctx.fetch_waiter = FetchWaiter(partitions, 1, queue, isolation, on_resume)
         self.waiter = waiter
+
+    def watch_connection(self) -> None:
+        """Wake up when the connection ends or expires the request. Call this last, because `rearm` would undo a wakeup."""
         # Wake up through the queue, because thousands of clients may disconnect at once.
-        ctx.connection.when_ended(waiter.wake)
-        ctx.connection.on_expire = self.expire
+        self.ctx.connection.when_ended(self.waiter.wake)
+        self.ctx.connection.on_expire = self.expire
 
     def finish(self) -> None:
         if self.ctx.connection.closed:
@@ -306,6 +309,7 @@ class DelayedFetch(WaitingFetch[FetchResponse]):
         self.deadline = self._last_deadline = trio.current_time() + self.request.max_wait_ms / 1000
         self.watch_partitions(watched, self.isolation, on_resume)
         self._wait_again(fetch_pass)
+        self.watch_connection()
 
     def _wait_again(self, fetch_pass: FetchPass) -> None:
         self.waiter.rearm(self._min_bytes - fetch_pass.available_bytes)

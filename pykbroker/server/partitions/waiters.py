@@ -53,7 +53,7 @@ class PartitionWaiters:
     def wake_fetches(self) -> None:
         for waiters in self.fetches:
             for waiter in tuple(waiters):
-                waiter.close_if_suspended()
+                waiter.forbid_reuse()
                 waiter.wake()
 
     def wake_committed(self, include_followers: bool) -> None:
@@ -115,6 +115,7 @@ class FetchWaiter:
 
     __slots__ = (
         "_event",
+        "_is_reusable",
         "_isolation",
         "_missing_bytes",
         "_partitions",
@@ -139,6 +140,7 @@ class FetchWaiter:
         self._missing_bytes = missing_bytes
         self._partitions = partitions
         self._spare_wakeups = 0
+        self._is_reusable = True
         self._isolation = isolation
         for partition in partitions:
             partition.waiters.fetches[isolation][self] = None
@@ -193,7 +195,10 @@ class FetchWaiter:
             await self._event.wait()
 
     def suspend(self) -> None:
-        """Stop waiting, but stay registered."""
+        """Stop waiting, but stay registered unless `forbid_reuse` was called."""
+        if not self._is_reusable:
+            self.close()
+            return
         self._end_turn(SUSPENDED)
         self.on_resume, self._spare_wakeups = None, len(self._partitions)
 
@@ -207,12 +212,17 @@ class FetchWaiter:
         self._state, self._missing_bytes, self.on_resume = WAITING, 1, on_resume
         return True
 
+    def forbid_reuse(self) -> None:
+        """Close this waiter as soon as no fetch uses it, because one of its partitions may have been deleted."""
+        self._is_reusable = False
+        self.close_if_suspended()
+
     def close_if_suspended(self) -> None:
         if self._state == SUSPENDED:
             self.close()
-            self._partitions = ()  # The connection may keep this waiter for longer than their topic exists.
 
     def close(self) -> None:
         self._end_turn(CLOSED)
         for partition in self._partitions:
             partition.waiters.fetches[self._isolation].pop(self, None)
+        self._partitions = ()  # The connection may keep this waiter for longer than their topic exists.

@@ -445,3 +445,39 @@ def test_abandoned_session_does_not_keep_a_deleted_log_in_memory() -> None:
         assert deleted.partitions[0].error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
     run(test)
+
+
+@pytest.mark.parametrize("cached", [False, True])
+@pytest.mark.parametrize("in_task", [False, True])
+def test_idle_connection_does_not_keep_a_log_that_was_deleted_during_its_fetch(
+    cached: bool, in_task: bool
+) -> None:
+    async def test(h: History) -> None:
+        log = weakref.ref(h.broker.partition("t", 0).log)
+        client = Client(h.fast, h.nursery)
+        # A fetch that opens a session is never cached, and one of many partitions needs a task.
+        indexes = range(60 if in_task else 1)
+        client.send(
+            encode_request(16, request_of(indexes, max_wait_ms=500, session_epoch=-1 if cached else 0))
+        )
+        await trio.testing.wait_all_tasks_blocked()
+        assert client.response is None
+        h.broker.delete_topics("t")
+        await trio.testing.wait_all_tasks_blocked()
+        assert client.response
+        client.on_ended = client.on_expire = None  # A real connection does this when it responds.
+        gc.collect()
+        assert log() is None
+
+    run(test, partitions=60)
+
+
+def test_fetch_of_many_partitions_does_not_wait_if_the_connection_has_already_ended() -> None:
+    async def test(h: History) -> None:
+        client = Client(h.fast, h.nursery)
+        client.ended, client.when_ended = True, lambda callback: callback()
+        client.send(encode_request(16, request_of(range(60), max_wait_ms=30_000, session_epoch=0)))
+        await trio.testing.wait_all_tasks_blocked()
+        assert client.response
+
+    run(test, partitions=60)
