@@ -85,6 +85,7 @@ class LogAppendInfo(NamedTuple):
     log_append_time_ms: int  # -1 unless the topic uses LogAppendTime
     log_start_offset: int
     duplicate: bool  # the batch was already stored, and these are its original offsets
+    size: int = 0  # the bytes stored, which recompression can make more than were received
 
 
 _new_tuple = tuple.__new__  # saves a function call compared with the NamedTuple constructor
@@ -272,7 +273,7 @@ class Log:
         self._set_end_offset(last_offset + 1)
         log_append_time = max_timestamp if self.rules.log_append_time else NO_TIMESTAMP
         return _new_tuple(
-            LogAppendInfo, (base_offset, last_offset, log_append_time, self.log_start_offset, False)
+            LogAppendInfo, (base_offset, last_offset, log_append_time, self.log_start_offset, False, size)
         )
 
     def validate_in_thread(
@@ -389,7 +390,9 @@ class Log:
             self.producers.replay(header, memoryview(records)[position : position + header.size], now_ms)
         self._index_aborted(segment)
         self._set_end_offset(last.next_offset)
-        return LogAppendInfo(first.base_offset, last.last_offset, NO_TIMESTAMP, self.log_start_offset, False)
+        return LogAppendInfo(
+            first.base_offset, last.last_offset, NO_TIMESTAMP, self.log_start_offset, False, size
+        )
 
     # Rolling
 

@@ -277,7 +277,7 @@ class Appender:
             appended = partition.append_as_leader(records, CLIENT, acks, checked, header)
         except PARTITION_ERRORS as error:
             return self.reject_batch(topic, partition, records, header, error)
-        base_offset, last_offset, append_time_ms, log_start_offset, _ = appended
+        base_offset, last_offset, append_time_ms, log_start_offset, _, _ = appended
         row = new_partition_response(partition.index, 0, base_offset, append_time_ms, log_start_offset)
         if partition.high_watermark <= last_offset and (acks == ACKS_ALL or partition.delays_acks()):
             self.pending.append(PendingAck(partition, last_offset + 1, partition.log.truncations, row))

@@ -44,7 +44,7 @@ def record_follower_fetch(
         )
     followers.followers[broker_id].high_watermark = high_watermark
     if partition.advance_high_watermark():
-        partition.waiters.wake_committed(partition.rules.allows_follower_reads)
+        partition.wake_committed()
     elif log_start_offset > previous_start:
         partition.waiters.unpark()
     return broker_id not in partition.isr and offset >= partition.high_watermark

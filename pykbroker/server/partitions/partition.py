@@ -64,6 +64,8 @@ from wire.records.markers import EndMarker, build_marker
 
 logger = get_logger(__name__)
 
+UNKNOWN_BYTES = 2**31  # More than any fetch waits for.
+
 _new_tuple = tuple.__new__  # saves a function call compared with the NamedTuple constructor
 
 
@@ -73,7 +75,7 @@ class Partition:
     __slots__ = (  # noqa: RUF023 - in the order of the constructor
         "__weakref__", "topic", "topic_id", "index", "is_internal", "log", "closed", "is_offline",
         "role", "is_leader", "in_doubt", "leader", "leader_epoch", "replicas", "isr", "followers", "high_watermark",
-        "epoch_start_offset",
+        "epoch_start_offset", "_uncommitted_bytes",
         "settings", "flush_messages", "is_leader_throttled", "is_follower_throttled",
         "min_isr", "is_under_min_isr", "_logged_isr",
         "waiters", "faults", "flusher", "broker_id", "clock", "_threads", "rules", "_rejected_batches",
@@ -106,6 +108,9 @@ class Partition:
         self.followers: LeaderState | None = None  # Set for a LEADER or SUSPENDED replica that has followers.
         self.high_watermark = log.log_start_offset
         self.epoch_start_offset = 0  # The log end offset at which this replica last became the leader.
+        self._uncommitted_bytes = (
+            UNKNOWN_BYTES  # At least the size of the batches from the high watermark on.
+        )
 
         # `update_settings` derives these from the topic's settings.
         self.settings = settings
@@ -186,6 +191,7 @@ class Partition:
 
     def set_role(self, role: Role) -> None:
         self.role, self.is_leader = role, role is Role.LEADER
+        self._uncommitted_bytes = UNKNOWN_BYTES
         self.log.invalidate_reads()
 
     def assign_epoch(self) -> None:
@@ -295,7 +301,27 @@ class Partition:
 
     def recheck_high_watermark(self) -> None:
         if self.advance_high_watermark():
-            self.waiters.wake_committed(self.rules.allows_follower_reads)
+            self.wake_committed()
+
+    def wake_committed(self) -> None:
+        """Notify the waiters that the high watermark has advanced.
+
+        A fetch reads again only when it may have its min_bytes, because it may have thousands of partitions.
+        """
+        waiters, byte_count = self.waiters, self._uncommitted_bytes
+        read_uncommitted, read_committed, read_all = waiters.fetches
+        if self.is_leader and self.high_watermark == self.log.log_end_offset:
+            self._uncommitted_bytes = 0
+        waiters.unpark()
+        for waiter in tuple(read_uncommitted):
+            waiter.appended(byte_count)
+        for waiter in tuple(
+            read_committed
+        ):  # The end of a transaction makes its earlier batches readable too.
+            waiter.appended(UNKNOWN_BYTES if self.log.producers.unreplicated else byte_count)
+        if self.rules.allows_follower_reads:
+            for waiter in tuple(read_all):
+                waiter.wake()
 
     def covers_epoch_start(self, high_watermark: int) -> bool:
         """Return whether `high_watermark` covers all records that this leader had at the start of its epoch."""
@@ -418,7 +444,7 @@ class Partition:
             self.faults.record_write_success()
         last_offset = appended.last_offset
         if last_offset >= self.high_watermark:
-            self._after_append(last_offset + 1, len(records))
+            self._after_append(last_offset + 1, appended.size)
         return appended
 
     def _after_append(self, log_end_offset: int, byte_count: int) -> None:
@@ -426,13 +452,14 @@ class Partition:
         waiters = self.waiters
         read_uncommitted, read_committed, read_all = waiters.fetches
         if self.followers is not None:
+            self._uncommitted_bytes += byte_count
             self.log.invalidate_reads()
             for waiter in tuple(read_all):
                 waiter.appended(byte_count)
-            if self.advance_high_watermark():
-                waiters.wake_committed(self.rules.allows_follower_reads)
+            self.recheck_high_watermark()
             return
         if self.flush_messages and log_end_offset - self.log.recovery_point >= self.flush_messages:
+            self._uncommitted_bytes += byte_count
             return  # The task that waits for the records flushes them.
         self.set_high_watermark(log_end_offset)
         if waiters.parked:
@@ -528,7 +555,7 @@ class Partition:
         if committed > self.high_watermark:
             self.set_high_watermark(committed)
             log.producers.on_high_watermark(committed)
-            self.waiters.wake_committed(self.rules.allows_follower_reads)
+            self.wake_committed()
         if leader_start > log.log_start_offset:  # This comes last, because it can fail halfway.
             self.adopt_log_start(leader_start)
 

@@ -8,8 +8,6 @@ from typing import Protocol
 
 import trio
 
-from pykbroker.server.partitions.partition_reads import READ_ALL
-
 UNPARK_BATCH_SIZE = 50
 MAX_RUNNING_FETCHES = 16
 WAITING, QUEUED, RUNNING, SUSPENDED, CLOSED = range(5)
@@ -54,13 +52,6 @@ class PartitionWaiters:
         for waiters in self.fetches:
             for waiter in tuple(waiters):
                 waiter.forbid_reuse()
-                waiter.wake()
-
-    def wake_committed(self, include_followers: bool) -> None:
-        """Wake the tasks and fetches that wait for a higher high watermark."""
-        self.unpark()
-        for waiters in self.fetches[: None if include_followers else READ_ALL]:
-            for waiter in tuple(waiters):
                 waiter.wake()
 
     def wake_all(self) -> None:

@@ -13,6 +13,7 @@ from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.replication.fetcher import ReplicaFetcher
 from tests.support.world.cluster import Cluster
 from tests.support.world.decorators import on_cluster
+from wire.messages.fetch import FetchPartition, FetchTopic
 from wire.records.record import Record, build_batch
 
 
@@ -100,3 +101,41 @@ async def test_busy_follower_is_not_silent_in_idle_partitions(cluster: Cluster) 
     assert len(led) == 2
     for partition in led:
         assert not partition.followers.has_silent_follower(partition.clock.monotonic_ms() - 300)
+
+
+@pytest.mark.parametrize("isolation", [0, 1])
+@pytest.mark.parametrize(("replicas", "settings"), [(3, {}), (1, {"flush.messages": "1"})])
+@on_cluster()
+async def test_fetch_reads_again_only_when_enough_bytes_are_committed(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, isolation: int, replicas: int, settings: dict[str, str]
+) -> None:
+    await cluster.create_topic("t", 1, replicas, settings)
+    await cluster.produce("t", b"first")
+    leader, batch = await cluster.leader("t"), build_batch([Record(0, 0, None, b"x")])
+    reads, read_partitions = Counter[int](), fetch.read_partitions
+
+    def count_read(ctx, request, *arguments):
+        reads[request.min_bytes] += 1
+        return read_partitions(ctx, request, *arguments)
+
+    async def produce():
+        for _ in range(50):
+            await trio.sleep(0.01)
+            await cluster.send_batch(leader, "t", batch)
+
+    monkeypatch.setattr(fetch, "read_partitions", count_read)
+    wanted = [FetchPartition(partition=0, fetch_offset=1, partition_max_bytes=100_000)]
+    with trio.fail_after(30):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(produce)
+            response = await cluster.request(
+                leader,
+                "Fetch",
+                12,
+                topics=[FetchTopic(topic="t", partitions=wanted)],
+                isolation_level=isolation,
+                min_bytes=50 * len(batch),
+                max_wait_ms=60_000,
+            )
+    assert len(response.responses[0].partitions[0].records) == 50 * len(batch)
+    assert reads[50 * len(batch)] == 2

@@ -27,8 +27,9 @@ from tests.support.handlers.fetch_requests import (
 from tests.support.handlers.loop_monitor import monitor_loop
 from tests.support.handlers.storage_broker import StorageBroker, batch, topic, values
 from wire.errors import ErrorCode
-from wire.records.batch import TRANSACTIONAL_BIT, iterate_batches
+from wire.records.batch import TRANSACTIONAL_BIT, Codec, iterate_batches
 from wire.records.markers import EndMarker, build_marker
+from wire.records.record import Record, build_batch
 
 
 def test_fetch_with_enough_bytes_returns_at_once(broker: StorageBroker) -> None:
@@ -108,6 +109,26 @@ async def test_min_bytes_is_summed_over_all_partitions(broker: StorageBroker, au
 
         response, seconds = await timed(waiting)
     assert (record_sizes(response), seconds) == ([2 * BATCH_SIZE, 2 * BATCH_SIZE], pytest.approx(3))
+
+
+async def test_recompressed_batch_counts_with_its_stored_size(
+    broker: StorageBroker, autojump_clock: Any
+) -> None:
+    broker.set_topics(topic("t", 1, {"compression.type": "uncompressed"}))
+    partition = broker.partition("t", 0)
+    compressed = build_batch([Record(0, 0, None, bytes(10_000))], codec=Codec.GZIP)
+    waiting = fetch(broker, fetch_topic("t"), min_bytes=15_000, max_wait_ms=60_000)
+    async with trio.open_nursery() as nursery:
+
+        @nursery.start_soon
+        async def produce() -> None:
+            for _ in range(2):
+                await trio.sleep(1)
+                partition.append_as_leader(compressed, AppendOrigin.CLIENT, 1)
+
+        response, seconds = await timed(waiting)
+    assert record_sizes(response)[0] > 20_000
+    assert seconds == pytest.approx(2)
 
 
 async def test_bytes_above_partition_max_bytes_do_not_count_toward_min_bytes(

@@ -28,7 +28,7 @@ BUGS = (
             Edit(
                 WAITERS,
                 "for partition in partitions:\n            partition.waiters.fetches[isolation][self]",
-                "for partition in partitions[:1]:\n            partition.waiters.fetches[isolation][self]",
+                "for partition in sorted(partitions, key=str)[:1]:\n            partition.waiters.fetches[isolation][self]",
             ),
         ),
     ),
