@@ -48,7 +48,7 @@ from pykbroker.log.index import MAX_RELATIVE_OFFSET
 from pykbroker.log.loader import LogLoader
 from pykbroker.log.producers import BatchMetadata
 from pykbroker.log.quarantine import Quarantine, list_quarantine
-from pykbroker.log.recovery import LoadedLog, first_unflushed, producer_state_at
+from pykbroker.log.recovery import LoadedLog, first_unflushed
 from pykbroker.log.segment import LogSegment, SegmentLimits
 from pykbroker.log.segment_shrink import SegmentShrink
 from pykbroker.log.segment_swap import SegmentSwap
@@ -58,6 +58,7 @@ from pykbroker.log.timestamp_search import (
     first_record_at,
     max_timestamp_record,
 )
+from pykbroker.log.truncation_replay import TruncationReplay
 from pykbroker.log.unflushed import UnflushedFiles
 from pykbroker.log.validate import (
     CLIENT,
@@ -127,6 +128,7 @@ class Log:
         # Truncation, deletion and compaction
         self.truncated_bytes = loaded.truncated_bytes  # by recovery, when the log was opened
         self.truncations = 0  # the number of truncations since then
+        self._truncation_replay = TruncationReplay(loaded.snapshots)
         self.quarantine = loaded.quarantine
         # The records below this offset predate a metadata recovery, and may be committed despite the high watermark.
         self.protected_end = 0
@@ -642,6 +644,10 @@ class Log:
         index = bisect_left(self._bases, offset) - 1
         return self.segments[index] if index >= 0 else None
 
+    def prepare_truncation(self, offset: int) -> bool:
+        """Do one short step of the reading that `truncate_to` would need. Return False once that call is short too."""
+        return offset < self.log_end_offset and self._truncation_replay.step(offset, self.segments)
+
     def truncate_to(self, offset: int, quarantine: Quarantine | None = None) -> None:
         """Remove the batch that contains `offset` and all later ones, as a follower does where it diverges.
 
@@ -730,7 +736,7 @@ class Log:
         self._set_roll_time()
         self._snapshots.remove_if(end_offset.__lt__)
         self._bytes_since_snapshot = 0
-        self.producers = producer_state_at(end_offset, self.segments, self._snapshots)
+        self.producers = self._truncation_replay.finish(end_offset, self.segments)
 
     def _remove_segments(self, removed: list[LogSegment]) -> None:
         self.invalidate_reads()  # Every truncation and every new log start offset gets here, even without a segment.

@@ -386,9 +386,11 @@ def producer_state_at(
     snapshots: ProducerSnapshots,
     pace: Callable[[int], None] = lambda _: None,
     on_damage: Callable[[LogSegment, Damage], None] = lambda segment, damage: None,
+    state: ProducerStateManager | None = None,
 ) -> ProducerStateManager:
-    """Return the producer state at `end_offset`, from the latest snapshot up to there and the batches after it."""
-    state = snapshots.load_latest(end_offset, segments)
+    """Return the producer state at `end_offset`, from `state` or else the latest snapshot, and the batches after it."""
+    if state is None:
+        state = snapshots.load_latest(end_offset, segments)
     replay_until(end_offset, state, segments, pace, on_damage)
     state.aborted.clear()  # They are already in the transaction indexes.
     return state

@@ -26,6 +26,7 @@ Kafka counterparts: ReplicaFetcherThread, AbstractFetcherThread.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from typing import NamedTuple, Protocol
 
@@ -338,7 +339,11 @@ class ReplicaFetcher:
                     data.records = None
                 if data.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
                     self._deferred.append((key, epoch, self._handle_out_of_range))
-                elif byte_count > MAX_INLINE_BYTES or len(data.records or b"") >= LARGE_BATCH_BYTES:
+                elif (
+                    byte_count > MAX_INLINE_BYTES
+                    or len(data.records or b"") >= LARGE_BATCH_BYTES
+                    or (data.diverging_epoch is not None and data.diverging_epoch.end_offset >= 0)
+                ):
                     self._deferred.append((key, epoch, partial(self._process_deferred, data)))
                 else:
                     self._process_partition(key, partition, data)
@@ -357,12 +362,22 @@ class ReplicaFetcher:
         file, epoch = None, partition.leader_epoch
         if data.records is not None and len(data.records) >= LARGE_BATCH_BYTES:
             file = await partition.write_large_batches(data.records)
-            if self._followed(key, epoch) is not partition:
-                return
+        if data.diverging_epoch is not None and data.diverging_epoch.end_offset >= 0:
+            leader_end = EpochEnd(data.diverging_epoch.epoch, data.diverging_epoch.end_offset)
+            await self._prepare_truncation(last_shared_offset(partition, leader_end), key, partition)
+        if self._followed(key, epoch) is not partition:
+            return
         self._process_partition(key, partition, data, file)
         if partition.needs_flush:
             await self._flush(key, partition)
         await trio.lowlevel.checkpoint()
+
+    async def _prepare_truncation(self, offset: int, key: TopicIdPartition, partition: Partition) -> None:
+        """Read what a truncation needs, and let other tasks run in between. The partition may change meanwhile."""
+        epoch = partition.leader_epoch
+        with suppress(OSError):  # The truncation reads the same data, and reports the error.
+            while self._followed(key, epoch) is partition and partition.log.prepare_truncation(offset):
+                await trio.lowlevel.checkpoint()
 
     async def _flush(self, key: TopicIdPartition, partition: Partition) -> None:
         """Flush the log, so that the next request reports only what is on disk.
@@ -378,6 +393,7 @@ class ReplicaFetcher:
         epoch = partition.leader_epoch
         try:
             start, end = await self._leader.fetch_offset_range(partition)
+            await self._prepare_truncation(end, key, partition)
             if self.partitions.get(key) is partition and partition.leader_epoch == epoch:
                 if loses_committed(partition, end):
                     await self._truncate_committed(end, key, partition)

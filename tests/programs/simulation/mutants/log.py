@@ -12,7 +12,7 @@ BUGS = (
         (
             Edit(
                 "pykbroker/log/log.py",
-                "self.producers = producer_state_at(end_offset, self.segments, self._snapshots)",
+                "self.producers = self._truncation_replay.finish(end_offset, self.segments)",
                 "pass",
             ),
         ),

@@ -33,11 +33,18 @@ RESPONSES = {
 """The operation that each kind of response leads to."""
 
 
-@pytest.mark.parametrize("has_new_epoch", [False, True])
-@pytest.mark.parametrize("method", RESPONSES)
+@pytest.mark.parametrize(
+    ("method", "new_epoch_during"),
+    [
+        *((method, during) for method in RESPONSES for during in (None, "fetch")),
+        ("truncate_to_leader", "replay"),
+        ("truncate_to_range", "replay"),
+    ],
+)
 async def test_response_from_a_former_leader_epoch_is_dropped(
-    autojump_clock: object, monkeypatch: pytest.MonkeyPatch, method: str, has_new_epoch: bool
+    autojump_clock: object, monkeypatch: pytest.MonkeyPatch, method: str, new_epoch_during: str | None
 ) -> None:
+    has_new_epoch = new_epoch_during is not None
     partition = MagicMock(
         topic_id=TOPIC_ID,
         index=0,
@@ -54,6 +61,13 @@ async def test_response_from_a_former_leader_epoch_is_dropped(
     partition.log = Mock(
         log_end_offset=5, log_start_offset=0, durable_log_start=0, protected_end=0, epochs=Mock(latest=1)
     )
+    steps = [False, True, True]
+
+    def prepare_truncation(offset: int) -> bool:
+        partition.leader_epoch += new_epoch_during == "replay"
+        return steps.pop()
+
+    partition.log.prepare_truncation = prepare_truncation
     for function in (
         "last_shared_offset",
         "truncate_to_leader",
@@ -68,9 +82,7 @@ async def test_response_from_a_former_leader_epoch_is_dropped(
     async def fetch(request: FetchRequest, receive: Callable[[FetchResponse], object]) -> None:
         if not responses:
             await trio.sleep_forever()
-        partition.leader_epoch += (
-            has_new_epoch  # The same broker is elected again while the request is in flight.
-        )
+        partition.leader_epoch += new_epoch_during == "fetch"  # The same broker is elected again.
         receive(responses.pop())
 
     leader = Mock(fetch=fetch, fetch_offset_range=AsyncMock(return_value=(0, 3)), aclose=AsyncMock())
@@ -85,3 +97,4 @@ async def test_response_from_a_former_leader_epoch_is_dropped(
     assert not responses
     assert partition.flush.await_count == (method == "truncate_to_leader" and not has_new_epoch)
     assert getattr(partition, method).called != has_new_epoch
+    assert (not steps) == (method.startswith("truncate") and not has_new_epoch)
