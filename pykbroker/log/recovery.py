@@ -293,7 +293,11 @@ class LogRecovery:
         end_offset = epochs.starts[0] if epochs.starts else loaded.log_end_offset
         starts: dict[int, int] = {}
         latest = -1
-        for header, _ in read_batches(loaded.segments, 0, end_offset, self._pace, self._report_damage):
+        # `end_offset` may follow a compaction gap, which the reader would take for damage if it had to end there.
+        batches = read_batches(loaded.segments, 0, loaded.log_end_offset, self._pace, self._report_damage)
+        for header, _ in batches:
+            if header.base_offset >= end_offset:
+                break
             epoch = header.partition_leader_epoch
             if latest < epoch and (not epochs.epochs or epoch <= epochs.epochs[0]):
                 starts[epoch], latest = header.base_offset, epoch

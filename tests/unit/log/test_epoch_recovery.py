@@ -10,6 +10,7 @@ from pykbroker.log.checkpoints import format_checkpoint
 from pykbroker.log.log import Log
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.log.sample_log import BATCHES
+from wire.records.batch import PREFIX
 from wire.records.record import Record, build_batch
 
 BATCH = build_batch([Record(0, 1000, b"key", b"value")])
@@ -64,3 +65,18 @@ def test_recovery_corrects_an_epoch_that_starts_inside_a_batch(
     disk.atomic_write("/d/t-0/leader-epoch-checkpoint", format_checkpoint(stale))
     log = open_log(disk, recovery_point=3)
     assert (log.epochs.epochs, log.epochs.starts) == ([1, 2], [0, 3])
+
+
+def test_rebuild_reports_no_damage_for_a_last_batch_after_a_compaction_gap(
+    disk: MemoryDisk, open_log: Callable[..., Log], caplog: pytest.LogCaptureFixture
+) -> None:
+    log = open_log(disk)
+    for offset, epoch in ((0, 1), (2, 3)):
+        log.append_as_follower(PREFIX.pack(offset, len(BATCH) - 12, epoch) + BATCH[PREFIX.size :], 0)
+    log.close()
+    disk.atomic_write(CHECKPOINT, format_checkpoint(["3 2"]))
+
+    log = open_log(disk, recovery_point=3)
+
+    assert (log.epochs.epochs, log.epochs.starts) == ([1, 3], [0, 2])
+    assert "damaged" not in caplog.text
