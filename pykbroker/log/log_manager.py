@@ -287,7 +287,7 @@ class LogManager(BrokerLogs):
         clean: list[LogDir] = []
         for directory in self.dirs:
             failed = close_logs([*directory.logs.values()], run_all)
-            failures += {each.errno: each for each in failed}.values()
+            failures += {each.errno: _with_path(each, directory.path) for each in failed}.values()
             is_clean = not failed and not directory.is_missing and not self._needs_recovery(directory)
             if is_clean and self._loaded:
                 clean.append(directory)
@@ -298,7 +298,8 @@ class LogManager(BrokerLogs):
                 mark = f"{directory.path}/{CLEAN_SHUTDOWN}"
                 self.files.atomic_write(mark, format_clean_shutdown(broker_epoch))
         except OSError as error:
-            failures.append(error)
+            if all(each.errno != error.errno for each in failures):
+                failures.append(_with_path(error, ", ".join(each.path for each in self.dirs)))
         self.abandon()
         return failures
 
@@ -311,3 +312,8 @@ class LogManager(BrokerLogs):
             log.abandon()
         for directory in self.dirs:
             directory.lock.release()
+
+
+def _with_path(error: OSError, path: str) -> OSError:
+    """Return the error with a path, which that of a write or an fsync lacks."""
+    return error if error.filename or error.errno is None else OSError(error.errno, error.strerror, path)

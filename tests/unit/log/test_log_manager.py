@@ -76,6 +76,16 @@ def test_directory_with_a_failed_log_gets_no_clean_shutdown_marker(disk: Any) ->
     assert [log.log_end_offset for log in again.logs.values()] == [1, 1]
 
 
+def test_shutdown_on_a_full_disk_returns_one_error_with_a_path(disk: Any) -> None:
+    manager = start_log_manager(disk)
+    for index in range(2):
+        manager.create("t", index, TOPIC_ID, SETTINGS, 1000).append(BATCH, 0, 1000)
+    disk.capacity = disk.used_bytes
+    [error] = manager.close()
+    assert error.errno == errno.ENOSPC
+    assert "/data" in str(error)
+
+
 @pytest.mark.parametrize("fails", [False, True])
 def test_shutdown_syncs_many_segments_in_parallel(disk: Any, fails: bool) -> None:
     manager, group_sizes = start_log_manager(disk), []
