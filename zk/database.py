@@ -178,7 +178,14 @@ class Database:
             DirectoryInUse, ForeignDirectory, CorruptStore, StorageError, OSError: The directory cannot be used.
         """
         database = cls._load(
-            files, directory.rstrip("/") or "/", log_directory, now_ms, run_blocking, on_replay, lock
+            files,
+            directory.rstrip("/") or "/",
+            log_directory,
+            now_ms,
+            run_blocking,
+            on_replay,
+            lock,
+            is_member,
         )
         database.sync = sync
         database.is_member = is_member
@@ -222,6 +229,7 @@ class Database:
         run_blocking: RunBlocking | None,
         on_replay: Callable[[Txn], None] | None,
         lock: FileLock | None,
+        is_member: bool,
     ) -> Database:
         tree, sessions = Tree(), SessionTable()
 
@@ -239,7 +247,9 @@ class Database:
             if on_replay is not None:
                 on_replay(txn)
 
-        storage, recovery = Storage.open(files, directory, restore, apply, lock, log_directory)
+        storage, recovery = Storage.open(
+            files, directory, restore, apply, lock, log_directory, is_standalone=not is_member
+        )
         return cls(storage, tree, sessions, now_ms, recovery, run_blocking)
 
     # -- sessions

@@ -155,12 +155,14 @@ class Storage:
         apply: Callable[[Txn], object],
         lock: FileLock | None = None,
         log_directory: str | None = None,
+        is_standalone: bool = False,
     ) -> tuple[Storage, Recovery]:
         """Open or create a store. Call `restore` with the latest snapshot, if any, and `apply` with each later transaction.
 
         Args:
             lock: The result of `close_keeping_lock`, when reopening.
             log_directory: ZooKeeper's dataLogDir; None keeps the log in `directory`.
+            is_standalone: No leader can replace lost data, even if the directory has belonged to an ensemble.
 
         Raises:
             DirectoryInUse, ForeignDirectory, CorruptStore, OSError: The directory cannot be used.
@@ -178,12 +180,14 @@ class Storage:
             if files.mkdir(storage._data):
                 changed_directories = [*changed_directories, directory, storage._data]
             storage._dirty_directories = changed_directories
-            return storage, storage._recover(restore, apply)
+            return storage, storage._recover(restore, apply, is_standalone)
         except BaseException:
             lock.release()
             raise
 
-    def _recover(self, restore: Callable[[Snapshot], None], apply: Callable[[Txn], object]) -> Recovery:
+    def _recover(
+        self, restore: Callable[[Snapshot], None], apply: Callable[[Txn], object], is_standalone: bool
+    ) -> Recovery:
         names = [name for name, _ in self._files.listdir(self._data)]
         self.is_member = MEMBER_NAME in names
         found, logs = files_by_zxid(names, "snapshot."), files_by_zxid(names, "log.")
@@ -202,7 +206,7 @@ class Storage:
             self._mark_directory_dirty()  # Its writer may have been killed right after renaming it.
         replayed, truncated_bytes = self._replay(logs, apply)
         if bad and self.last_zxid < found[-1][0]:
-            has_peers = self.is_member or "acceptedEpoch" in names
+            has_peers = not is_standalone and (self.is_member or "acceptedEpoch" in names)
             if snapshot is None and not logs and not has_peers:
                 raise self._corrupt(f"no snapshot can be read ({bad[0]}), and no log replaces it")
             self.mark_provisional()

@@ -8,6 +8,7 @@ import pytest
 
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.zk.stored_tree import StoredTree, reopen
+from zk.database import Database
 from zk.errors import CorruptStore
 from zk.operations import Create, Delete
 
@@ -68,7 +69,8 @@ def test_reserve_is_skipped_on_a_disk_that_is_too_small_for_it() -> None:
     assert reopen(disk).tree.nodes == stored.tree.nodes
 
 
-def test_store_does_not_start_empty_if_its_only_snapshot_is_corrupt() -> None:
+@pytest.mark.parametrize("was_voter", [False, True])
+def test_store_does_not_start_empty_if_its_only_snapshot_is_corrupt(was_voter: bool) -> None:
     disk = MemoryDisk()
     stored = open_with_reserve(disk)
     stored.write(Create("/a", b"x" * 1000))
@@ -76,5 +78,10 @@ def test_store_does_not_start_empty_if_its_only_snapshot_is_corrupt() -> None:
     stored.storage.purge_all(stored.tree.zxid)
     [snapshot] = [path for path in disk.names if "/snapshot." in path]
     disk.names[snapshot].data[-20] ^= 1
+    if was_voter:
+        disk.atomic_write("/zk/version-2/acceptedEpoch", b"1")
+        Database.open(
+            "/zk", files=disk.after_kill(), now_ms=lambda: 0, is_member=True
+        )  # A leader has a copy.
     with pytest.raises(CorruptStore, match="no snapshot can be read"):
-        reopen(disk)
+        Database.open("/zk", files=disk.after_kill(), now_ms=lambda: 0)
