@@ -342,8 +342,8 @@ BUGS = (
         edits=(
             Edit(
                 "pykbroker/server/partitions/partition.py",
-                "        read_uncommitted, read_committed, read_all = waiters.fetches\n",
-                "        read_uncommitted, read_committed, read_all = (), (), waiters.fetches[2]\n",
+                "read_all = waiters.fetches\n        if self.followers is not None:",
+                "read_all = (), (), waiters.fetches[2]\n        if self.followers is not None:",
             ),
         ),
     ),
