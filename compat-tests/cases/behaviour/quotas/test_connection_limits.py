@@ -11,6 +11,7 @@ import pytest
 from pykbroker_conformance.frame import (
     Brokers,
     Closed,
+    Connection,
     Exclusive,
     Kafka,
     Listener,
@@ -103,6 +104,19 @@ def check_address_limit(kafka: Kafka) -> None:
     )
     for _ in range(2):  # The broker itself may have a few connections.
         eventually(lambda: limit - 10 <= count_accepted(kafka, limit + 1) <= limit)
+    # The broker counts a closed connection until it notices, and would reject those of the next case meanwhile.
+    eventually(lambda: count_accepted(kafka, limit // 2) == limit // 2)
+
+
+def accepted_connection(kafka: Kafka) -> Connection:
+    """Return a connection on which the broker has responded, retrying while the address is at its limit."""
+
+    def connect() -> Connection:
+        connection = kafka.connection()
+        connection.request(ApiVersionsRequest(), 0)
+        return connection
+
+    return eventually(connect)
 
 
 @limit_case(
@@ -113,8 +127,7 @@ def check_address_limit(kafka: Kafka) -> None:
 def test_idle_connection_is_closed(kafka: Kafka) -> None:
     """The broker closes a connection that was idle for connections.max.idle.ms, but not an older one that is in use."""
     limit_s, started_s = kafka.broker_info.number("connections.max.idle.ms") / 1000, time.monotonic()
-    active, idle = kafka.connection(), kafka.connection()
-    idle.request(ApiVersionsRequest(), 0)
+    active, idle = accepted_connection(kafka), accepted_connection(kafka)
     while not idle.wait_closed(0.2):
         assert time.monotonic() - started_s < limit_s + 15, "the idle connection is still open"
         active.request(ApiVersionsRequest(), 0)
