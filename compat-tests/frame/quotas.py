@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from pykbroker_conformance.frame.brokers import eventually
-from pykbroker_conformance.frame.connection import Connection
+from pykbroker_conformance.frame.connection import Connection, NoResponse
 from pykbroker_conformance.frame.kafka import Kafka
 from pykbroker_conformance.frame.messages import make
 from pykbroker_conformance.frame.setup_steps import setup_step
@@ -69,10 +69,19 @@ def until_throttled(kafka: Kafka, request: Any, client_id: str) -> tuple[Connect
     connection = kafka.connection(about=request)
 
     def throttle_time_above_0() -> Any:
-        response = connection.request(request, client_id=client_id)
+        try:
+            response = connection.request(request, client_id=client_id)
+        except NoResponse as error:
+            return NoResponse(f"the broker delayed the client without reporting a throttle time: {error}")
+        except AssertionError as error:
+            return error
         return response if response.throttle_time_ms > 0 else None
 
-    return connection, eventually(throttle_time_above_0, timeout_s=5)
+    # Errors are returned, because `eventually` would retry on a connection that is no longer usable.
+    outcome = eventually(throttle_time_above_0, timeout_s=5)
+    if isinstance(outcome, AssertionError):
+        raise outcome
+    return connection, outcome
 
 
 def request_once(kafka: Kafka, request: Any, client_id: str) -> Any:

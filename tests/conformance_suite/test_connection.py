@@ -6,12 +6,15 @@ import socket
 import struct
 import threading
 from collections.abc import Callable, Iterator
+from functools import partial
+from types import SimpleNamespace
 
 import pytest
 
 from pykbroker_conformance.frame import Closed, InvalidResponse, NoResponse
 from pykbroker_conformance.frame.connection import Connection
 from pykbroker_conformance.frame.exchanges import Trace
+from pykbroker_conformance.frame.quotas import until_throttled
 from wire.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 
 REQUEST = HeartbeatRequest(group_id="g", generation_id=1, member_id="m")
@@ -114,3 +117,15 @@ def test_silence(peer: Peer) -> None:
         connection.send(REQUEST, 3)
         assert connection.receive().error_code == 25
         assert connection.silent(0.02)
+
+
+def test_delay_without_a_throttle_time_is_reported(peer: Peer, monkeypatch: pytest.MonkeyPatch) -> None:
+    with peer.respond_with() as connection:
+        monkeypatch.setattr(connection, "request", partial(connection.request, timeout_s=0.05))
+        with pytest.raises(NoResponse, match="without reporting a throttle time"):
+            until_throttled(SimpleNamespace(connection=lambda about: connection), REQUEST, "client")
+
+
+def test_close_while_waiting_for_a_throttle_time_is_reported(peer: Peer) -> None:
+    with peer.respond_with(close=True) as connection, pytest.raises(Closed):
+        until_throttled(SimpleNamespace(connection=lambda about: connection), REQUEST, "client")
