@@ -23,6 +23,7 @@ from pykbroker_conformance.reference import observable
 HERE = Path(__file__).parent
 CACHE = cache_dir(HERE)
 QUICK_START = ["-Xmx256m", "-Xshare:auto", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
+GROWING_HEAP = ["-Xms256m", "-Xmx768m"]  # The topics of a whole conformance run can fill a heap of 256 MB.
 PROTOCOL_MAP = ",".join(
     ["CONTROLLER:PLAINTEXT", *(f"{name}:{name}" for name in ("PLAINTEXT", *observable.PROTOCOLS))]
 )
@@ -130,7 +131,7 @@ class ApacheKafka(BrokerProcess):
         self.settings = settings or {}
         self.node = node
         self.controllers = controllers
-        self.options = ["-Xmx1g"] if tuned_for_speed else QUICK_START
+        self.options = ["-Xmx1g"] if tuned_for_speed else [*QUICK_START, *GROWING_HEAP]
         self.is_observable = is_observable
         self.protocols: Sequence[str] = observable.PROTOCOLS if is_observable else protocols
         self.listeners: dict[str, str] = {}  # By protocol, without PLAINTEXT.
