@@ -52,7 +52,8 @@ def new_topic(
 def create(kafka: Kafka, *topics: Any, validate_only: bool = False, timeout_ms: int = 10_000) -> list[Any]:
     """Send CreateTopics, register the new topics for cleanup, and return the results."""
     request = CreateTopicsRequest(topics=list(topics), timeout_ms=timeout_ms, validate_only=validate_only)
-    rows: list[Any] = kafka.request(request).topics
+    timeout_s = max(timeout_ms, 10_000) / 1000 + 5  # The broker's own timeout must come first.
+    rows: list[Any] = kafka.request(request, timeout_s=timeout_s).topics
     kafka.broker_info.topics += [row.name for row in rows if row.error_code == 0 and not validate_only]
     return rows
 

@@ -205,7 +205,8 @@ def test_many_topics(kafka: Kafka) -> None:
     """CreateTopics, DescribeConfigs and DeleteTopics each handle 130 topics, more than one varint byte can count."""
     names = sorted(kafka.name("topic") for _ in range(130))
     expected = [(name, 0) for name in names]
-    assert sorted((row.name, row.error_code) for row in create(kafka, *map(new_topic, names))) == expected
+    created = create(kafka, *map(new_topic, names), timeout_ms=60_000)  # Kafka is slow with ZooKeeper.
+    assert sorted((row.name, row.error_code) for row in created) == expected
     resources = [
         {"resource_type": TOPIC, "resource_name": name, "configuration_keys": None} for name in names
     ]
@@ -215,8 +216,8 @@ def test_many_topics(kafka: Kafka) -> None:
             sorted((row.resource_name, row.error_code) for row in kafka.request(request).results) == expected
         )
     )
-    fields = {"topic_names": names, "topics": [{"name": name} for name in names], "timeout_ms": 10_000}
-    deleted = kafka.request(make(DeleteTopicsRequest, fields)).responses
+    fields = {"topic_names": names, "topics": [{"name": name} for name in names], "timeout_ms": 60_000}
+    deleted = kafka.request(make(DeleteTopicsRequest, fields), timeout_s=65).responses
     assert sorted((row.name, row.error_code) for row in deleted) == expected
 
 
