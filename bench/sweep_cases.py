@@ -40,6 +40,7 @@ ATTEMPTS = 2000  # A pair counts as impossible if this many random cases with it
 # These limit a workload to about a second on a fast broker.
 MAX_RECORDS = {"java": 300_000, "confluent-kafka": 150_000, "aiokafka": 15_000, "kafka-python": 8_000}
 MAX_BYTES, MAX_GZIP_BYTES, MAX_ONE_BY_ONE, MAX_SHARED = 50_000_000, 15_000_000, 400, 50_000
+MAX_WAITED_MS = 2000
 
 
 def is_valid(case: Case) -> bool:
@@ -81,11 +82,17 @@ def draw(seed: int, count: int) -> list[Case]:
     return cases
 
 
+def max_fetch_bytes(case: Case) -> int:
+    return int(case["partitions"]) * max(int(case["fetch_partition"]), int(case["size"]))
+
+
 def record_count(case: Case) -> int:
     max_bytes = MAX_GZIP_BYTES if "gzip" in (case["codec"], case["topic_codec"]) else MAX_BYTES
     max_records = MAX_ONE_BY_ONE if case["sending"] == "one-by-one" else MAX_RECORDS[case["client"]]
     if case["group"] == "share":
         max_records = min(max_records, MAX_SHARED)
+    elif (fetch_bytes := max_fetch_bytes(case)) < int(case["fetch_min"]):  # Every fetch waits, on any broker.
+        max_bytes = min(max_bytes, fetch_bytes * MAX_WAITED_MS // int(case["fetch_wait"]))
     return min(max_records, max_bytes // int(case["size"]))
 
 
