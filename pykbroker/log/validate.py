@@ -257,7 +257,9 @@ def is_slow_to_validate(
             or header.count > SLOW_COMPRESSED_COUNT
             or _is_highly_compressed(records, header)
         )
-    return header.count > SLOW_RECORD_COUNT or size > SLOW_CHECKSUM_BYTES
+    needs_compression = rules.codec is not None and codec != rules.codec
+    max_bytes = SLOW_DECOMPRESSED_BYTES if needs_compression else SLOW_CHECKSUM_BYTES
+    return header.count > SLOW_RECORD_COUNT or size > max_bytes
 
 
 def can_trust_compressed_header(base_ms: int, max_ms: int, now_ms: int, count: int, length: int) -> bool:

@@ -165,7 +165,7 @@ def test_batches_are_rejected_or_stored_as_the_rules_say() -> None:
 def test_batch_is_slow_to_validate_exactly_if_the_work_exceeds_a_limit(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """The event loop validates a batch that is not slow, so the estimate must foresee every decompression."""
+    """The event loop validates a batch that is not slow, so the estimate must foresee every use of a codec."""
     rng = Random(2)
     calls: list[object] = []
     monkeypatch.setattr(validate, "RecordSlices", lambda *given: calls.append(0) or RecordSlices(*given))
@@ -176,12 +176,16 @@ def test_batch_is_slow_to_validate_exactly_if_the_work_exceeds_a_limit(
         if try_to_validate(case)[0]:
             continue
         is_decompressed = bool(calls and header.codec)
+        is_compressed = not header.codec and rules.codec not in (None, header.codec)
         amounts = {
             "SLOW_COMPRESSED_BYTES": (size, is_decompressed),
             "SLOW_COMPRESSED_COUNT": (header.count, is_decompressed),
-            "SLOW_DECOMPRESSED_BYTES": (len(decompress_records(case.data, header)), is_decompressed),
+            "SLOW_DECOMPRESSED_BYTES": (
+                size if is_compressed else len(decompress_records(case.data, header)),
+                is_decompressed or is_compressed,
+            ),
             "SLOW_RECORD_COUNT": (header.count, not is_decompressed),
-            "SLOW_CHECKSUM_BYTES": (size, not is_decompressed),
+            "SLOW_CHECKSUM_BYTES": (size, not is_decompressed and not is_compressed),
         }
         name, is_exceeded = rng.choice([*amounts]), rng.random() < 0.5
         amount, applies = amounts[name]
