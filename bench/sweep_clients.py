@@ -330,7 +330,11 @@ def main() -> None:
         job = dict(word.split("=", 1) for word in line.rstrip("\n").split("\t"))
         for _ in (produce if job["role"] == "producer" else consume)(job):
             print(flush=True)
-            sys.stdin.readline()
+            if job["client"] == "aiokafka" and job["delivery"] == "acks-0" and job["role"] == "producer":
+                # The last requests may still be in the transport's buffer, which only a running loop empties.
+                LOOP.run_until_complete(asyncio.to_thread(sys.stdin.readline))
+            else:
+                sys.stdin.readline()
         print(flush=True)
 
 
