@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 import trio
 
-from pykbroker.core.groups import offsets
-from pykbroker.core.groups.records import StoredOffset
+from pykbroker.api import offset_commits
+from pykbroker.core.groups.commands import OffsetToCommit
 from tests.support.world.cluster import Cluster
 from tests.support.world.decorators import on_cluster
 from tests.support.world.transactional import GROUP, ClusterClient, TransactionalProducer
@@ -125,7 +125,7 @@ async def commit_without_topic_id(cluster: Cluster) -> tuple[str, int]:
     await cluster.create_topic("t", replicas=1)
     group, coordinator = await group_away_from_controller(cluster)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(offsets, "StoredOffset", lambda *fields: StoredOffset(*fields[:-1]))
+        patch.setattr(offset_commits, "OffsetToCommit", lambda *fields: OffsetToCommit(*fields[:-1]))
         await commit(cluster, group, 5)
     await cluster.stop(coordinator)
     return group, coordinator
