@@ -25,7 +25,7 @@ BUGS = (
     Bug(
         "wrong-scram-proof-admits",
         apis=("SaslAuthenticate",),
-        symptom="A wrong SCRAM proof gets an error token, and the client is admitted if it goes on.",
+        symptom="A wrong SCRAM proof gets an error token, and the client is admitted if it continues.",
         similar_issue="tansu-io/tansu@0cc3ac9",
         blind=True,
         edits=(
