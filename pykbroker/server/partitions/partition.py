@@ -315,9 +315,8 @@ class Partition:
         waiters.unpark()
         for waiter in tuple(read_uncommitted):
             waiter.appended(byte_count)
-        for waiter in tuple(
-            read_committed
-        ):  # The end of a transaction makes its earlier batches readable too.
+        # The end of a transaction makes its earlier batches readable too.
+        for waiter in tuple(read_committed):
             waiter.appended(UNKNOWN_BYTES if self.log.producers.unreplicated else byte_count)
         if self.rules.allows_follower_reads:
             for waiter in tuple(read_all):
