@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
 from pykbroker.config.topic_settings import NEVER, TopicSettings
@@ -35,6 +36,7 @@ from pykbroker.log.compaction_transactions import CleanedTransactions
 from pykbroker.log.file_pool import FilePool
 from pykbroker.log.index import OFFSET_ENTRY_SIZE, TIME_ENTRY_SIZE
 from pykbroker.log.log import Log
+from pykbroker.log.producers import CorruptSnapshot, ProducerStateManager
 from pykbroker.log.segment import (
     INDEX_SUFFIX,
     LOG_SUFFIX,
@@ -113,6 +115,7 @@ class CompactionJob:
         self._transactions = CleanedTransactions(
             entry for segment in log.segments for entry in segment.aborted
         )
+        self._snapshot_paths = log.snapshot_paths(plan.first_uncleanable)
         self.truncations = log.truncations
         self._now_ms = now_ms
         self._all_in_sync = all_in_sync
@@ -169,6 +172,11 @@ class CompactionJob:
 
     def _begin(self) -> BatchFilter:
         self.keys = len(self._map)
+        for offset, path in self._snapshot_paths.items():
+            with suppress(CorruptSnapshot, FileNotFoundError):  # No replay can start from such a snapshot.
+                data = self._files.read(path)
+                self._transactions.add_snapshot(ProducerStateManager.decode(data, offset))
+                self._count_io(len(data))
         self._remaining.extend(source for source in self._sources if source.base_offset < self.end_offset)
         return BatchFilter(
             self._map.shards,

@@ -761,6 +761,7 @@ class Log:
         if truncations != self.truncations or self._bases[first:last] != bases or last == len(self.segments):
             return None
         self.invalidate_reads()
+        self._truncation_replay.discard()
         old = self.segments[first:last]
         limits, created_ms = self._limits, old[-1].created_ms
         new = LogSegment(
@@ -774,6 +775,10 @@ class Log:
         self._snapshots.remove_if(set(bases[1:]).__contains__)
         obsolete, self.files_to_delete = self.files_to_delete, []
         return obsolete
+
+    def snapshot_paths(self, end_offset: int) -> dict[int, str]:
+        """Return the paths of the producer snapshots before `end_offset`, by offset."""
+        return {each: self._snapshots.path(each) for each in self._snapshots.offsets if each < end_offset}
 
     def finish_swap(self) -> None:
         """Finish a segment swap that a disk error interrupted. If this raises OSError, the next call tries again."""

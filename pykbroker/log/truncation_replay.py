@@ -3,7 +3,7 @@
 The state at the new end offset comes from the latest snapshot before it, which is usually a whole segment away.
 Replaying that in one call would block the event loop for seconds.
 
-Only a truncation changes the history before an offset, so a prepared state stays valid until the next one.
+A prepared state stays valid until the history before its offset changes, which takes a truncation or a compaction.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ STEP_BYTES = 512 * 1024
 
 
 class TruncationReplay:
-    """The progress of one log's rebuild. Each truncation must call `finish`."""
+    """The progress of one log's rebuild. Each truncation must call `finish`, and each compaction `discard`."""
 
     __slots__ = ("_snapshots", "_state")
 
@@ -42,6 +42,10 @@ class TruncationReplay:
         """Return the producer state of the truncated log."""
         state, _ = self._take_state(end_offset, segments)
         return producer_state_at(end_offset, segments, self._snapshots, state=state)
+
+    def discard(self) -> None:
+        """Forget the prepared state, because a transaction that is open in it may have lost its marker."""
+        self._state = None
 
     def _take_state(
         self, offset: int, segments: Sequence[LogSegment]
