@@ -204,10 +204,12 @@ class BatchFilter:
         """
         if header.base_offset >= self.end_offset:
             return batch  # the map does not cover it
+        if header.is_control and not is_discardable:
+            return batch  # Even an empty one ends its transaction in a replay.
         if not header.count:
             return batch if self._is_last_of_producer(header) else None
         if header.is_control:
-            return self._filter_marker(batch, header) if is_discardable else batch
+            return self._filter_marker(batch, header)
         if is_discardable:
             return empty_batch(header) if self._is_last_of_producer(header) else None
         slices = RecordSlices(batch, header, MAX_LIMIT)

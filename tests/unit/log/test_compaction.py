@@ -14,6 +14,7 @@ from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.log.compaction import (
     KEY_OVERHEAD_BYTES,
     MAX_MERGED_SEGMENTS,
+    BatchFilter,
     OffsetMap,
     SealedSegment,
     SegmentGroup,
@@ -27,7 +28,9 @@ from pykbroker.log.log import Log
 from tests.support.log.compacting import compact
 from tests.support.log.log_contents import key_values
 from wire.records.batch import iterate_batches, read_header
+from wire.records.markers import EndMarker, build_marker
 from wire.records.record import Record, build_batch
+from wire.records.retain import empty_batch
 
 COMPACT: dict[str, Any] = {
     "cleanup_policy": ("compact",),
@@ -462,3 +465,10 @@ def test_gap_at_an_old_recovery_point_is_not_damage(disk, open_log, recovery_poi
     recovered = open_log(disk.after_kill(), recovery_point=recovery_point)
     assert (recovered.log_end_offset, key_values(recovered)) == (8, key_values(log))
     assert "damaged" not in caplog.text
+
+
+@pytest.mark.parametrize("is_discardable", [False, True])
+def test_empty_marker_stays_while_it_ends_a_transaction(is_discardable) -> None:
+    batch = empty_batch(read_header(build_marker(EndMarker(True, 0), 7, 0, 1000)))
+    kept = BatchFilter([], 1, {}, {}, 1000, 0, True).retain(batch, read_header(batch), is_discardable)
+    assert kept is (None if is_discardable else batch)
