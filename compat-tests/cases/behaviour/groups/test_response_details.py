@@ -329,7 +329,8 @@ def test_internal_topics_of_a_topology(kafka: Kafka) -> None:
         assert entry(kafka, TOPIC, each.name, key).value == value
 
 
-@streams_case(StreamsGroupDescribeRequest, versions="latest")
+# Kafka rejects task offsets and instance IDs until 4.4, which also added version 1.
+@streams_case(StreamsGroupDescribeRequest, versions="1+")
 def test_task_offsets(kafka: Kafka) -> None:
     """A member is described with the task offsets and end offsets that it last reported."""
     member = streams.StreamsMember(kafka, kafka.group(), streams.topology("sub", kafka.topic(2)))
@@ -347,7 +348,7 @@ def test_task_offsets(kafka: Kafka) -> None:
     assert found == [("sub", 1, 5), ("sub", 1, 9)]
 
 
-@streams_case(StreamsGroupHeartbeatRequest, versions="latest", why="KIP-345; KIP-1071")
+@streams_case(StreamsGroupHeartbeatRequest, versions="1+", why="KIP-345; KIP-1071")
 def test_streams_instance_that_is_in_use(kafka: Kafka) -> None:
     """Joining with the instance ID of an active member returns UNRELEASED_INSTANCE_ID, and that member stays."""
     group, topology = kafka.group(), streams.topology("sub", kafka.topic())
