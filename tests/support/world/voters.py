@@ -20,6 +20,7 @@ from tests.support.world.broker import create_broker
 from tests.support.world.cluster import UNLIMITED_RETENTION, Cluster
 from tests.support.world.decorators import NO_SETTINGS, in_world
 from zk.database import Database
+from zk.ensemble.replica import Replica
 
 
 def voter_settings(*ids: int, port: int = 9093) -> dict[str, str]:
@@ -39,6 +40,7 @@ class VotingCluster(Cluster):
         super().__init__(world, nursery, **settings)
         self.overrides: dict[str, str] = {}
         self.node_overrides: dict[int, dict[str, str]] = {}
+        self._replicas: list[Replica] = []
 
     async def start_store(self) -> None:
         """Do nothing, because the voters start with their brokers."""
@@ -76,6 +78,9 @@ class VotingCluster(Cluster):
         """The database of the most up-to-date voter, or the last such database while no voter is running."""
         found = [each.metadata_store for each in self.alive.values()]
         replicas = [each.voter.replica for each in found if isinstance(each, VoterStore)]
+        if len(replicas) == 1 and replicas[0] in self._replicas:
+            replicas = self._replicas  # The last running voter may lag behind those that have stopped.
+        self._replicas = replicas
         if replicas:
             latest = max(replicas, key=lambda each: (each.current_epoch, each.last_zxid))
             self._database = latest.database
