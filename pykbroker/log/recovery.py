@@ -160,7 +160,13 @@ class LogRecovery:
         loaded, segment = self._loaded, self._loaded.segments[index]
         following = loaded.segments[index + 1] if index + 1 < len(loaded.segments) else None
         reader = SegmentReader(
-            loaded.segments, index, position, loaded.log_end_offset, loaded.recovery_point, self._pace
+            loaded.segments,
+            index,
+            position,
+            loaded.log_end_offset,
+            loaded.recovery_point,
+            self._pace,
+            self._compacted,
         )
         failed_markers = self._index_and_replay(segment, reader)
         loaded.bytes_since_snapshot += reader.position - position

@@ -33,7 +33,7 @@ class SegmentReader:
     """Reads `segments[index]` from the batch at `position`, whose base offset is at least `next_offset`.
 
     Both attributes then move past each batch, and past the damage that is skipped. `flushed_upto` is the offset below
-    which all batches were written completely, and `pace` is as in `LogLoader`.
+    which all batches were written completely, and `pace` and `compacted` are as in `LogLoader`.
     """
 
     def __init__(
@@ -44,6 +44,7 @@ class SegmentReader:
         next_offset: int,
         flushed_upto: int,
         pace: Callable[[int], None],
+        compacted: bool = False,
     ) -> None:
         self._segment = segments[index]
         self._is_first = index == 0
@@ -52,6 +53,7 @@ class SegmentReader:
         self.next_offset = next_offset
         self._flushed_upto = flushed_upto
         self._pace = pace
+        self._compacted = compacted
 
     def batches(self, on_damage: Callable[[Damage], None]) -> Iterator[tuple[int, BatchHeader, memoryview]]:
         """Yield the position, header and bytes of each valid batch, and pass the skipped damage to `on_damage`."""
@@ -85,7 +87,8 @@ class SegmentReader:
 
         The checksum does not cover the base offset. If damage has raised it, then the next batch or segment starts
         too early. Without either, the only evidence is that the batch would otherwise end at `flushed_upto`. That can
-        be chance where deleted records preceded it (segment_shrink.py), or compaction followed the checkpoint.
+        be chance where deleted records preceded it (segment_shrink.py), or compaction followed the checkpoint. In those
+        places the batch counts as valid, because a wrong guess would remove flushed records.
         """
         if header.base_offset < self.next_offset:
             return True
@@ -93,7 +96,8 @@ class SegmentReader:
             return False
         following = header_at(self._segment.handle.open(), self.position + header.size, self._segment.size)
         if following is None:
-            if header.next_offset <= self._next_base or (self._is_first and not self.position):
+            may_follow_gap = self._compacted or (self._is_first and not self.position)
+            if may_follow_gap or header.next_offset <= self._next_base:
                 return False
             return self.next_offset + header.last_offset_delta + 1 == self._flushed_upto
         return self.next_offset < following.base_offset < header.next_offset

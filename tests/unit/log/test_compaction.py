@@ -472,3 +472,18 @@ def test_empty_marker_stays_while_it_ends_a_transaction(is_discardable) -> None:
     batch = empty_batch(read_header(build_marker(EndMarker(True, 0), 7, 0, 1000)))
     kept = BatchFilter([], 1, {}, {}, 1000, 0, True).retain(batch, read_header(batch), is_discardable)
     assert kept is (None if is_discardable else batch)
+
+
+@pytest.mark.parametrize("checkpoint", range(13))
+def test_compacted_last_segment_survives_a_kill_with_any_older_checkpoint(open_log, disk, checkpoint) -> None:
+    log = open_log(disk, **COMPACT)
+    for offset in range(13):
+        if offset in (4, 12):
+            log.roll_segment(offset, 1000)
+        record = Record(0, 1000, b"large", bytes(700)) if offset == 0 else Record(0, 1000, b"key", b"value")
+        log.append(build_batch([record]), 0, 1000)
+    assert compact(log, 1000)
+    log.truncate_to(12)
+    assert [each.base_offset for each in log.segments] == [0, 4]
+
+    assert open_log(disk, recovery_point=checkpoint, **COMPACT).log_end_offset == 12
