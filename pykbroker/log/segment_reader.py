@@ -87,8 +87,8 @@ class SegmentReader:
 
         The checksum does not cover the base offset. If damage has raised it, then the next batch or segment starts
         too early. Without either, the only evidence is that the batch would otherwise end at `flushed_upto`. That can
-        be chance where deleted records preceded it (segment_shrink.py), or compaction followed the checkpoint. In those
-        places the batch counts as valid, because a wrong guess would remove flushed records.
+        be chance where deleted records preceded it (segment_shrink.py), or compaction followed the checkpoint. So
+        the first batch of a log and the last one of a compacted log count as valid without further evidence.
         """
         if header.base_offset < self.next_offset:
             return True
@@ -96,8 +96,9 @@ class SegmentReader:
             return False
         following = header_at(self._segment.handle.open(), self.position + header.size, self._segment.size)
         if following is None:
-            may_follow_gap = self._compacted or (self._is_first and not self.position)
-            if may_follow_gap or header.next_offset <= self._next_base:
+            is_last_compacted = self._compacted and self._next_base < 0
+            is_first = self._is_first and not self.position
+            if is_first or is_last_compacted or header.next_offset <= self._next_base:
                 return False
             return self.next_offset + header.last_offset_delta + 1 == self._flushed_upto
         return self.next_offset < following.base_offset < header.next_offset

@@ -487,3 +487,15 @@ def test_compacted_last_segment_survives_a_kill_with_any_older_checkpoint(open_l
     assert [each.base_offset for each in log.segments] == [0, 4]
 
     assert open_log(disk, recovery_point=checkpoint, **COMPACT).log_end_offset == 12
+
+
+def test_raised_offset_at_the_end_of_a_segment_does_not_remove_the_later_segments(open_log, disk) -> None:
+    log, batch = open_log(disk, **COMPACT), build_batch([Record(0, 1000, b"key", b"value")])
+    for offset in range(8):
+        if offset == 4:
+            log.roll_segment(offset, 1000)
+        log.append(batch, 0, 1000)
+    log.flush()
+    disk.inode(SEGMENT + ".log").data[3 * len(batch) + 7] += 64
+
+    assert open_log(disk, recovery_point=4, **COMPACT).log_end_offset == 8
