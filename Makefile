@@ -148,6 +148,7 @@ compat-cluster: $(VENV)/.test ## Run the cases that depend on the number of brok
 	@$(BIN)/python -m pytest -q --nodes 3 $(CASES)/admin/test_partitions.py $(CASES)/metadata/test_metadata.py \
 	  $(CASES)/metadata/test_describe_cluster.py $(CASES)/groups/test_find_coordinator.py $(CASES)/groups/test_list_groups.py \
 	  $(CASES)/transactions/test_coordinator.py $(CASES)/transactions/test_describe_producers.py \
+	  $(CASES)/security/test_listener_settings.py::test_large_request_before_authentication \
 	  $(CASES)/cluster compat-tests/clients/test_leader_failover.py --clients confluent-kafka $(ARGS)
 
 # ARGS="--reference 3.9.2" tests Apache Kafka.

@@ -141,7 +141,8 @@ class Brokers:
         """Return a client that connects through another listener, as a user from --credentials.
 
         `options` are `password`, to override the user's, and `token=True` if `user` is a delegation token ID. Each
-        connection authenticates when it opens, and may raise AuthenticationFailed then.
+        connection authenticates when it opens, and may raise AuthenticationFailed then. Without `user`, connections
+        to a SASL listener go to its bootstrap address, and the case authenticates them itself.
         """
         account = self.broker_info.accounts.get(user or "")
         password = options.pop("password", account.password if account else None)
@@ -227,6 +228,8 @@ class Brokers:
         return sorted(self.nodes)[self.number % len(self.nodes)]
 
     def _address(self, request: Any, to: int | None) -> tuple[str, int]:
+        if to is None and self._login is not None and self._login.uses_sasl and self._login.user is None:
+            return self._bootstrap  # `nodes` needs Metadata, which a broker rejects before authentication.
         if to is None and request is not None and len(self.nodes) > 1:
             to = self._router.node_of(request)
         return self.nodes[self.home if to is None else to]

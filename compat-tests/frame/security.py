@@ -40,6 +40,10 @@ class Login:
     mechanism: str = "PLAIN"
     token: bool = False
 
+    @property
+    def uses_sasl(self) -> bool:
+        return self.protocol in ("SASL_PLAINTEXT", "SASL_SSL")
+
 
 @cache
 def tls_context(protocol: str, ca_file: str | None) -> ssl.SSLContext | None:
@@ -57,7 +61,7 @@ def tls_context(protocol: str, ca_file: str | None) -> ssl.SSLContext | None:
 
 def authenticate(connection: Connection, login: Login) -> Any:
     """Authenticate and return the last SaslAuthenticate response, or None if the listener needs no SASL."""
-    if login.user is None or login.protocol not in ("SASL_PLAINTEXT", "SASL_SSL"):
+    if login.user is None or not login.uses_sasl:
         return None
     response = connection.request(SaslHandshakeRequest(mechanism=login.mechanism), 1)
     if response.error_code:
