@@ -22,6 +22,10 @@ REPLICATED = {
     "transaction.state.log.replication.factor": "3",
     "transaction.state.log.min.isr": "2",
 }
+SHARE_STATE = {
+    "share.coordinator.state.topic.replication.factor": "3",
+    "share.coordinator.state.topic.min.isr": "2",
+}
 
 
 def node_settings(settings: Mapping[str, str], number: int) -> dict[str, str]:
@@ -145,7 +149,12 @@ class PykbrokerCluster(Cluster):
     ) -> None:
         self._work_dir = work_dir
         self._protocols = protocols
-        self._settings = {**REPLICATED, "zookeeper.session.timeout.ms": "6000", **(settings or {})}
+        self._settings = {
+            **REPLICATED,
+            **SHARE_STATE,
+            "zookeeper.session.timeout.ms": "6000",
+            **(settings or {}),
+        }
         self._zookeeper = PykbrokerZooKeeper(work_dir / "zookeeper")
         nodes: list[BrokerProcess] = [self._node(number) for number in range(count)]
         super().__init__(PykbrokerProcess.name, nodes, self._zookeeper)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from pykbroker_conformance.harness.cluster import REPLICATED, Cluster, node_settings
+from pykbroker_conformance.harness.cluster import REPLICATED, SHARE_STATE, Cluster, node_settings
 from pykbroker_conformance.harness.process import free_port
 from pykbroker_conformance.reference.kafka import (
     VERSIONS,
@@ -13,11 +13,6 @@ from pykbroker_conformance.reference.kafka import (
     ApacheKafkaWithZooKeeper,
     ZooKeeperServer,
 )
-
-SHARE_STATE = {
-    "share.coordinator.state.topic.replication.factor": "3",
-    "share.coordinator.state.topic.min.isr": "2",
-}
 
 
 class KafkaCluster(Cluster):
