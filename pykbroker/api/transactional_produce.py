@@ -159,15 +159,13 @@ def check_producer_state(ctx: Context, verification: Verification) -> None:
     """Reject the batches that a partition's producer state rules out, and find those that need the coordinator."""
     for requested, (name, index), producer, base_sequence in verification.batches:
         try:
-            producers = ctx.broker.replicas.partition(name, index).log.producers
-        except ApiError:
-            continue  # the append reports this error
-        try:
+            partition = ctx.broker.replicas.partition(name, index)
+            partition.check_leader()  # A follower's producer state may be outdated.
+            producers = partition.log.producers
             producers.check_epoch(producer.id, producer.epoch)
         except ApiError as error:
-            verification.errors[requested] = (
-                error  # now, or the partition would join a transaction for nothing
-            )
+            # The partition does not join the transaction, so the batch must fail even if the error is gone by the append.
+            verification.errors[requested] = error
             continue
         entry = producers.entries.get(producer.id)
         if entry is not None and entry.txn_first_offset >= 0 and entry.epoch == producer.epoch:

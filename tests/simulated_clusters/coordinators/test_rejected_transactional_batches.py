@@ -8,7 +8,8 @@ from pykbroker.testing.simulated.client import Client
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.support.world.broker import broker_client
 from tests.support.world.client import topic_data
-from tests.support.world.decorators import in_world
+from tests.support.world.decorators import in_world, on_cluster
+from tests.support.world.transactional import TransactionalProducer
 from wire.errors import ErrorCode
 from wire.messages.create_topics import CreatableTopic
 from wire.records.batch import TRANSACTIONAL_BIT
@@ -57,3 +58,15 @@ async def test_log_start_offset_is_returned_for_a_sequence_gap_but_not_for_a_fen
 
         gap = await produce_once(client, "u", producer, 3, TRANSACTIONAL_BIT)
         assert (gap.error_code, gap.log_start_offset) == (ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, 0)
+
+
+@on_cluster()
+async def test_follower_that_lacks_the_first_batch_refers_to_the_leader(cluster):
+    await cluster.create_topic("t")
+    producer = TransactionalProducer(cluster, "me")
+    await producer.init_transactions()
+    client = await cluster.connect(cluster.others(await cluster.leader("t"))[0])
+
+    row = await produce_once(client, "t", (producer.id, producer.epoch), 1, TRANSACTIONAL_BIT)
+
+    assert row.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
