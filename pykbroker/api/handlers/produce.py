@@ -252,6 +252,9 @@ class Appender:
         if self.verification is not None and self.verification.errors:
             rejection = self.verification.errors.get((topic.topic_id, topic.name, index))
             if rejection is not None:
+                # If this broker becomes the leader, the producer's next batch must not overtake this one.
+                if rejection.code is ErrorCode.NOT_LEADER_OR_FOLLOWER:
+                    return self.reject_batch(topic, partition, records, header, rejection)
                 return self.reject_unverified(topic, partition, rejection)
         if needs_checks:
             try:

@@ -70,3 +70,26 @@ async def test_follower_that_lacks_the_first_batch_refers_to_the_leader(cluster)
     row = await produce_once(client, "t", (producer.id, producer.epoch), 1, TRANSACTIONAL_BIT)
 
     assert row.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+
+
+@on_cluster()
+async def test_batch_does_not_overtake_one_that_the_new_leader_rejected_as_a_follower(cluster):
+    await cluster.create_topic("t")
+    await cluster.produce("t", b"earlier")
+    producer = TransactionalProducer(cluster, "me", legacy_protocol=True)
+    await producer.init_transactions()
+    await producer.add("t", 0)
+    followers = cluster.others(await cluster.leader("t"))
+    client = await cluster.connect(followers[0])
+    first, second = (topic_data("t", producer.batch("t", 0, value)) for value in (b"a", b"b"))
+
+    async def send(data):
+        response = await client.request(
+            "Produce", 11, transactional_id="me", acks=-1, timeout_ms=9000, topic_data=[data]
+        )
+        return response.responses[0].partition_responses[0].error_code
+
+    assert await send(first) == ErrorCode.NOT_LEADER_OR_FOLLOWER
+    await cluster.reassign("t", *followers)
+    await cluster.wait_until(lambda: cluster.brokers[followers[0]].replicas.partition("t", 0).is_leader)
+    assert [await send(each) for each in (second, first, second)] == [ErrorCode.NOT_LEADER_OR_FOLLOWER, 0, 0]
