@@ -188,8 +188,13 @@ def test_classic_member_commits_with_an_earlier_generation(kafka: Kafka) -> None
     own, other = kafka.topic(), kafka.topic()
     new = joined(kafka, other)
     classic = Member(kafka, new.group, protocols={"range": subscription(own.name)})
-    earlier = classic.join().generation_id
-    classic.sync()
+
+    def generation_with_partition() -> int:
+        """Rejoin, because the coordinator may assign nothing until its assignment interval has passed."""
+        generation: int = classic.join().generation_id
+        return generation if own.name.encode() in classic.sync().assignment else 0
+
+    earlier = eventually(generation_with_partition)
     assert Consumer(kafka, new.group, other).join().error_code == 0
     assert eventually(lambda: classic.join().generation_id > earlier)
     classic.sync()
