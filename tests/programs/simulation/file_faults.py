@@ -97,6 +97,7 @@ class FileFaultInjector(DataLossInjector):
         disk.rename(path, f"{path}.unmounted")
         await trio.sleep(self._rng.choice(DURATIONS_S))
         disk.rename(f"{path}.unmounted", path)
+        disk.sync_directory("/")  # A power cut must not move it away again.
         await trio.sleep(self._rng.choice(DURATIONS_S))
         await self._restart(victim)
 
