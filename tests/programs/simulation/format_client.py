@@ -248,7 +248,13 @@ class FormatClient(RetryingClient):
                 start, end, stored = log
                 self._check_records(start, stored)
                 results = await self._look_up(end, stored)
-                if all(found is not None for _, found, _ in results) and log == await self._read_log():
+                # As in Kafka, a lookup finds nothing if the record with the largest timestamp is not committed yet.
+                leaders = [
+                    each for each in self._cluster.partitions() if each.topic == TOPIC and each.is_leader
+                ]
+                is_committed = all(each.log.log_end_offset <= end for each in leaders)
+                is_complete = all(found is not None for _, found, _ in results)
+                if is_committed and is_complete and log == await self._read_log():
                     break
             await trio.sleep(PAUSE_S)
         for lookup, found, expected in results:
