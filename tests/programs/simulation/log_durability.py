@@ -349,7 +349,12 @@ def broken_promises(manager: LogManager, log: Log, promise: Promise, rng: random
     batches = stored_batches(recovered)
     if has_promised_records:
         yield from differences(log, batches, promise)
-    yield from inconsistencies(recovered, batches, rng)
+    reopened = {
+        header.producer_id
+        for header, _ in (stored_batches(log) if log.cleaned_upto else ())
+        if header.is_control and header.base_offset >= recovered.log_end_offset
+    }
+    yield from inconsistencies(recovered, batches, rng, reopened=reopened)
 
 
 def stored_topic_id(log: Log) -> bytes | None:

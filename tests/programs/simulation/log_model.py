@@ -7,7 +7,7 @@ function here derives one of them again, and yields a sentence for each differen
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
@@ -65,11 +65,17 @@ def transactions_in(batches: Sequence[Batch]) -> Transactions:
 
 
 def inconsistencies(
-    log: Log, batches: Sequence[Batch], rng: random.Random, written: Sequence[Batch] = ()
+    log: Log,
+    batches: Sequence[Batch],
+    rng: random.Random,
+    written: Sequence[Batch] = (),
+    reopened: Container[int] = (),
 ) -> Iterator[str]:
     """Yield the differences between the log's derived state and its `batches`. This reads from the log.
 
     `written` are all batches that were ever written, if segments with parts of transactions may have been deleted.
+    `reopened` are the producers whose marker a crash has removed. Their transaction may be open without any batch,
+    because a compaction has already removed those.
     """
     for before, after in pairwise(each.header for each in batches):
         is_gap = before.next_offset < after.base_offset and not log.settings.is_compacted
@@ -80,7 +86,7 @@ def inconsistencies(
     readable = [each for each in batches if each.header.base_offset >= log.log_start_offset]
     transactions = transactions_in(written or batches)
     yield from _wrong_epochs(log, readable)
-    yield from _wrong_producers(log, readable, transactions)
+    yield from _wrong_producers(log, readable, transactions, reopened)
     yield from _wrong_aborts(log, readable, transactions)
     for batch in rng.sample(readable, min(LOOKUPS, len(readable))):
         offset = rng.randint(batch.header.base_offset, batch.header.last_offset)
@@ -97,13 +103,15 @@ def _wrong_epochs(log: Log, batches: Sequence[Batch]) -> Iterator[str]:
             )
 
 
-def _wrong_producers(log: Log, batches: Sequence[Batch], transactions: Transactions) -> Iterator[str]:
+def _wrong_producers(
+    log: Log, batches: Sequence[Batch], transactions: Transactions, reopened: Container[int]
+) -> Iterator[str]:
     """Compare the producer state with each producer's last batch. No producer expires within a run."""
     last_batches = {each.header.producer_id: each.header for each in batches if each.header.producer_id >= 0}
     for producer_id, header in last_batches.items():
         entry = log.producers.entries.get(producer_id)
         if header.is_control:
-            is_right = entry is None or entry.txn_first_offset < 0
+            is_right = entry is None or entry.txn_first_offset < 0 or producer_id in reopened
         else:
             is_right = (
                 entry is not None
