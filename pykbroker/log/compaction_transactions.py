@@ -30,13 +30,12 @@ class CleanedTransactions:
         for entry in sorted(aborted, key=_marker_offset):
             self._aborted.setdefault(entry.producer_id, []).append(entry)
         self._ongoing: set[int] = set()  # producers with a batch since their last marker
-        self._in_snapshots: list[
-            tuple[int, int]
-        ] = []  # a snapshot's offset, and a producer that is open in it
+        # The snapshot offset and the producer ID of each transaction that is open in a snapshot, in log order.
+        self._in_snapshots: list[tuple[int, int]] = []
         self._passed = 0  # the number of those that `on_batch` has reached
 
     def add_snapshot(self, state: ProducerStateManager) -> None:
-        """Keep the markers of the transactions that are open in the log's next snapshot."""
+        """Keep the markers of the transactions that are open in a snapshot. Add the snapshots in offset order."""
         self._in_snapshots += [(state.map_end_offset, each) for each in state.ongoing.values()]
 
     def aborted_transaction_of(self, header: BatchHeader) -> AbortedTransaction | None:
@@ -52,7 +51,7 @@ class CleanedTransactions:
         )
 
     def on_batch(self, header: BatchHeader) -> bool:
-        """Process the log's next batch. Return whether it is discardable: aborted, or a marker without any batches."""
+        """Process the log's next batch. Return whether it is discardable: aborted, or a marker that is not needed."""
         if not header.is_transactional:
             return False
         in_snapshots = self._in_snapshots

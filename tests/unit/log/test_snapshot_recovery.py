@@ -29,7 +29,7 @@ def test_corrupt_snapshot_is_rebuilt_after_a_clean_shutdown(open_log: Callable[.
 
 
 def test_transaction_that_is_open_in_the_last_snapshot_stays_complete_after_compaction(open_log):
-    """With many producers and few bytes, a log takes no snapshot at a roll."""
+    """A roll takes no snapshot if the log has many producers and few new bytes."""
     disk, record = MemoryDisk(), Record(0, 1000, b"key", b"value")
     log = open_log(disk, segment_bytes=100_000, **COMPACT)
 

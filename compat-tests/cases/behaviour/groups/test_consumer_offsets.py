@@ -184,7 +184,7 @@ def test_classic_assignment_that_cannot_be_converted(kafka: Kafka, assignment: b
 
 @case(OffsetCommitRequest, versions="latest", why=f"KIP-1251; {COMMIT}", **MOVES)
 def test_classic_member_commits_with_an_earlier_generation(kafka: Kafka) -> None:
-    """In a consumer group, a classic member can commit with an earlier generation for a partition that it still owns."""
+    """A classic member of a consumer group can commit with an earlier generation for a partition that it still owns."""
     own, other = kafka.topic(), kafka.topic()
     new = joined(kafka, other)
     classic = Member(kafka, new.group, protocols={"range": subscription(own.name)})
