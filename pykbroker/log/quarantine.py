@@ -151,14 +151,14 @@ class Quarantine:
     def report(self, log_end_offset: int) -> None:
         """Log a warning if anything was removed."""
         if self._kept:
-            records = max(self.next_offset - log_end_offset, 0)
+            records = self.next_offset - log_end_offset  # Damage can hide the offsets.
             logger.warning(
-                "Truncated log %s to offset %d: %s. Removed %d bytes (up to %d records). Quarantine files: %s",
+                "Truncated log %s to offset %d: %s. Removed %d bytes (%s records). Quarantine files: %s",
                 self._directory,
                 log_end_offset,
                 self._reason,
                 self.bytes,
-                records,
+                f"about {records}" if records > 0 else "an unknown number of",
                 self.describe_files(),
             )
 

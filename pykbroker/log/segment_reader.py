@@ -48,7 +48,7 @@ class SegmentReader:
     ) -> None:
         self._segment = segments[index]
         self._is_first = index == 0
-        self._next_base = segments[index + 1].base_offset if index + 1 < len(segments) else -1
+        self._next_segment = segments[index + 1] if index + 1 < len(segments) else None
         self.position = position
         self.next_offset = next_offset
         self._flushed_upto = flushed_upto
@@ -85,23 +85,30 @@ class SegmentReader:
     def _has_wrong_offset(self, header: BatchHeader) -> bool:
         """Return whether a batch that does not start at `next_offset` is damaged, and does not follow a compaction gap.
 
-        The checksum does not cover the base offset. If damage has raised it, then the next batch or segment starts
-        too early. Without either, the only evidence is that the batch would otherwise end at `flushed_upto`. That can
-        be chance where deleted records preceded it (segment_shrink.py), or compaction followed the checkpoint. So
-        the first batch of a log and the last one of a compacted log count as valid without further evidence.
+        The checksum does not cover the base offset. If damage has raised it, then whatever follows the batch starts too
+        early. At the end of the log, the only evidence is that the batch would otherwise end at `flushed_upto`. That
+        can be chance where deleted records preceded it (segment_shrink.py), or compaction followed the checkpoint. So
+        the first batch of a log and the batches of a compacted log count as valid without further evidence.
         """
         if header.base_offset < self.next_offset:
             return True
-        if self.next_offset >= self._flushed_upto:
+        if (following := self._following_offset(header)) is not None:
+            return self.next_offset < following < header.next_offset
+        if self._compacted or (self._is_first and not self.position):
             return False
+        return self.next_offset + header.last_offset_delta + 1 == self._flushed_upto
+
+    def _following_offset(self, header: BatchHeader) -> int | None:
+        """Return the base offset of the batch or segment after the one at `position`, or None if there is none."""
         following = header_at(self._segment.handle.open(), self.position + header.size, self._segment.size)
-        if following is None:
-            is_last_compacted = self._compacted and self._next_base < 0
-            is_first = self._is_first and not self.position
-            if is_first or is_last_compacted or header.next_offset <= self._next_base:
-                return False
-            return self.next_offset + header.last_offset_delta + 1 == self._flushed_upto
-        return self.next_offset < following.base_offset < header.next_offset
+        if following is not None:
+            return following.base_offset
+        later = self._next_segment
+        if later is None:
+            return None
+        overlaps = later.base_offset < header.next_offset
+        is_foreign = overlaps and later.size and header_at(later.handle.open(), 0, later.size) is None
+        return None if is_foreign else later.base_offset
 
     def _flushed_damage(self) -> Damage | None:
         """Return the damage at `position` if it ends at a valid batch or with the last flushed one, and otherwise None."""

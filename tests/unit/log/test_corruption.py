@@ -106,7 +106,7 @@ def test_flipped_bit_truncates_the_log_and_quarantines_the_rest(
     assert quarantined(disk) == removed
     (line,) = take_warnings(caplog)
     assert f"Truncated log /d/t-0 to offset 9: no valid batch at byte {SIZE} of 0000000000000" in line
-    assert f"{5 * SIZE} bytes (up to 15 records). Quarantine files: {', '.join(removed)}" in line
+    assert f"{5 * SIZE} bytes (about 15 records). Quarantine files: {', '.join(removed)}" in line
     log.abandon()
     log = open_log(disk, **SMALL)
     assert (first_offsets(log), take_warnings(caplog)) == ([0, 3, 6], [])
