@@ -252,10 +252,7 @@ class Appender:
         if self.verification is not None and self.verification.errors:
             rejection = self.verification.errors.get((topic.topic_id, topic.name, index))
             if rejection is not None:
-                # If this broker becomes the leader, the producer's next batch must not overtake this one.
-                if rejection.code is ErrorCode.NOT_LEADER_OR_FOLLOWER:
-                    return self.reject_batch(topic, partition, records, header, rejection)
-                return self.reject_unverified(topic, partition, rejection)
+                return self.reject_unverified(topic, partition, records, header, rejection)
         if needs_checks:
             try:
                 if is_slow_to_validate(records, header, partition.log.rules, ctx.broker.clock.now_ms()):
@@ -322,12 +319,23 @@ class Appender:
         return row
 
     def reject_unverified(
-        self, topic: TopicProduceData, partition: Partition, error: ApiError
+        self,
+        topic: TopicProduceData,
+        partition: Partition,
+        records: bytes | memoryview,
+        header: BatchHeader | None,
+        error: ApiError,
     ) -> PartitionProduceResponse:
-        row = self.reject(topic, partition.index, error)
-        if error.code is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER:
-            row.log_start_offset = partition.log_start_offset  # in Kafka the log raises this error
-        return row
+        """Like `reject`, for a transactional batch that has failed its verification."""
+        if error.code is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER:  # In Kafka the log raises this error.
+            try:
+                partition.check_rejected_batches(header)
+            except ApiError as earlier:
+                error = earlier
+        elif error.code is not ErrorCode.NOT_LEADER_OR_FOLLOWER:
+            return self.reject(topic, partition.index, error)
+        # If this broker becomes the leader, the producer's next batch must not overtake this one.
+        return self.reject_batch(topic, partition, records, header, error)
 
     async def wait_for_acks(self, deadline: float) -> ProduceResponse | None:
         """Wait until every appended batch can be acknowledged or the request times out, and return the response."""

@@ -28,12 +28,13 @@ MAX_ENTRIES = 10_000
 
 
 class RejectedBatch(NamedTuple):
-    """The first rejected batch of a producer."""
+    """The first rejected batch of a producer. `latest_sequence` is the highest base sequence among those that followed."""
 
     epoch: int
     sequence: int
     code: ErrorCode
     at_ms: int
+    latest_sequence: int
 
 
 def is_idempotent(batch: BatchHeader) -> bool:
@@ -62,9 +63,13 @@ class RejectedBatches:
             and _is_after(batch.base_sequence, previous.sequence)
             and now_ms - previous.at_ms <= MAX_IN_FLIGHT_MS
         ):
+            if _is_after(batch.base_sequence, previous.latest_sequence):
+                self.entries[key] = previous._replace(latest_sequence=batch.base_sequence)
             return
         self.entries.pop(key, None)
-        self.entries[key] = RejectedBatch(batch.producer_epoch, batch.base_sequence, code, now_ms)
+        self.entries[key] = RejectedBatch(
+            batch.producer_epoch, batch.base_sequence, code, now_ms, batch.base_sequence
+        )
         if len(self.entries) > MAX_ENTRIES:
             del self.entries[next(iter(self.entries))]
 
@@ -91,9 +96,13 @@ class RejectedBatches:
         entry = self.entries.get((partition, batch.producer_id))
         if entry is None or entry.epoch != batch.producer_epoch:
             return None
-        if last_sequence is not None and not _is_after(entry.sequence, last_sequence):
-            return None  # The rejected batch was retried, so this is a different gap.
-        return entry.code if _is_after(batch.base_sequence, entry.sequence) else None
+        for sequence in (
+            entry.sequence,
+            entry.latest_sequence,
+        ):  # Another leader may have accepted the first.
+            if last_sequence is None or _is_after(sequence, last_sequence):
+                return entry.code if _is_after(batch.base_sequence, sequence) else None
+        return None  # The rejected batches were retried, so this is a different gap.
 
 
 def _is_after(sequence: int, other: int) -> bool:

@@ -425,7 +425,7 @@ class Partition:
         if header is None:
             header = header_of(records)
         if self._rejected_batches.entries:
-            self._check_rejected_batches(header, only_unknown=True)
+            self.check_rejected_batches(header, only_unknown=True)
         if not self.log.log_end_offset and origin is AppendOrigin.CLIENT:
             self._check_first_batch(header)
         try:
@@ -434,7 +434,7 @@ class Partition:
             )
         except ApiError as error:
             if error.code == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER:
-                self._check_rejected_batches(header)
+                self.check_rejected_batches(header)
             raise
         except OSError as error:
             self.faults.record_write_failure(error)
@@ -483,7 +483,7 @@ class Partition:
                 (self.topic_id, self.index), header, code, self.clock.monotonic_ms()
             )
 
-    def _check_rejected_batches(self, batch: BatchHeader | None, only_unknown: bool = False) -> None:
+    def check_rejected_batches(self, batch: BatchHeader | None, only_unknown: bool = False) -> None:
         """If an earlier batch of this producer was rejected and not retried yet, raise the same error.
 
         Before the append, only unknown producers need the check, because the log accepts any sequence number from them.

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from pykbroker.testing.simulated.client import Client
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.support.world.broker import broker_client
@@ -72,23 +74,31 @@ async def test_follower_that_lacks_the_first_batch_refers_to_the_leader(cluster)
     assert row.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
+@pytest.mark.parametrize("version", [11, 12])
+@pytest.mark.parametrize("has_written_before", [False, True])
 @on_cluster()
-async def test_batch_does_not_overtake_one_that_the_new_leader_rejected_as_a_follower(cluster):
+async def test_batch_does_not_overtake_one_that_the_new_leader_rejected_as_a_follower(
+    cluster, version, has_written_before
+):
     await cluster.create_topic("t")
     await cluster.produce("t", b"earlier")
-    producer = TransactionalProducer(cluster, "me", legacy_protocol=True)
+    producer = TransactionalProducer(cluster, "me", legacy_protocol=version < 12)
     await producer.init_transactions()
-    await producer.add("t", 0)
-    followers = cluster.others(await cluster.leader("t"))
-    client = await cluster.connect(followers[0])
-    first, second = (topic_data("t", producer.batch("t", 0, value)) for value in (b"a", b"b"))
+    if version < 12:
+        await producer.add("t", 0)
+    leader = await cluster.leader("t")
+    followers = cluster.others(leader)
 
-    async def send(data):
-        response = await client.request(
-            "Produce", 11, transactional_id="me", acks=-1, timeout_ms=9000, topic_data=[data]
+    async def send(data, broker=followers[0]):
+        response = await cluster.request(
+            broker, "Produce", version, transactional_id="me", acks=-1, timeout_ms=9000, topic_data=[data]
         )
         return response.responses[0].partition_responses[0].error_code
 
+    if has_written_before:
+        data = topic_data("t", producer.batch("t", 0, b"before"))
+        assert [await send(data), await send(data, leader)] == [ErrorCode.NOT_LEADER_OR_FOLLOWER, 0]
+    first, second = (topic_data("t", producer.batch("t", 0, value)) for value in (b"a", b"b"))
     assert await send(first) == ErrorCode.NOT_LEADER_OR_FOLLOWER
     await cluster.reassign("t", *followers)
     await cluster.wait_until(lambda: cluster.brokers[followers[0]].replicas.partition("t", 0).is_leader)

@@ -45,6 +45,7 @@ def test_batch_gets_the_error_of_the_earliest_recent_rejection_before_it(
     monkeypatch.setattr(rejected_batches, "MAX_ENTRIES", 2)
     rng, rejected, now_ms = Random(first_sequence), RejectedBatches(), 0
     model: dict[tuple[str, int], tuple[int, int, ErrorCode, int]] = {}
+    highest: dict[tuple[str, int], int] = {}
     for _ in range(3_000):
         now_ms += rng.choice((0, 0, 0, 0, 1, MAX_IN_FLIGHT_MS // 2))
         key, epoch, number = (
@@ -60,13 +61,14 @@ def test_batch_gets_the_error_of_the_earliest_recent_rejection_before_it(
         if rng.random() < 0.5:
             code = rng.choice((ErrorCode.NOT_ENOUGH_REPLICAS, ErrorCode.KAFKA_STORAGE_ERROR))
             rejected.record(key[0], batch, code, now_ms)
+            highest[key] = max(highest[key], number) if is_later else number
             if key[1] >= 0 and not is_later:
                 model.pop(key, None)
                 model = dict([*model.items(), (key, (epoch, number, code, now_ms))][-2:])
         else:
             stored = rng.choice((None, rng.randrange(5)))
             last_sequence = None if stored is None else (first_sequence + stored) % 2**31
-            is_missing = stored is None or stored < old_number
+            is_missing = stored is None or stored < old_number or stored < highest.get(key, 0) < number
             assert rejected.error_for(key[0], batch, last_sequence, now_ms) == (
                 code if is_later and is_missing else None
             )

@@ -32,7 +32,8 @@ def test_later_batches_are_rejected_until_the_rejected_one_is_retried(first: int
     assert rejected.error_for("t-0", header((first - 1) % 2**31), None, 1) is None, (
         "the batch is already in the log"
     )
-    assert rejected.error_for("t-0", later, (first + 1) % 2**31, 1) is None, "the rejected batch was retried"
+    assert rejected.error_for("t-0", later, (first + 1) % 2**31, 1) == ERROR, "the last one is still missing"
+    assert rejected.error_for("t-0", later, (first + 2) % 2**31, 1) is None, "all of them were retried"
     assert rejected.error_for("t-1", later, None, 1) is None
     assert rejected.error_for("t-0", header((first + 3) % 2**31, epoch=1), None, 1) is None
     assert rejected.error_for("t-0", header((first + 3) % 2**31, producer_id=2), None, 1) is None
