@@ -18,7 +18,8 @@ began. Partition states record it, and leader election depends on it (core/contr
 2. A directory is a copy that was taken during the last run, which ended uncleanly. It has the right number but may lack
    later records, so the run file also has the identity of its directory. (For an outdated or new directory, the broker
    knows which logs are affected, and leaves only their ISRs.)
-3. A log is shorter than a checkpoint says. That is detected when the log is opened.
+3. A log is shorter than a checkpoint says. That is detected when the log is opened. The run file then records it until
+   the next incarnation begins, because the checkpoint is soon replaced.
 
 A log that is in a checkpoint but not on disk was removed by hand. After an unclean shutdown, recent logs are in no
 checkpoint yet, so it is unknown whether an assigned log that is absent was ever created.
@@ -45,7 +46,7 @@ RUN_FILE = "pykbroker.run"
 DIRECTORIES_KEY = "directories"
 BOOT_ID = "/proc/sys/kernel/random/boot_id"  # Linux only; elsewhere the boot ID is unknown
 INCARNATION_KEY = "life"
-UNSURE_KEY = "unsure"  # written by earlier versions: records may be missing
+UNSURE_KEY = "unsure"  # records may be missing, and no new incarnation has begun yet
 IDENTITY_KEY = "directory"  # the key for the directory's `Files.identity`
 NO_RUN = 0
 FIRST_INCARNATION = 1  # also for logs that have no recorded incarnation yet
@@ -132,6 +133,12 @@ def incarnation_continues(files: Files, directories: list[LogDir], died: bool) -
             is_same = each.is_original and current_boot != "" and last.get("boot") == current_boot
             continues = continues and UNSURE_KEY not in last and (is_same or not died)
     return continues
+
+
+def end_incarnation(files: Files, directories: list[LogDir]) -> None:
+    """Durably record that the logs may have lost records, so that the next run begins a new incarnation."""
+    for each in directories:
+        _write_run_file(files, each.path, _read_run_file(files, each.path) | {UNSURE_KEY: "true"})
 
 
 def read_incarnation(files: Files, directories: Iterable[str]) -> int:

@@ -19,7 +19,7 @@ from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.replication.replica_commands import HostReplica
 from pykbroker.errors import ApiError
-from pykbroker.log import move_switch
+from pykbroker.log import log_incarnation, move_switch
 from pykbroker.log.checkpoints import matches_topic_id
 from pykbroker.log.loader import RecoveryNeeded
 from pykbroker.log.log import Log
@@ -40,6 +40,7 @@ class ReplicaLogs:
         unfinished_moves: The log directory moves that the last run did not finish.
         has_deleted: Set when there are files to remove. Upkeep waits for this event and then replaces it.
         has_queued_recovery: Likewise, for a log that needs recovery.
+        has_suspect_log: Set when the log of a replicated partition may have lost records.
     """
 
     def __init__(self, log_dirs: LogManager, broker_id: int, clock: Clock) -> None:
@@ -49,6 +50,8 @@ class ReplicaLogs:
         self.unfinished_moves: dict[TopicPartition, LogDir] = {}
         self.has_deleted = trio.Event()
         self.has_queued_recovery = trio.Event()
+        self.has_suspect_log = trio.Event()
+        self._has_ended_incarnation = False
 
     def load(self, image: ClusterImage) -> None:
         """Find all logs at startup, and keep those of this broker's replicas. This may raise StartError."""
@@ -118,6 +121,38 @@ class ReplicaLogs:
         if key in dirs.protected_ends:
             log.protected_end = min(dirs.protected_ends.pop(key), log.log_end_offset)
         return log
+
+    def report_if_suspect(self, log: Log, is_replicated: bool) -> bool:
+        """Return whether a log that was just opened must not lead, because another replica may have more records.
+
+        The broker then begins a new log incarnation (server/registration.py). Call this before the first append.
+        """
+        dirs, key = self._log_dirs, (log.topic, log.partition)
+        if key not in dirs.suspect:
+            return False
+        dirs.suspect.discard(key)
+        if is_replicated and key in dirs.shortened:
+            logger.warning(
+                "The log of %s-%d is shorter than its checkpoint: another replica will lead if possible", *key
+            )
+        elif is_replicated and not self.has_suspect_log.is_set():
+            logger.warning(
+                "The log of %s-%d was copied or restored from a backup, and others may be too. This broker"
+                " registers again, so that its logs are compared with the other replicas before it leads",
+                *key,
+            )
+        try:
+            # Only the first such log writes the run files, because a worker thread then replaces them.
+            if is_replicated and not self.has_suspect_log.is_set():
+                self.has_suspect_log.set()
+                log_incarnation.end_incarnation(dirs.files, dirs.dirs)
+                self._has_ended_incarnation = True
+            # Until the incarnation has ended, the old recovery point is the only evidence of the loss.
+            if self._has_ended_incarnation or not is_replicated:
+                dirs.checkpoint_loss(log)
+        except OSError as error:
+            logger.error("Cannot record that the log of %s-%d may lack records: %s", *key, error)
+        return is_replicated
 
     def create(self, topic: str, topic_id: bytes, indexes: Iterable[int], settings: TopicSettings) -> None:
         """Create the logs for partitions that are about to be created, or raise KAFKA_STORAGE_ERROR."""

@@ -113,8 +113,6 @@ class ReplicaManager:
         # Replication sets these when it starts, and then checks all ISRs.
         self.check_isr: Callable[[Partition], None] = lambda _: None
         self.follow_log_starts: Callable[[Iterable[Partition]], Awaitable[None]] | None = None
-        # Set when the log of a replicated partition may have lost records.
-        self.has_suspect_log = trio.Event()
         self.has_new_log = trio.Event()  # Set when a replicated partition gets a new log.
         self.has_replicated_log = trio.Event()
         self.has_full_disk = trio.Event()  # Set when a write fails for lack of space. Upkeep replaces it.
@@ -357,22 +355,8 @@ class ReplicaManager:
             self._threads,
             self.rules,
         )
-        if key in self._log_dirs.suspect:
-            self._log_dirs.suspect.discard(key)
-            if len(image.replicas) > 1:
-                if key in self._log_dirs.shortened:
-                    logger.warning(
-                        "The log of %s-%d is shorter than its checkpoint: another replica will lead if possible",
-                        *key,
-                    )
-                elif not self.has_suspect_log.is_set():
-                    logger.warning(
-                        "The log of %s-%d was copied or restored from a backup, and others may be too. This broker"
-                        " registers again, so that its logs are compared with the other replicas before it leads",
-                        *key,
-                    )
-                self.has_suspect_log.set()
-                image = without_own_leadership(image, self._broker_id)
+        if self.logs.report_if_suspect(log, is_replicated=len(image.replicas) > 1):
+            image = without_own_leadership(image, self._broker_id)
         if len(image.replicas) > 1 and self._log_dirs.is_new(key):
             self.has_new_log.set()
         partition.set_high_watermark(self._stopped.pop(log, 0) or self._log_dirs.high_watermark(key))

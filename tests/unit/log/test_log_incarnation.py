@@ -78,7 +78,7 @@ def test_incarnation_survives_a_process_crash_but_not_a_machine_crash() -> None:
     assert incarnation(died=False) == 3, "a clean shutdown flushed everything"
 
 
-def test_unsure_flag_of_an_earlier_version_ends_the_incarnation() -> None:
+def test_unsure_flag_ends_the_incarnation() -> None:
     disk = MemoryDisk()
     dirs = [directory(disk, "/a")]
     disk.atomic_write("/a/pykbroker.run", b"version=0\nrun=4\nboot=\nunsure=true\n")
