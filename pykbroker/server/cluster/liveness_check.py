@@ -19,6 +19,7 @@ from pykbroker.server.peers.peer import Peer
 logger = get_logger(__name__)
 
 PROBE_TIMEOUT_S = 1.0  # The replacement of dead leaders waits for this.
+MAX_RESPONSE_S = 10.0  # A broker that needs longer to connect and respond is never confirmed.
 
 Connect = Callable[[BrokerImage], "Peer | None"]
 """Returns a connection to another broker."""
@@ -34,20 +35,35 @@ class LivenessCheck:
         self._connect = connect
         self._has_probed = False
 
-    async def probe(self) -> bool:
+    async def probe(self, timeout_s: float = PROBE_TIMEOUT_S) -> bool:
         """Probe the other brokers, unless that was done before. Return whether `confirmed` has grown."""
         if self._has_probed:
             return False
         self._has_probed = True
-        before = self.confirmed
+        responded = await self._probe_unconfirmed(timeout_s)
+        self.confirmed = self.confirmed.union(responded)
+        return bool(responded)
+
+    async def time_unconfirmed(self) -> float:
+        """Return the time that the slowest unconfirmed broker needs to respond, or 0 if none responds."""
+        return max((await self._probe_unconfirmed(MAX_RESPONSE_S)).values(), default=0.0)
+
+    async def _probe_unconfirmed(self, timeout_s: float) -> dict[int, float]:
+        """Return the response time of each broker that responds."""
+        started, times = trio.current_time(), {}
+
+        async def measure(broker: BrokerImage, peer: Peer) -> None:
+            if await self._responds(broker, peer, timeout_s):
+                times[broker.id] = trio.current_time() - started
+
         async with trio.open_nursery() as nursery:
             for broker in self._image.brokers.values():
-                peer = None if broker.id in before else self._connect(broker)
+                peer = None if broker.id in self.confirmed else self._connect(broker)
                 if peer is not None:
-                    nursery.start_soon(self._probe_broker, broker, peer)
-        return before != self.confirmed
+                    nursery.start_soon(measure, broker, peer)
+        return times
 
-    async def _probe_broker(self, broker: BrokerImage, peer: Peer) -> None:
+    async def _responds(self, broker: BrokerImage, peer: Peer, timeout_s: float) -> bool:
         image = self._image
         header: ControlHeader = {
             "controller_id": image.controller_id,
@@ -55,12 +71,10 @@ class LivenessCheck:
             "broker_epoch": broker.epoch,
         }
         try:
-            response = await peer.request(
-                UPDATE_METADATA, update_metadata(header, image, image), PROBE_TIMEOUT_S
-            )
-            if not response.error_code:
-                self.confirmed |= {broker.id}
+            response = await peer.request(UPDATE_METADATA, update_metadata(header, image, image), timeout_s)
+            return not response.error_code
         except OSError as error:
             logger.debug("Broker %d did not respond to a liveness check: %s", broker.id, error)
+            return False
         finally:
             await peer.aclose()

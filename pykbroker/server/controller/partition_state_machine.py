@@ -58,7 +58,7 @@ from pykbroker.partition_ids import TopicIdPartition, TopicPartition
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.cluster_writer import ClusterWriter
 from pykbroker.server.cluster.image_loading import state_write, stored_partitions
-from pykbroker.server.cluster.liveness_check import LivenessCheck
+from pykbroker.server.cluster.liveness_check import PROBE_TIMEOUT_S, LivenessCheck
 from pykbroker.server.cluster.pipelined import map_concurrently
 from wire.errors import ErrorCode
 from zk.operations import SetData, Step
@@ -244,25 +244,49 @@ class PartitionStateMachine:
 
     async def run(self) -> None:
         """Retry the deferred decisions, until cancelled."""
-        while True:
-            await self._has_deferred.wait()
-            self._has_deferred = trio.Event()
-            await trio.sleep(RETRY_S)
-            keys, self._deferred = self._deferred, set()
-            image = self._writer.image
-            living = self._writer.liveness_check(image)
-            # Ask outside the lock, so that a hanging broker does not block the controller.
-            await living.probe()
+        slow_retry = trio.Semaphore(1)
+
+        async def retry_slowly(keys: Collection[TopicPartition], living: LivenessCheck) -> None:
+            """Retry with the timeout that slow brokers need. A broker that hangs does not raise it."""
             try:
-                async with self._writer.change() as current:
-                    if current.brokers == image.brokers:
-                        topics = current.topics.keys() & {topic for topic, _ in keys}
-                        await self._run_elections(current, current.brokers, topics=topics, living=living)
-                    else:
-                        self._defer(keys)
-            except ApiError as error:
-                logger.debug("Cannot update partition states; retrying: %s", error)
-                self._defer(keys)
+                if needed_s := await living.time_unconfirmed():
+                    await self._retry(keys, PROBE_TIMEOUT_S + needed_s)
+            finally:
+                slow_retry.release()
+
+        async with trio.open_nursery() as nursery:
+            while True:
+                await self._has_deferred.wait()
+                self._has_deferred = trio.Event()
+                await trio.sleep(RETRY_S)
+                keys, self._deferred = self._deferred, set()
+                living = await self._retry(keys, PROBE_TIMEOUT_S)
+                if self._deferred and slow_retry.value:
+                    slow_retry.acquire_nowait()
+                    nursery.start_soon(retry_slowly, frozenset(self._deferred), living)
+
+    async def _retry(self, keys: Collection[TopicPartition], timeout_s: float) -> LivenessCheck:
+        """Decide these partitions again or defer them, and return the liveness check that was used."""
+        image = self._writer.image
+        living = self._writer.liveness_check(image)
+        # Ask outside the lock, so that a hanging broker does not block the controller.
+        await living.probe(timeout_s)
+        try:
+            async with self._writer.change() as current:
+                # A response confirms only the states from before the request.
+                topics = {topic for topic, _ in keys if topic in current.topics}
+                unchanged = {
+                    each
+                    for each in topics
+                    if current.brokers == image.brokers and current.topics[each] == image.topics.get(each)
+                }
+                self._defer([key for key in keys if key[0] in topics and key[0] not in unchanged])
+                if unchanged:
+                    await self._run_elections(current, current.brokers, topics=unchanged, living=living)
+        except ApiError as error:
+            logger.debug("Cannot update partition states; retrying: %s", error)
+            self._defer(keys)
+        return living
 
     def awaiting_comparison(self, seen: ClusterImage = EMPTY) -> dict[TopicPartition, PartitionImage]:
         """Return the partitions that wait for a log comparison. `seen` is an earlier image that had none."""

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import json
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
 
 from pykbroker.core.cluster.znodes import state_path
 from pykbroker.core.controller.reassignment import is_reassigning
+from pykbroker.log.checkpoints import RECOVERY_POINTS, read_offsets
+from pykbroker.log.log_incarnation import incarnation_continues, read_incarnation
+from pykbroker.server.controller import partition_state_machine
 from tests.support.world.admin import create_topic_where, create_topic_without_controller
-from tests.support.world.cluster import STORE_HOST, UNLIMITED_RETENTION, Cluster
+from tests.support.world.cluster import STORE_HOST, UNLIMITED_RETENTION, Cluster, host_name
 from tests.support.world.decorators import on_cluster
 
 SETTINGS = UNLIMITED_RETENTION | {"auto.leader.rebalance.enable": "false"}
@@ -100,6 +104,74 @@ async def test_partition_state_write_does_not_hide_an_unreported_data_loss(clust
     await trio.sleep(40)
     await cluster.start(leader, controller)
     assert await cluster.consume(topic) == VALUES
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+@on_cluster(SETTINGS)
+async def test_loss_of_flushed_records_is_durably_recorded_before_the_first_append(
+    cluster: Cluster, replicas: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await cluster.create_topic("t", replicas=replicas)
+    await cluster.produce("t", *VALUES)
+    victim = await cluster.leader("t")
+    await cluster.stop(victim)
+    disk = cluster.host(victim).disk
+    disk.atomic_write(f"{LOG}{0:020}.log", b"")
+    incarnation = read_incarnation(disk, ["/data/log"])
+    monkeypatch.setattr(  # The broker crashes before it can begin a new incarnation.
+        "pykbroker.server.registration.Registration.renew_on_suspect_log", AsyncMock()
+    )
+    await cluster.start(victim)
+    await cluster.wait_until(lambda: any(each.topic == "t" for each in cluster.brokers[victim].replicas))
+
+    crashed = disk.after_crash()
+    assert read_offsets(crashed, "/data/log", RECOVERY_POINTS).get(("t", 0), 0) == 0
+    assert read_incarnation(crashed, ["/data/log"]) == incarnation
+    assert incarnation_continues(crashed, cluster.brokers[victim].log_dirs.dirs, died=False) == (
+        replicas == 1
+    )
+
+
+@pytest.mark.parametrize("delay_s", [0.4, 1.5])
+@on_cluster(SETTINGS)
+async def test_reassignment_completes_although_the_new_replica_is_slow_to_respond_to_the_controller(
+    cluster: Cluster, delay_s: float
+) -> None:
+    topic = await create_topic_where(cluster, lambda state: cluster.controller != state.leader, replicas=1)
+    (new,) = {*cluster.others(cluster.controller)} - {cluster.partition(topic).leader}
+    slow = {host_name(new), host_name(cluster.controller)}
+    cluster.world.network.delay = lambda start, end: delay_s * ({start, end} == slow)
+    await cluster.reassign(topic, new)
+    await cluster.wait_until(lambda: cluster.partition(topic).replicas == (new,))
+
+
+@on_cluster(SETTINGS | {"zookeeper.session.timeout.ms": "18000"}, brokers=7, delay_s=0.002)
+async def test_earlier_response_does_not_confirm_replicas_that_joined_the_isr_later(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(partition_state_machine, "PROBE_TIMEOUT_S", 10)  # Only retries use this name.
+    controller = cluster.controller
+    leader, hanging, *new = cluster.others(controller)[:4]
+    await cluster.create_topic("t", replicas=1)
+    await cluster.reassign("t", leader, controller)
+    await cluster.wait_until(lambda: cluster.partition("t").replicas == (leader, controller))
+    await cluster.produce("t", *VALUES)
+    # A retry for the topic begins, gets a response from the future replicas, and waits for the hanging broker.
+    cluster.block_link(controller, hanging)
+    cluster.brokers[controller].controller.state_machine._defer([("t", 0)])
+    await trio.sleep(1)
+    partition = cluster.brokers[await cluster.leader("t")].replicas.partition("t", 0)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(cluster.reassign, "t", *new)
+        while partition.followers is None or not partition.followers.maximal_isr.issuperset(new):  # noqa: ASYNC110 - no event to wait for
+            await trio.sleep(0.001)
+        for each in new:
+            cluster.isolate(each)
+            cluster.host(each).crash()
+            cluster.kill(each)
+    await trio.sleep(13)
+    assert {leader, controller} < {*cluster.partition("t").replicas}
+    assert await cluster.consume("t") == VALUES
 
 
 @on_cluster(SETTINGS, brokers=4, delay_s=0.002)
