@@ -284,7 +284,7 @@ class LogRecovery:
             self._reported.add(place)
             logger.error(
                 "Log %s has damaged or missing flushed records from offset %d to %d (%d bytes at byte %d of %s). All other"
-                " records are kept. Consumers cannot read these: replace this replica, or skip or delete them",
+                " records are kept. Consumers cannot read these correctly: replace this replica, or skip or delete them",
                 *(self._directory, damage.offset, damage.next_offset - 1, damage.size, damage.position),
                 offset_name(segment.base_offset) + LOG_SUFFIX,
             )

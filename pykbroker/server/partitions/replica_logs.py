@@ -133,7 +133,9 @@ class ReplicaLogs:
         dirs.suspect.discard(key)
         if is_replicated and key in dirs.shortened:
             logger.warning(
-                "The log of %s-%d is shorter than its checkpoint: another replica will lead if possible", *key
+                "The log of %s-%d is shorter than its checkpoint. This broker registers again, so that another"
+                " replica leads if possible",
+                *key,
             )
         elif is_replicated and not self.has_suspect_log.is_set():
             logger.warning(
