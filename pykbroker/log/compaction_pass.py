@@ -100,7 +100,7 @@ class CompactionJob:
         pace: Pace,
         all_in_sync: bool = True,
     ) -> None:
-        """Prepare a pass with `budget` bytes for the offset map. The log must be flushed up to `plan.first_uncleanable`."""
+        """Prepare a pass with `budget` bytes for the offset map. The log must have been flushed since `plan`."""
         log.finish_swap()
         self._files = log.pool.files
         self._directory = log.path

@@ -181,10 +181,12 @@ class LogCleaner:
             self._pass_ended.set()
 
     async def _run_pass(self, nursery: trio.Nursery, partition: Partition, plan: CompactionPlan) -> None:
-        log = partition.log
-        if log.recovery_point < plan.first_uncleanable:
-            # otherwise a crash could lose a record after compaction has removed its predecessor
+        log, truncations = partition.log, partition.log.truncations
+        if log.recovery_point < log.log_end_offset:
+            # Otherwise a crash could lose a record or its commit marker after compaction has removed its predecessor.
             await partition.flush()
+            if partition.closed or partition.log is not log or log.truncations != truncations:
+                raise CleaningAborted
         config = self._config()
         threads = max(1, config.integer("log.cleaner.threads"))
         budget = config.integer("log.cleaner.dedupe.buffer.size") // threads
