@@ -458,18 +458,6 @@ class BrokerLogs:
         with log.truncating():
             self.cap_checkpoints((log.topic, log.partition), log.log_end_offset)
 
-    def checkpoint_loss(self, log: Log) -> None:
-        """Durably cap the recovery point of a log whose disk has lost flushed records, or raise OSError.
-
-        Call this before the first append. Otherwise recovery would take the new records for flushed ones.
-        """
-        key = log.topic, log.partition
-        for directory in self.dirs:
-            points = directory.checkpoints.recovery_points
-            if points.offsets.get(key, 0) > log.log_end_offset:
-                points.cap(key, log.log_end_offset)
-                self.files.sync_directory(directory.path)
-
     def cap_checkpoints(self, key: TopicPartition, max_offset: int, keeps_log_start: bool = False) -> None:
         """Lower the log's entries in all checkpoints to at most `max_offset`."""
 

@@ -20,6 +20,8 @@ Invariants:
    or broker, one in KRaft format, or a new one with unknown subdirectories.
 2. Loading opens no logs (broker_logs.py), and a deferred or offline log keeps its checkpoint entries.
 3. A directory gets the clean shutdown file only if none of its logs has stayed deferred since an unclean shutdown.
+4. The old checkpoints and the unclean shutdown are the evidence that logs may have lost records. So `record_loss` must
+   succeed before a checkpoint or the clean shutdown file is written.
 """
 
 from __future__ import annotations
@@ -29,6 +31,7 @@ import os.path
 from collections.abc import Container, Iterable, Iterator, Sequence
 
 from pykbroker.errors import ExitCode, StartError
+from pykbroker.log import log_incarnation
 from pykbroker.log.broker_logs import BrokerLogs
 from pykbroker.log.checkpoints import (
     CLEAN_SHUTDOWN,
@@ -39,6 +42,7 @@ from pykbroker.log.checkpoints import (
 )
 from pykbroker.log.file_pool import FilePool
 from pykbroker.log.flush import RunAll, close_logs, run_sequentially
+from pykbroker.log.log import Log
 from pykbroker.log.log_dir import (
     FailedLogDir,
     LogDir,
@@ -63,6 +67,7 @@ class LogManager(BrokerLogs):
     def __init__(self, files: Files, pool: FilePool, dirs: list[LogDir]) -> None:
         """Use `LogManager.open` to create an instance."""
         super().__init__(files, pool, dirs)
+        self.has_unrecorded_loss = False  # The log incarnation has ended, but no run file says so.
         self._loaded = False
         self.failed: Sequence[FailedLogDir] = ()  # directories that were unusable at startup
 
@@ -203,6 +208,23 @@ class LogManager(BrokerLogs):
 
     # Checkpoints
 
+    def record_loss(self) -> None:
+        """Durably end the log incarnation if `has_unrecorded_loss` is set, or raise OSError."""
+        if self.has_unrecorded_loss:
+            log_incarnation.end_incarnation(self.files, [*filter(self.is_present, self.dirs)])
+            self.has_unrecorded_loss = False
+
+    def checkpoint_loss(self, log: Log) -> None:
+        """Durably cap the recovery point of a log whose disk has lost flushed records, or raise OSError.
+
+        Call this before the first append. Otherwise recovery would take the new records for flushed ones.
+        """
+        self.record_loss()
+        for directory in self.dirs:
+            directory.checkpoints.recovery_points.cap(
+                (log.topic, log.partition), log.log_end_offset, durable=True
+            )
+
     def begin_checkpoint(self, high_watermarks: dict[TopicPartition, int] | None = None) -> CheckpointJob:
         """Return a job that writes the checkpoints of all directories that are not missing.
 
@@ -267,6 +289,7 @@ class LogManager(BrokerLogs):
 
     def checkpoint(self, high_watermarks: dict[TopicPartition, int] | None = None) -> None:
         """Write the checkpoints in the calling thread."""
+        self.record_loss()
         job = self.begin_checkpoint(high_watermarks)
         job.run()
         job.end()

@@ -90,6 +90,7 @@ class OffsetCheckpointFile:
         key: TopicPartition,
         max_offset: int,
         is_gone: Callable[[TopicPartition], bool] = lambda _: False,
+        durable: bool = False,
     ) -> None:
         """Lower the log's entry to at most `max_offset`.
 
@@ -101,7 +102,7 @@ class OffsetCheckpointFile:
             offsets = {each: offset for each, offset in self.offsets.items() if not is_gone(each)} | {
                 key: max_offset
             }
-            self._files.atomic_write(self.path, format_offsets(offsets), durable=self._is_durable)
+            self._files.atomic_write(self.path, format_offsets(offsets), durable=durable or self._is_durable)
             self.offsets = offsets
 
 

@@ -190,7 +190,7 @@ class Registration:
             with suppress(ZkError):
                 await self.wait()
                 last = await lost_logs.last_run(self._store, self._broker_id)
-                new_run = await self._threads.run(lost_logs.next_run, self._log_dirs, last, False)
+                new_run = await self._begin_incarnation(last)
                 self._incarnation = new_run.incarnation
                 await lost_logs.record_run(self._store, self._broker_id, new_run)
                 # `ClusterMembership` notices the missing registration and renews it.
@@ -200,6 +200,16 @@ class Registration:
         if new_run.number is not None:
             for _ in self._log_dirs.adopt_copies():
                 await trio.lowlevel.checkpoint()
+
+    async def _begin_incarnation(self, last: log_incarnation.LastRun) -> lost_logs.NewRun:
+        """Write the run files in a worker thread. `LogManager.record_loss` must not write them meanwhile."""
+        dirs, new_run = self._log_dirs, lost_logs.NewRun(None)
+        was_unrecorded, dirs.has_unrecorded_loss = dirs.has_unrecorded_loss, False
+        try:
+            new_run = await self._threads.run(lost_logs.next_run, dirs, last, False)
+        finally:
+            dirs.has_unrecorded_loss = was_unrecorded and new_run.number is None
+        return new_run
 
     async def renew(self) -> None:
         """Register again after the session was replaced or the registration was deleted."""

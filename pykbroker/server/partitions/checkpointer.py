@@ -36,7 +36,7 @@ class Checkpointer:
         """Write the checkpoints that have changed. An error is only logged, because the next attempt may succeed."""
         async with self._lock:
             if job := self._log_dirs.begin_checkpoint(high_watermarks and high_watermarks()):
-                await self._run(job)
+                await self._run(job, before=self._log_dirs.record_loss)
 
     async def sync_log_start(self, partition: Partition, offset: int) -> None:
         """Wait until no crash can bring back a partition's records before `offset`, or raise OSError.
@@ -56,13 +56,19 @@ class Checkpointer:
 
     async def _sync_log_starts(self) -> bool:
         job = self._log_dirs.begin_log_start_sync()
-        if (error := await self._run(job.checkpoints, job.sync_directories)) is not None:
+        if (error := await self._run(job.checkpoints, sync=job.sync_directories)) is not None:
             raise error
         job.end()
         return job.checkpoints.is_complete
 
-    async def _run(self, job: CheckpointJob, sync: Callable[[], None] | None = None) -> OSError | None:
+    async def _run(
+        self,
+        job: CheckpointJob,
+        before: Callable[[], None] = lambda: None,
+        sync: Callable[[], None] | None = None,
+    ) -> OSError | None:
         try:
+            before()
             await self._threads.run(job.run)
             job.end()
             if sync is not None:

@@ -19,7 +19,7 @@ from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.replication.replica_commands import HostReplica
 from pykbroker.errors import ApiError
-from pykbroker.log import log_incarnation, move_switch
+from pykbroker.log import move_switch
 from pykbroker.log.checkpoints import matches_topic_id
 from pykbroker.log.loader import RecoveryNeeded
 from pykbroker.log.log import Log
@@ -51,7 +51,6 @@ class ReplicaLogs:
         self.has_deleted = trio.Event()
         self.has_queued_recovery = trio.Event()
         self.has_suspect_log = trio.Event()
-        self._has_ended_incarnation = False
 
     def load(self, image: ClusterImage) -> None:
         """Find all logs at startup, and keep those of this broker's replicas. This may raise StartError."""
@@ -143,17 +142,13 @@ class ReplicaLogs:
                 " registers again, so that its logs are compared with the other replicas before it leads",
                 *key,
             )
+        if is_replicated and not self.has_suspect_log.is_set():
+            self.has_suspect_log.set()
+            dirs.has_unrecorded_loss = True
         try:
-            # Only the first such log writes the run files, because a worker thread then replaces them.
-            if is_replicated and not self.has_suspect_log.is_set():
-                self.has_suspect_log.set()
-                log_incarnation.end_incarnation(dirs.files, dirs.dirs)
-                self._has_ended_incarnation = True
-            # Until the incarnation has ended, the old recovery point is the only evidence of the loss.
-            if self._has_ended_incarnation or not is_replicated:
-                dirs.checkpoint_loss(log)
+            dirs.checkpoint_loss(log)
         except OSError as error:
-            logger.error("Cannot record that the log of %s-%d may lack records: %s", *key, error)
+            logger.error("Cannot record yet that the log of %s-%d may lack records: %s", *key, error)
         return is_replicated
 
     def create(self, topic: str, topic_id: bytes, indexes: Iterable[int], settings: TopicSettings) -> None:

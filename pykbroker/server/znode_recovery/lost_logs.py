@@ -88,7 +88,9 @@ async def begin_run(
         await LostLogHandler(store, broker_id, last.run, found, registered, log_dirs.failed).run()
     if not is_shared:
         return NewRun(None)
-    return next_run(log_dirs, last, lives_on)
+    run = next_run(log_dirs, last, lives_on)
+    log_dirs.has_unrecorded_loss = run.number is None and not lives_on
+    return run
 
 
 def next_run(log_dirs: LogManager, last: LastRun, keeps_incarnation: bool) -> NewRun:

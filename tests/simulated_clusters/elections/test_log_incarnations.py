@@ -14,6 +14,7 @@ from pykbroker.log.checkpoints import RECOVERY_POINTS, read_offsets
 from pykbroker.log.log_incarnation import incarnation_continues, read_incarnation
 from pykbroker.server.controller import partition_state_machine
 from tests.support.world.admin import create_topic_where, create_topic_without_controller
+from tests.support.world.client import fetch
 from tests.support.world.cluster import STORE_HOST, UNLIMITED_RETENTION, Cluster, host_name
 from tests.support.world.decorators import on_cluster
 
@@ -125,11 +126,56 @@ async def test_loss_of_flushed_records_is_durably_recorded_before_the_first_appe
     await cluster.wait_until(lambda: any(each.topic == "t" for each in cluster.brokers[victim].replicas))
 
     crashed = disk.after_crash()
-    assert read_offsets(crashed, "/data/log", RECOVERY_POINTS).get(("t", 0), 0) == 0
+    assert read_offsets(crashed, "/data/log", RECOVERY_POINTS)["t", 0] == 0
     assert read_incarnation(crashed, ["/data/log"]) == incarnation
     assert incarnation_continues(crashed, cluster.brokers[victim].log_dirs.dirs, died=False) == (
         replicas == 1
     )
+
+
+@pytest.mark.parametrize("fault", ["full disk", "missing directory", "power cut and full disk"])
+@pytest.mark.parametrize("wait_s", [0, 70])
+@on_cluster(SETTINGS | {"log.dirs": "/data/a,/data/b"})
+async def test_loss_outlasts_a_restart_although_the_run_file_was_not_writable(
+    cluster: Cluster, fault: str, wait_s: int
+) -> None:
+    for topic in "first", "t":
+        await cluster.create_topic(topic)
+    await cluster.produce("t", *VALUES)
+    await cluster.wait_until_in_sync("t")
+    victim = await cluster.leader("t")
+    others = cluster.others(victim)
+    if fault == "power cut and full disk":
+        cluster.host(victim).crash()
+        cluster.kill_all()
+    else:
+        for each in (*others, victim):
+            await cluster.stop(each)
+    disk = cluster.host(victim).disk
+    if fault != "power cut and full disk":
+        disk.inode(f"/data/b/t-0/{0:020}.log").truncate(0)
+        await cluster.start(victim)
+    if fault == "missing directory":
+        disk.rename("/data/a", "/data/gone")
+    else:
+        disk.room = lambda _: 0
+    if victim not in cluster.brokers:
+        await cluster.start(victim)
+    async with await cluster.connect(victim) as client:
+        await fetch(client, "t")  # This opens the log.
+    await trio.sleep(70)
+    if fault == "missing directory":
+        disk.rename("/data/gone", "/data/a")
+    else:
+        del disk.room
+    await trio.sleep(wait_s)
+    await cluster.stop(victim)
+
+    await cluster.start(victim)
+    await trio.sleep(15)
+    await cluster.start(*others)
+    await cluster.wait_until_in_sync("t")
+    assert await cluster.consume("t") == VALUES
 
 
 @pytest.mark.parametrize("delay_s", [0.4, 1.5])
