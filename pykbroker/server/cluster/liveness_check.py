@@ -7,11 +7,12 @@ the broker list.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 import trio
 
-from pykbroker.core.cluster.image import BrokerImage, ClusterImage
+from pykbroker.core.cluster.image import EMPTY_MAP, NO_BROKERS, BrokerImage, ClusterImage, PartitionImage
+from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
 from pykbroker.server.peers.control_requests import UPDATE_METADATA, ControlHeader, update_metadata
 from pykbroker.server.peers.peer import Peer
@@ -35,25 +36,35 @@ class LivenessCheck:
         self._connect = connect
         self._has_probed = False
 
-    async def probe(self, timeout_s: float = PROBE_TIMEOUT_S) -> bool:
-        """Probe the other brokers, unless that was done before. Return whether `confirmed` has grown."""
+    async def probe(self, needed_s: Mapping[int, float] = EMPTY_MAP) -> bool:
+        """Probe the other brokers, unless that was done before. Return whether `confirmed` has grown.
+
+        `needed_s` is the additional time for slow brokers, from `time_unconfirmed`.
+        """
         if self._has_probed:
             return False
         self._has_probed = True
-        responded = await self._probe_unconfirmed(timeout_s)
+        responded = await self._probe_unconfirmed(PROBE_TIMEOUT_S, needed_s)
         self.confirmed = self.confirmed.union(responded)
         return bool(responded)
 
-    async def time_unconfirmed(self) -> float:
-        """Return the time that the slowest unconfirmed broker needs to respond, or 0 if none responds."""
-        return max((await self._probe_unconfirmed(MAX_RESPONSE_S)).values(), default=0.0)
+    def confirmed_for(self, key: TopicPartition, partition: PartitionImage) -> frozenset[int]:
+        """Return `confirmed`, or no brokers if the partition has changed: a response confirms only earlier states."""
+        return self.confirmed if self._image.partition(*key) == partition else NO_BROKERS
 
-    async def _probe_unconfirmed(self, timeout_s: float) -> dict[int, float]:
+    async def time_unconfirmed(self) -> dict[int, float]:
+        """Return the response time of each unconfirmed broker that responds."""
+        return await self._probe_unconfirmed(MAX_RESPONSE_S, EMPTY_MAP)
+
+    async def _probe_unconfirmed(self, timeout_s: float, needed_s: Mapping[int, float]) -> dict[int, float]:
         """Return the response time of each broker that responds."""
         started, times = trio.current_time(), {}
 
         async def measure(broker: BrokerImage, peer: Peer) -> None:
-            if await self._responds(broker, peer, timeout_s):
+            own_s = needed_s.get(broker.id, 0.0)
+            if needed_s:  # Ask faster brokers later, so that no response is old when the last one arrives.
+                await trio.sleep(max(needed_s.values()) - own_s)
+            if await self._responds(broker, peer, timeout_s + own_s):
                 times[broker.id] = trio.current_time() - started
 
         async with trio.open_nursery() as nursery:

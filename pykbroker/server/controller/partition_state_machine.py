@@ -14,12 +14,12 @@ onPartitionReassignment).
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from functools import partial
 
 import trio
 
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import (
+    EMPTY_MAP,
     NO_BROKERS,
     NO_LEADER,
     BrokerImage,
@@ -58,7 +58,7 @@ from pykbroker.partition_ids import TopicIdPartition, TopicPartition
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.cluster_writer import ClusterWriter
 from pykbroker.server.cluster.image_loading import state_write, stored_partitions
-from pykbroker.server.cluster.liveness_check import PROBE_TIMEOUT_S, LivenessCheck
+from pykbroker.server.cluster.liveness_check import LivenessCheck
 from pykbroker.server.cluster.pipelined import map_concurrently
 from wire.errors import ErrorCode
 from zk.operations import SetData, Step
@@ -101,11 +101,9 @@ class PartitionStateMachine:
             each.id for each in image.brokers.values() if self._shutting_down.get(each.id, -1) < each.epoch
         )
 
-    async def _responsive_brokers(
-        self, image: ClusterImage, living: LivenessCheck | None = None
-    ) -> frozenset[int]:
+    async def _responsive_brokers(self, image: ClusterImage) -> frozenset[int]:
         """Return the active brokers that respond to the controller."""
-        living = living or self._writer.liveness_check(image)
+        living = self._writer.liveness_check(image)
         await living.probe()
         return self._active_brokers(image) & living.confirmed
 
@@ -199,7 +197,9 @@ class PartitionStateMachine:
 
         def change(topic: TopicImage, partition: PartitionImage) -> PartitionImage:
             key = topic.name, partition.index
-            elected_state = elect_leader(partition, incarnations, restarted(key), living.confirmed)
+            elected_state = elect_leader(
+                partition, incarnations, restarted(key), living.confirmed_for(key, partition)
+            )
             if elected_state is partition and has_unaware_leader(partition, brokers):
                 # This is trimmed when it is written.
                 elected_state = with_isr(partition, partition.isr, incarnations)
@@ -247,10 +247,10 @@ class PartitionStateMachine:
         slow_retry = trio.Semaphore(1)
 
         async def retry_slowly(keys: Collection[TopicPartition], living: LivenessCheck) -> None:
-            """Retry with the timeout that slow brokers need. A broker that hangs does not raise it."""
+            """Retry with the time that slow brokers need. A broker that hangs gets no more time."""
             try:
                 if needed_s := await living.time_unconfirmed():
-                    await self._retry(keys, PROBE_TIMEOUT_S + needed_s)
+                    await self._retry(keys, needed_s)
             finally:
                 slow_retry.release()
 
@@ -260,29 +260,24 @@ class PartitionStateMachine:
                 self._has_deferred = trio.Event()
                 await trio.sleep(RETRY_S)
                 keys, self._deferred = self._deferred, set()
-                living = await self._retry(keys, PROBE_TIMEOUT_S)
+                living = await self._retry(keys, EMPTY_MAP)
                 if self._deferred and slow_retry.value:
                     slow_retry.acquire_nowait()
                     nursery.start_soon(retry_slowly, frozenset(self._deferred), living)
 
-    async def _retry(self, keys: Collection[TopicPartition], timeout_s: float) -> LivenessCheck:
+    async def _retry(self, keys: Collection[TopicPartition], needed_s: Mapping[int, float]) -> LivenessCheck:
         """Decide these partitions again or defer them, and return the liveness check that was used."""
         image = self._writer.image
         living = self._writer.liveness_check(image)
         # Ask outside the lock, so that a hanging broker does not block the controller.
-        await living.probe(timeout_s)
+        await living.probe(needed_s)
         try:
             async with self._writer.change() as current:
-                # A response confirms only the states from before the request.
-                topics = {topic for topic, _ in keys if topic in current.topics}
-                unchanged = {
-                    each
-                    for each in topics
-                    if current.brokers == image.brokers and current.topics[each] == image.topics.get(each)
-                }
-                self._defer([key for key in keys if key[0] in topics and key[0] not in unchanged])
-                if unchanged:
-                    await self._run_elections(current, current.brokers, topics=unchanged, living=living)
+                if current.brokers == image.brokers:
+                    topics = current.topics.keys() & {topic for topic, _ in keys}
+                    await self._run_elections(current, current.brokers, topics=topics, living=living)
+                else:
+                    self._defer(keys)
         except ApiError as error:
             logger.debug("Cannot update partition states; retrying: %s", error)
             self._defer(keys)
@@ -457,15 +452,21 @@ class PartitionStateMachine:
         """
         image = self._writer.image
         incarnations = incarnations_of(image.brokers)
+        check = living or self._writer.liveness_check(image)
 
-        def change(responsive: Collection[int], _: TopicImage, partition: PartitionImage) -> PartitionImage:
+        def if_all_respond(_: TopicImage, partition: PartitionImage) -> PartitionImage:
+            return maybe_complete_reassignment(partition, incarnations, incarnations)
+
+        def change(topic: TopicImage, partition: PartitionImage) -> PartitionImage:
+            responsive = active & check.confirmed_for((topic.name, partition.index), partition)
             return maybe_complete_reassignment(partition, incarnations, responsive)
 
-        ready = diff_partitions(image, map_partitions(image, partial(change, incarnations), topics))
+        ready = diff_partitions(image, map_partitions(image, if_all_respond, topics))
         if not ready:
             return
-        responsive = await self._responsive_brokers(image, living)
-        after = map_partitions(image, partial(change, responsive), ready)
+        await check.probe()
+        active = self._active_brokers(image)
+        after = map_partitions(image, change, ready)
         completed = diff_partitions(image, after)
         if completed != ready:
             self._defer([(name, each.index) for name, partitions in ready.items() for each in partitions])

@@ -12,7 +12,6 @@ from pykbroker.core.cluster.znodes import state_path
 from pykbroker.core.controller.reassignment import is_reassigning
 from pykbroker.log.checkpoints import RECOVERY_POINTS, read_offsets
 from pykbroker.log.log_incarnation import incarnation_continues, read_incarnation
-from pykbroker.server.controller import partition_state_machine
 from tests.support.world.admin import create_topic_where, create_topic_without_controller
 from tests.support.world.client import fetch
 from tests.support.world.cluster import STORE_HOST, UNLIMITED_RETENTION, Cluster, host_name
@@ -195,7 +194,6 @@ async def test_reassignment_completes_although_the_new_replica_is_slow_to_respon
 async def test_earlier_response_does_not_confirm_replicas_that_joined_the_isr_later(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(partition_state_machine, "PROBE_TIMEOUT_S", 10)  # Only retries use this name.
     controller = cluster.controller
     leader, hanging, *new = cluster.others(controller)[:4]
     await cluster.create_topic("t", replicas=1)
@@ -204,8 +202,10 @@ async def test_earlier_response_does_not_confirm_replicas_that_joined_the_isr_la
     await cluster.produce("t", *VALUES)
     # A retry for the topic begins, gets a response from the future replicas, and waits for the hanging broker.
     cluster.block_link(controller, hanging)
-    cluster.brokers[controller].controller.state_machine._defer([("t", 0)])
-    await trio.sleep(1)
+    with monkeypatch.context() as patch:
+        patch.setattr("pykbroker.server.cluster.liveness_check.PROBE_TIMEOUT_S", 10)
+        cluster.brokers[controller].controller.state_machine._defer([("t", 0)])
+        await trio.sleep(1)
     partition = cluster.brokers[await cluster.leader("t")].replicas.partition("t", 0)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(cluster.reassign, "t", *new)
