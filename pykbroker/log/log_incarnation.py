@@ -135,10 +135,9 @@ def incarnation_continues(files: Files, directories: list[LogDir], died: bool) -
     return continues
 
 
-def end_incarnation(files: Files, directories: list[LogDir]) -> None:
+def end_incarnation(files: Files, path: str) -> None:
     """Durably record that the logs may have lost records, so that the next run begins a new incarnation."""
-    for each in directories:
-        _write_run_file(files, each.path, _read_run_file(files, each.path) | {UNSURE_KEY: "true"})
+    _write_run_file(files, path, _read_run_file(files, path) | {UNSURE_KEY: "true"})
 
 
 def read_incarnation(files: Files, directories: Iterable[str]) -> int:

@@ -26,6 +26,7 @@ Invariants:
 
 from __future__ import annotations
 
+import errno
 import os
 import os.path
 from collections.abc import Container, Iterable, Iterator, Sequence
@@ -209,10 +210,22 @@ class LogManager(BrokerLogs):
     # Checkpoints
 
     def record_loss(self) -> None:
-        """Durably end the log incarnation if `has_unrecorded_loss` is set, or raise OSError."""
+        """Durably end the log incarnation if `has_unrecorded_loss` is set, or raise OSError.
+
+        One run file is enough, so that a failed directory does not stop the checkpoints of the others.
+        """
+        if not self.has_unrecorded_loss:
+            return
+        failure = OSError(errno.ENOENT, "no log directory is present", self.dirs[0].path)
+        for directory in self.dirs:
+            try:
+                if not directory.is_missing and self.files.exists(f"{directory.path}/{META_PROPERTIES}"):
+                    log_incarnation.end_incarnation(self.files, directory.path)
+                    self.has_unrecorded_loss = False
+            except OSError as error:
+                failure = error
         if self.has_unrecorded_loss:
-            log_incarnation.end_incarnation(self.files, [*filter(self.is_present, self.dirs)])
-            self.has_unrecorded_loss = False
+            raise failure
 
     def checkpoint_loss(self, log: Log) -> None:
         """Durably cap the recovery point of a log whose disk has lost flushed records, or raise OSError.

@@ -51,6 +51,7 @@ class ReplicaLogs:
         self.has_deleted = trio.Event()
         self.has_queued_recovery = trio.Event()
         self.has_suspect_log = trio.Event()
+        self._has_logged_loss_error = False
 
     def load(self, image: ClusterImage) -> None:
         """Find all logs at startup, and keep those of this broker's replicas. This may raise StartError."""
@@ -148,7 +149,9 @@ class ReplicaLogs:
         try:
             dirs.checkpoint_loss(log)
         except OSError as error:
-            logger.error("Cannot record yet that the log of %s-%d may lack records: %s", *key, error)
+            if not self._has_logged_loss_error:
+                logger.error("Cannot record yet that the log of %s-%d may lack records: %s", *key, error)
+            self._has_logged_loss_error = True
         return is_replicated
 
     def create(self, topic: str, topic_id: bytes, indexes: Iterable[int], settings: TopicSettings) -> None:

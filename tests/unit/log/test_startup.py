@@ -273,3 +273,30 @@ def test_log_without_segments_is_missing_after_a_kill(disk: MemoryDisk) -> None:
         disk, directories, log_incarnation.LastRun(), was_killed=True
     )
     assert found == ({("t", 1)}, {}, {KEY})
+
+
+@pytest.mark.parametrize("first", ["usable", "missing", "read-only"])
+@pytest.mark.parametrize("second", ["usable", "missing", "read-only"])
+def test_checkpoint_requires_that_any_directory_records_the_loss(disk, first, second, monkeypatch):
+    states = {"/a": first, "/b": second}
+    manager = start_log_manager(disk, *states)
+    manager.has_unrecorded_loss = True
+    write = disk.atomic_write
+
+    def write_unless_read_only(path, *arguments, **options):
+        if states[path[:2]] == "read-only":
+            raise failure(errno.EROFS, path)
+        write(path, *arguments, **options)
+
+    monkeypatch.setattr(disk, "atomic_write", write_unless_read_only)
+    for path, state in states.items():
+        if state == "missing":
+            disk.rename(path, path + "-moved")
+    if "usable" in states.values():
+        manager.checkpoint()
+        for path in (path for path, state in states.items() if state == "usable"):
+            assert b"unsure=true" in disk.after_crash().read(f"{path}/pykbroker.run")
+    else:
+        with pytest.raises(OSError, match=r"present|Read-only"):
+            manager.checkpoint()
+    assert manager.has_unrecorded_loss == ("usable" not in states.values())
