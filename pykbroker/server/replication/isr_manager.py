@@ -160,7 +160,12 @@ class IsrManager:
                 apply_leader_and_isr(partition, result)
                 self.schedule_check(partition)  # More followers may have caught up in the meantime.
             elif result in REJECTED_ERRORS:
+                was_scheduled = partition in self._scheduled
                 drop_isr_proposal(partition)
+                if (
+                    not was_scheduled
+                ):  # The drop may schedule a check, which would repeat the proposal at once.
+                    self._scheduled.pop(partition, None)
                 self._next_check = min(self._next_check, trio.current_time() + REJECTED_BACKOFF_S)
             elif result in STALE_ERRORS:
                 # If this broker has written the ISR itself, a new proposal may be due.

@@ -18,8 +18,14 @@ from pykbroker.server.partitions.follower_tracking import (
     propose_isr,
     record_follower_fetch,
 )
+from pykbroker.server.partitions.leader_and_isr import apply_leader_and_isr
 from pykbroker.server.partitions.partition import Partition
-from pykbroker.server.replication.isr_manager import IsrChangeResult, IsrManager, PendingIsrChange
+from pykbroker.server.replication.isr_manager import (
+    REJECTED_BACKOFF_S,
+    IsrChangeResult,
+    IsrManager,
+    PendingIsrChange,
+)
 from tests.support.clocks import TrioClock
 from tests.support.handlers.storage_broker import StorageBroker, batch, topic
 from wire.errors import ErrorCode
@@ -64,6 +70,36 @@ async def test_caught_up_follower_joins_the_isr_after_any_error(
             nursery.cancel_scope.cancel()
     assert proposed == [(0, 1), (0, 1)]
     assert partition.isr == (0, 1)
+    broker.log_dirs.abandon()
+
+
+@pytest.mark.parametrize("has_joining_follower", [False, True])
+@pytest.mark.parametrize("error", [ErrorCode.INELIGIBLE_REPLICA, ErrorCode.OPERATION_NOT_ATTEMPTED])
+async def test_rejected_proposal_is_repeated_after_the_backoff_while_a_record_waits_for_an_eligible_replica(
+    tmp_path, autojump_clock, error, has_joining_follower
+):
+    broker = StorageBroker(tmp_path)
+    broker.set_topics(topic("t", replicas=(0, 1, 2), isr=(0,)))
+    partition, times, done = broker.partition(), [], trio.Event()
+    apply_leader_and_isr(partition, broker.metadata.image.partition("t", 0)._replace(eligible=(2,)))
+
+    async def alter_partition(_):
+        times.append(trio.current_time())
+        if len(times) == 2:
+            done.set()
+        await trio.lowlevel.checkpoint()
+        return {partition: error}
+
+    manager = IsrManager(lambda: [partition], lambda: (0, 1), alter_partition, no_direct_update, 30_000)
+    broker.replicas.check_isr = manager.schedule_check
+    if has_joining_follower:
+        record_follower_fetch(partition, 1, 0, 0, 9)
+    partition.append_as_leader(batch(b"waits"), AppendOrigin.CLIENT)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(manager.run)
+        await done.wait()
+        nursery.cancel_scope.cancel()
+    assert times[1] - times[0] == pytest.approx(REJECTED_BACKOFF_S)
     broker.log_dirs.abandon()
 
 
