@@ -137,7 +137,8 @@ def incarnation_continues(files: Files, directories: list[LogDir], died: bool) -
 
 def end_incarnation(files: Files, path: str) -> None:
     """Durably record that the logs may have lost records, so that the next run begins a new incarnation."""
-    _write_run_file(files, path, _read_run_file(files, path) | {UNSURE_KEY: "true"})
+    if UNSURE_KEY not in (recorded := _read_run_file(files, path)):
+        _write_run_file(files, path, recorded | {UNSURE_KEY: "true"})
 
 
 def read_incarnation(files: Files, directories: Iterable[str]) -> int:

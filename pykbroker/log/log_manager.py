@@ -68,7 +68,7 @@ class LogManager(BrokerLogs):
     def __init__(self, files: Files, pool: FilePool, dirs: list[LogDir]) -> None:
         """Use `LogManager.open` to create an instance."""
         super().__init__(files, pool, dirs)
-        self.has_unrecorded_loss = False  # The log incarnation has ended, but no run file says so.
+        self.has_unrecorded_loss = False  # The log incarnation has ended, but a run file does not say so yet.
         self._loaded = False
         self.failed: Sequence[FailedLogDir] = ()  # directories that were unusable at startup
 
@@ -212,19 +212,21 @@ class LogManager(BrokerLogs):
     def record_loss(self) -> None:
         """Durably end the log incarnation if `has_unrecorded_loss` is set, or raise OSError.
 
-        One run file is enough, so that a failed directory does not stop the checkpoints of the others.
+        One run file is enough to return, so that a failed directory does not stop the checkpoints of the others. The flag
+        stays set until all have it, because any directory may be replaced.
         """
         if not self.has_unrecorded_loss:
             return
-        failure = OSError(errno.ENOENT, "no log directory is present", self.dirs[0].path)
+        recorded, failure = 0, OSError(errno.ENOENT, "no log directory is present", self.dirs[0].path)
         for directory in self.dirs:
             try:
                 if not directory.is_missing and self.files.exists(f"{directory.path}/{META_PROPERTIES}"):
                     log_incarnation.end_incarnation(self.files, directory.path)
-                    self.has_unrecorded_loss = False
+                    recorded += 1
             except OSError as error:
                 failure = error
-        if self.has_unrecorded_loss:
+        self.has_unrecorded_loss = recorded < len(self.dirs)
+        if not recorded:
             raise failure
 
     def checkpoint_loss(self, log: Log) -> None:

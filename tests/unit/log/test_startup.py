@@ -299,4 +299,4 @@ def test_checkpoint_requires_that_any_directory_records_the_loss(disk, first, se
     else:
         with pytest.raises(OSError, match=r"present|Read-only"):
             manager.checkpoint()
-    assert manager.has_unrecorded_loss == ("usable" not in states.values())
+    assert manager.has_unrecorded_loss == ({*states.values()} != {"usable"})
