@@ -109,6 +109,7 @@ class FileFaultInjector(DataLossInjector):
         """Replace one of a broker's log directories with an empty one while the broker is down."""
         disk, path = await self._take_down(victim), self._rng.choice(self._cluster.paths.log_dirs)
         self._context.restored_backup = True
+        self._context.removed_logs.update(name for name, _ in disk.listdir(path))
         disk.rename(path, f"{path}.lost-{self._rng.getrandbits(32)}")
         disk.sync_directory("/")
         await self._start(victim)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -54,6 +55,7 @@ class RunContext:
         log: Adds a line to the timeline.
         restored_backup: A disk or the metadata store was restored from a backup.
         deleted_upto: The offset of the last acknowledged DeleteRecords request, by topic ID.
+        removed_logs: How often a fault has removed a replica with its log directory, by the name of the log.
     """
 
     cluster: Cluster
@@ -62,6 +64,7 @@ class RunContext:
     pace: Pace = field(default_factory=Pace)
     restored_backup: bool = False
     deleted_upto: dict[bytes, int] = field(default_factory=dict)
+    removed_logs: Counter[str] = field(default_factory=Counter)
 
     async def create(
         self, topic: str, partitions: int = 1, replicas: int = 3, settings: Mapping[str, str] = EMPTY_MAP

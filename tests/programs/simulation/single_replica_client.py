@@ -26,8 +26,8 @@ class SingleReplicaProducer(RetryingClient):
         super().__init__(context)
         self._index = index
         self._numbers = count()
-        # The offsets and values, by the log incarnation in which they were acknowledged.
-        self._acknowledged: dict[int | None, set[tuple[int, bytes]]] = {}
+        # The offsets and values, by the log incarnation and the number of removed logs when they were acknowledged.
+        self._acknowledged: dict[tuple[int | None, int], set[tuple[int, bytes]]] = {}
 
     async def run(self, until: trio.Event) -> None:
         while not until.is_set():
@@ -40,6 +40,7 @@ class SingleReplicaProducer(RetryingClient):
         if leader is None:
             return None
         value, incarnation = b"%d" % next(self._numbers), log_incarnations(self._cluster).get(leader)
+        removals = self._removals()
         batch = build_batch([Record(0, self._cluster.record_time_ms(), None, value, ())])
         rows = [PartitionProduceData(index=self._index, records=batch)]
         data = [TopicProduceData(name=SINGLE_REPLICA_TOPIC, partition_data=rows)]
@@ -47,8 +48,12 @@ class SingleReplicaProducer(RetryingClient):
         if response is None or (row := response.responses[0].partition_responses[0]).error_code:
             self.forget_leader()
             return None
-        self._acknowledged.setdefault(incarnation, set()).add((row.base_offset, value))
+        self._acknowledged.setdefault((incarnation, removals), set()).add((row.base_offset, value))
         return incarnation
+
+    def _removals(self) -> int:
+        """Return how often the only replica was removed with one log directory, which does not end the incarnation."""
+        return self._context.removed_logs[f"{SINGLE_REPLICA_TOPIC}-{self._index}"]
 
     async def finish(self) -> None:
         """Check that the partition accepts writes, and has all records of the current log incarnation."""
@@ -58,7 +63,7 @@ class SingleReplicaProducer(RetryingClient):
         with trio.move_on_after(END_S):
             while (incarnation := await self._write()) is None:  # noqa: ASYNC110 - it sends requests
                 await trio.sleep(PAUSE_S)
-            missing, offset = self._acknowledged.get(incarnation, set()), 0
+            missing, offset = self._acknowledged.get((incarnation, self._removals()), set()), 0
             while missing and offset <= max(missing)[0]:
                 found = await self.read(SINGLE_REPLICA_TOPIC, self._index, offset)
                 missing, offset = missing - {*found}, found[-1][0] + 1 if found else offset
