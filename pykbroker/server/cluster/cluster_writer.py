@@ -85,7 +85,7 @@ class ClusterWriter:
         self._clock = clock
         self.intact: int | None = None
         self._lock = trio.Lock()
-        self._client_queue = trio.Lock()
+        self.client_queue = trio.Lock()  # Whatever takes the main lock for a client takes this one first.
         self.epoch_version = -1
         self._session = 0  # the store session in which the metadata was loaded
         self.is_stale = False
@@ -167,7 +167,7 @@ class ClusterWriter:
     @asynccontextmanager
     async def change_for_client(self, any_broker: bool = False) -> AsyncIterator[ClusterImage]:
         """Like `change`, but wait for earlier client requests first."""
-        async with self._client_queue, self.change(any_broker) as image:
+        async with self.client_queue, self.change(any_broker) as image:
             yield image
 
     async def commit_config(self, steps: Sequence[Step], image: ClusterImage) -> None:

@@ -167,7 +167,8 @@ class ConfigAdmin:
         if len(brokers) > 1:
             with suppress(ZkError):  # The caller's own write reports the error.
                 await self._store.sync(znodes.config_path("brokers"))
-                await self._reload(f"brokers/{each}" for each in brokers)
+                async with self._writer.client_queue:
+                    await self._reload(f"brokers/{each}" for each in brokers)
 
     async def watch_changes(self) -> None:
         """Apply the changes of all brokers until cancelled. This may raise ZkError."""

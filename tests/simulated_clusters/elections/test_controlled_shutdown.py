@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from unittest.mock import AsyncMock
+
 import trio
 
 from pykbroker.testing.simulated.world import MemoryWorld
-from tests.support.world.admin import create_topic_on
+from tests.support.world.admin import create_topic_on, create_topic_where
+from tests.support.world.client import new_topic
 from tests.support.world.cluster import Cluster
 from tests.support.world.decorators import in_world, on_cluster
 from wire.errors import ErrorCode
@@ -78,3 +81,25 @@ async def test_disabled_controlled_shutdown_moves_leadership_only_after_the_stop
     assert cluster.partition("t", known_by=cluster.controller).leader == stopping
     await cluster.stop(stopping)
     await cluster.wait_until(lambda: cluster.partition("t").leader == other)
+
+
+@on_cluster(delay_s=0.02)
+async def test_election_does_not_wait_for_a_backlog_of_topic_creations(cluster: Cluster) -> None:
+    topic = await create_topic_where(cluster, lambda state: state.leader != cluster.controller)
+    leader, configs = cluster.partition(topic).leader, cluster.brokers[cluster.controller].controller.configs
+    configs._read = AsyncMock(
+        wraps=configs._read
+    )  # Each request reads the settings of three brokers under the lock.
+
+    async def create(number: int) -> None:
+        await cluster.request_controller(
+            "CreateTopics", topics=[new_topic(f"new-{number}", 1, 9)], timeout_ms=60_000
+        )
+
+    async with trio.open_nursery() as nursery:
+        for number in range(100):
+            nursery.start_soon(create, number)
+        await cluster.wait_until(lambda: configs._read.call_count > 0)
+        nursery.start_soon(cluster.stop, leader)
+        await cluster.wait_until(lambda: cluster.partition(topic).leader != leader)
+        assert configs._read.call_count < 3 * 50
