@@ -137,7 +137,9 @@ def incarnation_continues(files: Files, directories: list[LogDir], died: bool) -
 
 def end_incarnation(files: Files, path: str) -> None:
     """Durably record that the logs may have lost records, so that the next run begins a new incarnation."""
-    if UNSURE_KEY not in (recorded := _read_run_file(files, path)):
+    if UNSURE_KEY in (recorded := _read_run_file(files, path)):
+        files.sync_directory(path)  # An earlier attempt may have failed after its rename.
+    else:
         _write_run_file(files, path, recorded | {UNSURE_KEY: "true"})
 
 
