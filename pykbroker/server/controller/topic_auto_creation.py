@@ -109,7 +109,7 @@ class TopicAutoCreation:
                 errors[name] = ErrorCode.LEADER_NOT_AVAILABLE
             else:
                 topics.append(self._default_topic(name))
-        results = await self.create_via_controller(topics)
+        results = await self.create_via_controller(topics) if topics else []
         if self._config().behavior.auto_creation_error:
             self._mark_pending(each for each in results if isinstance(each, TopicImage))
         for topic, result in zip(topics, results, strict=True):
