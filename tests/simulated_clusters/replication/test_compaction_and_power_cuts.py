@@ -14,7 +14,7 @@ TOPIC_SETTINGS = {"cleanup.policy": "compact", "segment.bytes": "1048576", "min.
 @pytest.mark.parametrize("is_another_open", [False, True])
 @on_cluster({"log.cleaner.backoff.ms": "500"})
 async def test_commit_marker_is_flushed_before_the_older_value_is_removed(cluster, is_another_open):
-    """With another open transaction, the marker is after the last stable offset."""
+    """The marker is after the last stable offset if another transaction is open."""
     await cluster.create_topic("t", settings=TOPIC_SETTINGS)
     producer, other = TransactionalProducer(cluster, "me"), TransactionalProducer(cluster, "other")
     for each in producer, other:
