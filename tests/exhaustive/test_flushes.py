@@ -80,6 +80,23 @@ def directory_keeps_its_identity(disk: FlushOmittingDisk) -> None:
 
 
 @scenario
+def loss_is_recorded_although_the_first_attempt_fails(disk: FlushOmittingDisk) -> None:
+    manager = start_log_manager(disk, "/d")
+    manager.has_unrecorded_loss = True
+
+    def fail_directory_flush(operation: str) -> None:
+        if operation == "open directory":
+            raise OSError("too many open files")
+
+    disk.before = fail_directory_flush
+    with pytest.raises(OSError, match="too many"):
+        manager.record_loss()
+    disk.before = lambda _: None
+    manager.record_loss()
+    assert_durable(disk, log_incarnation.RUN_FILE)
+
+
+@scenario
 def flushed_and_compacted_records_survive(disk: FlushOmittingDisk) -> None:
     _, log = filled_log(disk)
     assert_durable(disk, ".log")
