@@ -100,7 +100,7 @@ class CompactionJob:
         pace: Pace,
         all_in_sync: bool = True,
     ) -> None:
-        """Prepare a pass with `budget` bytes for the offset map. The log must have been flushed since `plan`."""
+        """Prepare a pass with `budget` bytes for the offset map. Flush the log after planning, and before this."""
         log.finish_swap()
         self._files = log.pool.files
         self._directory = log.path

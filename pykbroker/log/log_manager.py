@@ -212,8 +212,8 @@ class LogManager(BrokerLogs):
     def record_loss(self) -> None:
         """Durably end the log incarnation if `has_unrecorded_loss` is set, or raise OSError.
 
-        One run file is enough to return, so that a failed directory does not stop the checkpoints of the others. The flag
-        stays set until all have it, because any directory may be replaced.
+        This succeeds if it writes at least one run file, so that a failed directory does not stop the checkpoints of the
+        others. The flag stays set until all run files are written, because any directory may be replaced.
         """
         if not self.has_unrecorded_loss:
             return

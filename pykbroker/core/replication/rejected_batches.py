@@ -96,10 +96,8 @@ class RejectedBatches:
         entry = self.entries.get((partition, batch.producer_id))
         if entry is None or entry.epoch != batch.producer_epoch:
             return None
-        for sequence in (
-            entry.sequence,
-            entry.latest_sequence,
-        ):  # Another leader may have accepted the first.
+        # Another leader may have accepted the first rejected batch, while a later one is still missing.
+        for sequence in (entry.sequence, entry.latest_sequence):
             if last_sequence is None or _is_after(sequence, last_sequence):
                 return entry.code if _is_after(batch.base_sequence, sequence) else None
         return None  # The rejected batches were retried, so this is a different gap.

@@ -162,9 +162,8 @@ class IsrManager:
             elif result in REJECTED_ERRORS:
                 was_scheduled = partition in self._scheduled
                 drop_isr_proposal(partition)
-                if (
-                    not was_scheduled
-                ):  # The drop may schedule a check, which would repeat the proposal at once.
+                # Dropping the proposal may schedule a check, which would repeat it without the backoff.
+                if not was_scheduled:
                     self._scheduled.pop(partition, None)
                 self._next_check = min(self._next_check, trio.current_time() + REJECTED_BACKOFF_S)
             elif result in STALE_ERRORS:

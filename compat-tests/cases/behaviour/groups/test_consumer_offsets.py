@@ -42,7 +42,7 @@ def code(member: Consumer, topic: Any, offset: int = 1, **changes: Any) -> int:
 
 @case(OffsetCommitRequest, versions="9+", why=COMMIT, **NEW)
 def test_commit_of_a_member(kafka: Kafka) -> None:
-    """From v9, a consumer group member commits offsets with its member ID and member epoch."""
+    """A consumer group member commits offsets with its member ID and member epoch, from v9 on."""
     topic = kafka.topic()
     member = joined(kafka, topic)
     assert code(member, topic, 5) == 0
@@ -87,7 +87,7 @@ def test_commit_to_a_group_without_members(kafka: Kafka) -> None:
 
 @case(OffsetFetchRequest, versions="9+", why="ConsumerGroup.validateOffsetFetch", **NEW)
 def test_fetch_of_a_member(kafka: Kafka) -> None:
-    """From v9, OffsetFetch returns a consumer group's offsets both with a valid member ID and epoch and without them."""
+    """OffsetFetch v9 and later returns a consumer group's offsets with a valid member ID and epoch, or without them."""
     topic = kafka.topic()
     member = joined(kafka, topic)
     assert code(member, topic, 5) == 0
