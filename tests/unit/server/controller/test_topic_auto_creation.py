@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -23,6 +24,14 @@ async def test_auto_creation_returns_an_error_for_each_topic_that_failed(tmp_pat
             "have_it": ErrorCode.INVALID_TOPIC_EXCEPTION,
         }
         assert set(cluster.image.topics) == {"have.it", "new"}
+
+
+async def test_invalid_names_are_rejected_without_the_controller(tmp_path: Path) -> None:
+    async with start_controller(tmp_path) as cluster:
+        creation = cluster.controller.topic_auto_creation
+        creation.create_via_controller = AsyncMock(return_value=[])
+        assert await creation.create(["bad name"]) == {"bad name": ErrorCode.INVALID_TOPIC_EXCEPTION}
+        creation.create_via_controller.assert_not_called()
 
 
 async def test_repeated_creation_failure_is_logged_once(
