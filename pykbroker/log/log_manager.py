@@ -21,7 +21,7 @@ Invariants:
 2. Loading opens no logs (broker_logs.py), and a deferred or offline log keeps its checkpoint entries.
 3. A directory gets the clean shutdown file only if none of its logs has stayed deferred since an unclean shutdown.
 4. The old checkpoints and the unclean shutdown are the evidence that logs may have lost records. So `record_loss` must
-   succeed before a checkpoint or the clean shutdown file is written.
+   succeed before a periodic checkpoint or the clean shutdown file is written. A truncation does not wait for it.
 """
 
 from __future__ import annotations
