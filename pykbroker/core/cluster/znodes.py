@@ -152,13 +152,20 @@ def desanitize(text: str) -> str:
 
 
 class Assignment(NamedTuple):
-    """The content of /brokers/topics/T. `topic_id` is None if a tool from before Kafka 2.8 wrote it."""
+    """The content of /brokers/topics/T.
+
+    Attributes:
+        topic_id: None if a tool from before Kafka 2.8 wrote the znode.
+        awaits_brokers: This is the first assignment of an internal topic that was created for too few brokers
+            (server/controller/internal_replicas.py). Kafka and earlier versions ignore the field.
+    """
 
     topic_id: bytes | None
     replicas: tuple[tuple[int, ...], ...]
     adding: Mapping[int, tuple[int, ...]]
     removing: Mapping[int, tuple[int, ...]]
     version: int
+    awaits_brokers: bool = False
 
     def keeps(self, broker_id: int, index: int) -> bool:
         """Return whether the broker is a replica of the partition and is not being removed from it."""
@@ -179,7 +186,10 @@ class UnknownAssignment(Assignment):
 UNREADABLE = UnknownAssignment(None, (), {}, {}, 0)
 
 
-def format_topic(topic_id: bytes, partitions: Sequence[PartitionImage]) -> bytes:
+def format_topic(
+    topic_id: bytes, partitions: Sequence[PartitionImage], *, awaits_brokers: bool = False
+) -> bytes:
+    mark = ',"awaits_brokers":true' if awaits_brokers else ""
     replicas = format_object((str(each.index), format_ints(each.replicas)) for each in partitions)
     adding = format_object((str(each.index), format_ints(each.adding)) for each in partitions if each.adding)
     removing = format_object(
@@ -187,7 +197,7 @@ def format_topic(topic_id: bytes, partitions: Sequence[PartitionImage]) -> bytes
     )
     return (
         f'{{"partitions":{replicas},"topic_id":"{format_uuid(topic_id)}","adding_replicas":{adding},'
-        f'"removing_replicas":{removing},"version":3}}'
+        f'"removing_replicas":{removing},"version":3{mark}}}'
     ).encode()
 
 
@@ -205,6 +215,7 @@ def parse_topic(topic: str, data: bytes | None) -> Assignment:
             _replicas(value.get("adding_replicas") or {}),
             _replicas(value.get("removing_replicas") or {}),
             parse_int(value.get("version", 0)),
+            awaits_brokers=value.get("awaits_brokers") is True,
         )
 
 

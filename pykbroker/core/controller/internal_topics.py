@@ -8,10 +8,9 @@ from __future__ import annotations
 
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.cordoned import racks_for_new_partitions
-from pykbroker.core.cluster.image import NO_LEADER, ClusterImage
+from pykbroker.core.cluster.image import NO_LEADER, ClusterImage, TopicImage
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC
 from pykbroker.core.controller.assignment import Replicas, assign_replicas
-from pykbroker.core.controller.reassignment import is_reassigning
 from pykbroker.core.controller.topic_creation_rules import NewTopic
 from pykbroker.partition_ids import TopicPartition
 
@@ -31,37 +30,35 @@ def replication_factor(name: str, config: BrokerConfig, image: ClusterImage) -> 
     return max(config.integer(setting), min(KAFKA_DEFAULT_REPLICAS, len(racks_for_new_partitions(image))))
 
 
-def plan_more_replicas(
-    name: str, config: BrokerConfig, image: ClusterImage
-) -> dict[TopicPartition, Replicas]:
-    """Return new replica lists for the partitions that have fewer replicas than the topic would get now by default.
+def is_created_short(topic: NewTopic, config: BrokerConfig, image: ClusterImage) -> bool:
+    """Return whether this is the automatic creation of an internal topic with too few brokers for Kafka's default.
 
-    No replica is removed. The others, and the order, are those of a new topic, so that the coordinators spread over the
-    brokers.
+    Other brokers forward that creation as an ordinary request, so it is recognized by its content.
     """
-    topic = image.topics.get(name)
-    if topic is None or config.is_set(REPLICATION_SETTINGS[name]):
+    automatic = internal_topic(topic.name, config, image)
+    if automatic is None or config.is_set(REPLICATION_SETTINGS[topic.name]) or topic.assignments:
+        return False
+    is_automatic = topic._replace(assignments=()) == automatic
+    return is_automatic and topic.replication_factor < KAFKA_DEFAULT_REPLICAS
+
+
+def plan_more_replicas(topic: TopicImage, image: ClusterImage) -> dict[TopicPartition, Replicas]:
+    """Return a list of three replicas for each partition with fewer, or nothing if a broker or a leader is missing.
+
+    The new replicas go to the end, so that no preferred leader changes and no coordinator moves.
+    """
+    brokers = racks_for_new_partitions(image)
+    if len(brokers) < KAFKA_DEFAULT_REPLICAS or any(each.leader == NO_LEADER for each in topic.partitions):
         return {}
-    factor, brokers = replication_factor(name, config, image), racks_for_new_partitions(image)
-    short = [
-        each
-        for each in topic.partitions
-        if len(each.replicas) < factor and each.leader != NO_LEADER and not is_reassigning(each)
-    ]
-    if not short or factor > len(brokers):
-        return {}
-    ideal = assign_replicas(brokers, len(topic.partitions), factor, start=0, shift=0)
+    spread = assign_replicas(brokers, len(topic.partitions), KAFKA_DEFAULT_REPLICAS, start=0, shift=0)
     targets = {}
-    for partition in short:
-        order, racks = ideal[partition.index], {brokers.get(each) for each in partition.replicas}
-        others = sorted(
-            (each for each in order if each not in partition.replicas),
-            key=lambda each: brokers[each] in racks,
-        )
-        chosen = (*partition.replicas, *others)[:factor]
-        targets[name, partition.index] = tuple(
-            dict.fromkeys(each for each in (*order, *chosen) if each in chosen)
-        )
+    for partition in topic.partitions:
+        if len(partition.replicas) >= KAFKA_DEFAULT_REPLICAS:
+            continue
+        used_racks = {brokers.get(each) for each in partition.replicas}
+        added = [each for each in spread[partition.index] if each not in partition.replicas]
+        added.sort(key=lambda each: brokers[each] in used_racks)
+        targets[topic.name, partition.index] = (*partition.replicas, *added)[:KAFKA_DEFAULT_REPLICAS]
     return targets
 
 

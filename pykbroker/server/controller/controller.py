@@ -154,7 +154,7 @@ class Controller:
         await self._has_other_brokers.wait()
         # These imports would slow down the startup of a single broker.
         from pykbroker.server.controller.channel_manager import ControllerChannelManager  # noqa: PLC0415
-        from pykbroker.server.controller.internal_replicas import add_internal_replicas  # noqa: PLC0415
+        from pykbroker.server.controller.internal_replicas import InternalReplicas  # noqa: PLC0415
 
         deletions = self._writer.deletions
         offline = OfflineReplicas(
@@ -167,6 +167,7 @@ class Controller:
         channels = ControllerChannelManager(
             self._broker_id, self._connect, deletions.on_logs_deleted, offline.report
         )
+        internal_replicas = InternalReplicas(self._metadata, self._writer, self.state_machine, self._config)
         self._channels = channels
         self._channels.publish(self._metadata.image)
         try:
@@ -175,7 +176,7 @@ class Controller:
                 nursery.start_soon(self._writer.reload_after_lost_responses)
                 nursery.start_soon(offline.run)
                 nursery.start_soon(self.state_machine.run)
-                nursery.start_soon(add_internal_replicas, self._metadata, self.state_machine, self._config)
+                nursery.start_soon(internal_replicas.run)
                 nursery.start_soon(handle_isr_notifications, self._store, self._writer, self.state_machine)
                 await channels.run()
         finally:

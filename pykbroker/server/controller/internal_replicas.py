@@ -1,51 +1,130 @@
-"""Adds replicas to the internal topics while brokers join (`plan_more_replicas`).
+"""Internal topics with fewer replicas than they would get now: the controller adds replicas once, or logs a warning.
 
 Kafka refuses to create an internal topic until there are enough brokers. pykbroker creates it at once, so that a single
-broker works, and makes up for that here.
+broker works, and sets `awaits_brokers` in its znode. Only such a topic grows, when three brokers run.
+
+Only the creation writes that mark, so any later write of the assignment removes it: the growth itself, an operator's
+reassignment, or a metadata recovery, also under an earlier version or Apache Kafka. The controller therefore never
+overrides an operator. The mark is not in the metadata image.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 import trio
 
-from pykbroker.core.controller.internal_topics import REPLICATION_SETTINGS, plan_more_replicas
+from pykbroker.config.broker import BrokerConfig
+from pykbroker.core.cluster.image import TopicImage
+from pykbroker.core.cluster.znodes import MalformedZnode
+from pykbroker.core.controller.internal_topics import (
+    KAFKA_DEFAULT_REPLICAS,
+    REPLICATION_SETTINGS,
+    plan_more_replicas,
+    replication_factor,
+)
 from pykbroker.errors import ApiError
 from pykbroker.program_log import get_logger
-
-if TYPE_CHECKING:
-    from pykbroker.config.broker import BrokerConfig
-    from pykbroker.server.cluster.metadata_cache import MetadataCache
-    from pykbroker.server.controller.partition_state_machine import PartitionStateMachine
+from pykbroker.server.cluster.cluster_writer import ClusterWriter
+from pykbroker.server.cluster.image_loading import stored_assignment
+from pykbroker.server.cluster.metadata_cache import MetadataCache
+from pykbroker.server.controller.partition_state_machine import PartitionStateMachine
 
 logger = get_logger(__name__)
 
 RETRY_S = 5.0
 
 
-async def add_internal_replicas(
-    metadata: MetadataCache, state_machine: PartitionStateMachine, config: Callable[[], BrokerConfig]
-) -> None:
-    """Start a reassignment whenever an internal topic can have more replicas, until cancelled."""
-    while True:
-        image = metadata.image
-        for name in REPLICATION_SETTINGS:
-            if targets := plan_more_replicas(name, config(), metadata.image):
-                try:
-                    outcome = await state_machine.reassign(targets)
-                    error = next(filter(None, outcome.values()), None)
-                except ApiError as failure:
-                    error = failure
-                if error is None:
-                    logger.info(
-                        "Raising the replication factor of %d partitions of %s to %d; set %s to prevent that",
-                        *(len(targets), name, max(map(len, targets.values())), REPLICATION_SETTINGS[name]),
-                    )
-                else:
-                    logger.warning("Cannot add replicas to %s: %s", name, error)
-                    await trio.sleep(RETRY_S)
-                    image = image._replace()  # so that it is tried again without a change
-        while metadata.image is image:
-            await metadata.wait_change()
+class InternalReplicas:
+    """Watches the replication factors of the internal topics during one controller term."""
+
+    def __init__(
+        self,
+        metadata: MetadataCache,
+        writer: ClusterWriter,
+        state_machine: PartitionStateMachine,
+        config: Callable[[], BrokerConfig],
+    ) -> None:
+        self._metadata = metadata
+        self._writer = writer
+        self._state_machine = state_machine
+        self._config = config
+        self._unmarked: set[bytes] = set()  # The IDs of the topics that are known to lack the mark.
+        self._warned: set[tuple[str, int]] = (
+            set()
+        )  # The topics, each with the recommended replication factor.
+
+    async def run(self) -> None:
+        """Check the topics after each change of the metadata, until cancelled."""
+        broker_count = 0
+        while True:
+            image = self._metadata.image
+            try:
+                for name in REPLICATION_SETTINGS:
+                    await self._grow_if_marked(name)
+            except ApiError as error:
+                logger.warning("Cannot add replicas to %s; retrying: %s", name, error)
+                await trio.sleep(RETRY_S)
+                continue
+            if self._metadata.image is not image:
+                continue
+            # An operator who has just removed replicas needs no warning.
+            if len(image.brokers) != broker_count:
+                broker_count = len(image.brokers)
+                for name in REPLICATION_SETTINGS:
+                    if name in image.topics:
+                        self._warn_if_short(image.topics[name])
+            await self._metadata.wait_change()
+
+    def _may_grow(self, topic: TopicImage) -> bool:
+        is_configured = self._config().is_set(REPLICATION_SETTINGS[topic.name])
+        return not is_configured and topic.topic_id not in self._unmarked
+
+    async def _grow_if_marked(self, name: str) -> None:
+        """Start the reassignment to three replicas if it is due, or raise ApiError."""
+        topic = self._metadata.image.topics.get(name)
+        if topic is None or not self._may_grow(topic) or not plan_more_replicas(topic, self._metadata.image):
+            return
+        # The lock keeps an operator's reassignment from coming between the check and the write.
+        async with self._writer.change() as image:
+            if image.topics.get(name) is not topic:
+                return  # The caller tries again with the new image.
+            if not await self._is_marked(topic):
+                self._unmarked.add(topic.topic_id)
+                return
+            targets = plan_more_replicas(topic, image)
+            outcome = await self._state_machine.reassign_locked(targets)
+        for error in outcome.values():
+            if error is not None:
+                raise error
+        if targets:
+            logger.info(
+                "Raising the replication factor of %s to %d, because it was created with fewer brokers",
+                name,
+                KAFKA_DEFAULT_REPLICAS,
+            )
+
+    async def _is_marked(self, topic: TopicImage) -> bool:
+        try:
+            stored = await stored_assignment(self._writer.store, topic.name)
+        except MalformedZnode:
+            return False
+        return stored is not None and stored.awaits_brokers and stored.topic_id == topic.topic_id
+
+    def _warn_if_short(self, topic: TopicImage) -> None:
+        image = self._metadata.image
+        actual = min((len(each.replicas) for each in topic.partitions), default=0)
+        wanted = replication_factor(topic.name, self._config(), image)
+        if not 0 < actual < wanted <= len(image.brokers) or (topic.name, wanted) in self._warned:
+            return
+        self._warned.add((topic.name, wanted))
+        logger.warning(
+            "%s has replication factor %d, but the cluster has %d brokers (%s applies only when the topic is"
+            " created). To add replicas, run `pykbroker reassign move %s --replicas %d --execute`",
+            topic.name,
+            actual,
+            len(image.brokers),
+            REPLICATION_SETTINGS[topic.name],
+            topic.name,
+            wanted,
+        )

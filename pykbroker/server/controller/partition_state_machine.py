@@ -413,14 +413,19 @@ class PartitionStateMachine:
 
         `allow_resize` allows a change of the replication factor.
         """
-        async with self._writer.change_for_client() as image:
-            outcome = await self._decide_each(
-                image, requested, lambda key: plan_reassignment(image, *key, requested[key], allow_resize)
-            )
-            await self._complete_reassignments(
-                {topic for (topic, _), error in outcome.items() if error is None}
-            )
-            return outcome
+        async with self._writer.change_for_client():
+            return await self.reassign_locked(requested, allow_resize)
+
+    async def reassign_locked(
+        self, requested: Mapping[TopicPartition, Replicas | None], allow_resize: bool = True
+    ) -> dict[TopicPartition, ApiError | None]:
+        """Like `reassign`, for a caller that holds the writer's lock."""
+        image = self._writer.image
+        outcome = await self._decide_each(
+            image, requested, lambda key: plan_reassignment(image, *key, requested[key], allow_resize)
+        )
+        await self._complete_reassignments({topic for (topic, _), error in outcome.items() if error is None})
+        return outcome
 
     async def _decide_each(
         self,

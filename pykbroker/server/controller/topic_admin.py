@@ -20,6 +20,7 @@ from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import ClusterImage, PartitionImage, TopicImage
 from pykbroker.core.cluster.topics import unify_collision_chars
 from pykbroker.core.controller.config_rules import topic_config_check
+from pykbroker.core.controller.internal_topics import is_created_short
 from pykbroker.core.controller.topic_creation_rules import (
     MAX_NEW_PARTITIONS_PER_REQUEST,
     NewPartitions,
@@ -184,9 +185,11 @@ class TopicAdmin:
                 if charge is not None:
                     with ExitStack() as logs:
                         results = [await self._with_logs(each, charge, logs) for each in results]
-                        await self._write_topics(
-                            image, [each for each in results if isinstance(each, TopicImage)]
-                        )
+                        planned = [each for each in results if isinstance(each, TopicImage)]
+                        short = {
+                            each.name for each in topics if is_created_short(each, self._config(), image)
+                        }
+                        await self._write_topics(image, planned, short)
             if charge is not None:
                 await self._wait_propagated()
         except ApiError as error:
@@ -217,7 +220,10 @@ class TopicAdmin:
             await trio.lowlevel.checkpoint()
             logs.enter_context(self._logs.creating_logs(topic, partitions[at : at + LOG_BATCH_SIZE]))
 
-    async def _write_topics(self, image: ClusterImage, planned: Sequence[TopicImage]) -> None:
+    async def _write_topics(
+        self, image: ClusterImage, planned: Sequence[TopicImage], short: Collection[str]
+    ) -> None:
+        """Write new topics. Those named in `short` get more replicas later (internal_replicas.py)."""
         if planned:
             image = await self._writer.deletions.release_names([each.name for each in planned])
             paths = [znodes.topic_config_path(each.name) for each in planned]
@@ -227,7 +233,9 @@ class TopicAdmin:
             groups: list[list[Step]] = []
             for topic, path, exists, steps in zip(planned, paths, left_over, states, strict=True):
                 config = znodes.format_config(topic.config)
-                data = znodes.format_topic(topic.topic_id, topic.partitions)
+                data = znodes.format_topic(
+                    topic.topic_id, topic.partitions, awaits_brokers=topic.name in short
+                )
                 first = SetData(path, config) if exists else Create(path, config)
                 groups.append([first, Create(znodes.topic_path(topic.name), data), *steps])
             await self._writer.commit(groups, image.with_topics(planned))

@@ -12,14 +12,14 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 import trio
 
 from pykbroker.config.broker import BrokerConfig
-from pykbroker.core.cluster.image import BrokerImage, ClusterImage, TopicImage
+from pykbroker.core.cluster.image import BrokerImage, TopicImage
 from pykbroker.core.cluster.topics import (
     OFFSETS_TOPIC,
     SHARE_GROUP_STATE_TOPIC,
     TRANSACTION_STATE_TOPIC,
     invalid_topic_name,
 )
-from pykbroker.core.controller.internal_topics import REPLICATION_SETTINGS, internal_topic, replication_factor
+from pykbroker.core.controller.internal_topics import REPLICATION_SETTINGS, internal_topic
 from pykbroker.core.controller.topic_creation_rules import NewTopic
 from pykbroker.errors import ApiError
 from pykbroker.machine.clock import Clock
@@ -65,34 +65,9 @@ class TopicAutoCreation:
         self._clock = clock
         # By topic ID. It is replaced and never modified, because other threads read it.
         self._pending_until_ms: Mapping[bytes, float] = {}
-        self._logged_few_replicas: set[str] = set()
-        metadata.subscribe(self._warn_about_few_replicas)
 
     def _default_topic(self, name: str) -> NewTopic:
         return internal_topic(name, self._config(), self._metadata.image) or NewTopic(name)
-
-    def _warn_about_few_replicas(self, old: ClusterImage, new: ClusterImage) -> None:
-        """Warn once about each internal topic with fewer replicas than its setting. Without that setting, it gets more."""
-        if (len(old.brokers), old.controller_id) == (len(new.brokers), new.controller_id):
-            return
-        for name in REPLICATION_SETTINGS if self._is_controller() else ():
-            topic = new.topics.get(name)
-            if topic is None or not topic.partitions or name in self._logged_few_replicas:
-                continue
-            actual = min(len(each.replicas) for each in topic.partitions)
-            wanted = replication_factor(name, self._config(), new)
-            if actual < wanted <= len(new.brokers) and self._config().is_set(REPLICATION_SETTINGS[name]):
-                self._logged_few_replicas.add(name)
-                logger.warning(
-                    "%s has replication factor %d, but the cluster has %d brokers (%s applies only when the topic is"
-                    " created). To add replicas, run `pykbroker reassign move %s --replicas %d --execute`",
-                    name,
-                    actual,
-                    len(new.brokers),
-                    REPLICATION_SETTINGS[name],
-                    name,
-                    wanted,
-                )
 
     async def create(self, names: Iterable[str]) -> Mapping[str, ErrorCode]:
         """Create the missing topics with the broker's defaults, and return the error code of each one that failed.

@@ -141,7 +141,9 @@ class ZnodeRequests:
                 data, _ = await self._store.get(znodes.topic_path(name))
             except NoNode:
                 return False
-            return data != znodes.format_topic(known.topic_id, known.partitions)
+            if data == znodes.format_topic(known.topic_id, known.partitions):
+                return False
+            return data != znodes.format_topic(known.topic_id, known.partitions, awaits_brokers=True)
 
         results = zip(names, await map_concurrently(names, differs), strict=True)
         return [name for name, is_different in results if is_different]

@@ -5,15 +5,17 @@ from __future__ import annotations
 import pytest
 import trio
 
-from pykbroker.core.controller.internal_topics import REPLICATION_SETTINGS
+from pykbroker.core.cluster import znodes
+from pykbroker.core.cluster.topics import OFFSETS_TOPIC
+from pykbroker.core.controller.internal_topics import REPLICATION_SETTINGS, internal_topic
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.support.world.cluster import Cluster
 from tests.support.world.decorators import in_world
 from wire.messages.offset_commit import OffsetCommitRequestPartition, OffsetCommitRequestTopic
 
 
-async def start_cluster(world, nursery, count, configured=None):
-    """Start `count` brokers, and create the internal topics."""
+async def start_cluster(world, nursery, count, configured=None, topics=REPLICATION_SETTINGS):
+    """Start `count` brokers, and create these internal topics."""
     cluster = Cluster(world, nursery)
     for setting in REPLICATION_SETTINGS.values():
         del cluster.settings[setting]
@@ -22,14 +24,14 @@ async def start_cluster(world, nursery, count, configured=None):
     await cluster.start(*range(count))
     broker = cluster.brokers[count - 1]
     await cluster.wait_until(lambda: len(broker.metadata.image.brokers) == count)
-    for name in REPLICATION_SETTINGS:
+    for name in topics:
         await broker.controller.topic_auto_creation.ensure(name)
     return cluster
 
 
 def partitions(cluster):
     topics = next(iter(cluster.brokers.values())).metadata.image.topics
-    return [each for name in REPLICATION_SETTINGS for each in topics[name].partitions]
+    return [each for name in REPLICATION_SETTINGS if name in topics for each in topics[name].partitions]
 
 
 def replica_counts(cluster):
@@ -50,9 +52,7 @@ async def test_default_follows_the_number_of_brokers(
         await cluster.start(*range(first_brokers, 4))
         await trio.sleep(10)
         assert replica_counts(cluster) == {after}
-        assert "replica" not in " ".join(
-            each.message for each in caplog.records if each.levelname == "WARNING"
-        )
+        assert "--replicas 3" not in caplog.text
         nursery.cancel_scope.cancel()
 
 
@@ -74,7 +74,7 @@ async def test_offsets_survive_the_first_broker_after_others_join_one_by_one(
             await cluster.start(broker_id)
             await trio.sleep(pause_s)
         await cluster.wait_until(lambda: replica_counts(cluster) == {3})
-        assert {each.replicas[0] for each in partitions(cluster)} == {0, 1, 2}
+        assert {each.replicas[0] for each in partitions(cluster)} == {0}
         cluster.kill(0)
         await trio.sleep(20)
         response = await cluster.request(1, "OffsetFetch", 5, group_id="g", topics=None)
@@ -92,4 +92,85 @@ async def test_topic_with_fewer_replicas_than_its_setting_is_reported(world: Mem
         await trio.sleep(10)
         assert replica_counts(cluster) == {1}
         assert "reassign move __consumer_offsets --replicas 2" in caplog.text
+        nursery.cancel_scope.cancel()
+
+
+async def reassign_all(cluster, *replicas):
+    targets = {(OFFSETS_TOPIC, each.index): replicas for each in partitions(cluster)}
+    outcome = await cluster.brokers[cluster.controller].controller.reassign(targets)
+    assert not any(outcome.values())
+    await cluster.wait_until(lambda: {each.replicas for each in partitions(cluster)} == {replicas})
+
+
+async def restart_all(cluster):
+    await cluster.stop_all()
+    await cluster.start(*cluster.host_names)
+    await trio.sleep(20)
+
+
+@in_world(delay_s=0.001, within_s=600)
+async def test_topic_grows_only_with_three_brokers_even_after_restarts(world: MemoryWorld, caplog) -> None:
+    async with trio.open_nursery() as nursery:
+        cluster = await start_cluster(world, nursery, 1)
+        await cluster.start(1)
+        await restart_all(cluster)
+        assert replica_counts(cluster) == {1}
+        assert "reassign move __consumer_offsets --replicas 2" in caplog.text
+        await cluster.start(2)
+        await cluster.wait_until(lambda: replica_counts(cluster) == {3})
+        assert "another program" not in caplog.text
+        nursery.cancel_scope.cancel()
+
+
+@in_world(delay_s=0.001, within_s=600)
+async def test_growth_waits_until_every_partition_has_a_leader(world: MemoryWorld) -> None:
+    async with trio.open_nursery() as nursery:
+        cluster = await start_cluster(world, nursery, 1)
+        await cluster.stop(0)
+        await cluster.start(1, 2, 3)
+        await trio.sleep(10)
+        assert replica_counts(cluster) == {1}
+        await cluster.start(0)
+        await cluster.wait_until(lambda: replica_counts(cluster) == {3})
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize("first_brokers", [1, 3])
+@in_world(delay_s=0.001, within_s=600)
+async def test_removed_replica_stays_removed(world: MemoryWorld, caplog, first_brokers: int) -> None:
+    async with trio.open_nursery() as nursery:
+        cluster = await start_cluster(world, nursery, first_brokers, topics=[OFFSETS_TOPIC])
+        await cluster.start(*range(first_brokers, 3))
+        await cluster.wait_until(lambda: replica_counts(cluster) == {3})
+        await reassign_all(cluster, 0, 1)
+        await trio.sleep(20)
+        assert replica_counts(cluster) == {2}
+        assert "--replicas 3" not in caplog.text
+        await restart_all(cluster)
+        assert replica_counts(cluster) == {2}
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize("cause", ["reassignment", "earlier version", "CreateTopics"])
+@in_world(delay_s=0.001, within_s=600)
+async def test_other_short_topics_only_get_the_warning(world: MemoryWorld, caplog, cause: str) -> None:
+    async with trio.open_nursery() as nursery:
+        topics = [] if cause == "CreateTopics" else [OFFSETS_TOPIC]
+        cluster = await start_cluster(world, nursery, 1, topics=topics)
+        broker = cluster.brokers[0]
+        if cause == "CreateTopics":
+            count = internal_topic(OFFSETS_TOPIC, broker.config, broker.metadata.image).partitions
+            await cluster.create_topic(OFFSETS_TOPIC, count, 1, {"cleanup.policy": "compact"})
+        elif cause == "earlier version":
+            topic = broker.metadata.image.topics[OFFSETS_TOPIC]
+            data = znodes.format_topic(topic.topic_id, topic.partitions)
+            await broker.store.set(znodes.topic_path(OFFSETS_TOPIC), data)
+        await cluster.start(1)
+        if cause == "reassignment":  # This ends with the original assignment.
+            await reassign_all(cluster, 1)
+            await reassign_all(cluster, 0)
+        await cluster.start(2)
+        await trio.sleep(20)
+        assert replica_counts(cluster) == {1}
+        assert caplog.text.count("reassign move __consumer_offsets --replicas 3 --execute") == 1
         nursery.cancel_scope.cancel()
