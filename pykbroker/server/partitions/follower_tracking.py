@@ -64,7 +64,7 @@ def drop_isr_proposal(partition: Partition) -> None:
     """Drop the pending ISR change, which the controller has definitely rejected."""
     if partition.followers is not None:
         partition.followers.drop_proposal()
-        partition.recheck_high_watermark()
+        _recheck_watermarks(partition)
 
 
 def shrink_isr(partition: Partition) -> tuple[int, ...] | None:
@@ -78,4 +78,10 @@ def forget_dead_follower(partition: Partition, broker_id: int) -> None:
     """Stop waiting for that broker's replica, unless it is in the ISR."""
     if partition.followers is not None:
         partition.followers.forget_dead_follower(broker_id)
-        partition.recheck_high_watermark()
+        _recheck_watermarks(partition)
+
+
+def _recheck_watermarks(partition: Partition) -> None:
+    """Complete the requests that have waited for a replica that no longer counts."""
+    partition.recheck_high_watermark()
+    partition.waiters.unpark()  # DeleteRecords waits for the low watermark.

@@ -34,6 +34,8 @@ def apply_leader_and_isr(partition: Partition, image: PartitionImage) -> None:
     was_in_doubt, partition.in_doubt = partition.in_doubt, False
     if is_new_epoch or has_advanced or was_in_doubt:
         partition.waiters.wake_all()
+    else:
+        partition.waiters.unpark()  # DeleteRecords may have waited for a replica that is no candidate any more.
 
 
 def apply_metadata(partition: Partition, image: PartitionImage) -> None:

@@ -134,6 +134,8 @@ class Partition:
         return f"<Partition {self} epoch {self.leader_epoch} high watermark {self.high_watermark}>"
 
     def update_settings(self, settings: TopicSettings) -> None:
+        if settings.flush_messages != self.settings.flush_messages:
+            self.waiters.wake_all()  # A waiting Produce request may now have to start a flush.
         self.settings = settings
         self.flush_messages = 0 if settings.flush_messages == NEVER else settings.flush_messages
         self.update_min_isr()
@@ -394,8 +396,10 @@ class Partition:
         return bool(self.flush_messages) and log.log_end_offset - log.recovery_point >= self.flush_messages
 
     async def flush(self) -> None:
-        await self.flusher.flush(lambda: self.log)
-        self.recheck_high_watermark()
+        try:
+            await self.flusher.flush(lambda: self.log)
+        finally:  # A flush that fails may have made a part of the log durable.
+            self.recheck_high_watermark()
 
     async def run_in_thread(self, work: Callable[[], None]) -> None:
         """Run blocking work on the log's files. It starts even if the caller is cancelled, so that it can close them."""
@@ -563,6 +567,7 @@ class Partition:
         log = self.log
         try:
             if (offset := min(leader_start, log.log_end_offset)) > log.log_start_offset:
+                self.waiters.wake_fetches()  # A consumer's fetch offset may now be out of range.
                 log.increment_log_start_offset(offset)
         finally:
             self.set_high_watermark(self.high_watermark)

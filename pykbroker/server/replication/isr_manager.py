@@ -126,9 +126,14 @@ class IsrManager:
 
     def _due(self) -> Iterable[Partition]:
         """Return the partitions to check now."""
+        is_periodic = trio.current_time() >= self._next_check
+        if is_periodic:
+            # A silent follower outside the ISR stops delaying the high watermark without any event.
+            for partition in list(self._partitions()):
+                partition.recheck_high_watermark()
         self._wakeup = trio.Event()
         scheduled, self._scheduled = self._scheduled, {}
-        if trio.current_time() < self._next_check:
+        if not is_periodic:
             return scheduled
         self._next_check = trio.current_time() + self._lag_s / 2
         return list(self._partitions())

@@ -59,6 +59,7 @@ from tests.programs.simulation.small_limits import small_limits
 from tests.programs.simulation.store_durability import StoreDurabilityCheck
 from tests.programs.simulation.table_client import SETTINGS as TABLE_SETTINGS
 from tests.programs.simulation.table_client import TABLE, TableClient
+from tests.programs.simulation.wakeup_check import checking_wakeups
 from tests.programs.simulation.znode_clients import ZnodeClients
 from tests.support.world.cluster import Cluster
 from tests.support.world.voters import VotingCluster
@@ -201,7 +202,8 @@ class Simulation:
     async def _main(self, world: MemoryWorld) -> int:
         make = VotingCluster.running if self._plan.uses_quorum else Cluster.running
         async with make(world, **SETTINGS | self._plan.settings) as cluster:
-            with LogCheck(cluster, any(each.kind == "firewall" for each in self._plan.faults)):
+            has_firewall = any(each.kind == "firewall" for each in self._plan.faults)
+            with LogCheck(cluster, has_firewall), checking_wakeups(cluster):
                 return await self._run_on(cluster)
 
     async def _run_on(self, cluster: Cluster) -> int:

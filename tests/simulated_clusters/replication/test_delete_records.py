@@ -71,3 +71,39 @@ async def test_empty_replica_copies_a_partly_deleted_batch(cluster: Cluster, off
     for other in {0, 1, 2} - {new}:
         await cluster.stop(other)
     assert await cluster.consume("t", offset) == [str(number).encode() for number in range(offset, 5)]
+
+
+async def create_with_two_replicas(cluster: Cluster) -> tuple[int, int]:
+    """Create "t" with two records, and return its leader and its follower. Neither is the controller."""
+    await cluster.create_topic("t", replicas=2, settings={"min.insync.replicas": "1"})
+    await cluster.reassign("t", *cluster.others(cluster.controller))
+    await cluster.wait_until(lambda: cluster.isr("t") == {*cluster.others(cluster.controller)})
+    await cluster.produce("t", b"one", b"two")
+    leader = await cluster.leader("t")
+    (follower,) = cluster.isr("t") - {leader}
+    return leader, follower
+
+
+@on_cluster(UNLIMITED_RETENTION, delay_s=0.001)
+async def test_delete_records_completes_when_a_stopped_replica_is_released(cluster: Cluster) -> None:
+    _, follower = await create_with_two_replicas(cluster)
+    await cluster.stop(follower)
+    await trio.sleep(5)
+    row = await delete_before(cluster, 1, 10_000)
+    assert (row.error_code, row.low_watermark) == (0, 1)
+
+
+@on_cluster(UNLIMITED_RETENTION | {"replica.lag.time.max.ms": "2000"}, delay_s=0.001)
+async def test_delete_records_completes_when_a_replica_outside_the_isr_dies(cluster: Cluster) -> None:
+    leader, follower = await create_with_two_replicas(cluster)
+    cluster.block_link(leader, follower)
+    await cluster.produce("t", b"three")
+
+    async def kill_follower() -> None:
+        await trio.sleep(1)
+        cluster.kill(follower)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(kill_follower)
+        row = await delete_before(cluster, 1, 20_000)
+    assert (row.error_code, row.low_watermark) == (0, 1)

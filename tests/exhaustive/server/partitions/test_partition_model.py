@@ -361,7 +361,7 @@ class History:
 
     def check_waits(self) -> None:
         for wait in self.waits:
-            # An ISR that shrinks within an epoch wakes no request, which then times out as it does in Kafka.
+            # A request need not fail before its timeout when the minimum ISR is lost, as in Kafka.
             if (wait.result, wait.expected()) != (None, ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND):
                 assert wait.result is wait.expected(), wait.expected.__name__
         self.waits = [wait for wait in self.waits if wait.result is None]

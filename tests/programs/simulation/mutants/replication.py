@@ -132,6 +132,12 @@ BUGS = (
         ),
     ),
     Bug(
+        "isr-change-wakes-no-deletion",
+        (),
+        "DeleteRecords keeps waiting for a replica that has left the ISR and is not eligible.",
+        (Edit("pykbroker/server/partitions/leader_and_isr.py", "partition.waiters.unpark()", "pass"),),
+    ),
+    Bug(
         "high-watermark-starts-at-log-end",
         (),
         "After a restart, the high watermark starts at the log end offset.",

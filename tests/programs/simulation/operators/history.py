@@ -13,6 +13,7 @@ from tests.programs.simulation.operators.steps import MIN_ISR, Operator
 from tests.programs.simulation.run_context import TOPIC
 from tests.programs.simulation.runs import FAILED, logging_to, reason
 from tests.programs.simulation.timeline import Timeline
+from tests.programs.simulation.wakeup_check import checking_wakeups
 from tests.support.world.cluster import UNLIMITED_RETENTION, Cluster
 from tests.support.world.voters import VotingCluster
 
@@ -55,7 +56,7 @@ async def _run(world: MemoryWorld, plan: Plan, timeline: Timeline) -> int:
         cluster.restart_on_failure = True
         operator = Operator(cluster, nursery, plan, lambda text: timeline.add(trio.current_time(), text))
         operator.ledger.has_old_timestamps = any(each.action == "expire_records" for each in plan.steps)
-        with trio.fail_after(MAX_HISTORY_S):
+        with trio.fail_after(MAX_HISTORY_S), checking_wakeups(cluster):
             await cluster.create_topic(TOPIC, 2, plan.replicas, {"retention.ms": "86400000"})
             await cluster.request_controller("FindCoordinator", 3, key="g")
             await trio.sleep(0.2)

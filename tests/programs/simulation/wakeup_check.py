@@ -1,0 +1,126 @@
+"""Check that no request keeps waiting although its condition holds.
+
+Such a request would time out, and a client that retries would hide that. The check runs when no task can, so a request
+that has not been woken by then has missed its wakeup. It therefore needs no timeout to expire, and a paused broker
+causes no false alarm.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from typing import Any
+from unittest.mock import patch
+
+from trio.lowlevel import Task
+
+from pykbroker.server.partitions.partition import Partition
+from pykbroker.server.partitions.partition_reads import READ_COMMITTED
+from pykbroker.server.partitions.waiters import WAITING, FetchWaiter, PartitionWaiters
+from tests.programs.simulation.run_context import InvariantViolation
+from tests.support.world.cluster import Cluster
+from tests.support.world.offset_invariants import stable_offset
+
+Variables = Mapping[str, Any]
+
+
+def is_deleted(partition: Partition, variables: Variables) -> bool:
+    if not partition.is_leader or partition.followers is None:
+        return True
+    offset = variables["offset"]
+    return partition.followers.low_watermark(offset, variables["live"]()) >= offset
+
+
+def is_committed_or_can_flush(partition: Partition, variables: Variables) -> bool:
+    can_flush = partition.needs_flush and not partition.flusher.is_flushing
+    return can_flush or not partition.is_leader or partition.high_watermark >= variables["offset"]
+
+
+def is_confirmed(partition: Partition, variables: Variables) -> bool:
+    is_committed = partition.high_watermark >= variables["offset"]
+    return is_committed or not partition.is_leader or not partition.in_doubt
+
+
+def has_flush_ended(partition: Partition, _: Variables) -> bool:
+    return not partition.flusher.is_flushing
+
+
+CONDITIONS: dict[str, Callable[[Partition, Variables], bool]] = {
+    "wait_low_watermark": is_deleted,
+    "Partition.wait_high_watermark": is_committed_or_can_flush,
+    "Partition.wait_leadership_confirmed": is_confirmed,
+    "Partition.wait_flushed": has_flush_ended,
+    "LogFlusher.flush": has_flush_ended,
+    "Shard._load": lambda partition, _: partition.is_leader,
+}
+"""When each caller of `PartitionWaiters.park` must stop waiting, given its local variables."""
+
+
+@contextmanager
+def checking_wakeups(cluster: Cluster) -> Iterator[None]:
+    """Add the check to the cluster's monitor."""
+    check = WakeupCheck(cluster)
+    cluster.monitor.checks.append(check)
+    with ExitStack() as stack:
+        for name in "__init__", "rearm", "reuse":
+            stack.enter_context(patch.object(FetchWaiter, name, check.recording(getattr(FetchWaiter, name))))
+        yield
+
+
+class WakeupCheck:
+    """Checks the parked tasks of all partitions, and the waiters of Fetch, ShareFetch and Produce requests."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        # For each waiter, the readable end offset and the leadership of its partitions when it began to wait.
+        self._waiting: dict[FetchWaiter, list[tuple[Partition, int, bool]]] = {}
+
+    def recording(self, method: Callable[..., Any]) -> Callable[..., Any]:
+        """Wrap a method with which a `FetchWaiter` begins to wait."""
+
+        def wrapper(waiter: FetchWaiter, *arguments: Any, **options: Any) -> Any:
+            result = method(waiter, *arguments, **options)
+            self._waiting.pop(waiter, None)
+            if waiter._missing_bytes <= 1:
+                self._waiting[waiter] = [
+                    (each, readable_end(each, waiter._isolation), each.is_leader)
+                    for each in waiter._partitions
+                ]
+            return result
+
+        return wrapper
+
+    def __call__(self, _changed: Sequence[Partition]) -> None:
+        for broker in self._cluster.alive.values():
+            for partition in broker.replicas:
+                if partition.waiters.parked:
+                    for task in partition.waiters.parked._parked:
+                        check_parked(partition, task)
+        self._waiting = {waiter: seen for waiter, seen in self._waiting.items() if waiter._state == WAITING}
+        for waiter, seen in self._waiting.items():
+            for partition, end, was_leader in seen:
+                if was_leader and not partition.is_leader:
+                    raise missed_wakeup(partition, "a request, although the broker no longer leads")
+                if readable_end(partition, waiter._isolation) > end:
+                    raise missed_wakeup(partition, f"a request for offset {end}, which is readable")
+
+
+def check_parked(partition: Partition, task: Task) -> None:
+    frames = [frame for frame, _ in task.iter_await_frames()]
+    codes = [frame.f_code for frame in frames]
+    caller = frames[codes.index(PartitionWaiters.park.__code__) - 1]
+    name = caller.f_code.co_qualname
+    if CONDITIONS[name](partition, caller.f_locals):
+        raise missed_wakeup(partition, f"{name}, whose condition holds")
+
+
+def readable_end(partition: Partition, isolation: int) -> int:
+    if isolation == READ_COMMITTED:
+        return stable_offset(partition)
+    return partition.readable_end_offset(isolation)
+
+
+def missed_wakeup(partition: Partition, waiter: str) -> InvariantViolation:
+    return InvariantViolation(
+        f"missed wakeup on {partition} of broker {partition.broker_id}: nothing woke {waiter}"
+    )
