@@ -3,10 +3,11 @@
 The request has the partitions that changed, and leader -2 marks a deleted topic. Its list of live brokers is ignored,
 because this broker watches their registrations itself. A state older than the known one is ignored too, since a broker
 reads the metadata store when it registers. Kafka's controller omits partitions that have never had a leader, and
-clients see them as leaderless.
+clients see them as leaderless. A local replica that the request assigns only to other brokers is deleted, if its leader
+epoch is not newer and the metadata store agrees.
 
 Versions: those that Kafka 3.9 sends, including with an old inter.broker.protocol.version. v8 can mark the request as
-full (KIP-866). Topics that it omits are then removed, as are local replicas that it assigns to other brokers.
+full (KIP-866). Topics that it omits are then removed.
 
 Kafka counterpart: ZkMetadataCache.updateMetadata.
 """
@@ -49,19 +50,33 @@ async def handle(ctx: Context, request: UpdateMetadataRequest) -> UpdateMetadata
             configs = await topic_configs(broker.store, new)
         after = image.with_controller(request.controller_id, request.controller_epoch)
         broker.metadata.swap(apply_update(after, request, configs))
-    if request.type == FULL:
-        await stop_reassigned_replicas(ctx, request.controller_epoch)
+    await stop_reassigned_replicas(ctx, request)
     return UpdateMetadataResponse()
 
 
-async def stop_reassigned_replicas(ctx: Context, controller_epoch: int) -> None:
-    """Remove the replicas that were reassigned to other brokers, as a StopReplica request would."""
-    replicas = ctx.broker.replicas
-    stop = reassigned_replicas(replicas, ctx.broker.id, ctx.broker.metadata.image)
-    if stop:
-        kept = await logs_to_keep(ctx, [(each.topic, each.index) for each in stop])
-        stop = [each for each in stop if (each.topic, each.index) not in kept]
-        replicas.apply_commands(ReplicaCommands(controller_epoch, {}, tuple(stop), ()))
+async def stop_reassigned_replicas(ctx: Context, request: UpdateMetadataRequest) -> None:
+    """Remove the local replicas that the request assigns only to other brokers, as a StopReplica request would.
+
+    No such request may follow. The controller that reassigned a replica may have failed. Or this broker has read the
+    replica from the metadata store at startup, and the reassignment was cancelled before the controller sent it.
+    """
+    broker = ctx.broker
+    assigned_elsewhere = [
+        (topic.topic_name, state.partition_index)
+        for topic in request.topic_states
+        for state in topic.partition_states
+        if broker.id not in state.replicas
+    ]
+    stop = reassigned_replicas(broker.replicas, broker.id, broker.metadata.image, assigned_elsewhere)
+    if not stop:
+        return
+    to_delete = [(each.topic, each.index) for each in stop]
+    kept = await logs_to_keep(ctx, to_delete)
+    # A later request may have assigned a replica to this broker again during the wait.
+    await check_controller_request(ctx, request)
+    confirmed = [each for each in to_delete if each not in kept]
+    stop = reassigned_replicas(broker.replicas, broker.id, broker.metadata.image, confirmed)
+    broker.replicas.apply_commands(ReplicaCommands(request.controller_epoch, {}, tuple(stop), ()))
 
 
 def apply_update(

@@ -7,8 +7,11 @@ StopReplica requests, and takes only configurations and ISRs from the image.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.replication.replica_commands import StopReplica, commands_for, without_own_leadership
+from pykbroker.partition_ids import TopicPartition
 from pykbroker.server.partitions.replica_manager import ReplicaManager
 
 
@@ -29,7 +32,12 @@ class LocalCommands:
         elif is_controller:
             is_new_term = new.controller_epoch != old.controller_epoch
             commands = commands_for(self._broker_id, ClusterImage() if is_new_term else old, new)
-            removed = reassigned_replicas(self._replicas, self._broker_id, new) if is_new_term else ()
+            removed = []
+            if is_new_term:  # The former controller may have failed before it sent StopReplica.
+                keys = [
+                    (topic.name, each.index) for topic in new.topics.values() for each in topic.partitions
+                ]
+                removed = reassigned_replicas(self._replicas, self._broker_id, new, keys)
             self._replicas.apply_commands(commands._replace(stop=(*commands.stop, *removed)))
         else:
             self._apply_metadata(old, new)
@@ -71,16 +79,19 @@ def without_leaderships_of(image: ClusterImage, broker_id: int) -> ClusterImage:
     return image.with_topics(topics)
 
 
-def reassigned_replicas(replicas: ReplicaManager, broker_id: int, image: ClusterImage) -> list[StopReplica]:
-    """Return commands to delete the local replicas that this complete image assigns only to other brokers.
+def reassigned_replicas(
+    replicas: ReplicaManager, broker_id: int, image: ClusterImage, keys: Iterable[TopicPartition]
+) -> list[StopReplica]:
+    """Return commands to delete the local replicas of these partitions that the image assigns only to other brokers.
 
-    The controller that reassigned them may have failed before it sent StopReplica.
+    A replica is kept if it belongs to another topic of the same name, or has a newer leader epoch than the image.
     """
-    return [
-        StopReplica(topic.name, each.index, each.leader_epoch, deletes=True)
-        for name, topic in image.topics.items()
-        if replicas.hosted_topic_id(name) == topic.topic_id
-        for each in topic.partitions
-        if broker_id not in each.replicas
-        and 0 <= replicas.leader_epoch(name, each.index) <= each.leader_epoch
-    ]
+    commands = []
+    for name, index in keys:
+        partition = image.partition(name, index)
+        if partition is None or broker_id in partition.replicas:
+            continue
+        is_superseded = 0 <= replicas.leader_epoch(name, index) <= partition.leader_epoch
+        if is_superseded and replicas.hosted_topic_id(name) == image.topics[name].topic_id:
+            commands.append(StopReplica(name, index, partition.leader_epoch, deletes=True))
+    return commands
