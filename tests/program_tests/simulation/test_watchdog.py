@@ -1,0 +1,58 @@
+"""Tests of the simulation's watchdog for busy loops."""
+
+from __future__ import annotations
+
+import signal
+import time
+from contextlib import suppress
+from functools import partial
+
+import pytest
+import trio
+
+from pykbroker.server.replication.isr_manager import IsrManager
+from pykbroker.testing.simulated.world import MemoryWorld
+from tests.programs.simulation import simulation
+from tests.programs.simulation.plans import plan_of
+from tests.programs.simulation.run_context import InvariantViolation
+from tests.programs.simulation.runs import outcome
+from tests.programs.simulation.watchdog import watchdog
+
+pytestmark = pytest.mark.skipif(not hasattr(signal, "setitimer"), reason="needs POSIX signals")
+
+
+async def loop_that_never_yields() -> None:
+    while True:
+        with suppress(Exception):
+            sum(range(100))
+
+
+async def loop_that_yields() -> None:
+    while True:
+        sum(range(100_000))
+        await trio.lowlevel.checkpoint()
+
+
+@pytest.mark.parametrize("loop", [loop_that_never_yields, loop_that_yields])
+def test_watchdog_names_the_loop(loop) -> None:
+    with pytest.raises(InvariantViolation, match=f"in {loop.__name__}"), watchdog(0.5):
+        MemoryWorld().run(loop)
+
+
+def test_watchdog_counts_only_cpu_time_without_progress() -> None:
+    async def main() -> None:
+        time.sleep(1)  # noqa: ASYNC251 - like a process that gets no CPU
+        until = time.process_time() + 1
+        while time.process_time() < until:  # noqa: ASYNC110
+            await trio.sleep(1)
+
+    with watchdog(0.5):
+        MemoryWorld().run(main)
+
+
+def test_busy_loop_of_a_broker_fails_the_seed(monkeypatch) -> None:
+    monkeypatch.setattr(simulation, "watchdog", partial(watchdog, 2.0))
+    monkeypatch.setattr(IsrManager, "run", lambda _: loop_that_yields())
+    line = str(outcome(plan_of(7, ["power cut"], [*simulation.CLIENTS])))
+    assert line.startswith("seed 7 FAILED")
+    assert "in loop_that_yields" in line

@@ -1,0 +1,73 @@
+"""Fail a run in which a busy loop keeps the virtual time from advancing.
+
+The watchdog counts the CPU time of this process, so a busy machine cannot trigger it. It is a signal handler, which also
+interrupts a loop that never yields. Windows has no such timer.
+"""
+
+from __future__ import annotations
+
+import signal
+import threading
+import traceback
+from collections.abc import Iterator
+from contextlib import contextmanager
+from types import FrameType
+
+import trio
+
+from tests.programs.simulation.run_context import InvariantViolation
+
+LIMIT_S = 10.0  # of CPU time at one virtual time. A whole run usually takes about a second.
+TICK_S = 0.01
+REPORTED_FRAMES = 4
+
+
+class BusyLoop(BaseException):
+    """Interrupts the loop. It is no Exception, because a broker would log that and continue."""
+
+
+class Watchdog:
+    """The signal handler. `report` describes the first busy loop."""
+
+    def __init__(self, limit_s: float) -> None:
+        self._limit_s = limit_s
+        self._virtual_time = -1.0
+        self._stalled_s = 0.0
+        self.report: str | None = None
+
+    def tick(self, _signal: int, frame: FrameType | None) -> None:
+        try:
+            now = trio.current_time()
+        except RuntimeError:  # Trio is not running.
+            return
+        if now != self._virtual_time:
+            self._virtual_time = now
+            self._stalled_s = 0.0
+        self._stalled_s += TICK_S
+        # Prefer a tick outside Trio's own code, because it shows the loop and leaves the scheduler intact.
+        limit_s = 2 * self._limit_s if trio.lowlevel.currently_ki_protected() else self._limit_s
+        if self._stalled_s < limit_s:
+            return
+        self._stalled_s = 0.0  # Another loop may keep the run from ending.
+        if self.report is None:
+            place = "".join(traceback.format_stack(frame, REPORTED_FRAMES)).rstrip()
+            self.report = f"a busy loop keeps the virtual time at {now:.3f} s:\n{place}"
+        raise BusyLoop
+
+
+@contextmanager
+def watchdog(limit_s: float = LIMIT_S) -> Iterator[None]:
+    """Interrupt a busy loop in the block, and raise InvariantViolation with its place."""
+    if not hasattr(signal, "setitimer") or threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    handler = Watchdog(limit_s)
+    previous = signal.signal(signal.SIGVTALRM, handler.tick)
+    signal.setitimer(signal.ITIMER_VIRTUAL, TICK_S, TICK_S)
+    try:
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_VIRTUAL, 0)
+        signal.signal(signal.SIGVTALRM, previous)
+        if handler.report is not None:
+            raise InvariantViolation(handler.report)
