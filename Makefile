@@ -48,6 +48,9 @@ check: $(VENV)/.test ## Check formatting, lint, types and import layers
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 
+check-dependencies: $(VENV)/.test ## Check that the required dependencies need no new source build; needs a package index
+	$(BIN)/python .ci/check_dependencies.py
+
 format: $(VENV)/.test ## Format the code, and fix what Ruff can
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix .

@@ -43,11 +43,11 @@ UNUSED = re.compile(r"(_document|\.__main__|\.stubs|\.gssapi_\w+)$")
 
 
 def modules() -> list[str]:
-    """Return the modules of the broker's packages, of the message codec and of the supported APIs' messages, and RE2."""
+    """Return the modules of the broker's packages, of the message codec and of the supported APIs' messages."""
     found = [each for name in PACKAGES for each in walk_packages(import_module(name).__path__, f"{name}.")]
     found += (each for each in iter_modules(wire.__path__, "wire.") if not each.ispkg)
     names = [each.name for each in found if not UNUSED.search(each.name)]
-    return [*names, *(f"wire.messages.{api.module}" for api in APIS), "re2"]
+    return [*names, *(f"wire.messages.{api.module}" for api in APIS)]
 
 
 async def import_remaining(threads: Threads) -> None:

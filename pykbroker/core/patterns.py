@@ -1,105 +1,166 @@
-"""The regular expressions of subscriptions and of ListTransactions, which have RE2's syntax, as in Kafka.
+"""Linear-time matching of subscription patterns and those of ListTransactions. Kafka uses RE2/J for this.
 
-RE2 matches in linear time and releases the GIL meanwhile. But it holds the GIL while it compiles, which takes time quadratic
-in the number of ways to skip to one point of the expression: 25 s for `a{0,1000}` written 100 times. So `prepare` first
-rejects the expressions that would block the broker for more than about 0.1 s.
+Python's `re` backtracks, so `(a+)+b` would block the event loop practically forever on forty letters. We compile the
+expression to an NFA and track the set of its active instructions (Thompson's algorithm). Transitions between sets are
+cached as a lazy DFA, so matching many texts costs one dict lookup per character.
+
+Compiling and matching are generators that yield wherever other tasks may run. The matcher of text/bounded_match.py does
+not serve here: it has Java's syntax, caches nothing between texts, cannot yield, and may give up.
 """
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterable, Iterator
+from array import array
+from itertools import chain
+from typing import NamedTuple
 
-MAX_MEMORY_BYTES = 4 * 1024 * 1024  # for the program and its state cache; enough for 200,000 instructions
-MAX_REPETITIONS = 100_000  # the sum of the counts in all `{n,m}`
-MAX_UNICODE_CLASSES = 100
-MAX_NAMED_GROUPS = 100  # These always capture, which takes memory during a match.
-MAX_SKIPS = 6000  # to one point
-SEPARATE_ABOVE_SKIPS = 4
-SEPARATOR = r"\x00*"  # It matches nothing more in a name, and is a point of its own.
-STEPS_PER_SLICE = 20_000_000  # instructions times characters, which take 0.1 s at worst
-
-TOKEN = re.compile(
-    r"""
-      \\Q.*?(?:\\E|\Z) | \\[pPx]\{[^}]*\}? | \\.              # escapes
-    | \[\^?\]?(?:\[:\^?[a-z]+:\] | \\. | [^]\\])*\]?            # a character class
-    | \(\?[a-zA-Z-]*[:)] | \(\?P?< | [()|?]
-    | \{(?P<min>[0-9]{1,4})(?:,(?P<max>[0-9]{0,4}))?\}
-    """,
-    re.VERBOSE | re.DOTALL,
+from pykbroker.text.re2_classes import CharacterClass
+from pykbroker.text.re2_compiler import (
+    INSTRUCTION_BYTES,
+    Assertion,
+    Compiler,
+    Fork,
+    Instruction,
+    Jump,
+    SizedSteps,
 )
+
+MAX_CACHE_BYTES = 4 * 1024 * 1024
+TRANSITION_BYTES = 400  # at most, without the instructions of its state
+INSTRUCTIONS_PER_YIELD = 500  # about 0.2 ms
+MAX_SORTED_INSTRUCTIONS = (
+    20_000  # Sorting cannot yield. An unsorted state is only found less often in the cache.
+)
+NO_CHARACTER = ""  # before the start of the text, and after its end
+
+
+class State(NamedTuple):
+    """A DFA state.
+
+    Attributes:
+        active: The indexes of the instructions that follow the text so far, as the bytes of an array.
+        previous: A character of the same kind as the last one, which is all that assertions need.
+    """
+
+    active: bytes
+    previous: str
+
+
+INITIAL = State(array("I", [0]).tobytes(), NO_CHARACTER)
+
+
+def compile_pattern(expression: str) -> SizedSteps[Pattern]:
+    """Compile an expression. Raise ValueError if it is invalid or too large."""
+    program = yield from Compiler(expression).compile()
+    return Pattern(program)
 
 
 class Pattern:
-    """A compiled expression. The constructor raises ValueError if it is invalid or too large."""
+    """A compiled expression."""
 
-    def __init__(self, expression: str) -> None:
-        import re2  # noqa: PLC0415
+    def __init__(self, program: list[Instruction]) -> None:
+        self._program = program
+        self._states: dict[State, State] = {}  # Equal states share one object.
+        self._transitions: dict[tuple[State, str], State] = {}
+        self._cache_bytes = 0
 
-        options = re2.Options()
-        options.max_mem, options.never_capture, options.log_errors = MAX_MEMORY_BYTES, True, False
-        try:
-            self._compiled = re2.compile(prepare(expression).encode(), options)
-        except re2.error as error:
-            raise ValueError(error.args[0].decode(errors="replace")[:200]) from None
-        finally:
-            re2.purge()  # Its cache would keep up to 128 programs.
+    def matches(self, text: str) -> SizedSteps[bool]:
+        """Return whether the entire text matches."""
+        yield self._size_bytes()
+        state = INITIAL
+        for character in chain(text, [NO_CHARACTER]):
+            after = self._transitions.get((state, character))
+            if after is None:
+                after = yield from self._advance(state, character)
+                after = self._cache(state, character, after)
+                yield self._size_bytes()
+            if not after.active:
+                return False
+            state = after
+        return True
 
-    def filter(self, texts: Iterable[str]) -> list[str]:
-        """Return the texts that match entirely. Call this in a worker thread, for one of `slices`."""
-        return [text for text in texts if self._compiled.fullmatch(text.encode())]
+    def _size_bytes(self) -> int:
+        return len(self._program) * INSTRUCTION_BYTES + self._cache_bytes
 
-    def slices(self, texts: Iterable[str]) -> Iterator[list[str]]:
-        """Split the texts so that no call of `filter` keeps its thread for long."""
-        part: list[str] = []
-        steps, per_character = 0, max(self._compiled.programsize, 1000)
-        for text in texts:
-            part.append(text)
-            steps += per_character * (len(text) + 1)
-            if steps >= STEPS_PER_SLICE:
-                yield part
-                part, steps = [], 0
-        if part:
-            yield part
+    def _cache(self, state: State, character: str, after: State) -> State:
+        """Store a transition, and return the shared object for its target."""
+        if self._cache_bytes >= MAX_CACHE_BYTES:
+            self._cache_bytes = 0
+            self._states.clear()
+            self._transitions.clear()
+        shared = self._states.setdefault(after, after)
+        if shared is after:
+            self._cache_bytes += len(after.active)
+        self._cache_bytes += TRANSITION_BYTES
+        self._transitions[state, character] = shared
+        return shared
+
+    def _advance(self, state: State, character: str) -> SizedSteps[State]:
+        """Return the state after one more character. Only the end of the program consumes NO_CHARACTER."""
+        program = self._program
+        end = len(program)
+        pending = array("I", state.active)
+        active = array("I")
+        is_visited = bytearray(end + 1)
+        is_included: dict[int, bool] = {}  # by the identity of a class, which its repetitions share
+        executed = 0
+        while pending:
+            executed += 1
+            if executed % INSTRUCTIONS_PER_YIELD == 0:
+                yield self._size_bytes()
+            index = pending.pop()
+            if is_visited[index]:
+                continue
+            is_visited[index] = True
+            if index == end:
+                if character == NO_CHARACTER:
+                    active.append(end)
+                continue
+            instruction = program[index]
+            if isinstance(instruction, str):
+                if instruction == character:
+                    active.append(index + 1)
+            elif isinstance(instruction, Fork):
+                pending.append(index + instruction)
+                pending.append(index + 1)
+            elif isinstance(instruction, CharacterClass):
+                key = id(instruction)
+                if key not in is_included:
+                    is_included[key] = character != NO_CHARACTER and instruction.includes(character)
+                if is_included[key]:
+                    active.append(index + 1)
+            elif isinstance(instruction, Jump):
+                pending.append(index + instruction.distance)
+            elif holds(instruction, state.previous, character):
+                pending.append(index + 1)
+        if len(active) <= MAX_SORTED_INSTRUCTIONS:
+            active = array("I", sorted(active))
+        return State(active.tobytes(), representative(character))
 
 
-def prepare(expression: str) -> str:
-    """Return the expression to compile, or raise ValueError if that would take too long.
+def holds(assertion: Assertion, before: str, after: str) -> bool:
+    """Return whether an assertion holds between two characters."""
+    match assertion:
+        case Assertion.TEXT_START:
+            return before == NO_CHARACTER
+        case Assertion.TEXT_END:
+            return after == NO_CHARACTER
+        case Assertion.LINE_START:
+            return before in (NO_CHARACTER, "\n")
+        case Assertion.LINE_END:
+            return after in (NO_CHARACTER, "\n")
+        case Assertion.WORD_BOUNDARY:
+            return is_word_character(before) != is_word_character(after)
+        case Assertion.NO_WORD_BOUNDARY:
+            return is_word_character(before) == is_word_character(after)
 
-    Each `?`, `|` and optional repetition is a skip, and all of them may lead to the same point. librdkafka joins a
-    consumer's patterns with `|`, so an outermost alternative with many skips is given a point of its own.
-    """
-    if expression.count(r"\p") + expression.count(r"\P") > MAX_UNICODE_CLASSES:
-        raise ValueError(f"it has more than {MAX_UNICODE_CLASSES} Unicode classes")
-    if expression.count("(?P<") + expression.count("(?<") > MAX_NAMED_GROUPS:
-        raise ValueError(f"it has more than {MAX_NAMED_GROUPS} named groups")
-    parts: list[str] = []
-    skips = [0]  # the skips in the current outermost alternative, and in each open group
-    done = shared = squares = repetitions = 0
-    group_skips = group_end = 0  # of the group that was closed last
-    for token in TOKEN.finditer(expression):
-        text, repeated = token[0], group_skips if token.start() == group_end else 0
-        if text == "|" and len(skips) == 1:
-            if skips[0] > SEPARATE_ABOVE_SKIPS:
-                parts += expression[done : token.start()], SEPARATOR
-                done, squares, skips[0] = token.start(), squares + skips[0] ** 2, 0
-            shared, skips[0] = shared + skips[0] + 1, 0
-        elif text in ("?", "|"):
-            skips[-1] += 1
-        elif text == r"\Q\E" or (text[0] == "(" and text[-1] == ")"):
-            group_skips, group_end = repeated, token.end()  # A repetition applies to what precedes these.
-        elif text[0] == "(":
-            skips.append(0)
-        elif text == ")" and len(skips) > 1:
-            group_skips, group_end = skips.pop(), token.end()
-            skips[-1] += group_skips
-        elif token["min"]:
-            count = max(int(token["min"]), int(token["max"] or 0), 1)
-            added = repeated * (count - 1) + count - int(token["min"])
-            repetitions, skips[-1] = repetitions + count, skips[-1] + added
-            group_skips, group_end = repeated + added, token.end()
-    if repetitions > MAX_REPETITIONS:
-        raise ValueError(f"its repetition counts add up to more than {MAX_REPETITIONS:,}")
-    if squares + (shared + sum(skips)) ** 2 > MAX_SKIPS**2:
-        raise ValueError(f"it has more than {MAX_SKIPS:,} optional parts and alternatives")
-    return "".join((*parts, expression[done:]))
+
+def is_word_character(character: str) -> bool:
+    return character.isascii() and (character.isalnum() or character == "_")
+
+
+def representative(character: str) -> str:
+    """Return one character for all those that no assertion can tell from this one."""
+    if character == "\n":
+        return character
+    return "a" if is_word_character(character) else " "

@@ -15,9 +15,10 @@ from pykbroker.api.long_requests import maybe_await
 from pykbroker.api.operations import AclOperation
 from pykbroker.core.groups.commands import GroupHeartbeatResult
 from pykbroker.core.groups.consumer.commands import ConsumerHeartbeat
-from pykbroker.core.patterns import Pattern
 from pykbroker.errors import ApiError
 from pykbroker.machine.clock import random_uuid
+from pykbroker.machine.time_slice import TimeSlice
+from pykbroker.server.coordinators.pattern_matching import validate_pattern
 from pykbroker.uuids import format_uuid
 from wire.errors import ErrorCode
 from wire.messages.consumer_group_heartbeat import (
@@ -34,17 +35,15 @@ def handle(
     ctx: Context, request: ConsumerGroupHeartbeatRequest
 ) -> MaybeAwaitable[ConsumerGroupHeartbeatResponse]:
     check_consumer_protocol(ctx)
-    if request.subscribed_topic_regex:
-        check_pattern(ctx, request.subscribed_topic_regex)
-    if ctx.is_large:
-        return handle_large(ctx, request)
+    if ctx.is_large or request.subscribed_topic_regex:
+        return handle_slowly(ctx, request)
     return submit(ctx, request, owned_partitions(request.topic_partitions))
 
 
-def check_pattern(ctx: Context, expression: str) -> None:
+async def check_pattern(ctx: Context, expression: str) -> None:
     """Raise INVALID_REGULAR_EXPRESSION unless the subscription pattern is valid."""
     try:
-        Pattern(expression)
+        await validate_pattern(TimeSlice(ctx.broker.clock), expression)
     except ValueError as error:
         message = f"The regular expression {expression!r:.200} is invalid or unsupported: {error}"
         # librdkafka shows only the error code.
@@ -52,10 +51,12 @@ def check_pattern(ctx: Context, expression: str) -> None:
         raise ApiError(ErrorCode.INVALID_REGULAR_EXPRESSION, message) from error
 
 
-async def handle_large(
+async def handle_slowly(
     ctx: Context, request: ConsumerGroupHeartbeatRequest
 ) -> ConsumerGroupHeartbeatResponse:
-    owned = await ctx.run_in_thread(owned_partitions, request.topic_partitions)
+    if request.subscribed_topic_regex:
+        await check_pattern(ctx, request.subscribed_topic_regex)
+    owned = await ctx.maybe_offload(owned_partitions, request.topic_partitions)
     return await maybe_await(submit(ctx, request, owned))
 
 

@@ -10,11 +10,12 @@ from collections.abc import Container, Iterable
 from pykbroker.api.context import Context
 from pykbroker.api.long_requests import Steps, run_cooperatively
 from pykbroker.core.controller.duplicate_names import distinct
-from pykbroker.core.patterns import Pattern
 from pykbroker.core.transactions.commands import ListTransactions
 from pykbroker.core.transactions.records import Transaction
 from pykbroker.core.transactions.states import TxnState
 from pykbroker.errors import ApiError
+from pykbroker.machine.time_slice import TimeSlice
+from pykbroker.server.coordinators.pattern_matching import matching_names
 from wire.errors import ErrorCode
 from wire.messages.list_transactions import (
     ListTransactionsRequest,
@@ -26,8 +27,6 @@ STATE_NAMES = {state.label for state in TxnState}
 
 
 async def handle(ctx: Context, request: ListTransactionsRequest) -> ListTransactionsResponse:
-    expression = request.transactional_id_pattern
-    pattern = compile_pattern(expression) if expression else None
     shards = await ctx.broker.transactions.submit_to_all(ListTransactions())
     now_ms = ctx.broker.clock.now_ms()
     states = await ctx.maybe_offload(distinct, request.state_filters)
@@ -40,8 +39,8 @@ async def handle(ctx: Context, request: ListTransactionsRequest) -> ListTransact
     rows = await run_cooperatively(
         ctx.broker.clock, filter_transactions(shards, states, producers, started_ms)
     )
-    if pattern is not None:
-        rows = await filter_by_pattern(ctx, rows, pattern)
+    if request.transactional_id_pattern:
+        rows = await filter_by_pattern(ctx, rows, request.transactional_id_pattern)
     return ListTransactionsResponse(
         unknown_state_filters=await ctx.maybe_offload(unknown_states, states),
         transaction_states=rows,
@@ -78,17 +77,12 @@ def filter_transactions(
 
 
 async def filter_by_pattern(
-    ctx: Context, rows: list[TransactionState], pattern: Pattern
+    ctx: Context, rows: list[TransactionState], expression: str
 ) -> list[TransactionState]:
-    matched: set[str] = set()
-    for part in pattern.slices(row.transactional_id for row in rows):
-        matched.update(await ctx.run_in_thread(pattern.filter, part))
-    return await ctx.maybe_offload(lambda: [row for row in rows if row.transactional_id in matched])
-
-
-def compile_pattern(expression: str) -> Pattern:
-    """Compile the transactional ID pattern, or raise INVALID_REGULAR_EXPRESSION."""
+    """Return the rows whose transactional ID matches, or raise INVALID_REGULAR_EXPRESSION."""
+    ids = (row.transactional_id for row in rows)
     try:
-        return Pattern(expression)
+        matched = set(await matching_names(TimeSlice(ctx.broker.clock), expression, ids))
     except ValueError as error:
         raise ApiError(ErrorCode.INVALID_REGULAR_EXPRESSION, str(error)) from error
+    return await ctx.maybe_offload(lambda: [row for row in rows if row.transactional_id in matched])

@@ -13,7 +13,7 @@ from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import flag, option, options
 from pykbroker.cli.tables import print_lines
 from pykbroker.client.group_requests import Group, GroupMember, flatten_partitions
-from pykbroker.core.patterns import Pattern
+from pykbroker.core.patterns import compile_pattern
 
 if TYPE_CHECKING:
     from pykbroker.client.group_offsets import PartitionLag
@@ -65,7 +65,8 @@ def validate_regex(context: click.Context, _option: click.Parameter, expression:
     if expression is None:
         return
     try:
-        Pattern(expression)
+        for _ in compile_pattern(expression):
+            pass
     except ValueError as error:
         print_lines(f"The regular expression `{expression}` is invalid: {error}.")
     else:

@@ -5,7 +5,7 @@ Kafka counterpart: GroupCoordinatorService.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING
 
@@ -22,10 +22,10 @@ from pykbroker.machine.clock import Clock, ClockJumpDetector
 from pykbroker.machine.threads import Threads, WorkerThreads
 from pykbroker.program_log import get_logger
 from pykbroker.server.coordinators.coordinator import Coordinator
+from pykbroker.server.coordinators.pattern_matching import matching_names
 from pykbroker.server.coordinators.shard import Shard, ShardOptions
 from pykbroker.server.coordinators.share_effects import run_share_effect
 from pykbroker.server.coordinators.streams_topics import InternalTopicCreator
-from pykbroker.server.coordinators.topic_patterns import TopicPatterns
 from wire.errors import ErrorCode
 from wire.records.batch import Codec
 
@@ -75,7 +75,6 @@ class GroupCoordinator(Coordinator[GroupCommand, Record]):
             OFFSETS_TOPIC, make_machine, broker_id, clock, partition, self._perform_effect, options, jumps
         )
         self._threads = threads or WorkerThreads()
-        self.patterns = TopicPatterns(self.turns, self._threads)
         self._before_matched = before_matched
         self._share_states = share_states
 
@@ -115,8 +114,27 @@ class GroupCoordinator(Coordinator[GroupCommand, Record]):
     async def _match_topics(self, shard: GroupShard, effect: MatchTopics) -> None:
         group_id, patterns, image, can_describe = effect
         matches = {
-            pattern: await self.patterns.match(pattern, image.topics, can_describe) for pattern in patterns
+            pattern: await self._matching_topics(pattern, image.topics, can_describe) for pattern in patterns
         }
         if self._before_matched is not None:
             await self._before_matched(group_id, matches)
         shard.send(TopicsMatched(group_id, matches, image))
+
+    async def _matching_topics(
+        self, pattern: str, topics: Iterable[str], can_describe: Callable[[str], bool] | None
+    ) -> frozenset[str]:
+        """Return the matching topics that the client may describe.
+
+        A pattern that another broker accepted, but this one does not support, matches nothing.
+        """
+        try:
+            matched = await matching_names(self.turns, pattern, topics)
+        except ValueError as error:
+            logger.warning("Ignoring the unsupported subscription pattern %.100r: %s", pattern, error)
+            return frozenset()
+        allowed = []
+        for topic in matched:
+            if can_describe is None or can_describe(topic):
+                allowed.append(topic)
+            await self.turns.yield_if_due()
+        return frozenset(allowed)

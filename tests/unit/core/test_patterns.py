@@ -1,20 +1,37 @@
-"""Subscription patterns have RE2's syntax. Real ones are accepted at any size, and those that compile slowly are not."""
+"""Subscription patterns have RE2/J's syntax, and need bounded memory and no long step."""
 
 from __future__ import annotations
 
+import tracemalloc
+from itertools import product
+
 import pytest
 
-from pykbroker.core.patterns import Pattern
+from pykbroker.api.long_requests import run_inline
+from pykbroker.core import patterns
+from pykbroker.core.patterns import INSTRUCTIONS_PER_YIELD, compile_pattern
+
+
+def compiled(expression):
+    return run_inline(compile_pattern(expression))
 
 
 def matches(expression, text):
-    return Pattern(expression).filter([text]) == [text]
+    return run_inline(compiled(expression).matches(text))
+
+
+def count_yields(steps):
+    return sum(1 for _ in steps)
 
 
 def test_whole_text_must_match_in_re2_syntax() -> None:
     assert matches(r"\p{Lu}\Q.*\E(?i:b)\z", "\u00c9.*B")
     assert matches(r"(?P<name>[[:alnum:]]+)\b{", "orders1{")
+    assert matches(r"\p{Latin}+\p{Greek}", "id\u03c9")
+    assert matches(r"(?i)\p{Ll}+", "Ab")
+    assert matches("", "")
     assert not matches("order", "orders")
+    assert not matches("orders", "order")
     assert not matches(r"\w", "\u00e9")
 
 
@@ -22,6 +39,8 @@ def test_pathological_patterns_do_not_backtrack() -> None:
     """`re` would need years for these patterns."""
     assert not matches("(a+)+b", "a" * 200)
     assert not matches("(a|a)*b", "a" * 200)
+    assert matches("(.*)*(.*)*", "a" * 200)
+    assert not matches("(((){1000}){1000}){1000}", "a")
 
 
 @pytest.mark.parametrize(
@@ -30,45 +49,67 @@ def test_pathological_patterns_do_not_backtrack() -> None:
         "|".join(rf"(^orders\.t{number:04}\..*)" for number in range(1500)),
         "|".join(rf"(^orders\.t{number:04}\.[a-z0-9_]{{1,64}})" for number in range(500)),
         r"orders\.t(?:" + "|".join(f"{number:04}" for number in range(5900)) + r")\..*",
+        r"([a-z0-9]{1,63}\.){1,20}(eu|us)\b" + r"|[\p{L}\p{N}._-]{1,249}x",
+        "(" * 5000 + r".*0499\.eu" + ")" * 5000,
+        ".*eu|(" + "ab" * 175 + "){1000}",
     ],
-    ids=["as librdkafka joins them", "with repetitions", "alternatives"],
+    ids=["as librdkafka joins them", "with repetitions", "alternatives", "nested counts", "deep", "long"],
 )
-def test_large_real_patterns_are_accepted(expression) -> None:
-    assert Pattern(expression).filter(["orders.t0499.eu", "orders.t9999.eu"]) == ["orders.t0499.eu"]
+def test_large_patterns_are_accepted(expression) -> None:
+    pattern = compiled(expression)
+    assert run_inline(pattern.matches("orders.t0499.eu"))
+    assert not run_inline(pattern.matches("orders.t9999.asia"))
 
 
 @pytest.mark.parametrize(
-    "expression", ["(", "*", "a{1001}", "(a{100}){100}", r"(a)\1", "(?=a)a", ".{1000}" * 90]
-)
-def test_invalid_pattern_is_rejected(expression) -> None:
-    with pytest.raises(ValueError, match=r"missing|no argument|invalid|too large"):
-        Pattern(expression)
-
-
-@pytest.mark.parametrize(
-    "expression",
+    ("expression", "reason"),
     [
-        "a{0,1000}" * 7,
-        "(" + "a{0,1000}" * 7 + ")",
-        "a?" * 6001,
-        "(a" * 6001 + "|)" * 6001,
-        "(" + "a?" * 1000 + "){7}",
-        "(" + "a?" * 1000 + r")\Q\E(?i){7}",
-        "(" + "|".join(["a{0,100}"] * 70) + ")",
-        r"([])[:alpha:])]\)\Q)\E" + "|".join(["a{0,100}"] * 70) + ")",
-        "(?P<a>a)" * 101,
-        r"\pL" * 101,
-        "a{1000}" * 101,
+        ("(", r"missing closing \)"),
+        ("a)", r"unexpected \)"),
+        ("[a", "missing closing ]"),
+        ("*", "missing argument"),
+        ("a*+", "nested repetition"),
+        ("a{1001}", "invalid repeat count"),
+        ("a{" + "9" * 5000 + "}", "invalid repeat count"),
+        (r"(a)\1", "invalid escape"),
+        ("(?=a)a", "unsupported group"),
+        (r"\p{Alpha}", "invalid character class"),
+        ("((a{1000}){1000}){1000}", "more than 500,000 instructions"),
+        ("(a{1000}" * 501 + ")" * 501, "more than 500,000 instructions"),
     ],
-    ids=range(11),
+    ids=range(12),
 )
-def test_pattern_that_compiles_slowly_is_rejected(expression) -> None:
-    with pytest.raises(ValueError, match="more than"):
-        Pattern(expression)
+def test_invalid_pattern_is_rejected(expression, reason) -> None:
+    with pytest.raises(ValueError, match=reason):
+        compiled(expression)
 
 
-def test_slices_are_shorter_for_a_large_pattern() -> None:
-    names = [f"topic-{number}" for number in range(5000)]
-    small, large = (list(Pattern(each).slices(names)) for each in ("a.*", "a{1000}" * 50))
-    assert sum(small, []) == sum(large, []) == names  # noqa: RUF017
-    assert len(large) > 10 * len(small)
+@pytest.mark.parametrize("template", ["%s", "[%s]", r"\Q%s\E"])
+def test_compilation_yields_for_each_character(template) -> None:
+    assert count_yields(compile_pattern(template % ("a" * 1000))) >= 1000
+
+
+def test_one_transition_of_a_large_pattern_yields_often() -> None:
+    pattern = compiled("((a?){100}){100}")
+    assert count_yields(pattern.matches("")) >= 20_000 // INSTRUCTIONS_PER_YIELD
+
+
+def test_similar_names_use_cached_transitions() -> None:
+    pattern = compiled(r"orders\.[a-z]+")
+    assert count_yields(pattern.matches("orders.abab")) > 10
+    assert count_yields(pattern.matches("orders.aababab")) <= 2
+
+
+def test_cache_is_bounded_in_memory(monkeypatch) -> None:
+    """The texts reach 2 ** 10 different states."""
+    monkeypatch.setattr(patterns, "MAX_CACHE_BYTES", 20_000)
+    pattern = compiled("[ab]*a[ab]{9}")
+    texts = ["".join(each) for each in product("ab", repeat=10)]
+    tracemalloc.start()
+    try:
+        for text in texts:
+            assert run_inline(pattern.matches(text)) is text.startswith("a")
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak < 150_000
