@@ -8,7 +8,7 @@ Each attack gets a fresh broker, on which a bystander process repeatedly produce
 After a restart, the broker must have every acknowledged record. `loop ms` is the maximum CPU time of the event loop
 during one such cycle; on a busy machine it is more reliable than latency.
 
-Targets on two idle cores: 5 ms median, 50 ms maximum, and under 250 MB of memory.
+Targets on two idle cores: 5 ms median, 50 ms maximum, and under 250 MB of memory with a limit of 128 MiB.
 """
 
 from __future__ import annotations
@@ -343,6 +343,7 @@ def measure(name: str, attack: Callable[[Client], None], idle: int) -> str:
     settings = {
         "log.flush.offset.checkpoint.interval.ms": "3000",  # The default of a minute outlasts most attacks.
         "socket.listen.backlog.size": "1000",  # Otherwise connecting takes minutes on a busy machine.
+        "queued.max.request.bytes": str(128 << 20),  # The default depends on the machine.
     }
     broker = PykbrokerProcess(settings=settings)
     broker.stop_timeout_s = broker.start_timeout_s = TIMEOUT_S

@@ -1,4 +1,4 @@
-"""Run well-behaved clients that together need several times the broker's memory limit.
+"""Run well-behaved clients that together need several times a memory limit of 128 MiB.
 
     python bench/heavy_clients.py                   five minutes
     python bench/heavy_clients.py --seconds 30 --stalled 100
@@ -128,6 +128,7 @@ def main() -> int:
     arguments = parser.parse_args()
     fast, slow, relayed = (f"127.0.0.1:{free_port()}" for _ in range(3))
     settings = {
+        "queued.max.request.bytes": str(128 << 20),  # The default depends on the machine.
         "listeners": f"PLAINTEXT://{fast},SLOW://{slow}",
         "advertised.listeners": f"PLAINTEXT://{fast},SLOW://{relayed}",
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SLOW:PLAINTEXT",

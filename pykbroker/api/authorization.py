@@ -21,7 +21,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple, cast
 
-from pykbroker.api.bound_apis import BoundApi, HandlerWrapper, Hooks, build_error_response
+from pykbroker.api.bound_apis import PRODUCE, BoundApi, HandlerWrapper, Hooks, build_error_response
 from pykbroker.api.context import Context, MaybeAwaitable
 from pykbroker.api.handlers.metadata import NO_TOPICS
 from pykbroker.api.named_resources import (
@@ -53,6 +53,7 @@ from wire.schema import Field, Message, String, WireStruct
 if TYPE_CHECKING:
     from pykbroker.api.client_authorizer import ClientAuthorizer
     from wire.messages.fetch import FetchRequest
+    from wire.messages.produce import ProduceRequest
 
 logger = get_logger(__name__)
 
@@ -124,6 +125,13 @@ class Denial(NamedTuple):
 
 
 Denials = list[Denial]
+
+
+def remove_records(denied: ProduceRequest) -> None:
+    """Remove the denied records, which would keep the request's buffer in memory while the others are replicated."""
+    for topic in denied.topic_data:
+        for partition in topic.partition_data:
+            partition.records = None
 
 
 class AuthorizingHandler:
@@ -227,6 +235,9 @@ class AuthorizingHandler:
         if authorized is None and self._bound.api.key == METADATA:
             # The response must list the brokers even if every topic is denied.
             authorized = with_field(request, "topics", NO_TOPICS)
+        if self._bound.api.key == PRODUCE:
+            for denial in denials:
+                remove_records(cast("ProduceRequest", denial.request))
         return authorized, denials
 
     def _split_missing(self, ctx: Context, denied: WireStruct) -> tuple[WireStruct | None, WireStruct | None]:

@@ -194,6 +194,7 @@ class Dispatcher:
                 f"{name} of {end - at} bytes: a request may have {limit} bytes, not counting records and assignments"
             )
         request = await ctx.run_in_thread(bound.decode, buffer, at, end)
+        del buffer  # A waiting Produce request frees it (`Connection.release_buffer`).
         try:
             return await respond_later(bound, ctx, request, call_handler(bound, ctx, request))
         finally:

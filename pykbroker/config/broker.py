@@ -20,6 +20,7 @@ from pykbroker.config.config_entry import ConfigEntry, ConfigSource, ConfigSynon
 from pykbroker.config.setting import READ_ONLY, Setting, Table
 from pykbroker.config.tables import BROKER, plugins
 from pykbroker.config.values import TYPE_CODES, TypedValues, Value, render
+from pykbroker.machine.memory import usable_memory_bytes
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -40,7 +41,18 @@ SYNONYM_GROUPS = (
 
 UNIT_MS = {"minutes": 60_000, "hours": 3_600_000}
 
+MEMORY_LIMIT = "queued.max.request.bytes"
+MIN_DEFAULT_MEMORY_LIMIT = 128 * 1024 * 1024
+
 _EMPTY: Mapping[str, str] = {}
+
+
+def default_memory_limit(memory_bytes: int | None) -> int:
+    """Return the default of queued.max.request.bytes for a process that may use `memory_bytes`, if that is known."""
+    if memory_bytes is None:
+        return MIN_DEFAULT_MEMORY_LIMIT
+    highest = int(BROKER[MEMORY_LIMIT].default or 0)
+    return max(MIN_DEFAULT_MEMORY_LIMIT, min(memory_bytes // 4, highest))
 
 
 class BrokerConfig(TypedValues):
@@ -140,6 +152,8 @@ class BrokerConfig(TypedValues):
         return self._default(name), ConfigSource.DEFAULT
 
     def _default(self, name: str) -> str | None:
+        if name == MEMORY_LIMIT:
+            return str(default_memory_limit(usable_memory_bytes()))
         return self.behavior.defaults.get(name, BROKER[name].default)
 
     def _sources(self) -> tuple[tuple[Mapping[str, str], ConfigSource], ...]:

@@ -14,6 +14,8 @@ large (log/batch_file.py). A request with many partitions yields to other connec
 next request waits meanwhile, so its batches stay in order. Kafka's counterparts are KafkaApis.handleProduceRequest and
 DelayedProduce.
 
+Appending removes the records from the request, so that a request that waits for its replicas holds almost no memory.
+
 Versions: 0-2 carry message sets, which the log converts; as in Kafka, they may also carry a v2 batch, even with zstd. 2: log
 append time. 3: v2 batches only. 7: zstd. 8: record errors and an error message per partition (KIP-467). 10: current leader
 (KIP-951). 13: topic IDs (KIP-516).
@@ -143,7 +145,7 @@ def error_response(ctx: Context, request: ProduceRequest, error: ApiError) -> Pr
 class Appender:
     """Append the batches of one Produce request and collect the results."""
 
-    __slots__ = ("ctx", "failures", "pending", "request", "topics", "verification")
+    __slots__ = ("ctx", "failures", "pending", "record_bytes", "request", "topics", "verification")
 
     def __init__(
         self, ctx: Context, request: ProduceRequest, verification: Verification | None = None
@@ -154,26 +156,40 @@ class Appender:
         self.topics: list[TopicProduceResponse] = []
         self.pending: list[PendingAck] = []
         self.failures: list[tuple[str, PartitionProduceResponse]] = []  # with the topic name from the request
+        self.record_bytes = 0  # removed from the request by `append_batches`
 
     def run(self) -> MaybeAwaitable[ProduceResponse | None]:
         """Return the response, or a coroutine if anything has to wait."""
         steps = self.append_batches()
         for first_step in steps:  # nearly always there is none
-            return self.run_steps(steps, first_step)
+            return self.append_and_wait(steps, [first_step])
         return self.finish()
 
     def finish(self) -> MaybeAwaitable[ProduceResponse | None]:
         """Return the response when all batches are appended, or something to await for it."""
         if not self.pending:
             return self.response()
+        self.release_records()
         if self.request.acks == ACKS_ALL and len(self.pending) <= MAX_DELAYED_PARTITIONS:
             return DelayedProduce(self)
         return self.wait_for_acks(self.deadline())
 
+    def release_records(self) -> None:
+        """Free the memory of the records, because waiting for a slow follower must not block other producers."""
+        self.ctx.connection.release_buffer(self.ctx.request_bytes - self.record_bytes)
+
     def deadline(self) -> float:
         return trio.current_time() + max(0, self.request.timeout_ms) / 1000
 
-    async def run_steps(self, steps: AppendSteps, step: Validation | None) -> ProduceResponse | None:
+    async def append_and_wait(
+        self, steps: AppendSteps, first_step: list[Validation | None]
+    ) -> ProduceResponse | None:
+        """Finish a suspended `append_batches`, and respond. The step is in a list, so that its records can be freed."""
+        await self.run_steps(steps, first_step.pop())
+        self.release_records()
+        return await self.wait_for_acks(self.deadline())
+
+    async def run_steps(self, steps: AppendSteps, step: Validation | None) -> None:
         """Drive `append_batches` from its first suspension to its end."""
         with nullcontext() if self.verification is None else self.verification.guard(self.ctx) as recheck:
             while True:
@@ -190,8 +206,7 @@ class Appender:
                 try:
                     step = steps.send(checked) if step is None or error is None else steps.throw(error)
                 except StopIteration:
-                    break
-        return await self.wait_for_acks(self.deadline())
+                    return
 
     def append_batches(self) -> AppendSteps:
         """Append each batch, and fill `topics`, `pending` and `failures`.
@@ -224,6 +239,8 @@ class Appender:
                     else:
                         result = self.write(topic, partition, records, header, checked)
                 rows.append(result)
+                self.record_bytes += len(data.records or b"")
+                data.records = None
             self.add_topic(topic, rows)
 
     def add_topic(self, topic: TopicProduceData, rows: list[PartitionProduceResponse]) -> None:

@@ -49,8 +49,8 @@ num.io.threads | int 8 | >=1 | cluster-wide | ignored:runtime
     The number of request handler threads.
 queued.max.requests | int 500 | >=1 | read-only | ignored:runtime
     The size of Kafka's request queue. In pykbroker, a connection's requests wait in its own socket.
-queued.max.request.bytes | long 134217728 kafka=-1 |  | read-only | used
-    The memory limit for the buffered requests of all connections; responses get half as much again. Above it, clients wait.
+queued.max.request.bytes | long 1073741824 kafka=-1 |  | read-only | used
+    The memory for requests; above it, clients wait. The default is at most a quarter of the memory, but at least 128 MiB.
 request.timeout.ms | int 30000 |  | read-only | ignored:fixed
     How long a broker waits for a response from another broker.
 socket.request.max.bytes | int 104857600 | >=1 | read-only | used

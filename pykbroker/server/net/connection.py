@@ -122,6 +122,7 @@ class Connection:
         "_frame_received",
         "_is_processing",
         "_is_streaming",
+        "_kept_bytes",
         "_now_ms",
         "_on_end",
         "_outgoing",
@@ -201,6 +202,7 @@ class Connection:
         self.memory = MemoryAccount(self, budget, clock)
         self._is_processing = False  # Closing would lose the result of the waiting request.
         self._waiting_buffer: bytearray | None = None  # the waiting request, if it arrived in pieces
+        self._kept_bytes: int | None = None  # set by `release_buffer` for the waiting request
         self._readable = False
         self._on_end: Callable[[], None] | None = None
         self._unprocessed: tuple[Buffer, int, int] | None = (
@@ -247,6 +249,19 @@ class Connection:
         """Stop charging the waiting request, because it waits for other clients, whose requests may need the memory."""
         self._is_processing = False
         self.memory.release_request()
+
+    def release_buffer(self, kept_bytes: int) -> None:
+        """Free the buffer of a request that continues to wait, and charge only `kept_bytes` for its decoded fields.
+
+        The service must keep no view of the buffer. It may call this in `serve`, or later.
+        """
+        self._kept_bytes = kept_bytes
+        # If further requests arrived in the same read, they still need the buffer, which has at most RECEIVE_BYTES.
+        if self.waiting and self._unprocessed is None:
+            if self._waiting_buffer is not None:
+                self.memory.budget.return_buffer(self._waiting_buffer)
+                self._waiting_buffer = None
+            self.memory.shrink_request(kept_bytes)
 
     @property
     def is_waiting_for_peer(self) -> bool:
@@ -466,6 +481,8 @@ class Connection:
             else:
                 memory.release_request()
                 memory.budget.return_buffer(data)
+        if self._kept_bytes is not None:  # The service released the buffer before its request began to wait.
+            self.release_buffer(self._kept_bytes)
 
     def _begin_frame(self, head: memoryview, size: int) -> None:
         """Copy the start of a frame into a buffer of its own, which has room for more if the budget allows that."""
@@ -509,7 +526,7 @@ class Connection:
         if self.memory.request_pool is not None:
             self.memory.release_request()
         self.waiting = self._is_processing = False
-        self._on_end = self.on_expire = None
+        self._on_end = self.on_expire = self._kept_bytes = None
         self.reply(frame)
 
     def reply(self, frame: ResponseFrame | None) -> None:

@@ -3,12 +3,12 @@
 A connection usually holds nothing, because a request is handled as soon as it is complete and its response is sent
 immediately. What remains is charged to one of three pools (memory_pool.py):
 
-    produce      Produce requests that are incomplete or being processed
-    requests     all other such requests
+    produce      Produce requests that are incomplete or not yet in the log
+    requests     all other requests that are incomplete or being processed
     responses    responses that the peer has not read yet
 
-The pools are separate because they wait for each other: a Produce request is complete only after a follower's Fetch request
-has been read and its response has been sent.
+The pools are separate so that slow uploads cannot delay replication or groups, and slow readers cannot delay writes. The
+pool for other requests is also the smallest, because decoding multiplies their size, while records are not decoded.
 
 A request waits for its pool before its buffer grows. A response's size is unknown until it exists, so while that pool is
 crowded, requests wait before they are processed, unless their response is known to be small. A request of up to FREE_BYTES
@@ -32,7 +32,10 @@ from pykbroker.server.net.stalls import STALL_MS
 from wire.framing import LENGTH_BYTES
 
 FREE_BYTES = 4 * 1024
-PRODUCE_SHARE, REQUESTS_SHARE, RESPONSES_SHARE = 3 / 4, 1 / 4, 1 / 2  # of the limit
+# These are shares of the limit.
+PRODUCE_SHARE = 3 / 4
+REQUESTS_SHARE = 1 / 4
+RESPONSES_SHARE = 1 / 2
 ASSUMED_RESPONSE_BYTES = 2 * 1024 * 1024  # reserved while a request is processed under pressure
 SLOWEST_TRANSFER_MS = 300_000
 """A peer makes progress if it would transfer all that it holds in this time, librdkafka's highest `socket.timeout.ms`."""
@@ -123,7 +126,6 @@ class MemoryAccount:
     """
 
     __slots__ = (
-        "_began_ms",
         "_now_ms",
         "_owner",
         "_progress_ms",
@@ -140,7 +142,6 @@ class MemoryAccount:
         self.is_queued = False
         self._owner = owner
         self._now_ms = clock.monotonic_ms
-        self._began_ms = 0  # when the current request was first charged
         self._progress_ms = 0.0  # the time up to which the peer has kept the slowest pace
 
     def charge_request(self, data: Buffer, start: int) -> MemoryPool:
@@ -148,15 +149,14 @@ class MemoryAccount:
         if self.request_pool is None:
             is_produce = data[start : start + 2] == b"\0\0"
             self.request_pool = self.budget.produce if is_produce else self.budget.requests
-            self._began_ms = self._now_ms()
             if not self.response_bytes:
-                self._progress_ms = self._began_ms
+                self._progress_ms = self._now_ms()
         return self.request_pool
 
     def may_grow(self, frame: Buffer, size: int, final_size: int) -> bool:
         """Return whether the buffer of an incomplete frame may grow to `size` bytes. If not, the connection waits."""
         pool = self.charge_request(frame, LENGTH_BYTES)
-        self.is_queued = not pool.acquire(self, size, final_size, self._began_ms)
+        self.is_queued = not pool.acquire(self, size, final_size)
         return not self.is_queued
 
     def release_request(self) -> None:
@@ -164,6 +164,13 @@ class MemoryAccount:
         if pool is not None:
             self._progress_ms = self._now_ms()
             pool.hold(self, 0)
+
+    def shrink_request(self, size: int) -> None:
+        """Charge only `size` bytes for the current request."""
+        if size <= FREE_BYTES:
+            self.release_request()
+        elif self.request_pool is not None:
+            self.request_pool.hold(self, size)
 
     def may_respond(self, data: Buffer, start: int, end: int) -> bool:
         """Return whether the request `data[start:end]` may be processed although the response pool is crowded."""
@@ -176,8 +183,8 @@ class MemoryAccount:
             return True
         self.hold_responses(0)
         self.response_bytes = size = ASSUMED_RESPONSE_BYTES
-        self._progress_ms = now_ms = self._now_ms()
-        self.is_queued = not self.budget.responses.acquire(self, size, size, now_ms)
+        self._progress_ms = self._now_ms()
+        self.is_queued = not self.budget.responses.acquire(self, size, size)
         return not self.is_queued
 
     def hold_responses(self, size: int) -> None:

@@ -1,21 +1,21 @@
 """A limit on the memory that connections hold for one purpose. Kafka counterpart: MemoryPool.
 
-A holder that needs more memory than the pool has left waits for it. These invariants hold:
+A holder that needs more memory than the pool can spare waits for it. These invariants hold:
 
 1. Bounded: `acquire` grants memory only while the total is below the limit.
-2. No deadlock: incomplete requests can fill the pool, so one holder at a time *overdraws* it. That holder gets all that it
-   needs and does not count towards the total, until it has released everything.
-3. Fair: freed memory goes to the oldest request, except that those which need little to finish pass the others, and have the
-   last quarter of the limit to themselves. The holder that has waited longest overdraws next, so none starves.
+2. Smaller requests pass larger ones: a crowded pool grants memory only to a holder that can finish with half of what is
+   free. So uploads of any one size leave room for requests of half that size.
+3. No deadlock and no starvation: one holder at a time *overdraws* the pool. It gets all that it needs, and does not count
+   towards the total until it has released everything. The holder that has waited longest overdraws next.
 4. Only a stalled holder is evicted, and only while another one needs memory (stalls.py).
 
-A waiting holder cannot show whether its peer has stalled. So it is granted much more than its next step needs. Otherwise the
-memory would be spread thinly over many holders that all wait again, and only the one that overdraws would finish or stall.
+A waiting holder cannot show whether its peer has stalled. So it is granted all that it needs to finish, up to half of what
+is free. Otherwise the memory would be spread thinly over many holders that all wait again.
 """
 
 from __future__ import annotations
 
-import heapq
+import bisect
 import itertools
 from collections import OrderedDict
 from typing import NamedTuple, Protocol
@@ -28,9 +28,7 @@ from pykbroker.server.net.stalls import CHECK_INTERVAL_S, StallTimeout, has_over
 
 logger = get_logger(__name__)
 
-# These are shares of the limit. By default, a small Produce request has up to 2 MiB, which is more than most producers send.
-SMALL_SHARE, CROWDED_SHARE, MAX_GRANT_SHARE = 1 / 48, 3 / 4, 1 / 8
-GRANT_FACTOR = 8  # A waiter gets this many times what it holds, but at least SMALL_SHARE.
+CROWDED_SHARE = 3 / 4  # of the limit
 LOGGED_WAIT_MS = 2_000
 LOG_INTERVAL_MS = 60_000
 
@@ -49,10 +47,15 @@ class Holder(Protocol):
 
 
 class Waiter(NamedTuple):
-    """A call of `acquire` that has to wait. Waiters sort in the order in which they get memory."""
+    """A call of `acquire` that has to wait. Waiters sort in the order in which they get memory.
 
-    is_large: bool
-    began_ms: int
+    Attributes:
+        need: The further bytes with which the holder can finish.
+        number: The order of arrival.
+        size: The bytes that the holder must have in all for its next step.
+    """
+
+    need: int
     number: int
     size: int
     since_ms: int
@@ -67,7 +70,7 @@ class MemoryPool:
 
     Attributes:
         total: The bytes that all holders have, except the one that overdraws.
-        is_crowded: Large needs have to wait, so callers should avoid allocating what they can do without.
+        is_crowded: Holders may have to wait, so callers should avoid allocating what they can do without.
     """
 
     def __init__(self, purpose: str, limit: float, clock: Clock) -> None:
@@ -80,7 +83,7 @@ class MemoryPool:
         self._held: dict[Holder, int] = {}
         self._overdrawer: Holder | None = None
         self._waiters: OrderedDict[Holder, Waiter] = OrderedDict()  # in order of arrival
-        self._by_priority: list[Waiter] = []  # a heap, which also has waiters that are gone
+        self._by_need: list[Waiter] = []  # the same, sorted
         self._numbers = itertools.count()
         self._is_exceeded = False  # A holder took memory while the pool was full, and it still is.
         self._has_pressure = trio.Event()
@@ -94,29 +97,22 @@ class MemoryPool:
         """Let `holder` have `size` bytes in all, if the pool has room. It needs `final_size` bytes to finish."""
         held = self._held.get(holder, 0)
         if size > held:
-            if holder is not self._overdrawer and not self._has_room(self._is_large(final_size - held)):
+            if holder is not self._overdrawer and not self._has_room(final_size - held):
                 return False
             self._set(holder, size)
         return True
 
-    def acquire(self, holder: Holder, size: int, final_size: int, began_ms: int) -> bool:
-        """Like `try_acquire`, but a holder that gets False waits, and has at least `size` bytes when it is resumed.
-
-        Args:
-            began_ms: When the holder's request began to arrive.
-        """
+    def acquire(self, holder: Holder, size: int, final_size: int) -> bool:
+        """Like `try_acquire`, but a holder that gets False waits, and has at least `size` bytes when it is resumed."""
         if self.try_acquire(holder, size, final_size):
             return True
         if self._overdrawer is None:  # so no other holder is waiting
             self._overdraw(holder, size)
             return True
-        held = self._held.get(holder, 0)
-        more = min(max(GRANT_FACTOR * held, self.limit * SMALL_SHARE), self.limit * MAX_GRANT_SHARE)
-        size = max(size, min(final_size, held + int(more)))
-        is_large = self._is_large(final_size - held)
-        waiter = Waiter(is_large, began_ms, next(self._numbers), size, self._now_ms(), holder)
+        need = final_size - self.held_by(holder)
+        waiter = Waiter(need, next(self._numbers), size, self._now_ms(), holder)
         self._waiters[holder] = waiter
-        heapq.heappush(self._by_priority, waiter)
+        bisect.insort(self._by_need, waiter)
         self._has_pressure.set()
         return False
 
@@ -133,14 +129,17 @@ class MemoryPool:
 
     def forget(self, holder: Holder) -> None:
         """Release the memory of a closed connection, and remove it from the queue."""
-        self._waiters.pop(holder, None)
+        waiter = self._waiters.get(holder)
+        if waiter is not None:
+            self._dequeue(waiter)
         self.hold(holder, 0)
 
-    def _is_large(self, need: int) -> bool:
-        return need > self.limit * SMALL_SHARE
+    @property
+    def _half_of_free(self) -> float:
+        return (self.limit - self.total) / 2
 
-    def _has_room(self, is_large: bool) -> bool:
-        return not self.is_crowded if is_large else self.total < self.limit
+    def _has_room(self, need: int) -> bool:
+        return not self.is_crowded or need <= self._half_of_free
 
     def _set(self, holder: Holder, size: int) -> None:
         before = self._held.pop(holder, 0)
@@ -157,21 +156,23 @@ class MemoryPool:
         self._overdrawer = holder
         self._set(holder, size)
 
+    def _dequeue(self, waiter: Waiter) -> None:
+        del self._waiters[waiter.holder]
+        del self._by_need[bisect.bisect_left(self._by_need, waiter)]
+
     def _grant(self) -> None:
         """Resume the waiters for which there is room."""
-        waiters, heap = self._waiters, self._by_priority
-        if waiters and self._overdrawer is None:
-            holder, waiter = waiters.popitem(last=False)
-            self._overdraw(holder, waiter.size)
-            holder.resume()
-        while heap and self._has_room(heap[0].is_large):
-            waiter = heapq.heappop(heap)
-            if waiters.get(waiter.holder) is waiter:
-                del waiters[waiter.holder]
-                self._set(waiter.holder, waiter.size)
-                waiter.holder.resume()
-        if len(heap) > 2 * len(waiters):
-            self._by_priority = sorted(waiters.values())
+        if self._waiters and self._overdrawer is None:
+            longest_waiting = next(iter(self._waiters.values()))
+            self._dequeue(longest_waiting)
+            self._overdraw(longest_waiting.holder, longest_waiting.size)
+            longest_waiting.holder.resume()
+        while self._by_need and self._has_room(self._by_need[0].need):
+            waiter = self._by_need[0]
+            self._dequeue(waiter)
+            more = int(min(waiter.need, self._half_of_free))
+            self._set(waiter.holder, max(waiter.size, self.held_by(waiter.holder) + more))
+            waiter.holder.resume()
         self._is_exceeded = self._is_exceeded and self.total >= self.limit
 
     @property
@@ -213,5 +214,8 @@ class MemoryPool:
             self._logged_ms = now_ms
             logger.warning(
                 "%d connections have waited up to %d ms for memory, because %d bytes are in use for %s",
-                *(len(self._waiters), waited_ms, sum(self._held.values()), self._purpose),
+                len(self._waiters),
+                waited_ms,
+                sum(self._held.values()),
+                self._purpose,
             )

@@ -12,6 +12,7 @@ import random
 import threading
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
+from copy import copy
 from functools import partial
 from itertools import count
 from types import TracebackType
@@ -21,6 +22,7 @@ import trio
 
 from pykbroker.api.bound_apis import BoundApi, Encoded, Hooks, ResponseBody, call_handler
 from pykbroker.api.context import Context
+from pykbroker.api.named_resources import with_field
 from pykbroker.server.peers.client_ids import OBSERVER_CLIENT_ID, is_broker_client, purpose_of
 from pykbroker.testing.arguments import check_type
 from pykbroker.testing.fault_injection.broker_faults import BrokerFaults
@@ -338,7 +340,7 @@ class Faults(BrokerFaults):
             return bool(faults) and any(fault.may_match(name, ctx.client_id) for fault in faults)
 
         def handle_with_faults(ctx: Context, request: Any) -> Any:
-            record(ctx, request)
+            record(ctx, copy_produce(request) if name == "Produce" else request)
             if (
                 name == "Metadata"
                 and request.allow_auto_topic_creation
@@ -369,6 +371,15 @@ class Faults(BrokerFaults):
         if self.of_cluster is None or is_broker_client(ctx.client_id):
             return self._request_faults
         return self._request_faults + self.of_cluster._request_faults
+
+
+def copy_produce(request: Any) -> Any:
+    """Return a copy of a Produce request that keeps its records when the handler removes them from the original."""
+    topics = []
+    for topic in request.topic_data:
+        partitions = [copy(partition) for partition in topic.partition_data]
+        topics.append(with_field(topic, "partition_data", partitions))
+    return with_field(request, "topic_data", topics)
 
 
 def record_errors(ctx: Context, _request: object, response: ResponseBody) -> None:

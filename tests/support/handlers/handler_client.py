@@ -91,6 +91,9 @@ class FakeConnection:
     def release_request(self) -> None:
         pass
 
+    def release_buffer(self, kept_bytes: int) -> None:
+        pass
+
 
 def minimal_broker(**attributes: Any) -> Any:
     """Return a broker that has only what the dispatcher itself needs, plus the given attributes."""

@@ -16,7 +16,7 @@ from pykbroker.config.topic import TOPIC
 TABLES = {"broker": BROKER, "topic": TOPIC, "group": GROUP}
 
 CHANGED_DEFAULTS = {
-    "queued.max.request.bytes": "134217728",
+    "queued.max.request.bytes": "1073741824",
     "socket.listen.backlog.size": "4096",
     "socket.receive.buffer.bytes": "-1",
     "max.decompressed.message.bytes": "104857600",

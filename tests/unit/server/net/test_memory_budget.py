@@ -100,6 +100,38 @@ async def test_modest_request_passes_large_ones(autojump_clock):
         assert trio.current_time() < 1
 
 
+@pytest.mark.parametrize("upload_bytes", [100_000, 400_000, 1_000_000])
+async def test_slow_uploads_of_any_size_leave_room_for_a_smaller_request(upload_bytes, autojump_clock):
+    limit = 8_000_000
+    async with limited(limit) as connect, trio.open_nursery() as nursery:
+        uploaders = [connect() for _ in range(3 * limit // upload_bytes)]
+        for peer in uploaders:
+            nursery.start_soon(peer.call, request(PRODUCE, upload_bytes), upload_bytes // 2)
+        local = connect()
+        await trio.sleep(0.5)
+        for _ in range(5):
+            await trio.sleep(0.25)
+            assert any(peer.connection.memory.is_queued for peer in uploaders)
+            began = trio.current_time()
+            await local.call(request(PRODUCE, upload_bytes // 10), 10_000_000)
+            assert trio.current_time() == began
+    assert {(peer.served, *peer.reasons) for peer in uploaders} == {(1,)}
+
+
+async def test_large_request_does_not_starve_behind_endless_smaller_ones(autojump_clock):
+    async def upload_forever(peer):
+        while True:
+            await peer.call(request(PRODUCE, 50_000), 50_000)
+
+    async with limited() as connect, trio.open_nursery() as nursery:
+        for _ in range(20):
+            nursery.start_soon(upload_forever, connect())
+        await trio.sleep(3)
+        await connect().call(request(PRODUCE, LIMIT))
+        assert trio.current_time() < 30
+        nursery.cancel_scope.cancel()
+
+
 async def test_single_bytes_are_no_progress_but_a_slow_link_is(autojump_clock):
     async with limited() as connect, trio.open_nursery() as nursery:
         slow, dripping = connect(), connect()
