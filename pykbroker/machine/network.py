@@ -19,7 +19,7 @@ from typing import Protocol
 import trio
 
 from pykbroker.machine import system
-from pykbroker.machine.clock import Clock, SystemClock
+from pykbroker.machine.clock import Clock
 from pykbroker.machine.files import OUT_OF_DESCRIPTORS, max_open_files
 from pykbroker.machine.poller import EpollPoller, Poller
 from pykbroker.machine.resolver import Resolver, first_connection
@@ -172,8 +172,7 @@ class SocketNetwork:
 
     @cached_property
     def resolver(self) -> Resolver:
-        clock = SystemClock()
-        return Resolver(self, lambda: clock.monotonic_ms() / 1000)
+        return Resolver(self)
 
     async def lookup(self, host: str) -> list[str]:
         limiter = LOOKUP_THREADS.get(trio.CapacityLimiter(MAX_LOOKUP_THREADS))

@@ -1,8 +1,8 @@
 """Name lookups for the connections between nodes. A slow or failing name server delays only a name's first connection.
 
 1. Every connection starts a lookup, unless one is running. A lookup has its own timeout, and outlives the attempt.
-2. While a lookup is slow or fails, connections use the name's last addresses. If the name server responds that the name does
-   not exist, they do so only for `MISSING_NAME_S`, because another host may get those addresses.
+2. While a lookup is slow or fails for any reason, connections use the name's last addresses. An outage can look like a
+   deleted name, because getaddrinfo reports only the result of the last source in nsswitch.conf.
 3. A pending attempt repeats the lookup, and starts again if the addresses have changed.
 
 So a connection may reach the wrong host, as it may through any DNS cache, and its user must check the peer's identity. Code
@@ -31,7 +31,6 @@ SLOW_S = 2.0  # A lookup that takes longer is reported.
 REFRESH_WAIT_S = 0.25  # how long a connection waits for a lookup before it uses the last addresses
 RECHECK_S = 1.0  # between the lookups of a pending attempt
 REFRESH_INTERVAL_S = 10.0  # between the lookups of `keep_current`
-MISSING_NAME_S = 30.0
 DEADLINE_MARGIN_S = 0.05
 MAX_NAMES = 2000
 NEXT_ATTEMPT_S = 0.25  # before the next address of a host is tried, as in RFC 8305
@@ -68,15 +67,14 @@ class Name:
     host: str
     addresses: Sequence[str] = ()
     problem: LookupProblem | None = None
-    missing_since_s: float = math.inf
     running: dict[trio.lowlevel.TrioToken, Lookup] = field(default_factory=dict)
 
 
 class Resolver:
-    """Connects to names as the module describes. `now_s` is a monotonic clock that is the same on all event loops."""
+    """Connects to names as the module describes."""
 
-    def __init__(self, network: UncachedNetwork, now_s: Callable[[], float]) -> None:
-        self._network, self._now_s = network, now_s
+    def __init__(self, network: UncachedNetwork) -> None:
+        self._network = network
         self._names: dict[str, Name] = {}
 
     async def connect(self, host: str, port: int) -> trio.abc.Stream:
@@ -132,7 +130,7 @@ class Resolver:
         """Connect to the addresses, or return None as soon as the name has others. Raise OSError."""
 
         async def wait_for_change() -> None:
-            while {*name.addresses} in ({*addresses}, set()):
+            while {*name.addresses} == {*addresses}:
                 await trio.sleep(RECHECK_S)
                 await self._refresh(name).done.wait()
 
@@ -161,7 +159,7 @@ class Resolver:
                     is_slow = trio.current_time() - name.running[loop].started_s > SLOW_S
                     self._report(name, slow if is_slow else None)
                 except LookupFailed as error:
-                    self._fail(name, error)
+                    self._report(name, LookupProblem(str(error), has_failed=True))
                 nursery.cancel_scope.cancel()
         finally:
             name.running.pop(loop).done.set()
@@ -170,14 +168,7 @@ class Resolver:
         if name.addresses and {*addresses} != {*name.addresses}:
             change = ", ".join(name.addresses), ", ".join(addresses)
             logger.info("The address of %s has changed from %s to %s", name.host, *change)
-        name.addresses, name.missing_since_s = addresses, math.inf
-
-    def _fail(self, name: Name, error: LookupFailed) -> None:
-        if getattr(error.__cause__, "errno", None) == socket.EAI_NONAME:
-            name.missing_since_s = min(name.missing_since_s, self._now_s())
-            if self._now_s() - name.missing_since_s >= MISSING_NAME_S:
-                name.addresses = ()
-        self._report(name, LookupProblem(str(error), has_failed=True))
+        name.addresses = addresses
 
     def _report(self, name: Name, problem: LookupProblem | None) -> None:
         """Log a change of the problem. The caller of `connect` reports a failure that leaves no address."""

@@ -184,7 +184,7 @@ class MemoryHost:
         self.host_name = name
         self.ports: dict[int, MemoryListeningSocket] = {}
         self.is_gone = False
-        self.resolver = Resolver(self, trio.current_time)
+        self.resolver = Resolver(self)
         self._last_port = FIRST_PORT - 1
 
     def listen(

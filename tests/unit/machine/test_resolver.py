@@ -6,7 +6,6 @@ from functools import partial
 import pytest
 import trio
 
-from pykbroker.machine import resolver
 from pykbroker.machine.network import SocketNetwork
 from pykbroker.machine.resolver import LookupFailed, first_connection
 from pykbroker.server.cluster.crash_detection import is_refusal
@@ -42,31 +41,20 @@ async def test_slow_lookup_delays_only_the_first_connection(world, caplog):
     assert network.host("client").resolver.problem("server") is None
 
 
-@pytest.mark.parametrize("is_silent", [False, True])
+@pytest.mark.parametrize("error", [None, socket.EAI_AGAIN, socket.EAI_NONAME, socket.EAI_FAIL])
 @in_world(within_s=2000)
-async def test_last_address_is_used_while_lookups_fail(world, caplog, is_silent):
+async def test_last_address_is_used_while_lookups_fail(world, caplog, error):
     network = with_server(world)
     await connect(network)
-    if is_silent:
+    if error is None:
         network.lookup_s["client"] = 1e6
     else:
-        network.lookup_errors["client"] = socket.EAI_AGAIN
+        network.lookup_errors["client"] = error
     for _ in range(10):
         await connect(network)
         await trio.sleep(100)
     assert network.host("client").resolver.problem("server").has_failed
     assert caplog.text.count("Using the last known address server: the lookup of server failed") == 1
-
-
-@in_world()
-async def test_address_of_a_deleted_name_is_forgotten(world):
-    network = with_server(world)
-    await connect(network)
-    network.lookup_errors["client"] = socket.EAI_NONAME
-    await connect(network)
-    await trio.sleep(resolver.MISSING_NAME_S + 1)
-    with pytest.raises(LookupFailed, match="the lookup of server failed"):
-        await connect(network)
 
 
 @in_world()
