@@ -33,7 +33,9 @@ from tests.support.processes.process import ENVIRON
 
 DEPLOY = DOCS / "deploy"
 NODES = (1, 2, 3)
-RELEASES = {"1.0.0": "5aeb78ed", "1.1.0": "35d5703e"}
+RELEASES = dict(
+    re.findall(r"^\| (\d+\.\d+\.\d+) \| ([0-9a-f]{8}) \|$", (DOCS / "compatibility.md").read_text(), re.M)
+)
 # The only change to the product: it looks for new certificates more often than every ten seconds.
 SERVE = (
     "from pykbroker.server.net import certificate_reloader as r; r.CHECK_INTERVAL_S = 1;"
@@ -185,6 +187,14 @@ needs_linux_tools = pytest.mark.skipif(
     sys.platform != "linux" or not all(map(shutil.which, ("curl", "openssl", "git"))),
     reason="the pages use Linux's tools",
 )
+
+
+def test_upgrade_is_tested_from_every_earlier_release() -> None:
+    """The newest section of the changelog is exempt, because a commit cannot name its own hash."""
+    _newest, *earlier = re.findall(r"^## (.+)", (DOCS.parent / "CHANGELOG.md").read_text(), re.MULTILINE)
+    versions = {heading.split()[0] for heading in earlier}
+    assert versions
+    assert versions <= RELEASES.keys(), "add the commit of each release to docs/compatibility.md"
 
 
 @pytest.mark.timeout(900)
