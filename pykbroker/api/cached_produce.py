@@ -66,6 +66,10 @@ class CachedProduces(Cache):
         topic, appender = template.topic, template.appender
         if body[end:] != template.tail or not (bound.allows is None or bound.allows(ctx, appender.request)):
             return None
+        if unopened := ctx.broker.replicas.logs.unopened:
+            name = topic.name or ctx.broker.metadata.image.topic_names.get(topic.topic_id)
+            if (name, data.index) in unopened:  # The log may need recovery (recovering_logs.py).
+                return None
         row = appender.append(topic, data.index, data.records, header_of(data.records))
         if isinstance(row, SlowBatch):
             return None

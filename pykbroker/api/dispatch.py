@@ -46,6 +46,7 @@ from pykbroker.api.delayed_operations import DelayedOperation, DelayedResponder
 from pykbroker.api.error_codes import client_error
 from pykbroker.api.forwarding import handle_or_forward
 from pykbroker.api.long_requests import RequestThreads, use_and_free
+from pykbroker.api.recovering_logs import TIMEOUT_FIELDS, handle_after_recovery
 from pykbroker.api.request_sizes import SIZE_SCANS
 from pykbroker.api.served_versions import BY_KEY, DESCRIBE_QUORUM, Api
 from pykbroker.errors import ApiError
@@ -249,6 +250,8 @@ class Dispatcher:
         bound = BoundApi(api, version, self._uses_construct, cache_type_of(api))
         if api.name in CONTROLLER_APIS:
             bound.handle = partial(handle_on_controller, bound, bound.handle)
+        if api.name in TIMEOUT_FIELDS:
+            bound.handle = partial(handle_after_recovery, bound.handle, TIMEOUT_FIELDS[api.name])
         for wrapper in self._wrappers:
             bound.wrap(wrapper)
         self._bound[api.key, version] = bound

@@ -11,7 +11,7 @@ Kafka counterpart: LogManager.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 import trio
 
@@ -38,6 +38,7 @@ class ReplicaLogs:
 
     Attributes:
         unfinished_moves: The log directory moves that the last run did not finish.
+        unopened: The logs that were found on disk and are not open yet. Some of them may need recovery.
         has_deleted: Set when there are files to remove. Upkeep waits for this event and then replaces it.
         has_queued_recovery: Likewise, for a log that needs recovery.
         has_suspect_log: Set when the log of a replicated partition may have lost records.
@@ -48,6 +49,8 @@ class ReplicaLogs:
         self._broker_id = broker_id
         self._clock = clock
         self.unfinished_moves: dict[TopicPartition, LogDir] = {}
+        self.unopened: Collection[TopicPartition] = log_dirs.deferred.keys()
+        self._recovery_ended = trio.Event()
         self.has_deleted = trio.Event()
         self.has_queued_recovery = trio.Event()
         self.has_suspect_log = trio.Event()
@@ -101,6 +104,19 @@ class ReplicaLogs:
         except RecoveryNeeded:
             self.has_queued_recovery.set()
             raise
+
+    def is_recovering(self, key: TopicPartition) -> bool:
+        return key in self._log_dirs.recovering
+
+    async def wait_recovered(self, keys: Iterable[TopicPartition]) -> None:
+        """Wait until none of these logs is being recovered, whatever the result."""
+        for key in keys:
+            while self.is_recovering(key):
+                await self._recovery_ended.wait()
+
+    def notify_recovery_ended(self) -> None:
+        self._recovery_ended.set()
+        self._recovery_ended = trio.Event()
 
     def _open(self, command: HostReplica, settings: TopicSettings) -> Log:
         dirs, key, now_ms = self._log_dirs, (command.topic, command.partition.index), self._clock.now_ms()

@@ -82,6 +82,7 @@ class LogRecovery:
                 for job in jobs:
                     self._done, self._scanned = self._done + 1, self._scanned + job.scanned
                     self._replicas.end_recovery(job)
+                self._replicas.logs.notify_recovery_ended()
 
     def _run_jobs(self, jobs: Sequence[RecoveryJob]) -> None:
         for job in jobs:
