@@ -10,7 +10,6 @@ from functools import partial
 import pytest
 import trio
 
-from pykbroker.server.replication.isr_manager import IsrManager
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.programs.simulation import simulation
 from tests.programs.simulation.plans import plan_of
@@ -50,9 +49,9 @@ def test_watchdog_counts_only_cpu_time_without_progress() -> None:
         MemoryWorld().run(main)
 
 
-def test_busy_loop_of_a_broker_fails_the_seed(monkeypatch) -> None:
-    monkeypatch.setattr(simulation, "watchdog", partial(watchdog, 2.0))
-    monkeypatch.setattr(IsrManager, "run", lambda _: loop_that_yields())
+def test_busy_loop_fails_the_seed(monkeypatch) -> None:
+    monkeypatch.setattr(simulation, "watchdog", partial(watchdog, 0.5))
+    monkeypatch.setattr(simulation.Simulation, "_main", lambda *_: loop_that_yields())
     line = str(outcome(plan_of(7, ["power cut"], [*simulation.CLIENTS])))
     assert line.startswith("seed 7 FAILED")
     assert "in loop_that_yields" in line

@@ -17,7 +17,7 @@ import trio
 
 from tests.programs.simulation.run_context import InvariantViolation
 
-LIMIT_S = 10.0  # of CPU time at one virtual time. A whole run usually takes about a second.
+LIMIT_S = 10.0  # of CPU time at one virtual time. A whole run usually takes a few seconds.
 TICK_S = 0.01
 REPORTED_FRAMES = 4
 
