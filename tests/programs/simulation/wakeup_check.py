@@ -7,12 +7,14 @@ causes no false alarm.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+import sys
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
+from types import FrameType
 from typing import Any
 from unittest.mock import patch
 
-from trio.lowlevel import Task
+from trio.lowlevel import Task, current_task
 
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import READ_COMMITTED
@@ -64,6 +66,9 @@ def checking_wakeups(cluster: Cluster) -> Iterator[None]:
     with ExitStack() as stack:
         for name in "__init__", "rearm", "reuse":
             stack.enter_context(patch.object(FetchWaiter, name, check.recording(getattr(FetchWaiter, name))))
+        stack.enter_context(
+            patch.object(PartitionWaiters, "park", check.recording_caller(PartitionWaiters.park))
+        )
         yield
 
 
@@ -74,6 +79,20 @@ class WakeupCheck:
         self._cluster = cluster
         # For each waiter, the readable end offset and the leadership of its partitions when it began to wait.
         self._waiting: dict[FetchWaiter, list[tuple[Partition, int, bool]]] = {}
+        self._callers: dict[Task, FrameType] = {}  # The frame from which each parked task has called `park`.
+
+    def recording_caller(self, park: Callable[[PartitionWaiters], Awaitable[None]]) -> Callable[..., Any]:
+        """Wrap `PartitionWaiters.park`. A task's own list of frames ends at a `DelayedOperation`."""
+
+        async def wrapper(waiters: PartitionWaiters) -> None:
+            task = current_task()
+            self._callers[task] = sys._getframe(1)
+            try:
+                await park(waiters)
+            finally:
+                del self._callers[task]
+
+        return wrapper
 
     def recording(self, method: Callable[..., Any]) -> Callable[..., Any]:
         """Wrap a method with which a `FetchWaiter` begins to wait."""
@@ -95,7 +114,7 @@ class WakeupCheck:
             for partition in broker.replicas:
                 if partition.waiters.parked:
                     for task in partition.waiters.parked._parked:
-                        check_parked(partition, task)
+                        check_parked(partition, self._callers[task])
         self._waiting = {waiter: seen for waiter, seen in self._waiting.items() if waiter._state == WAITING}
         for waiter, seen in self._waiting.items():
             for partition, end, was_leader in seen:
@@ -105,10 +124,7 @@ class WakeupCheck:
                     raise missed_wakeup(partition, f"a request for offset {end}, which is readable")
 
 
-def check_parked(partition: Partition, task: Task) -> None:
-    frames = [frame for frame, _ in task.iter_await_frames()]
-    codes = [frame.f_code for frame in frames]
-    caller = frames[codes.index(PartitionWaiters.park.__code__) - 1]
+def check_parked(partition: Partition, caller: FrameType) -> None:
     name = caller.f_code.co_qualname
     if CONDITIONS[name](partition, caller.f_locals):
         raise missed_wakeup(partition, f"{name}, whose condition holds")
