@@ -496,6 +496,12 @@ class Broker(DataApi):
         finally:
             self._isolation.end_test()
 
+    def _hand_over(self) -> None:
+        """Give the broker to the test. Fixtures may have used it since the reset."""
+        if self._node.supervisor.is_up:
+            self._consumers.add_fixture_topics(self._server)
+        self._isolation.own_new_clients()
+
     def _issue_warnings(self, location: tuple[str, int] | None) -> None:
         self._report.issue_warnings(location)
         self._isolation.issue_warnings(location)

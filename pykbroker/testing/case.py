@@ -48,7 +48,7 @@ class KafkaMixin(Base):
         ):  # Otherwise the pytest plugin has done it, before a fixture.
             self.kafka_broker._end_setups()
             self.enterContext(self.kafka_broker._testing(self.id()))
-        self.kafka_broker._isolation.own_new_clients()
+        self.kafka_broker._hand_over()
         self.addCleanup(self.kafka_broker._issue_warnings, None)
         self.addCleanup(self.kafka_broker._warn_of_mistakes)
         super().setUp()

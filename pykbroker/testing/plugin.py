@@ -180,6 +180,9 @@ def kafka_session_broker(request: pytest.FixtureRequest) -> Iterator[Broker]:
 def kafka_broker(request: pytest.FixtureRequest) -> Iterator[Broker]:
     """A running `Broker` that is reset before the test's function-scoped fixtures. Clients use its `bootstrap_servers`.
 
+    If a fixture that runs before this one has created a topic, the test may replace it once with `create_topic`, as long
+    as the topic is empty.
+
     `@pytest.mark.kafka(settings=, sasl=, tls=, users=, emulate=, races=)` on a test, class or module gives each such
     test its own broker with these arguments. The ini options `kafka_settings` (NAME=VALUE lines), `kafka_emulate` and
     `kafka_races`, and the option `--kafka-races`, apply to all fixtures. In pytest.ini, put each setting and each comment

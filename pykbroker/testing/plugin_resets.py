@@ -260,4 +260,4 @@ class Resets:
             self._reset(test, broker)
             assert broker._isolation.current is not None
             broker._isolation.current.add_note(LATE_RESET, warns=has_lost, may_fail=False)
-        broker._isolation.own_new_clients()
+        broker._hand_over()

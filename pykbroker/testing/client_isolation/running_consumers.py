@@ -224,8 +224,16 @@ class RunningConsumers:
         known = (self._fetched[each] for each in connections.values() if each in self._fetched)
         return [Consumer(each.client_id, group, topics, each.origin, is_kept) for each in known]
 
+    def add_fixture_topics(self, server: Server) -> None:
+        """Treat the topics created since the reset as a fixture's. This runs in the test's thread."""
+        of_settings = {each.name for each in server.startup_topics}
+        for name, topic in server.metadata.image.topics.items():
+            if name not in of_settings and not is_internal(name):
+                self._of_fixtures.add(name)
+                self._starts.setdefault(topic.topic_id, {})
+
     def release(self, topic: str) -> None:
-        """Let the test create a fixture's topic once, as it had to in 1.1.0. This runs in the test's thread."""
+        """Let the test create a fixture's topic once, as it had to up to 1.2.0. This runs in the test's thread."""
         if topic in self._of_fixtures:
             self._of_fixtures.remove(topic)
             self._unclaimed.add(topic)

@@ -71,6 +71,48 @@ def test_reset_precedes_function_scoped_fixtures(pytester):
     run(pytester, ORDER_OF_FIXTURES, "kafka_strict=true").assert_outcomes(passed=3, warnings=0)
 
 
+RECREATED_TOPIC = """
+import unittest
+
+from pykbroker.testing import KafkaMixin
+
+@pytest.fixture(autouse=True)
+def topics(servers):
+    create(servers, "orders", 1)
+
+@pytest.mark.parametrize("partitions", [1, 3])
+def test_replaces_it_once(kafka_broker, partitions):
+    kafka_broker.create_topic("orders", partitions, {"retention.ms": "1000000"})
+    topic = kafka_broker.topics["orders"]
+    assert (topic.partitions, topic.config) == (partitions, {"retention.ms": "1000000"})
+    with pytest.raises(Exception, match="already exists"):
+        kafka_broker.create_topic("orders")
+
+def test_keeps_its_records(servers, kafka_broker):
+    send(servers, "orders")
+    with pytest.raises(Exception, match="already exists"):
+        kafka_broker.create_topic("orders", 3)
+    assert len(kafka_broker.records("orders")) == 1
+
+def test_client_cannot_replace_it(servers, kafka_broker):
+    with pytest.raises(Exception, match="TOPIC_ALREADY_EXISTS"):
+        create(servers, "orders", 3)
+
+class TestMixin(KafkaMixin, unittest.TestCase):
+    @pytest.fixture(autouse=True)
+    def topics(self):
+        self.kafka_broker.create_topic("orders")
+
+    def test_replaces_it(self):
+        self.kafka_broker.create_topic("orders", 3)
+        assert self.kafka_broker.topics["orders"].partitions == 3
+"""
+
+
+def test_create_topic_replaces_the_empty_topic_of_an_earlier_fixture(pytester):
+    run(pytester, RECREATED_TOPIC).assert_outcomes(passed=5)
+
+
 SESSION_ONLY = """
 @pytest.mark.parametrize("number", range(2))
 def test_offset(servers, number):
