@@ -279,10 +279,15 @@ class Log:
         )
 
     def validate_in_thread(
-        self, records: Buffer, header: BatchHeader | None, now_ms: int, limit: int | None = None
+        self,
+        records: Buffer,
+        header: BatchHeader | None,
+        now_ms: int,
+        limit: int | None = None,
+        check_cancelled: Callable[[], None] | None = None,
     ) -> ValidatedBatch:
         """Validate a client's batch in a worker thread, and write it to a file if it is large. Raise ApiError if invalid."""
-        checked = validate_batch(records, header, self.rules, CLIENT, now_ms, limit)
+        checked = validate_batch(records, header, self.rules, CLIENT, now_ms, limit, check_cancelled)
         _, size, _ = checked
         return checked if size < LARGE_BATCH_BYTES else BatchFile(checked).write(self.pool.files, self.path)
 

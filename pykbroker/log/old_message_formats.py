@@ -7,6 +7,8 @@ counterparts: LogValidator, UnifiedLog.analyzeAndValidateRecords and LazyDownCon
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from pykbroker.errors import ApiError, DecompressionLimitError
 from pykbroker.machine.files import Buffer
 from wire.errors import ErrorCode
@@ -19,7 +21,9 @@ from wire.records.legacy import UnsupportedCodec, message_bounds, read_messages,
 MAX_CONVERTED_RECORDS = 10_000
 
 
-def convert_up(records: Buffer, max_message_bytes: int, limit: int) -> bytes:
+def convert_up(
+    records: Buffer, max_message_bytes: int, limit: int, check_cancelled: Callable[[], None] | None = None
+) -> bytes:
     """Convert a produced message set to one batch with base offset 0, which the log then validates like any other.
 
     `max_message_bytes` limits each message or compressed wrapper, and `limit` the decompressed records. As in Kafka, all
@@ -37,7 +41,7 @@ def convert_up(records: Buffer, max_message_bytes: int, limit: int) -> bytes:
                     f"the message has {end - begin} bytes, but max.message.bytes is {max_message_bytes}",
                 )
             verify_crc(data, begin, end)
-        return messages_to_batch(read_messages(data, verify=False), limit)
+        return messages_to_batch(read_messages(data, verify=False), limit, check_cancelled)
     except TooLarge:
         raise DecompressionLimitError(ErrorCode.INVALID_RECORD, limit) from None
     except CorruptBatch as error:

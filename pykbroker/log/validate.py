@@ -12,7 +12,8 @@ The records are fully validated if:
 - pykbroker.validate.all.records is set, as it is in test brokers.
 
 Otherwise an uncompressed batch gets a structural check (`validate_records`), and a compressed one is not decompressed.
-Records are decompressed as a stream (wire/records/slices.py), so only the size of each one is limited.
+Records are decompressed as a stream (wire/records/slices.py), so memory limits only the size of each one. MAX_BATCH_BYTES
+and MAX_BATCH_RECORDS bound the time that a batch takes, and its caller can cancel the validation.
 docs/decisions/0002-log.md gives the cost, and the resulting differences from Kafka.
 
 The log relies on the header: retention, timestamp searches, rolling and producer expiration use its largest timestamp,
@@ -26,7 +27,7 @@ LogValidator, UnifiedLog.analyzeAndValidateRecords and ProduceRequest.validateRe
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from enum import Enum, auto
 from itertools import chain, starmap
@@ -64,6 +65,10 @@ from wire.records.record import decompress_records, read_varint, write_varint
 from wire.records.slices import RecordSlice, RecordSlices, RecordTooLarge
 
 MAX_RECORD_ERRORS = 1000  # invalid records listed in one response
+# For a compressed batch that is validated. Java's producer counts a batch's uncompressed bytes in an int, and librdkafka
+# allows at most 1 GB and a million records.
+MAX_BATCH_BYTES = 4 * 1024 * 1024 * 1024
+MAX_BATCH_RECORDS = 10_000_000
 SLOW_RECORD_COUNT = 10_000  # validating this many takes 4 ms, or 0.1 ms with the C extension
 SLOW_COMPRESSED_BYTES, SLOW_COMPRESSED_COUNT = (
     16 * 1024,
@@ -169,17 +174,19 @@ def validate_batch(
     origin: AppendOrigin,
     now_ms: int,
     limit: int | None = None,
+    check_cancelled: Callable[[], None] | None = None,
 ) -> ValidatedBatch:
     """Validate one batch from a producer or a coordinator. `header` is the result of `header_of`.
 
     A `limit` below the topic's decompression limit applies to all records together. The caller can try again without it.
+    `check_cancelled` is called regularly while records are decompressed, and can raise an exception to end that.
 
     Raises:
         ApiError: The batch is invalid. The code is the one that Kafka returns.
     """
     from_client = origin is CLIENT
     if header is None:
-        records = _convert_legacy(records, rules, limit)
+        records = _convert_legacy(records, rules, limit, check_cancelled)
         header = batches.read_header(records)
     size = len(records)
     base_offset, length, _, _, crc, attributes, delta, base_ms, timestamp, producer_id, _, sequence, count = (
@@ -220,14 +227,14 @@ def validate_batch(
             and not can_trust_compressed_header(base_ms, timestamp, now_ms, count, length)
         )
     ):
-        return _validate_deeply(view[:size], header, rules, now_ms, limit)
+        return _validate_deeply(view[:size], header, rules, now_ms, limit, check_cancelled)
     if from_client and not codec:
         try:
             max_delta = validate_records(view[HEADER_SIZE:size], count)
         except InvalidRecord as error:
             _invalid(str(error))
         if max_delta is None or base_ms + max_delta != timestamp:
-            return _validate_deeply(view[:size], header, rules, now_ms, limit)
+            return _validate_deeply(view[:size], header, rules, now_ms, limit, check_cancelled)
     if size > rules.segment_bytes:
         _too_large_for_segment(size, rules)
     return header, size, [view[PREFIX_SIZE:size]]
@@ -293,10 +300,14 @@ def _is_highly_compressed(records: Buffer, header: BatchHeader) -> bool:
     return False
 
 
-def _convert_legacy(records: Buffer, rules: ValidationRules, limit: int | None) -> Buffer:
+def _convert_legacy(
+    records: Buffer, rules: ValidationRules, limit: int | None, check_cancelled: Callable[[], None] | None
+) -> Buffer:
     """Convert a legacy message set to one v2 batch. Raise ApiError for any other data without a v2 header."""
     if len(records) > MAGIC_OFFSET and records[MAGIC_OFFSET] < MAGIC_V2:
-        return convert_up(records, rules.max_message_bytes, limit or rules.decompression_limit)
+        return convert_up(
+            records, rules.max_message_bytes, limit or rules.decompression_limit, check_cancelled
+        )
     single_batch_size(records)
     raise AssertionError("header_of returned None for a complete v2 batch")
 
@@ -340,16 +351,25 @@ def _check_unusual_header(header: BatchHeader) -> None:
 
 
 def _validate_deeply(
-    batch: memoryview, header: BatchHeader, rules: ValidationRules, now_ms: int, limit: int | None
+    batch: memoryview,
+    header: BatchHeader,
+    rules: ValidationRules,
+    now_ms: int,
+    limit: int | None,
+    check_cancelled: Callable[[], None] | None,
 ) -> ValidatedBatch:
     """Run the checks that need the records, and return the batch in the form that the topic requires."""
-    max_bytes = limit if limit and limit < rules.decompression_limit else None
-    slices = RecordSlices(batch, header, rules.max_record_bytes, max_bytes)
+    if header.codec != Codec.NONE and header.count > MAX_BATCH_RECORDS:
+        _too_large_to_validate(f"{MAX_BATCH_RECORDS} records")
+    max_bytes = limit if limit and limit < rules.decompression_limit else MAX_BATCH_BYTES
+    slices = RecordSlices(batch, header, rules.max_record_bytes, max_bytes, check_cancelled)
     try:
         summary = _summarize(slices, header, rules)
     except RecordTooLarge as error:
         _record_too_large(error.size, rules)
     except TooLarge as error:
+        if error.limit == MAX_BATCH_BYTES:
+            _too_large_to_validate(f"{MAX_BATCH_BYTES} bytes")
         raise DecompressionLimitError(ErrorCode.INVALID_RECORD, error.limit) from None
     except InvalidRecord as error:
         _invalid(str(error))
@@ -470,6 +490,12 @@ def _too_large(size: int, rules: ValidationRules) -> NoReturn:
     raise ApiError(
         ErrorCode.MESSAGE_TOO_LARGE,
         f"the record batch has {size} bytes, but max.message.bytes is {rules.max_message_bytes}",
+    )
+
+
+def _too_large_to_validate(limit: str) -> NoReturn:
+    raise ApiError(
+        ErrorCode.MESSAGE_TOO_LARGE, f"the batch decompresses to more than {limit}; send smaller batches"
     )
 
 

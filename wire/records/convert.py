@@ -13,7 +13,7 @@ and RecordsUtil.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from struct import error as StructError
 
 from wire.records.batch import (
@@ -47,14 +47,18 @@ from wire.records.record import Record, decompress_records, write_record
 
 MAX_DELTA = (1 << 63) - 1  # the largest timestamp delta of a record
 FAST_GZIP = 1  # three times as fast as the default level; the wrapper is compressed again for each fetch
+MESSAGES_PER_CHECK = 10_000  # about 30 ms
 WRAPPER_NOT_ALONE = "a compressed message must be the only message in its set"
 
 
-def messages_to_batch(messages: Iterator[Message], limit: int = DEFAULT_LIMIT) -> bytes:
+def messages_to_batch(
+    messages: Iterator[Message], limit: int = DEFAULT_LIMIT, check_cancelled: Callable[[], None] | None = None
+) -> bytes:
     """Up-convert the result of `read_messages`, which is single messages or one wrapper, to a batch with base offset 0.
 
-    `limit` bounds the size of the records before compression. Raises CorruptBatch or InvalidRecord, including its subclasses
-    TooLarge and UnsupportedCodec.
+    `limit` bounds the size of the records before compression. `check_cancelled` is called regularly, and can raise an
+    exception to end the conversion. Raises CorruptBatch or InvalidRecord, including its subclasses TooLarge and
+    UnsupportedCodec.
     """
     first = next(messages, None)
     if first is None:
@@ -86,6 +90,8 @@ def messages_to_batch(messages: Iterator[Message], limit: int = DEFAULT_LIMIT) -
         if len(body) > limit:
             raise TooLarge(limit)
         count += 1
+        if check_cancelled is not None and count % MESSAGES_PER_CHECK == 0:
+            check_cancelled()
     append_time = attributes & TIMESTAMP_TYPE_BIT if first.magic else 0
     return _encode_batch(compress(codec, body), codec | append_time, count, base_timestamp, max_timestamp)
 

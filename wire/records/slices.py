@@ -6,7 +6,7 @@ gigabytes. Such a batch is read in slices of whole records. Nearly every other b
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from wire.records.batch import HEADER_SIZE, LOG_OVERHEAD, BatchHeader, Buffer, Codec, InvalidRecord
@@ -40,15 +40,22 @@ class RecordSlices:
     Args:
         max_record_bytes: A larger record is not decompressed. Only a record that spans slices is checked.
         max_bytes: The limit for all records together, if there is one.
+        check_cancelled: Called for each decompressed piece. It can raise an exception to end the iteration.
     """
 
     def __init__(
-        self, batch: Buffer, header: BatchHeader, max_record_bytes: int, max_bytes: int | None = None
+        self,
+        batch: Buffer,
+        header: BatchHeader,
+        max_record_bytes: int,
+        max_bytes: int | None = None,
+        check_cancelled: Callable[[], None] | None = None,
     ) -> None:
         self._body = memoryview(batch)[HEADER_SIZE : header.batch_length + LOG_OVERHEAD]
         self._header = header
         self._max_record_bytes = max_record_bytes
         self._max_bytes = max_bytes
+        self._check_cancelled = check_cancelled
         self._only: RecordSlice | None = None
 
     def __iter__(self) -> Iterator[RecordSlice]:
@@ -62,6 +69,8 @@ class RecordSlices:
         size, needed, left = 0, SLICE_BYTES, header.count
         piece_limit = max(self._max_record_bytes + SLICE_BYTES, DEFAULT_LIMIT)
         for piece in decompress_pieces(header.codec, self._body, self._max_bytes, piece_limit):
+            if self._check_cancelled is not None:
+                self._check_cancelled()
             pieces.append(piece)
             size += len(piece)
             if size <= needed:

@@ -231,7 +231,14 @@ class Appender:
                 result = self.append(topic, data.index, data.records, header)  # type: ignore[arg-type]
                 if isinstance(result, SlowBatch):
                     partition, records = result
-                    validate = partial(partition.log.validate_in_thread, records, header, clock.now_ms())
+                    check_cancelled = partial(self.ctx.broker.world.threads.pause, 0)
+                    validate = partial(
+                        partition.log.validate_in_thread,
+                        records,
+                        header,
+                        clock.now_ms(),
+                        check_cancelled=check_cancelled,
+                    )
                     try:
                         checked = yield validate, partition.log.rules.decompression_limit
                     except ApiError as error:

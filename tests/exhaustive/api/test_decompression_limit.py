@@ -16,6 +16,7 @@ from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.topic import resolve
 from pykbroker.config.topic_settings import MAX_JAVA_ARRAY_BYTES
 from pykbroker.errors import DecompressionLimitError
+from pykbroker.log import validate
 from tests.support.batches import records_in
 from tests.support.handlers.storage_broker import NOW_MS, StorageBroker, batch, keyed_batch, topic
 from tests.support.log.compacting import compact
@@ -23,7 +24,7 @@ from wire.errors import ErrorCode
 from wire.messages.fetch import FetchPartition, FetchTopic
 from wire.messages.list_offsets import ListOffsetsPartition, ListOffsetsTopic
 from wire.messages.produce import PartitionProduceData, TopicProduceData
-from wire.records.batch import Codec
+from wire.records.batch import HEADER_SIZE, Codec, pack_header, read_header
 from wire.records.legacy import build_wrapper, write_message
 from wire.records.record import Record, build_batch
 
@@ -208,3 +209,56 @@ def test_large_decompressions_run_one_at_a_time_and_do_not_delay_small_ones() ->
 
     trio.run(main)
     assert finished == [8 * MIB, 9 * MIB, 9 * MIB, 9 * MIB]
+
+
+def test_batch_with_too_many_records_is_not_decompressed(broker: StorageBroker) -> None:
+    broker.set_topics(topic("t", config=VALIDATED))
+    valid = batch(b"a", codec=Codec.ZSTD)
+    count = validate.MAX_BATCH_RECORDS + 1
+    header = read_header(valid)._replace(count=count, last_offset_delta=count - 1)
+    body = valid[HEADER_SIZE:]
+    row = produce(broker, bytes(pack_header(header, [body])) + body)
+    assert row.error_code == ErrorCode.MESSAGE_TOO_LARGE
+    assert "10000000 records" in row.error_message
+
+
+@pytest.mark.parametrize("codec", [Codec.GZIP, Codec.SNAPPY, Codec.LZ4, Codec.ZSTD])
+def test_decompressed_size_of_a_whole_batch_is_limited(broker: StorageBroker, monkeypatch, codec) -> None:
+    monkeypatch.setattr(validate, "MAX_BATCH_BYTES", 12 * MIB)
+    broker.set_topics(topic("t", config=VALIDATED))
+    assert produce(broker, batch(*[bytes(MIB)] * 11, codec=codec)).error_code == 0
+    row = produce(broker, batch(*[bytes(MIB)] * 13, codec=codec))
+    assert row.error_code == ErrorCode.MESSAGE_TOO_LARGE
+    assert "send smaller batches" in row.error_message
+
+
+def legacy_wrapper(count: int) -> bytes:
+    messages = bytearray()
+    for offset in range(count):
+        write_message(messages, 1, offset, NOW_MS, None, b"a")
+    return build_wrapper(messages, Codec.GZIP, 1, count - 1, NOW_MS)
+
+
+@pytest.mark.parametrize("version", [2, 9])
+def test_validation_ends_when_its_request_is_cancelled(broker: StorageBroker, monkeypatch, version) -> None:
+    """Shutdown cancels the request. Here that happens when the worker thread begins."""
+    broker.set_topics(topic("t", config=VALIDATED))
+    records = legacy_wrapper(20_000) if version == 2 else batch(bytes(MIB), codec=Codec.ZSTD)
+    data = [TopicProduceData(name="t", partition_data=[PartitionProduceData(index=0, records=records)])]
+    scope = trio.CancelScope()
+    finished = []
+
+    def cancel_and_validate(*arguments):
+        trio.from_thread.run_sync(scope.cancel)
+        return validate.validate_batch(*arguments)
+
+    async def main() -> None:
+        with scope:
+            await broker.client.call("Produce", version, acks=1, topic_data=data)
+
+    monkeypatch.setattr("pykbroker.log.log.validate_batch", cancel_and_validate)
+    monkeypatch.setattr(validate, "summarize_records", lambda *_: finished.append("validation"))
+    monkeypatch.setattr("wire.records.convert.compress", lambda *_: finished.append("conversion"))
+    trio.run(main)
+    assert scope.cancelled_caught
+    assert finished == []

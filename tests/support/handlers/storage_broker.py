@@ -111,7 +111,7 @@ class StorageBroker:
     clock: CountingClock = field(default_factory=CountingClock)
     threads: Threads = field(default_factory=WorkerThreads)
     recovers: bool = True
-    world = SimpleNamespace(network=SocketNetwork())
+    world = SimpleNamespace(network=SocketNetwork(), threads=WorkerThreads())
 
     def __post_init__(self) -> None:
         self.id = BROKER_ID
