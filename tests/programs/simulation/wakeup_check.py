@@ -34,7 +34,9 @@ def is_deleted(partition: Partition, variables: Variables) -> bool:
 
 
 def is_committed_or_can_flush(partition: Partition, variables: Variables) -> bool:
-    can_flush = partition.needs_flush and not partition.flusher.is_flushing
+    # A flush that only later records require is up to the request that has appended them.
+    unflushed = variables["offset"] - partition.log.recovery_point
+    can_flush = 0 < partition.flush_messages <= unflushed and not partition.flusher.is_flushing
     return can_flush or not partition.is_leader or partition.high_watermark >= variables["offset"]
 
 
