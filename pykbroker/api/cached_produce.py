@@ -13,7 +13,7 @@ from contextlib import suppress
 from pykbroker.api.bound_apis import LARGE_REQUEST_BYTES, BoundApi, Cache, Encoded, ResponseBody
 from pykbroker.api.context import Context
 from pykbroker.api.handlers.produce import Appender, SlowBatch
-from pykbroker.log.validate import header_of
+from pykbroker.log.batches.validate import header_of
 from wire.encoded_elements import element_of, with_encoded
 from wire.errors import WireError
 from wire.messages.produce import (

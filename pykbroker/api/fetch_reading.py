@@ -23,8 +23,8 @@ from pykbroker.api.partitions import LEADER_ERRORS, PARTITION_ERRORS, current_le
 from pykbroker.core.fetch_sessions import PartitionResponses, SessionPartition
 from pykbroker.core.replication.nearest_replica import preferred_read_replica
 from pykbroker.errors import ApiError
-from pykbroker.log.epochs import NO_EPOCH
-from pykbroker.log.file_slice import FileSlice
+from pykbroker.log.segments.file_slice import FileSlice
+from pykbroker.log.state.epochs import NO_EPOCH
 from pykbroker.server.net.connection import SEND_ABOVE
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import (

@@ -22,7 +22,7 @@ from pykbroker.api.fetch_reading import FetchPass, error_row, read_partitions
 from pykbroker.api.partitions import PARTITION_ERRORS
 from pykbroker.core.fetch_sessions import SessionPartition
 from pykbroker.errors import DecompressionLimitError
-from pykbroker.log.old_message_formats import convert_down
+from pykbroker.log.batches.old_message_formats import convert_down
 from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import READ_UNCOMMITTED, PartitionRead

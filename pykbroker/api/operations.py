@@ -16,7 +16,7 @@ from pykbroker.core.security.operations import AclOperation as AclOperation
 from pykbroker.core.security.operations import RequiredPermission as RequiredPermission
 from pykbroker.core.security.operations import ResourceType as ResourceType
 from pykbroker.core.security.operations import operation_bits as operation_bits
-from pykbroker.log.validate import header_of
+from pykbroker.log.batches.validate import header_of
 
 if TYPE_CHECKING:
     from pykbroker.api.context import Context

@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from pykbroker.api.client_authorizer import ClientAuthorizer
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.core.telemetry.clients import ClientTelemetry
-    from pykbroker.log.log_manager import LogManager
+    from pykbroker.log.directories.log_manager import LogManager
     from pykbroker.machine.clock import Clock
     from pykbroker.machine.world import World
     from pykbroker.server.cluster.broker_stores import BrokerStore

@@ -25,7 +25,7 @@ from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.coordinator_machine import Producer
 from pykbroker.core.transactions.commands import AddPartitions, VerifyPartitions
 from pykbroker.errors import ApiError
-from pykbroker.log.validate import header_of
+from pykbroker.log.batches.validate import header_of
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.server.coordinators.transaction_verification import PendingVerification
 from wire.errors import ErrorCode

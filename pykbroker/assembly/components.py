@@ -25,9 +25,9 @@ from pykbroker.core.cluster import cordoned
 from pykbroker.core.cluster.image import NO_CONTROLLER, BrokerImage, ClusterImage
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC
 from pykbroker.errors import ConfigError
-from pykbroker.log.log_dir import check_owner
-from pykbroker.log.log_manager import LogManager
-from pykbroker.log.metadata_copy import ChangeCount, read_count
+from pykbroker.log.directories.log_dir import check_owner
+from pykbroker.log.directories.log_manager import LogManager
+from pykbroker.log.directories.metadata_copy import ChangeCount, read_count
 from pykbroker.machine.clock import ClockJumpDetector
 from pykbroker.machine.files import max_open_files
 from pykbroker.machine.poller import Poller

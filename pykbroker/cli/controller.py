@@ -12,7 +12,7 @@ import trio
 from pykbroker.assembly.process import run_loop
 from pykbroker.assembly.security import create_controller_network
 from pykbroker.cli.store_process import SNAPSHOT_EVERY, run_until_stopped
-from pykbroker.log.log_dir import formatted_for, read_meta_properties
+from pykbroker.log.directories.log_dir import formatted_for, read_meta_properties
 from pykbroker.machine.world import World, real_world
 from pykbroker.processes.ready_notification import SWITCH_INTERVAL_S
 from pykbroker.processes.this_process import exit_code_queue, raise_open_files_limit

@@ -1,8 +1,8 @@
 """`pykbroker recover`: rebuild lost metadata from the logs of a stopped broker.
 
 Startup does most metadata recovery by itself (server/znode_recovery/loss_detection.py). This command handles the rest:
-a corrupt metadata store, and logs that were renamed to `-stray` (log/log_names.py) because their topic was unknown. It
-works on the broker's embedded store or on the store that its cluster shares:
+a corrupt metadata store, and logs that were renamed to `-stray` (log/directories/log_names.py) because their topic was
+unknown. It works on the broker's embedded store or on the store that its cluster shares:
 
 1. If the embedded store is corrupt, rename it and create a new one.
 2. Give the logs of unknown topics their original names, and then create the metadata of these topics. In a cluster,
@@ -32,11 +32,11 @@ from pykbroker.config.loading import NamedOptions, load
 from pykbroker.config.paths import DataPaths
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.log.checkpoints import META_PROPERTIES
-from pykbroker.log.log_dir import read_meta_properties
-from pykbroker.log.log_discovery import FoundLog
-from pykbroker.log.log_manager import LogManager
-from pykbroker.log.log_names import STRAY, marked_path
-from pykbroker.log.metadata_copy import read_count
+from pykbroker.log.directories.log_dir import read_meta_properties
+from pykbroker.log.directories.log_discovery import FoundLog
+from pykbroker.log.directories.log_manager import LogManager
+from pykbroker.log.directories.log_names import STRAY, marked_path
+from pykbroker.log.directories.metadata_copy import read_count
 from pykbroker.machine.file_owner import unprivileged_owner
 from pykbroker.machine.files import Files, move_directory
 from pykbroker.machine.world import World, real_world

@@ -38,29 +38,8 @@ from typing import NamedTuple
 
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.errors import ApiError
-from pykbroker.log import segment_swap
-from pykbroker.log.batch_file import LARGE_BATCH_BYTES, BatchFile
-from pykbroker.log.checkpoints import matches_topic_id, read_topic_id, write_topic_id
-from pykbroker.log.file_pool import FilePool
-from pykbroker.log.file_slice import FileSlice
-from pykbroker.log.flush import FlushJob
-from pykbroker.log.index import MAX_RELATIVE_OFFSET
-from pykbroker.log.loader import LogLoader
-from pykbroker.log.producers import BatchMetadata
-from pykbroker.log.quarantine import Quarantine, list_quarantine
-from pykbroker.log.recovery import LoadedLog, first_unflushed
-from pykbroker.log.segment import LogSegment, SegmentLimits
-from pykbroker.log.segment_shrink import SegmentShrink
-from pykbroker.log.segment_swap import SegmentSwap
-from pykbroker.log.timestamp_search import (
-    TimestampOffset,
-    TimestampSearch,
-    first_record_at,
-    max_timestamp_record,
-)
-from pykbroker.log.truncation_replay import TruncationReplay
-from pykbroker.log.unflushed import UnflushedFiles
-from pykbroker.log.validate import (
+from pykbroker.log.batches.batch_file import LARGE_BATCH_BYTES, BatchFile
+from pykbroker.log.batches.validate import (
     CLIENT,
     AppendOrigin,
     ValidatedBatch,
@@ -69,6 +48,27 @@ from pykbroker.log.validate import (
     validate_batch,
     validate_follower_batches,
 )
+from pykbroker.log.checkpoints import matches_topic_id, read_topic_id, write_topic_id
+from pykbroker.log.flushing.flush import FlushJob
+from pykbroker.log.flushing.unflushed import UnflushedFiles
+from pykbroker.log.recovery.loader import LogLoader
+from pykbroker.log.recovery.log_recovery import LoadedLog, first_unflushed
+from pykbroker.log.recovery.truncation_replay import TruncationReplay
+from pykbroker.log.segments import segment_swap
+from pykbroker.log.segments.file_pool import FilePool
+from pykbroker.log.segments.file_slice import FileSlice
+from pykbroker.log.segments.index import MAX_RELATIVE_OFFSET
+from pykbroker.log.segments.quarantine import Quarantine, list_quarantine
+from pykbroker.log.segments.segment import LogSegment, SegmentLimits
+from pykbroker.log.segments.segment_shrink import SegmentShrink
+from pykbroker.log.segments.segment_swap import SegmentSwap
+from pykbroker.log.segments.timestamp_search import (
+    TimestampOffset,
+    TimestampSearch,
+    first_record_at,
+    max_timestamp_record,
+)
+from pykbroker.log.state.producers import BatchMetadata
 from pykbroker.machine.files import OUT_OF_DESCRIPTORS, Buffer, Files, wait_for_busy_files
 from wire.errors import ErrorCode
 from wire.records.batch import NO_TIMESTAMP, PREFIX, PREFIX_SIZE, BatchHeader

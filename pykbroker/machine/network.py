@@ -42,8 +42,8 @@ MAX_LOOKUP_THREADS = 32
 def max_socket_descriptor() -> int:
     """Return the descriptor number from which connections are rejected. The system always assigns the lowest free one.
 
-    Logs may keep half of the last quarter open (log/file_pool.py). The rest is for the metadata store and short-lived
-    files.
+    Logs may keep half of the last quarter open (log/segments/file_pool.py). The rest is for the metadata store and
+    short-lived files.
     """
     return max_open_files() * 3 // 4
 

@@ -17,7 +17,7 @@ from pykbroker.api.bound_apis import BoundApi, Encoded, Hooks
 from pykbroker.api.fetch_reading import FIRST_WITH_TOPIC_IDS
 from pykbroker.api.operations import is_from_follower
 from pykbroker.errors import ApiError
-from pykbroker.log.validate import CLIENT, AppendOrigin, ValidatedBatch
+from pykbroker.log.batches.validate import CLIENT, AppendOrigin, ValidatedBatch
 from pykbroker.server.partitions.partition import Partition
 from wire.errors import ErrorCode
 

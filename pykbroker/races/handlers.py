@@ -22,7 +22,7 @@ from pykbroker.core.cluster.topics import OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC
 from pykbroker.core.cluster.znodes import sanitize
 from pykbroker.core.controller.config_rules import ConfigResourceType
 from pykbroker.errors import ApiError
-from pykbroker.log.validate import header_of
+from pykbroker.log.batches.validate import header_of
 from pykbroker.races.catalog import Race
 from pykbroker.races.images import TOPIC_RACES
 from pykbroker.races.pending import Change

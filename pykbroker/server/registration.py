@@ -22,9 +22,9 @@ import trio
 from pykbroker.core.cluster.image import BrokerImage
 from pykbroker.core.cluster.znodes import BROKER_TOPICS
 from pykbroker.errors import ApiError, ExitCode, StartError, StartInterrupted
-from pykbroker.log import log_incarnation
-from pykbroker.log.log_dir import start_errors
-from pykbroker.log.log_manager import LogManager
+from pykbroker.log.directories import log_incarnation
+from pykbroker.log.directories.log_dir import start_errors
+from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger
@@ -181,7 +181,7 @@ class Registration:
         """Start a new log incarnation and register again if a log turns out to be shorter than it was.
 
         Once is enough: no log of the old incarnation counts as intact any more, so all of them are compared before an
-        election (log/log_incarnation.py).
+        election (log/directories/log_incarnation.py).
         """
         await has_doubtful_log.wait()
         if not self._metadata_store.is_shared:

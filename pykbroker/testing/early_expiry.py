@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from pykbroker.errors import ApiError
-from pykbroker.log.validate import header_of
+from pykbroker.log.batches.validate import header_of
 from pykbroker.machine.clock import SystemClock
 from pykbroker.server.partitions.partition_reads import READ_UNCOMMITTED
 from pykbroker.testing.data.contents import read_all

@@ -13,12 +13,12 @@ from typing import Any
 import pytest
 
 from pykbroker.config.topic_settings import TopicSettings
-from pykbroker.log import log_incarnation, metadata_copy
+from pykbroker.log.batches.validate import AppendOrigin
+from pykbroker.log.directories import log_incarnation, metadata_copy
+from pykbroker.log.directories.log_dir import format_log_dir
+from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.log import Log
-from pykbroker.log.log_dir import format_log_dir
-from pykbroker.log.log_manager import LogManager
-from pykbroker.log.quarantine import Quarantine
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.segments.quarantine import Quarantine
 from pykbroker.server.partitions.failed_log_dirs import write_probe
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.programs.mutation.flushes import FlushOmittingDisk, flush_calls

@@ -57,7 +57,7 @@ from pykbroker.core.fetch_sessions import (
     restore_sent,
 )
 from pykbroker.errors import ApiError
-from pykbroker.log.epochs import NO_EPOCH
+from pykbroker.log.state.epochs import NO_EPOCH
 from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.server.partitions.follower_tracking import record_follower_fetch
 from pykbroker.server.partitions.partition import Partition

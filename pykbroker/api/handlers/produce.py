@@ -10,9 +10,9 @@ A request goes through `transactional_produce.verify` if it has a transactional 
 validates the contents of a batch; this module does not decompress it.
 
 A batch that has very many records or must be decompressed is validated in a worker thread, which also writes it if it is
-large (log/batch_file.py). A request with many partitions yields to other connections every millisecond. The connection's
-next request waits meanwhile, so its batches stay in order. Kafka's counterparts are KafkaApis.handleProduceRequest and
-DelayedProduce.
+large (log/batches/batch_file.py). A request with many partitions yields to other connections every millisecond. The
+connection's next request waits meanwhile, so its batches stay in order. Kafka's counterparts are
+KafkaApis.handleProduceRequest and DelayedProduce.
 
 Appending removes the records from the request, so that a request that waits for its replicas holds almost no memory.
 
@@ -43,7 +43,7 @@ from pykbroker.api.partitions import (
 )
 from pykbroker.api.transactional_produce import Verification, verify
 from pykbroker.errors import ApiError, RecordValidationError
-from pykbroker.log.validate import (
+from pykbroker.log.batches.validate import (
     CLIENT,
     SMALL_BATCH_BYTES,
     SPECIAL_ATTRIBUTES,

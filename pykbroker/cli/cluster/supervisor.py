@@ -26,7 +26,7 @@ from pykbroker.config.listeners import broker_listeners
 from pykbroker.config.loading import NamedOptions, load, parse_listen_option
 from pykbroker.config.metadata_exposure import EXPOSED, is_security_configured
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.log.log_dir import read_meta_properties
+from pykbroker.log.directories.log_dir import read_meta_properties
 from pykbroker.machine.files import Files
 from pykbroker.machine.world import World, real_world
 from pykbroker.processes.children import Child, get_fork

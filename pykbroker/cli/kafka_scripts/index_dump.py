@@ -6,8 +6,8 @@ import os
 from collections.abc import Iterator
 
 from pykbroker.client.errors import CommandError
-from pykbroker.log.index import OffsetIndex, TimeIndex, decode_aborted
-from pykbroker.log.producers import CorruptSnapshot, ProducerStateManager
+from pykbroker.log.segments.index import OffsetIndex, TimeIndex, decode_aborted
+from pykbroker.log.state.producers import CorruptSnapshot, ProducerStateManager
 from wire.records.batch import HEADER_SIZE, read_header
 
 

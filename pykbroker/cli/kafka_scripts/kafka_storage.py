@@ -15,7 +15,7 @@ from pykbroker.cli.tables import print_lines
 from pykbroker.client.errors import CommandError
 from pykbroker.config.kraft_quorum import INITIAL_CONTROLLERS_FILE, parse_voters
 from pykbroker.config.loading import load
-from pykbroker.log.log_dir import format_log_dir, read_meta_properties, start_errors
+from pykbroker.log.directories.log_dir import format_log_dir, read_meta_properties, start_errors
 from pykbroker.machine.clock import SystemClock, random_uuid
 from pykbroker.machine.world import real_world
 from pykbroker.uuids import format_uuid

@@ -17,7 +17,7 @@ from pykbroker.core.cluster.stored_json import (
 from pykbroker.core.cluster.znodes import broker_path
 from pykbroker.machine.files import printable_path
 
-FIRST_INCARNATION = 1  # The broker has never lost a record (log/log_incarnation.py).
+FIRST_INCARNATION = 1  # The broker has never lost a record (log/directories/log_incarnation.py).
 SECURITY_PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 
 

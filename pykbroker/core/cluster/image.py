@@ -42,7 +42,7 @@ class BrokerImage(NamedTuple):
         epoch: The broker epoch, which is the czxid of its registration. It changes after a restart or a lost session.
         transaction_version, group_version, streams_version, share_version: The highest supported feature levels.
         first_epoch: The epoch of this process's first registration, or 0 if this is the first.
-        incarnation: Its log incarnation (log/log_incarnation.py), or 0 if it reports none.
+        incarnation: Its log incarnation (log/directories/log_incarnation.py), or 0 if it reports none.
         cordoned: The value of `cordoned.log.dirs` at its startup (cordoned.py).
         static_min_isr: The `min.insync.replicas` of its static configuration, or 0 if it reports none.
     """

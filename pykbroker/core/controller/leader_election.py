@@ -3,9 +3,9 @@
 Terms:
 
 - The *incarnation* of a log is a number that a broker stores with its logs and states when it registers
-  (log/log_incarnation.py). It changes whenever a log may have lost records: the machine stopped before everything was
-  flushed, the directory is a copy, or a log has become shorter. A crash of the process alone does not change it,
-  because the operating system still has the written data.
+  (log/directories/log_incarnation.py). It changes whenever a log may have lost records: the machine stopped before
+  everything was flushed, the directory is a copy, or a log has become shorter. A crash of the process alone does not change
+  it, because the operating system still has the written data.
 - The *candidates* are the ISR and the eligible leader replicas (eligible_leaders.py). The partition state lists them,
   each with its incarnation. A candidate is *intact* if its broker is registered with that same incarnation.
 - A broker is *responsive* if it has just responded to the controller under its current registration.

@@ -16,7 +16,7 @@ import trio
 
 from pykbroker.core.cluster import znodes
 from pykbroker.errors import ConfigError, ExitCode, StartError
-from pykbroker.log.metadata_copy import TRANSACTIONS, ChangeCount
+from pykbroker.log.directories.metadata_copy import TRANSACTIONS, ChangeCount
 from pykbroker.machine.threads import Worker
 from pykbroker.server.cluster.crash_detection import CrashDetector
 from pykbroker.server.cluster.quorum_status import NoLeader, QuorumStatus, only_voter_status, status_command

@@ -26,7 +26,7 @@ from pykbroker.config.tables import BROKER
 from pykbroker.config.values import TypedValues, Value
 from pykbroker.core.cluster import znodes
 from pykbroker.errors import ConfigError, ExitCode, StartError, StartInterrupted
-from pykbroker.log.metadata_copy import ChangeCount
+from pykbroker.log.directories.metadata_copy import ChangeCount
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.broker_registration import wait_unregistered
 from pykbroker.server.cluster.broker_stores import BrokerStore

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.core.cluster.stored_json import MalformedZnode, broker_ids, format_ints, parse, parse_int
 from pykbroker.core.cluster.znodes import CLUSTER_ID, parse_cluster_id
-from pykbroker.log.metadata_copy import TRANSACTIONS, ChangeCount
+from pykbroker.log.directories.metadata_copy import TRANSACTIONS, ChangeCount
 from zk.data import Stat
 from zk.errors import MultiError, NoNode
 from zk.operations import Create, Delete, Multi, Step

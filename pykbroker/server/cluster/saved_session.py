@@ -11,7 +11,7 @@ from __future__ import annotations
 import os
 from typing import NamedTuple
 
-from pykbroker.log.log_incarnation import boot_id
+from pykbroker.log.directories.log_incarnation import boot_id
 from pykbroker.machine.files import Files
 from zk.client_session import SessionCredentials
 

@@ -17,7 +17,7 @@ import trio
 
 from pykbroker.core.cluster import znodes
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.log.metadata_copy import ChangeCount
+from pykbroker.log.directories.metadata_copy import ChangeCount
 from pykbroker.machine.files import move_directory
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.broker_stores import (

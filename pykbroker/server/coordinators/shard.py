@@ -49,7 +49,7 @@ from pykbroker.core.coordinator_machine import (
 )
 from pykbroker.core.coordinator_machine import Record as MachineRecord
 from pykbroker.errors import ApiError
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.machine.clock import Clock, ClockJumpDetector
 from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.program_log import get_logger

@@ -24,7 +24,7 @@ from pykbroker.core.transactions.commands import (
 from pykbroker.core.transactions.machine import TransactionMachine, TransactionRules
 from pykbroker.core.transactions.records import Record
 from pykbroker.errors import ApiError
-from pykbroker.log.epochs import NO_EPOCH
+from pykbroker.log.state.epochs import NO_EPOCH
 from pykbroker.machine.clock import Clock, ClockJumpDetector
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.server.coordinators.coordinator import Coordinator

@@ -10,8 +10,8 @@ from collections.abc import Callable
 
 import trio
 
-from pykbroker.log.log_manager import LogManager
-from pykbroker.log.offset_checkpoints import CheckpointJob
+from pykbroker.log.directories.log_manager import LogManager
+from pykbroker.log.directories.offset_checkpoints import CheckpointJob
 from pykbroker.machine.threads import Threads
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 from pykbroker.core.replication.in_sync_replicas import IsrProposal
 from pykbroker.errors import ApiError
-from pykbroker.log.epochs import NO_EPOCH
+from pykbroker.log.state.epochs import NO_EPOCH
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import diverging_epoch
 from wire.errors import ErrorCode

@@ -9,8 +9,8 @@ import errno
 
 import trio
 
-from pykbroker.log.epochs import NO_EPOCH
-from pykbroker.log.timestamp_search import TimestampOffset, TimestampSearch
+from pykbroker.log.segments.timestamp_search import TimestampOffset, TimestampSearch
+from pykbroker.log.state.epochs import NO_EPOCH
 from pykbroker.machine.threads import Threads
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import NO_OFFSET
@@ -61,8 +61,9 @@ def segment_offsets(partition: Partition, timestamp: int, max_count: int, now_ms
 class TimestampSearcher:
     """Searches logs by timestamp without blocking the event loop.
 
-    A search runs in steps of about a millisecond (log/timestamp_search.py). Decompressing a batch can take longer, so it
-    runs in a worker thread. All searches share one thread, so a client that searches a lot delays only other searches.
+    A search runs in steps of about a millisecond (log/segments/timestamp_search.py). Decompressing a batch can take longer,
+    so it runs in a worker thread. All searches share one thread, so a client that searches a lot delays only other
+    searches.
     """
 
     def __init__(self, threads: Threads) -> None:

@@ -36,11 +36,11 @@ from pykbroker.core.replication.in_sync_replicas import LeaderState
 from pykbroker.core.replication.rejected_batches import is_idempotent
 from pykbroker.core.replication.throttle import is_throttled_replica
 from pykbroker.errors import ApiError
-from pykbroker.log.batch_file import BatchFile
-from pykbroker.log.epochs import NO_EPOCH, EpochEnd
-from pykbroker.log.file_slice import FileSlice
+from pykbroker.log.batches.batch_file import BatchFile
+from pykbroker.log.batches.validate import AppendOrigin, ValidatedBatch, header_of
 from pykbroker.log.log import Log, LogAppendInfo
-from pykbroker.log.validate import AppendOrigin, ValidatedBatch, header_of
+from pykbroker.log.segments.file_slice import FileSlice
+from pykbroker.log.state.epochs import NO_EPOCH, EpochEnd
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger

@@ -9,10 +9,10 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from pykbroker.errors import ApiError
-from pykbroker.log.epochs import NO_EPOCH, EpochEnd, diverges
-from pykbroker.log.file_slice import FileSlice
 from pykbroker.log.log import Log
-from pykbroker.log.segment import CorruptSegmentError
+from pykbroker.log.segments.file_slice import FileSlice
+from pykbroker.log.segments.segment import CorruptSegmentError
+from pykbroker.log.state.epochs import NO_EPOCH, EpochEnd, diverges
 from wire.errors import ErrorCode
 from wire.records.batch import HEADER_SIZE, LOG_OVERHEAD, iterate_batches, read_header
 

@@ -19,12 +19,12 @@ from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.replication.replica_commands import HostReplica
 from pykbroker.errors import ApiError
-from pykbroker.log import move_switch
 from pykbroker.log.checkpoints import matches_topic_id
-from pykbroker.log.loader import RecoveryNeeded
+from pykbroker.log.directories import move_switch
+from pykbroker.log.directories.log_dir import LogDir
+from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.log import Log
-from pykbroker.log.log_dir import LogDir
-from pykbroker.log.log_manager import LogManager
+from pykbroker.log.recovery.loader import RecoveryNeeded
 from pykbroker.machine.clock import Clock
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger

@@ -43,11 +43,11 @@ from pykbroker.core.replication.replica_commands import (
 )
 from pykbroker.core.replication.throttle import Throttles
 from pykbroker.errors import ApiError
-from pykbroker.log.flush import run_in_parallel
-from pykbroker.log.loader import RecoveryNeeded
+from pykbroker.log.directories.log_manager import LogManager
+from pykbroker.log.directories.recovery_job import RecoveryJob
+from pykbroker.log.flushing.flush import run_in_parallel
 from pykbroker.log.log import Log
-from pykbroker.log.log_manager import LogManager
-from pykbroker.log.recovery_job import RecoveryJob
+from pykbroker.log.recovery.loader import RecoveryNeeded
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.threads import Threads
 from pykbroker.partition_ids import TopicPartition

@@ -34,9 +34,9 @@ import trio
 
 from pykbroker.core.replication.throttle import ReplicationThrottle
 from pykbroker.errors import ApiError
-from pykbroker.log.batch_file import LARGE_BATCH_BYTES, BatchFile
-from pykbroker.log.epochs import EpochEnd
+from pykbroker.log.batches.batch_file import LARGE_BATCH_BYTES, BatchFile
 from pykbroker.log.log import Log
+from pykbroker.log.state.epochs import EpochEnd
 from pykbroker.machine.clock import Clock
 from pykbroker.partition_ids import TopicIdPartition
 from pykbroker.program_log import get_logger

@@ -15,7 +15,7 @@ from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage, PartitionImage
 from pykbroker.core.controller.isr_changes import IsrChange
 from pykbroker.core.controller.partition_changes import with_newer_states
-from pykbroker.log.log_manager import LogManager
+from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.machine.poller import Poller
 from pykbroker.machine.world import World
 from pykbroker.server.cluster.crash_detection import offer_crash_detection

@@ -3,7 +3,7 @@
 A follower may have uncommitted records from a former leader. It truncates them when the new leader reports that the logs
 diverge. No consumer has seen them, because they were above the high watermark. After an unclean election or a
 restore, the leader may also lack committed records. The follower keeps all records that may be committed in quarantine
-(log/quarantine.py).
+(log/segments/quarantine.py).
 
 Each function raises OSError if the disk fails. After a failed truncation, the log rejects appends until it is reopened.
 
@@ -14,9 +14,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pykbroker.log.epochs import EpochEnd, common_end
 from pykbroker.log.log import Log
-from pykbroker.log.quarantine import Quarantine
+from pykbroker.log.segments.quarantine import Quarantine
+from pykbroker.log.state.epochs import EpochEnd, common_end
 from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
 from wire.records.batch import HEADER_SIZE, read_header

@@ -22,7 +22,7 @@ from pykbroker.core.controller.topic_creation_rules import NewTopic
 from pykbroker.core.groups.share.rules import ShareSettings
 from pykbroker.core.sharing.partition import DeadLetterBatch
 from pykbroker.errors import ApiError
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.threads import Threads
 from pykbroker.server.partitions.partition import Partition

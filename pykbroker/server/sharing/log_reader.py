@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 
 from pykbroker.core.sharing.acquisition import BatchSpan
 from pykbroker.core.sharing.in_flight import AcquiredRecords
-from pykbroker.log.file_slice import FileSlice
+from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import READ_COMMITTED
 from wire.records.batch import HEADER_SIZE, BatchHeader, iterate_batches, read_header

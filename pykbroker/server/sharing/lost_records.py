@@ -21,7 +21,7 @@ from pykbroker.core.share_state.commands import (
 )
 from pykbroker.core.share_state.records import AVAILABLE, UNKNOWN, ShareKey, StateBatch
 from pykbroker.core.sharing.in_flight import TERMINAL_STATES
-from pykbroker.log.epochs import UNDEFINED
+from pykbroker.log.state.epochs import UNDEFINED
 from pykbroker.program_log import get_logger
 from pykbroker.server.coordinators.share_states import ShareStatePersister
 from pykbroker.server.partitions.partition import Partition

@@ -28,7 +28,7 @@ from pykbroker.core.sharing.offset_reset import EARLIEST, LATEST, timestamp_for
 from pykbroker.core.sharing.partition import SharePartition
 from pykbroker.core.sharing.sessions import ShareSession, ShareSessionCache, ShareSessionKey
 from pykbroker.errors import ApiError
-from pykbroker.log.file_slice import FileSlice
+from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.machine.clock import Clock
 from pykbroker.partition_ids import TopicIdPartition
 from pykbroker.program_log import get_logger

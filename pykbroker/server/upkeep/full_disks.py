@@ -5,7 +5,8 @@ retention or DeleteRecords allows to delete is removed without file.delete.delay
 
 1. Followers request their leaders' log start offsets, because they have stopped fetching.
 2. Retention deletes the expired segments.
-3. If a log's first segment has few records that are not deleted, they are copied to a new file (log/segment_shrink.py).
+3. If a log's first segment has few records that are not deleted, they are copied to a new file
+   (log/segments/segment_shrink.py).
 
 Deleting a log's last segment needs space for the next one, and step 3 for the copy. Each directory has a reserve for
 that, which is refilled as soon as there is free space.
@@ -21,9 +22,9 @@ from weakref import WeakKeyDictionary
 import trio
 
 from pykbroker.config.broker import BrokerConfig
-from pykbroker.log.log_dir import LogDir
-from pykbroker.log.log_manager import LogManager
-from pykbroker.log.segment_shrink import SegmentShrink
+from pykbroker.log.directories.log_dir import LogDir
+from pykbroker.log.directories.log_manager import LogManager
+from pykbroker.log.segments.segment_shrink import SegmentShrink
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.failed_log_dirs import PROBE_BYTES, directory_of, write_probe

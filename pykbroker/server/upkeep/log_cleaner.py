@@ -2,8 +2,8 @@
 
 One task starts a pass for each compacted log that is due, the dirtiest first, and at most log.cleaner.threads at a
 time. When nothing is due, it sleeps for log.cleaner.backoff.ms. A worker thread builds the offset map and writes the
-new segments (log/compaction_pass.py). Each is swapped in on the event loop, which takes a few renames, so every append
-and read sees either the old segments or the new one.
+new segments (log/compaction/compaction_pass.py). Each is swapped in on the event loop, which takes a few renames, so every
+append and read sees either the old segments or the new one.
 
 A pass ends early if the broker shuts down, the partition is closed, or its segments are removed. It keeps the segments
 that it has finished. After a disk error it is retried later, whereas a corrupt log is marked uncleanable. Both are
@@ -20,9 +20,9 @@ import trio
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.errors import StartError
-from pykbroker.log.compaction import CompactionPlan, UncleanableError
-from pykbroker.log.compaction_pass import CompactionJob, plan_for_log
-from pykbroker.log.log_manager import LogManager
+from pykbroker.log.compaction.compaction_pass import CompactionJob, plan_for_log
+from pykbroker.log.compaction.decisions import CompactionPlan, UncleanableError
+from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.machine.clock import Clock, ClockJumpDetector
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger

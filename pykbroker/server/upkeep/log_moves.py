@@ -1,6 +1,6 @@
 """The task that moves logs between this broker's log directories, one at a time, while they stay in use.
 
-A move that a shutdown interrupts starts again after the next startup (log/move_switch.py). Kafka counterparts:
+A move that a shutdown interrupts starts again after the next startup (log/directories/move_switch.py). Kafka counterparts:
 ReplicaManager.alterReplicaLogDirs and ReplicaAlterLogDirsThread.
 """
 
@@ -11,11 +11,11 @@ import os
 import trio
 
 from pykbroker.errors import ApiError
-from pykbroker.log import move_switch
+from pykbroker.log.directories import move_switch
+from pykbroker.log.directories.log_dir import LogDir
+from pykbroker.log.directories.log_manager import LogManager
+from pykbroker.log.directories.move_copy import LogMove
 from pykbroker.log.log import Log
-from pykbroker.log.log_dir import LogDir
-from pykbroker.log.log_manager import LogManager
-from pykbroker.log.move_copy import LogMove
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.threads import Threads
 from pykbroker.partition_ids import TopicPartition

@@ -12,8 +12,8 @@ from collections.abc import Sequence
 
 import trio
 
-from pykbroker.log.log_manager import LogManager
-from pykbroker.log.recovery_job import RecoveryJob
+from pykbroker.log.directories.log_manager import LogManager
+from pykbroker.log.directories.recovery_job import RecoveryJob
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger

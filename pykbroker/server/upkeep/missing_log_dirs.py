@@ -13,8 +13,8 @@ import errno
 from collections.abc import Callable
 from contextlib import suppress
 
-from pykbroker.log.log_dir import LOCK, LogDir
-from pykbroker.log.log_manager import LogManager
+from pykbroker.log.directories.log_dir import LOCK, LogDir
+from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.machine.files import Files
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger

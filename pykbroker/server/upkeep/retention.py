@@ -1,7 +1,7 @@
 """The retention task, which periodically deletes expired segments. Kafka counterpart: LogManager.cleanupLogs.
 
 It starts log.initial.task.delay.ms after startup, and checks all logs every log.retention.check.interval.ms with their
-current settings. full_disks.py uses it in between. log/retention.py has the rules.
+current settings. full_disks.py uses it in between. log/retention/decisions.py has the rules.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import trio
 
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.log.log import DELETE_BATCH_SIZE
-from pykbroker.log.retention import (
+from pykbroker.log.retention.decisions import (
     RetentionBreach,
     delete_committed_part,
     delete_old_segments,
@@ -22,8 +22,8 @@ from pykbroker.log.retention import (
     needs_timestamp_check,
     segment_to_check_for_compaction,
 )
-from pykbroker.log.segment import DELETED_SUFFIX, LogSegment
-from pykbroker.log.timestamp_check import TimestampCheck
+from pykbroker.log.retention.timestamp_check import TimestampCheck
+from pykbroker.log.segments.segment import DELETED_SUFFIX, LogSegment
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.files import Files
 from pykbroker.machine.threads import Threads

@@ -15,7 +15,7 @@ import trio
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.topic_settings import NEVER
 from pykbroker.core.cluster.image import ClusterImage
-from pykbroker.log.log_manager import LogManager
+from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.machine.clock import Clock, ClockJumpDetector
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger

@@ -1,9 +1,9 @@
 """Detection of lost or outdated metadata, and upkeep of the local copy that makes it possible. Kafka has no
 counterpart.
 
-Each log directory has a *local copy* of the topics, configs and ACLs, with a change count (log/metadata_copy.py). The
-broker writes it a second after a change and at a clean shutdown. A large copy is written less often, and changes that
-affect only ISRs, which are constant in a cluster, are written within a minute.
+Each log directory has a *local copy* of the topics, configs and ACLs, with a change count
+(log/directories/metadata_copy.py). The broker writes it a second after a change and at a clean shutdown. A large copy is
+written less often, and changes that affect only ISRs, which are constant in a cluster, are written within a minute.
 
 At startup the broker compares the copy with the store, and runs metadata recovery (restore_from_logs.py) if the store
 is older. It also compares them after every reconnect, because a backup can contain the broker's session, which then
@@ -23,9 +23,9 @@ import trio
 
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage, TopicImage
-from pykbroker.log import log_incarnation, metadata_copy
-from pykbroker.log.log_discovery import FoundLog, compacted_topics, find_logs, topics_with_logs
-from pykbroker.log.metadata_copy import ChangeCount, CopyVersion, MetadataCopy
+from pykbroker.log.directories import log_incarnation, metadata_copy
+from pykbroker.log.directories.log_discovery import FoundLog, compacted_topics, find_logs, topics_with_logs
+from pykbroker.log.directories.metadata_copy import ChangeCount, CopyVersion, MetadataCopy
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import recovery_progress
 from pykbroker.server.cluster.image_loading import children
@@ -35,7 +35,7 @@ from zk.errors import NoNode, SessionExpired, ZkError
 
 if TYPE_CHECKING:
     from pykbroker.core.security.acls import AclCache
-    from pykbroker.log.log_manager import LogManager
+    from pykbroker.log.directories.log_manager import LogManager
     from pykbroker.machine.threads import Threads
     from pykbroker.server.cluster.broker_stores import BrokerStore
     from pykbroker.server.cluster.metadata_cache import MetadataCache

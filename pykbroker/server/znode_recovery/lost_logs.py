@@ -1,8 +1,8 @@
 """Before it registers, a broker that has lost logs removes itself from their ISRs.
 
-It cannot do so later, because any controller may elect a registered broker. log/log_incarnation.py detects which logs
-are missing, and core/controller/partitions_without_logs.py decides the new states. If nothing is lost, this costs a
-startup one write to the store and one to each log directory. After an unclean shutdown it also reads each topic's
+It cannot do so later, because any controller may elect a registered broker. log/directories/log_incarnation.py detects
+which logs are missing, and core/controller/partitions_without_logs.py decides the new states. If nothing is lost, this
+costs a startup one write to the store and one to each log directory. After an unclean shutdown it also reads each topic's
 znode.
 """
 
@@ -22,10 +22,10 @@ from pykbroker.core.controller.partitions_without_logs import (
     without_log,
 )
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.log import log_incarnation
-from pykbroker.log.log_dir import FailedLogDir, start_errors
-from pykbroker.log.log_incarnation import LastRun, RunComparison
-from pykbroker.log.log_manager import LogManager
+from pykbroker.log.directories import log_incarnation
+from pykbroker.log.directories.log_dir import FailedLogDir, start_errors
+from pykbroker.log.directories.log_incarnation import LastRun, RunComparison
+from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.broker_registration import already_registered

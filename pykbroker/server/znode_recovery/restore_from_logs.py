@@ -4,7 +4,7 @@ The metadata can be lost, or restored from a backup, while the logs survive. The
 they take precedence. Before it registers, each broker *reports* its logs to the store:
 
 - Topics, partitions and replicas that the store lacks are recreated, with the configs of the broker's local copy
-  (restored_topics.py, log/metadata_copy.py).
+  (restored_topics.py, log/directories/metadata_copy.py).
 - Configs, users and ACLs come from the newest copy, which also decides which topics were deleted (newest_copy.py).
 - Leaders and ISRs are decided again from the reports of all replicas (core/controller/restored_partitions.py).
 
@@ -33,7 +33,7 @@ import trio
 
 from pykbroker.core.cluster import znodes
 from pykbroker.core.controller.restored_partitions import EPOCHS_SKIPPED
-from pykbroker.log.metadata_copy import CopyVersion, MetadataCopy
+from pykbroker.log.directories.metadata_copy import CopyVersion, MetadataCopy
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import recovery_progress

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Mapping
 
 from pykbroker.core.security import acl_znodes
 from pykbroker.core.security.acls import LITERAL, AclRules, ResourcePattern
-from pykbroker.log.metadata_copy import CopyVersion
+from pykbroker.log.directories.metadata_copy import CopyVersion
 from pykbroker.server.cluster.stored_acls import patterns_with_acls
 from pykbroker.server.znode_recovery.newest_copy import Manifest
 from zk.data import Stat

@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping
 from contextlib import suppress
 
 from pykbroker.core.cluster import znodes
-from pykbroker.log.metadata_copy import CopyVersion
+from pykbroker.log.directories.metadata_copy import CopyVersion
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.cluster_writer import pack_transactions
 from pykbroker.server.cluster.image_loading import children, configured_entities, removal_steps

@@ -25,8 +25,8 @@ from pykbroker.core.controller.restored_partitions import (
     awaiting_reports,
     shows_longer_log,
 )
-from pykbroker.log.log_discovery import FoundLog, FoundLogs
-from pykbroker.log.metadata_copy import CopyVersion, MetadataCopy
+from pykbroker.log.directories.log_discovery import FoundLog, FoundLogs
+from pykbroker.log.directories.metadata_copy import CopyVersion, MetadataCopy
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.cluster_writer import pack_transactions

@@ -11,7 +11,7 @@ from __future__ import annotations
 from pykbroker.config.image_variables import LOOPBACK
 from pykbroker.core.cluster.znodes import CONTROLLER_EPOCH
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.log.metadata_copy import TRANSACTIONS, MetadataCopy
+from pykbroker.log.directories.metadata_copy import TRANSACTIONS, MetadataCopy
 from zk.client import parse_connect
 
 MIN_EPHEMERAL_PORT = (

@@ -26,7 +26,7 @@ from typing import Any
 from pykbroker.api.bound_apis import BoundApi, Hooks, build_error_response
 from pykbroker.api.context import Context
 from pykbroker.errors import ApiError, shorten
-from pykbroker.log.validate import header_of
+from pykbroker.log.batches.validate import header_of
 from pykbroker.machine.clock import SystemClock
 from pykbroker.server.net.connection import CONNECTION_NUMBERS
 from pykbroker.server.peers.client_ids import OBSERVER_CLIENT_ID

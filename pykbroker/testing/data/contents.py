@@ -20,7 +20,7 @@ from pykbroker.core.controller.topic_creation_rules import NewTopic
 from pykbroker.core.transactions.commands import InitProducerId, ListTransactions
 from pykbroker.core.transactions.states import DECIDED, IDLE
 from pykbroker.errors import ApiError
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.partitions.partition_reads import READ_COMMITTED, READ_UNCOMMITTED, PartitionRead
 from wire.errors import ErrorCode
 from wire.records.batch import iterate_batches

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.registry.records import MALFORMED, SCHEMA, TOPIC, read_version
 from pykbroker.registry.subjects import reference_targets
 from pykbroker.testing.data import contents

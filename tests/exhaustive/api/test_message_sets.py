@@ -14,8 +14,8 @@ import pytest
 import trio
 
 from pykbroker.api.long_requests import maybe_await
-from pykbroker.log.old_message_formats import convert_down
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.batches.old_message_formats import convert_down
+from pykbroker.log.batches.validate import AppendOrigin
 from tests.support.batches import records_in
 from tests.support.handlers.storage_broker import NOW_MS, StorageBroker, batch, topic
 from wire.errors import ErrorCode

@@ -9,8 +9,8 @@ from typing import Any
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.log.log import Log
-from pykbroker.log.validate import AppendOrigin
 from tests.support.log.compacting import compact
 from tests.support.log.log_contents import batches_of
 from wire.records.batch import TRANSACTIONAL_BIT

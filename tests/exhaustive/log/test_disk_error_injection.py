@@ -19,11 +19,12 @@ from random import Random
 import pytest
 
 from pykbroker.config.topic_settings import TopicSettings
-from pykbroker.log.batch_file import BatchFile
-from pykbroker.log.file_pool import FilePool
-from pykbroker.log.flush import close_logs, run_sequentially
+from pykbroker.log.batches.batch_file import BatchFile
+from pykbroker.log.batches.validate import AppendOrigin, header_of, validate_batch
+from pykbroker.log.directories.log_closing import close_logs
+from pykbroker.log.flushing.flush import run_sequentially
 from pykbroker.log.log import Log
-from pykbroker.log.validate import AppendOrigin, header_of, validate_batch
+from pykbroker.log.segments.file_pool import FilePool
 from pykbroker.testing.simulated.disk import MemoryDisk, failure
 from tests.support.log.compacting import compact
 from tests.support.log.log_contents import batches_of, records_of

@@ -16,11 +16,11 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from pykbroker.errors import ApiError
-from pykbroker.log.batch_file import BatchFile
+from pykbroker.log.batches.batch_file import BatchFile
+from pykbroker.log.batches.validate import AppendOrigin, ValidatedBatch, header_of, validate_batch
 from pykbroker.log.log import Log
-from pykbroker.log.retention import delete_old_segments
-from pykbroker.log.timestamp_search import TimestampOffset
-from pykbroker.log.validate import AppendOrigin, ValidatedBatch, header_of, validate_batch
+from pykbroker.log.retention.decisions import delete_old_segments
+from pykbroker.log.segments.timestamp_search import TimestampOffset
 from wire.errors import ErrorCode
 from wire.records.batch import Codec, iterate_batches, verify_crc
 from wire.records.record import Record, build_batch, read_records

@@ -8,10 +8,10 @@ from random import Random
 import pytest
 
 from pykbroker.config.topic_settings import TopicSettings
-from pykbroker.log.compaction import UncleanableError
+from pykbroker.log.batches.validate import AppendOrigin
+from pykbroker.log.compaction.decisions import UncleanableError
+from pykbroker.log.directories.log_discovery import extent_of
 from pykbroker.log.log import Log
-from pykbroker.log.log_discovery import extent_of
-from pykbroker.log.validate import AppendOrigin
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.log.compacting import compact
 from tests.support.log.log_contents import MAX_OFFSET, records_of

@@ -10,8 +10,14 @@ import pytest
 
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.errors import RecordValidationError
-from pykbroker.log.old_message_formats import convert_down
-from pykbroker.log.validate import CLIENT, MAX_RECORD_ERRORS, ValidationRules, header_of, validate_batch
+from pykbroker.log.batches.old_message_formats import convert_down
+from pykbroker.log.batches.validate import (
+    CLIENT,
+    MAX_RECORD_ERRORS,
+    ValidationRules,
+    header_of,
+    validate_batch,
+)
 from pykbroker.server.sharing.dead_letters import MAX_BATCH_BYTES, decode_contents
 from wire.errors import ErrorCode
 from wire.records.batch import TIMESTAMP_TYPE_BIT, Codec, pack_header, read_header

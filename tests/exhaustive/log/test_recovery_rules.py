@@ -1,4 +1,4 @@
-"""Model test of the rules of recovery (log/recovery.py), with random histories of a leader's or a follower's log.
+"""Model test of the rules in log/recovery/log_recovery.py, with random histories of a leader's or a follower's log.
 
 1. No record below the recovery point is removed, whatever is damaged or lost, and only a damaged batch is unreadable.
 2. Recovery reads the unflushed batches and a constant amount, unless an auxiliary file is missing.
@@ -14,7 +14,7 @@ import pytest
 
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.log.log import Log
-from pykbroker.log.segment import CorruptSegmentError
+from pykbroker.log.segments.segment import CorruptSegmentError
 from pykbroker.testing.simulated.disk import MemoryDisk, MemoryFile
 from tests.programs.simulation.log_model import Batch, inconsistencies, stored_batches
 from wire.records.batch import HEADER_SIZE, PREFIX, TRANSACTIONAL_BIT, read_header
@@ -30,9 +30,9 @@ AUXILIARY = ("leader-epoch-checkpoint", ".snapshot", ".index", ".timeindex")
 @pytest.fixture(autouse=True)
 def _small_limits(monkeypatch):
     monkeypatch.setattr("pykbroker.log.log.CHECKPOINT_SNAPSHOT_BYTES", SNAPSHOT_BYTES, raising=False)
-    monkeypatch.setattr("pykbroker.log.segment.HEADER_SCAN_BYTES", 100)
+    monkeypatch.setattr("pykbroker.log.segments.segment.HEADER_SCAN_BYTES", 100)
     monkeypatch.setattr(
-        "pykbroker.log.snapshots.restore_last_batches", lambda *_: None
+        "pykbroker.log.state.snapshots.restore_last_batches", lambda *_: None
     )  # It reads 50 headers.
 
 

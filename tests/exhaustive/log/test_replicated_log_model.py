@@ -16,12 +16,12 @@ import pytest
 
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.errors import ApiError
-from pykbroker.log import recovery
-from pykbroker.log.epochs import UNDEFINED, common_end, diverges
+from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.log.log import Log
-from pykbroker.log.producers import RETAINED_BATCHES
-from pykbroker.log.retention import delete_old_segments
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.recovery import recovery
+from pykbroker.log.retention.decisions import delete_old_segments
+from pykbroker.log.state.epochs import UNDEFINED, common_end, diverges
+from pykbroker.log.state.producers import RETAINED_BATCHES
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.log.log_contents import MAX_OFFSET, batches_of
 from wire.errors import ErrorCode

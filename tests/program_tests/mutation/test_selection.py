@@ -89,11 +89,13 @@ def test_near_tests_run_first_and_seeds_last_within_the_budget() -> None:
         f"{SEEDS}::test_simulation_seed[1]": 0.1,
         "tests/simulated_clusters/test_a.py::test_slow": 50.0,
         "tests/simulated_clusters/test_a.py::test_distant": 1.0,
-        "tests/unit/log/test_b.py::test_same_folder": 1.0,
-        "tests/unit/log/test_epochs.py::test_same_module": 1.0,
+        "tests/unit/log/state/test_b.py::test_same_folder": 1.0,
+        "tests/unit/log/state/test_epochs.py::test_same_module": 1.0,
     }
     covering = {test: CoveringTest(each) for test, each in cpu_s.items()}
-    selected = [test.partition("::")[2] for test in select_tests("pykbroker/log/epochs.py", covering, 3)]
+    selected = [
+        test.partition("::")[2] for test in select_tests("pykbroker/log/state/epochs.py", covering, 3)
+    ]
     assert selected == ["test_same_module", "test_same_folder", "test_distant", "test_simulation_seed[1]"]
 
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 import trio
 
-from pykbroker.log import recovery
+from pykbroker.log.recovery import recovery
 from pykbroker.testing.simulated.disk import Inode, MemoryDisk
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.programs.simulation.crash_images import Crash, crash_image

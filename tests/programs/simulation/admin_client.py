@@ -20,7 +20,7 @@ from typing import Any
 
 import trio
 
-from pykbroker.log.log_names import STRAY
+from pykbroker.log.directories.log_names import STRAY
 from pykbroker.server.partitions.partition import Partition
 from tests.programs.simulation.clients import Producer
 from tests.programs.simulation.commit_check import state_of, topic_id_of

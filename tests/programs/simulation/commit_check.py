@@ -23,7 +23,7 @@ from typing import Any, NamedTuple
 import trio
 
 from pykbroker.core.cluster.znodes import parse_topic, state_path, topic_path
-from pykbroker.log.epochs import NO_EPOCH
+from pykbroker.log.state.epochs import NO_EPOCH
 from pykbroker.server.partitions.partition import Partition
 from tests.programs.simulation.run_context import LOSSY_TOPICS, TOPIC, InvariantViolation
 from tests.support.world.cluster import Cluster

@@ -7,7 +7,7 @@ from itertools import permutations
 import trio
 
 from pykbroker.log.checkpoints import CLEANED_UPTO, HIGH_WATERMARKS, RECOVERY_POINTS
-from pykbroker.log.epochs import EPOCH_FILE
+from pykbroker.log.state.epochs import EPOCH_FILE
 from pykbroker.server.partitions.failed_log_dirs import PROBE_BYTES
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.programs.simulation.data_loss_faults import DataLossInjector

@@ -27,17 +27,17 @@ from dataclasses import dataclass, field
 
 from pykbroker.assembly.broker import Broker
 from pykbroker.errors import StartError
-from pykbroker.log import metadata_copy, move_switch
 from pykbroker.log.checkpoints import (
     CLEAN_SHUTDOWN,
     PARTITION_METADATA,
     parse_partition_metadata,
     read_topic_id,
 )
+from pykbroker.log.directories import metadata_copy, move_switch
+from pykbroker.log.directories.log_incarnation import read_incarnation, read_run
+from pykbroker.log.directories.log_manager import LogManager
+from pykbroker.log.directories.offset_checkpoints import OffsetCheckpointFile
 from pykbroker.log.log import Log
-from pykbroker.log.log_incarnation import read_incarnation, read_run
-from pykbroker.log.log_manager import LogManager
-from pykbroker.log.offset_checkpoints import OffsetCheckpointFile
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.testing.simulated.disk import MemoryDisk

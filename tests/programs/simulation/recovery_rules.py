@@ -10,12 +10,12 @@ import random
 from collections.abc import Iterator
 from contextlib import suppress
 
-from pykbroker.log.loader import RecoveryNeeded
+from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.log import Log
-from pykbroker.log.log_manager import LogManager
-from pykbroker.log.producers import CorruptSnapshot, ProducerStateManager
-from pykbroker.log.recovery import first_unflushed
-from pykbroker.log.segment import offset_name
+from pykbroker.log.recovery.loader import RecoveryNeeded
+from pykbroker.log.recovery.log_recovery import first_unflushed
+from pykbroker.log.segments.segment import offset_name
+from pykbroker.log.state.producers import CorruptSnapshot, ProducerStateManager
 from tests.programs.simulation.log_model import stored_batches
 from wire.records.batch import HEADER_SIZE, iterate_batches
 

@@ -11,7 +11,7 @@ import trio
 
 from pykbroker.core.cluster.topics import TRANSACTION_STATE_TOPIC
 from pykbroker.core.transactions.records import Transaction, decode
-from pykbroker.log.validate import SLOW_RECORD_COUNT
+from pykbroker.log.batches.validate import SLOW_RECORD_COUNT
 from pykbroker.testing.simulated.threads import InlineThreads
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.support.world.cluster import Cluster

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 import trio
 
-from pykbroker.log.file_slice import FileSlice
+from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.testing.simulated.disk import failure
 from pykbroker.testing.simulated.failing_disk import DiskFaults, FailingFiles
 from tests.support.world.admin import create_topic_led_by

@@ -7,7 +7,7 @@ import errno
 import pytest
 import trio
 
-from pykbroker.log.log_manager import LogManager
+from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.server.upkeep.missing_log_dirs import CHECK_INTERVAL_MS, MissingLogDirs
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.support.world.client import batch_of

@@ -11,7 +11,7 @@ import trio
 from pykbroker.core.cluster.znodes import state_path
 from pykbroker.core.controller.reassignment import is_reassigning
 from pykbroker.log.checkpoints import RECOVERY_POINTS, read_offsets
-from pykbroker.log.log_incarnation import incarnation_continues, read_incarnation
+from pykbroker.log.directories.log_incarnation import incarnation_continues, read_incarnation
 from tests.support.world.admin import create_topic_where, create_topic_without_controller
 from tests.support.world.client import fetch
 from tests.support.world.cluster import STORE_HOST, UNLIMITED_RETENTION, Cluster, host_name

@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from pykbroker.core.cluster.znodes import topic_path
-from pykbroker.log import metadata_copy
+from pykbroker.log.directories import metadata_copy
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.support.world.broker import running_broker
 from tests.support.world.client import connect, create_topic

@@ -11,7 +11,7 @@ import trio
 from pykbroker.cli.recover import recover_topics
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.errors import StartError
-from pykbroker.log.metadata_copy import ChangeCount, MetadataCopy
+from pykbroker.log.directories.metadata_copy import ChangeCount, MetadataCopy
 from pykbroker.server.cluster.broker_stores import open_database, serve_znodes
 from pykbroker.server.znode_recovery.wrong_store import check_same_store, is_different_store
 from pykbroker.testing.simulated.disk import MemoryDisk

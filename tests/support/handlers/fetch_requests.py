@@ -7,7 +7,7 @@ from typing import Any
 import trio
 import trio.testing
 
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.batches.validate import AppendOrigin
 from tests.support.handlers.storage_broker import StorageBroker, batch, topic_id
 from wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.errors import ApiError
+from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.log.log import LogAppendInfo
-from pykbroker.log.producers import ProducerStateManager
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.state.producers import ProducerStateManager
 from pykbroker.server.partitions.disk_faults import DiskFaults
 from pykbroker.server.partitions.waiters import PartitionWaiters
 from wire.errors import ErrorCode

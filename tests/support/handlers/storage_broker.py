@@ -16,8 +16,8 @@ from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage, Endpoint, PartitionImage, TopicImage
 from pykbroker.core.replication.replica_commands import commands_for
 from pykbroker.errors import ApiError
-from pykbroker.log.log_manager import LogManager
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.batches.validate import AppendOrigin
+from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.machine.files import Buffer, DiskFile, DiskFiles
 from pykbroker.machine.network import SocketNetwork
 from pykbroker.machine.threads import Threads, WorkerThreads

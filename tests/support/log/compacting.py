@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pykbroker.log.compaction_pass import CompactionJob, plan_for_log
+from pykbroker.log.compaction.compaction_pass import CompactionJob, plan_for_log
 from pykbroker.log.log import Log
 
 

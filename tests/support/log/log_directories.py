@@ -10,9 +10,9 @@ import pytest
 
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.errors import StartError
-from pykbroker.log.loader import RecoveryNeeded
+from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.log import Log
-from pykbroker.log.log_manager import LogManager
+from pykbroker.log.recovery.loader import RecoveryNeeded
 from wire.records.record import Record, build_batch
 
 SETTINGS = TopicSettings()

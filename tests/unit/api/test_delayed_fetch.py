@@ -11,7 +11,7 @@ import trio.testing
 
 from pykbroker.api.handlers.fetch import PARTITIONS_PER_YIELD
 from pykbroker.api.long_requests import maybe_await
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.waiters import MAX_RUNNING_FETCHES
 from tests.support.handlers.fetch_requests import (

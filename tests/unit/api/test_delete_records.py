@@ -9,7 +9,7 @@ import trio
 
 from pykbroker.api.long_requests import maybe_await
 from pykbroker.errors import ApiError
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.partitions.record_deletion import delete_records, wait_low_watermark
 from tests.support.handlers.storage_broker import StorageBroker, batch, keyed_batch, topic, values
 from wire.errors import ErrorCode

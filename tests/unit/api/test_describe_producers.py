@@ -6,7 +6,7 @@ from pathlib import Path
 
 import trio
 
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.batches.validate import AppendOrigin
 from tests.support.clocks import SteppingClock
 from tests.support.handlers.storage_broker import StorageBroker, batch, topic
 from wire.messages.describe_producers import DescribeProducersRequest, TopicRequest

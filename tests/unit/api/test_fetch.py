@@ -12,7 +12,7 @@ import trio.testing
 
 from pykbroker.api.handlers.fetch import PARTITIONS_PER_YIELD
 from pykbroker.errors import ApiError
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.partitions.record_deletion import delete_records
 from tests.support.handlers.fetch_requests import (
     BATCH_SIZE,
@@ -68,7 +68,7 @@ def test_connection_learns_of_a_small_batch_that_stays_in_its_file(
     """Otherwise it would pass the slice to the socket as a buffer."""
     broker.set_topics(topic("t"))
     append_values(broker, b"a")
-    monkeypatch.setattr("pykbroker.log.file_pool.FilePool.is_crowded", True)
+    monkeypatch.setattr("pykbroker.log.segments.file_pool.FilePool.is_crowded", True)
     assert record_sizes(fetch(broker, fetch_topic("t", partition_max_bytes=1))) == [BATCH_SIZE]
     assert broker.client.connection.sends_files
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.batches.validate import AppendOrigin
 from tests.support.handlers.storage_broker import StorageBroker, batch, topic
 from wire.errors import ErrorCode
 from wire.messages.offset_for_leader_epoch import (

@@ -13,7 +13,7 @@ import trio
 import trio.testing
 
 from pykbroker.api.handlers.produce import handle
-from pykbroker.log.validate import SLOW_CHECKSUM_BYTES, SLOW_COMPRESSED_COUNT, SLOW_RECORD_COUNT
+from pykbroker.log.batches.validate import SLOW_CHECKSUM_BYTES, SLOW_COMPRESSED_COUNT, SLOW_RECORD_COUNT
 from pykbroker.server.net.connection import Disconnect
 from tests.support.handlers.handler_client import HandlerClient
 from tests.support.handlers.storage_broker import (

@@ -10,7 +10,7 @@ import pytest
 
 from pykbroker.cli.record_files.atomic_files import atomic_paths
 from pykbroker.client.errors import CommandError
-from pykbroker.log.log_names import parse_log_name
+from pykbroker.log.directories.log_names import parse_log_name
 
 
 def test_named_pipe_is_written_to_and_not_replaced(tmp_path: Path) -> None:

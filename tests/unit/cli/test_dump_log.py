@@ -19,8 +19,8 @@ from pykbroker.core.groups.records import (
 )
 from pykbroker.core.transactions.records import Transaction
 from pykbroker.core.transactions.records import encode as encode_transaction
-from pykbroker.log.index import ABORTED_ENTRY, OffsetIndex, TimeIndex
-from pykbroker.log.producers import ProducerStateEntry, ProducerStateManager
+from pykbroker.log.segments.index import ABORTED_ENTRY, OffsetIndex, TimeIndex
+from pykbroker.log.state.producers import ProducerStateEntry, ProducerStateManager
 from tests.support.cli.fixtures import Run
 from wire.records.batch import TRANSACTIONAL_BIT, Codec
 from wire.records.markers import EndMarker, build_marker

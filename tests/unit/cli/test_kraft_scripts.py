@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from pykbroker.cli.server_options import ServeOptions
-from pykbroker.log.log_manager import LogManager
+from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.machine.files import DiskFiles
 from tests.support.cli.fixtures import Run
 

@@ -7,7 +7,7 @@ import pytest
 from pykbroker.config.loading import LoadedSettings, NamedOptions, load
 from pykbroker.config.paths import STORE_DATA_NAME
 from pykbroker.errors import StartError
-from pykbroker.log.log_names import is_expected_subdirectory, parse_log_name
+from pykbroker.log.directories.log_names import is_expected_subdirectory, parse_log_name
 from zk.storage import DATA_NAME
 
 STORE = "__cluster_metadata-0/zk"

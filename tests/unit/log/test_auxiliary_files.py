@@ -11,11 +11,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pykbroker.log import checkpoints
-from pykbroker.log.epochs import LeaderEpochCache
-from pykbroker.log.file_pool import MIN_SEGMENT_CHARGE_BYTES, FileHandle, FilePool
-from pykbroker.log.index import OffsetIndex, TimeIndex
-from pykbroker.log.log_dir import read_meta_properties
-from pykbroker.log.offset_checkpoints import OffsetCheckpointFile
+from pykbroker.log.directories.log_dir import read_meta_properties
+from pykbroker.log.directories.offset_checkpoints import OffsetCheckpointFile
+from pykbroker.log.segments.file_pool import MIN_SEGMENT_CHARGE_BYTES, FileHandle, FilePool
+from pykbroker.log.segments.index import OffsetIndex, TimeIndex
+from pykbroker.log.state.epochs import LeaderEpochCache
 from pykbroker.testing.simulated.disk import MemoryFile
 from tests.support.log.sample_log import BATCHES
 from wire.records.record import Record, build_batch

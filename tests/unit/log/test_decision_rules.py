@@ -14,8 +14,7 @@ from types import SimpleNamespace
 import pytest
 
 from pykbroker.config.topic_settings import TopicSettings
-from pykbroker.log import timestamp_search
-from pykbroker.log.compaction import (
+from pykbroker.log.compaction.decisions import (
     MAX_MERGED_SEGMENTS,
     SealedSegment,
     SegmentGroup,
@@ -23,7 +22,8 @@ from pykbroker.log.compaction import (
     plan_compaction,
 )
 from pykbroker.log.log import Log
-from pykbroker.log.retention import CHECK_MARGIN_MS, find_breaches, needs_timestamp_check
+from pykbroker.log.retention.decisions import CHECK_MARGIN_MS, find_breaches, needs_timestamp_check
+from pykbroker.log.segments import timestamp_search
 from pykbroker.testing.simulated.disk import MemoryDisk
 from wire.records import batch as batches
 from wire.records.batch import HEADER_SIZE, Codec

@@ -9,7 +9,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from pykbroker.log.flush import close_logs, run_sequentially
+from pykbroker.log.directories.log_closing import close_logs
+from pykbroker.log.flushing.flush import run_sequentially
 from pykbroker.log.log import Log
 from tests.support.log.log_contents import first_offsets, log_summary
 from wire.records.record import Record, build_batch

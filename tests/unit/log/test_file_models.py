@@ -7,10 +7,10 @@ from random import Random
 import pytest
 
 from pykbroker.errors import StartError
-from pykbroker.log.batch_scan import scan_batches
 from pykbroker.log.checkpoints import read_offsets
-from pykbroker.log.file_pool import FILES_PER_FLUSH, FileHandle, FilePool
-from pykbroker.log.offset_checkpoints import CheckpointJob, Checkpoints
+from pykbroker.log.directories.offset_checkpoints import CheckpointJob, Checkpoints
+from pykbroker.log.segments.batch_scan import scan_batches
+from pykbroker.log.segments.file_pool import FILES_PER_FLUSH, FileHandle, FilePool
 from pykbroker.testing.simulated.disk import MemoryDisk
 from wire.records.batch import HEADER_SIZE, MAGIC_OFFSET, read_header
 from wire.records.convert import batch_to_messages

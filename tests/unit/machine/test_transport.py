@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.log.file_pool import FileHandle, FilePool
-from pykbroker.log.file_slice import FileSlice
+from pykbroker.log.segments.file_pool import FileHandle, FilePool
+from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.machine.files import DiskFiles
 from pykbroker.machine.transport import SocketTransport, skip_bytes
 from tests.support.handlers.memory_transport import MemoryTransport

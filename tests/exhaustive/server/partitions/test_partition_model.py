@@ -17,7 +17,7 @@ import trio
 
 from pykbroker.core.cluster.image import NO_LEADER, PartitionImage
 from pykbroker.errors import ApiError
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.partitions import offset_lookups
 from pykbroker.server.partitions.follower_tracking import record_follower_fetch
 from pykbroker.server.partitions.leader_and_isr import apply_leader_and_isr, apply_metadata

@@ -17,8 +17,8 @@ import pytest
 import trio
 
 from pykbroker.core.cluster.image import DeletedTopic, PartitionImage, TopicImage
-from pykbroker.log.disk_usage import measure, snapshot_log_dirs
-from pykbroker.log.log_names import parse_log_name
+from pykbroker.log.directories.disk_usage import measure, snapshot_log_dirs
+from pykbroker.log.directories.log_names import parse_log_name
 from pykbroker.server.partitions.local_commands import LocalCommands
 from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.threads import InlineThreads

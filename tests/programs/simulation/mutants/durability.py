@@ -9,19 +9,25 @@ BUGS = (
         "flush-skips-segment",
         (),
         "A flush does not sync the segments.",
-        (Edit("pykbroker/log/unflushed.py", "            job.pin(segment.handle)\n", ""),),
+        (Edit("pykbroker/log/flushing/unflushed.py", "            job.pin(segment.handle)\n", ""),),
     ),
     Bug(
         "flush-skips-directory",
         (),
         "A flush does not sync the log's directory.",
-        (Edit("pykbroker/log/flush.py", "self._files.sync_directory(directory)", "pass"),),
+        (Edit("pykbroker/log/flushing/flush.py", "self._files.sync_directory(directory)", "pass"),),
     ),
     Bug(
         "flush-skips-topic-id",
         (),
         "No flush syncs partition.metadata.",
-        (Edit("pykbroker/log/unflushed.py", "if job.end_offset and not self.is_id_durable:", "if False:"),),
+        (
+            Edit(
+                "pykbroker/log/flushing/unflushed.py",
+                "if job.end_offset and not self.is_id_durable:",
+                "if False:",
+            ),
+        ),
     ),
     Bug(
         "truncation-keeps-recovery-point",
@@ -29,7 +35,7 @@ BUGS = (
         "After a truncation, the checkpointed recovery point still covers the offsets of the removed records.",
         (
             Edit(
-                "pykbroker/log/broker_logs.py",
+                "pykbroker/log/directories/broker_logs.py",
                 "self.cap_checkpoints((log.topic, log.partition), log.log_end_offset)",
                 "pass",
             ),
@@ -39,19 +45,31 @@ BUGS = (
         "truncation-leaves-bytes",
         (),
         "A truncation leaves the removed records in the segment's file.",
-        (Edit("pykbroker/log/segment.py", "        self.handle.open().truncate(batch.position)\n", ""),),
+        (
+            Edit(
+                "pykbroker/log/segments/segment.py",
+                "        self.handle.open().truncate(batch.position)\n",
+                "",
+            ),
+        ),
     ),
     Bug(
         "checkpoint-not-synced",
         (),
         "A checkpoint is renamed into place without a sync.",
-        (Edit("pykbroker/log/offset_checkpoints.py", "            file.fsync()\n", ""),),
+        (Edit("pykbroker/log/directories/offset_checkpoints.py", "            file.fsync()\n", ""),),
     ),
     Bug(
         "run-file-not-synced",
         (),
         "A broker registers before its run is durable.",
-        (Edit("pykbroker/log/log_incarnation.py", "data.encode())", "data.encode(), durable=False)"),),
+        (
+            Edit(
+                "pykbroker/log/directories/log_incarnation.py",
+                "data.encode())",
+                "data.encode(), durable=False)",
+            ),
+        ),
     ),
     Bug(
         "metadata-snapshot-not-synced",

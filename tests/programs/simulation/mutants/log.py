@@ -23,7 +23,7 @@ BUGS = (
         "A leader epoch that starts at the truncation offset stays in the cache.",
         (
             Edit(
-                "pykbroker/log/epochs.py",
+                "pykbroker/log/state/epochs.py",
                 "while self.starts and self.starts[-1] >= end_offset:",
                 "while self.starts and self.starts[-1] > end_offset:",
             ),
@@ -47,7 +47,7 @@ BUGS = (
         "Recovery does not rebuild the transaction index of the segments that it scans.",
         (
             Edit(
-                "pykbroker/log/recovery.py",
+                "pykbroker/log/recovery/log_recovery.py",
                 "if state.aborted:\n            segment.aborted.append(state.aborted)\n",
                 "if state.aborted:\n",
             ),
@@ -59,7 +59,7 @@ BUGS = (
         "Recovery truncates at a damaged batch below the recovery point.",
         (
             Edit(
-                "pykbroker/log/segment_reader.py",
+                "pykbroker/log/recovery/segment_reader.py",
                 "(damage := self._flushed_damage()) is None",
                 "(damage := None) is None",
             ),
@@ -83,7 +83,7 @@ BUGS = (
         "Retention deletes segments above the high watermark.",
         (
             Edit(
-                "pykbroker/log/retention.py",
+                "pykbroker/log/retention/decisions.py",
                 "deletable = sum(end <= high_watermark for end in ends)",
                 "deletable = len(ends)",
             ),
@@ -107,7 +107,7 @@ BUGS = (
         "Compaction removes the last committed value of a key because of a later, aborted one.",
         (
             Edit(
-                "pykbroker/log/compaction_pass.py",
+                "pykbroker/log/compaction/compaction_pass.py",
                 "if header.is_control or self._transactions.aborted_transaction_of(header):",
                 "if header.is_control:",
             ),
@@ -117,7 +117,11 @@ BUGS = (
         "fails-after-appending-abort",
         (),
         "An abort marker is rejected after its append if the index cannot be opened, and is written again at its offset.",
-        (Edit("pykbroker/log/index.py", "self._added += entries", "self._listed().extend(entries)"),),
+        (
+            Edit(
+                "pykbroker/log/segments/index.py", "self._added += entries", "self._listed().extend(entries)"
+            ),
+        ),
     ),
     Bug(
         "failed-flush-forgets-transaction-index",
@@ -125,7 +129,7 @@ BUGS = (
         "After a failed flush, no later flush syncs the transaction index.",
         (
             Edit(
-                "pykbroker/log/unflushed.py",
+                "pykbroker/log/flushing/unflushed.py",
                 "                job.aborted.append(segment.aborted)\n",
                 "                segment.aborted.unsynced = False\n",
             ),

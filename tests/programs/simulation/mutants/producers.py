@@ -11,7 +11,7 @@ BUGS = (
         "After a clean shutdown, only the latest of a producer's last five batches is known.",
         (
             Edit(
-                "pykbroker/log/snapshots.py",
+                "pykbroker/log/state/snapshots.py",
                 "        restore_last_batches(self._files, segments, state)\n",
                 "",
             ),
@@ -33,7 +33,11 @@ BUGS = (
         "snapshots-oldest-batch",
         (),
         "A snapshot stores a producer's oldest known batch instead of the latest.",
-        (Edit("pykbroker/log/producers.py", "last = entry.batches[-1]\n", "last = entry.batches[0]\n"),),
+        (
+            Edit(
+                "pykbroker/log/state/producers.py", "last = entry.batches[-1]\n", "last = entry.batches[0]\n"
+            ),
+        ),
     ),
     Bug(
         "expires-producer-by-timestamp",
@@ -41,7 +45,7 @@ BUGS = (
         "A producer expires because its records have old timestamps, although it has just written them.",
         (
             Edit(
-                "pykbroker/log/producers.py",
+                "pykbroker/log/state/producers.py",
                 "now_ms - entry.written_ms >= expiration_ms",
                 "now_ms - entry.last_timestamp >= expiration_ms",
             ),

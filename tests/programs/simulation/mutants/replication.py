@@ -58,7 +58,7 @@ BUGS = (
         "A follower truncates without checking where the leader's epoch ends in its own log (KAFKA-6361).",
         (
             Edit(
-                "pykbroker/log/epochs.py",
+                "pykbroker/log/state/epochs.py",
                 "min(leader_end.end_offset, own.end_offset)\n"
                 "        if own.epoch == leader_end.epoch\n"
                 "        else max(own.end_offset, 0)",

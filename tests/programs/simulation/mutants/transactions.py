@@ -11,7 +11,7 @@ BUGS = (
         "With three overlapping transactions, the transaction index has a last stable offset that is too high.",
         (
             Edit(
-                "pykbroker/log/producers.py",
+                "pykbroker/log/state/producers.py",
                 "next(iter(self.ongoing), marker_offset + 1)",
                 "next(reversed(self.ongoing), marker_offset + 1)",
             ),
@@ -74,7 +74,7 @@ BUGS = (
         "A marker from a replaced coordinator ends the transaction that is open now.",
         (
             Edit(
-                "pykbroker/log/producers.py",
+                "pykbroker/log/state/producers.py",
                 "if coordinator_epoch < entry.coordinator_epoch:",
                 "if coordinator_epoch < entry.coordinator_epoch and entry.txn_first_offset < 0:",
             ),

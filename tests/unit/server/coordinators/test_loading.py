@@ -30,7 +30,7 @@ from pykbroker.core.share_state.records import encode as encode_share
 from pykbroker.core.transactions.machine import TransactionMachine, TransactionRules
 from pykbroker.core.transactions.records import Record, Transaction, TransactionTombstone, encode
 from pykbroker.core.transactions.states import TxnState
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.coordinators.shard_replay import RECORDS_PER_YIELD, replay
 from tests.support.core.group_driver import durable
 from tests.support.handlers.loop_monitor import monitor_loop

@@ -520,7 +520,7 @@ async def test_transactional_offsets_take_effect_on_commit(
 
 
 def append(partition: MemoryPartition, batch: bytes) -> None:
-    from pykbroker.log.validate import AppendOrigin
+    from pykbroker.log.batches.validate import AppendOrigin
 
     partition.append_as_leader(batch, AppendOrigin.COORDINATOR)
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import trio
 
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.partitions.record_deletion import delete_records
 from tests.support.handlers.storage_broker import StorageBroker, batch, topic, topic_id, values
 

@@ -14,7 +14,7 @@ from pykbroker.core.cluster.image import PartitionImage, TopicImage
 from pykbroker.core.controller.topic_creation_rules import NewPartitions, NewTopic
 from pykbroker.core.replication.replica_commands import commands_for
 from pykbroker.errors import ApiError
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.partitions.replica_manager import DELETE_BATCH_SIZE
 from tests.support.handlers.controller_broker import BROKER_ID, ControllerBroker, start_controller
 from tests.support.handlers.loop_monitor import monitor_loop

@@ -11,7 +11,7 @@ import trio.testing
 
 from pykbroker.core.cluster.image import PartitionImage
 from pykbroker.errors import ApiError
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.partitions.follower_tracking import record_follower_fetch
 from pykbroker.server.partitions.leader_and_isr import apply_leader_and_isr, apply_metadata
 from pykbroker.server.partitions.partition_reads import READ_ALL, READ_COMMITTED, READ_UNCOMMITTED

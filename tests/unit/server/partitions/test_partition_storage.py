@@ -8,7 +8,7 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.log.file_pool import FilePool
+from pykbroker.log.segments.file_pool import FilePool
 from pykbroker.server.partitions.waiters import FetchWaiter, FetchWakeupQueue
 from pykbroker.testing.simulated.threads import InlineThreads
 from tests.support.handlers.storage_broker import StorageBroker, append_batch, raised_code, topic, values

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pykbroker.errors import ApiError
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.batches.validate import AppendOrigin
 from tests.support.handlers.storage_broker import StorageBroker, batch, topic, values
 from wire.errors import ErrorCode
 

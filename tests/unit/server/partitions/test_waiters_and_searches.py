@@ -10,8 +10,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from pykbroker.log import timestamp_search
-from pykbroker.log.timestamp_search import TimestampSearch
+from pykbroker.log.segments import timestamp_search
+from pykbroker.log.segments.timestamp_search import TimestampSearch
 from pykbroker.server.partitions import waiters
 from pykbroker.server.partitions.offset_lookups import MAX_TIMESTAMP
 from pykbroker.server.partitions.waiters import FetchWaiter, FetchWakeupQueue, PartitionWaiters

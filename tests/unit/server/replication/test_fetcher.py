@@ -9,7 +9,7 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.log.batch_file import LARGE_BATCH_BYTES
+from pykbroker.log.batches.batch_file import LARGE_BATCH_BYTES
 from pykbroker.server.replication.fetch_session import FetcherOptions
 from pykbroker.server.replication.fetcher import ReplicaFetcher
 from tests.support.clocks import SteppingClock

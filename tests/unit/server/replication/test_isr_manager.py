@@ -11,7 +11,7 @@ import trio
 import trio.testing
 
 from pykbroker.errors import ApiError
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.partitions.follower_tracking import (
     drop_isr_proposal,
     forget_dead_follower,

@@ -6,7 +6,7 @@ import pytest
 
 from pykbroker.core.sharing.acquisition import BatchSpan
 from pykbroker.core.sharing.in_flight import AcquiredRecords
-from pykbroker.log.file_slice import FileSlice
+from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.server.partitions.partition_reads import READ_COMMITTED
 from pykbroker.server.sharing.log_reader import read_batches, spans_of, trim_to_acquired
 from tests.support.handlers.storage_broker import StorageBroker, append_batch, topic, values

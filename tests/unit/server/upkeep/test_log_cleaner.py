@@ -13,8 +13,8 @@ import trio.testing
 
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC
-from pykbroker.log.compaction_pass import plan_for_log
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.batches.validate import AppendOrigin
+from pykbroker.log.compaction.compaction_pass import plan_for_log
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.record_deletion import delete_records
 from pykbroker.server.upkeep import log_cleaner

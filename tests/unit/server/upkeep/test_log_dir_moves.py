@@ -13,8 +13,8 @@ import trio.testing
 
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.errors import ApiError, StartError
-from pykbroker.log import move_copy, move_switch
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.batches.validate import AppendOrigin
+from pykbroker.log.directories import move_copy, move_switch
 from pykbroker.server.partitions.partition_reads import READ_ALL
 from pykbroker.server.partitions.record_deletion import delete_records
 from pykbroker.testing.simulated.threads import InlineThreads

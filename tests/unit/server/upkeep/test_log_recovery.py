@@ -8,7 +8,7 @@ import threading
 import pytest
 import trio
 
-from pykbroker.log import segment_reader
+from pykbroker.log.recovery import segment_reader
 from pykbroker.machine.threads import WorkerThreads
 from pykbroker.server.upkeep.log_recovery import PROGRESS_INTERVAL_S, LogRecovery
 from tests.support.handlers.storage_broker import StorageBroker, append_batch, raised_code, topic

@@ -11,7 +11,7 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.log.validate import AppendOrigin
+from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.partitions.record_deletion import delete_records
 from pykbroker.testing.simulated.threads import InlineThreads
 from tests.support.handlers.storage_broker import NOW_MS, StorageBroker, batch, topic, topic_id

@@ -9,8 +9,8 @@ import pytest
 
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import PartitionImage
-from pykbroker.log.log_discovery import FoundLog, LogExtent
-from pykbroker.log.metadata_copy import ChangeCount, MetadataCopy
+from pykbroker.log.directories.log_discovery import FoundLog, LogExtent
+from pykbroker.log.directories.metadata_copy import ChangeCount, MetadataCopy
 from pykbroker.server.cluster import recovery_progress
 from pykbroker.server.cluster.image_loading import children
 from pykbroker.server.cluster.pipelined import map_concurrently

@@ -82,7 +82,7 @@ BUGS = (
         blind=True,
         edits=(
             Edit(
-                "pykbroker/log/epochs.py",
+                "pykbroker/log/state/epochs.py",
                 "return leader_end.epoch < last_fetched_epoch or leader_end.end_offset < offset",
                 "return leader_end.epoch < last_fetched_epoch",
             ),

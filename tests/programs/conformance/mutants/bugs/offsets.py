@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from tests.programs.mutants import Bug, Edit
 
-BY_TIME = "pykbroker/log/timestamp_search.py"
-EPOCHS = "pykbroker/log/epochs.py"
+BY_TIME = "pykbroker/log/segments/timestamp_search.py"
+EPOCHS = "pykbroker/log/state/epochs.py"
 READING = "pykbroker/server/partitions/offset_lookups.py"
 
 BUGS = (

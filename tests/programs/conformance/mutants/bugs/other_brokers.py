@@ -41,12 +41,12 @@ BUGS = (
         similar_issue="redpanda-data/redpanda#31442",
         edits=(
             Edit(
-                "pykbroker/log/compaction.py",
+                "pykbroker/log/compaction/decisions.py",
                 "too_young = settings.min_compaction_lag_ms > 0 and source.max_timestamp",
                 "too_young = source.max_timestamp",
             ),
             Edit(
-                "pykbroker/log/compaction_pass.py",
+                "pykbroker/log/compaction/compaction_pass.py",
                 "needs_largest = settings.min_compaction_lag_ms > 0",
                 "needs_largest = True",
             ),
@@ -74,17 +74,17 @@ BUGS = (
         similar_issue="redpanda-data/redpanda#31104",
         edits=(
             Edit(
-                "pykbroker/log/retention.py",
+                "pykbroker/log/retention/decisions.py",
                 'if not is_leader or "delete" not in settings.cleanup_policy:',
                 "if not is_leader:",
             ),
             Edit(
-                "pykbroker/log/retention.py",
+                "pykbroker/log/retention/decisions.py",
                 'if not segment.size or "delete" not in settings.cleanup_policy:',
                 "if not segment.size:",
             ),
             Edit(
-                "pykbroker/log/retention.py",
+                "pykbroker/log/retention/decisions.py",
                 'if "delete" not in settings.cleanup_policy or settings.retention_ms < 0',
                 "if settings.retention_ms < 0",
             ),
@@ -97,7 +97,7 @@ BUGS = (
         similar_issue="redpanda-data/redpanda#9612",
         edits=(
             Edit(
-                "pykbroker/log/retention.py",
+                "pykbroker/log/retention/decisions.py",
                 "    if settings.retention_ms >= 0:",
                 "    elif settings.retention_ms >= 0:",
             ),
@@ -110,7 +110,7 @@ BUGS = (
         similar_issue="redpanda-data/redpanda#11922",
         edits=(
             Edit(
-                "pykbroker/log/segment.py",
+                "pykbroker/log/segments/segment.py",
                 "        largest = self.largest_timestamp()\n        if idle:",
                 "        largest = self.largest_timestamp()\n"
                 "        if self.size and (first := next(self.scan_headers(0))):\n"
@@ -148,7 +148,7 @@ BUGS = (
         similar_issue="streamnative/kop#1839",
         edits=(
             Edit(
-                "pykbroker/log/validate.py",
+                "pykbroker/log/batches/validate.py",
                 "        return not now_ms - self.before_max_ms <= timestamp",
                 "        return timestamp == 0 or not now_ms - self.before_max_ms <= timestamp",
             ),

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from tests.programs.mutants import Bug, Edit
 
-PRODUCERS = "pykbroker/log/producers.py"
-VALIDATE = "pykbroker/log/validate.py"
+PRODUCERS = "pykbroker/log/state/producers.py"
+VALIDATE = "pykbroker/log/batches/validate.py"
 LOG = "pykbroker/log/log.py"
 HANDLER = "pykbroker/api/handlers/produce.py"
 

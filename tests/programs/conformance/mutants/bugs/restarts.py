@@ -26,7 +26,7 @@ BUGS = (
         blind=True,
         edits=(
             Edit(
-                "pykbroker/log/broker_logs.py",
+                "pykbroker/log/directories/broker_logs.py",
                 "or None,\n            checkpoints.log_starts.offsets.get(key, 0),",
                 "or None,\n            0,",
             ),
@@ -52,7 +52,7 @@ BUGS = (
         blind=True,
         edits=(
             Edit(
-                "pykbroker/log/index.py",
+                "pykbroker/log/segments/index.py",
                 "self._entries = decode_aborted(self._files.read(self.path))",
                 "self._entries = []",
             ),

@@ -10,7 +10,7 @@ LOG = "pykbroker/log/log.py"
 OFFSETS = "pykbroker/core/groups/offsets.py"
 READING = "pykbroker/server/partitions/partition.py"
 ADMISSION = "pykbroker/api/transactional_produce.py"
-PRODUCERS = "pykbroker/log/producers.py"
+PRODUCERS = "pykbroker/log/state/producers.py"
 
 BUGS = (
     Bug(

@@ -1,0 +1,1 @@
+"""The validation and conversion of batches before they are appended."""

@@ -1,0 +1,354 @@
+"""One compaction pass, which reads a log's sealed segments and writes their replacements. Kafka counterpart: Cleaner.
+
+The job runs in a worker thread and shares no state with the log's thread: it opens its own files, and sees the segments
+as they were when it was created. `Log.replace_segments` checks on the log's thread that they are still unchanged.
+
+    job = CompactionJob(log, plan, ...)      on the log's thread
+    job.build_offset_map()                   in the worker thread
+    while (new := job.write_next()):         in the worker thread
+        job.swap_in(log, new)                on the log's thread
+    job.finish()                             in the worker thread
+
+decisions.py decides what to keep, and segment_swap.py describes the file names.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from pykbroker.config.topic_settings import NEVER, TopicSettings
+from pykbroker.log.compaction.decisions import (
+    BatchFilter,
+    CompactionPlan,
+    OffsetMap,
+    SealedSegment,
+    SegmentGroup,
+    UncleanableError,
+    first_dirty_offset,
+    plan_compaction,
+)
+from pykbroker.log.compaction.transactions import CleanedTransactions
+from pykbroker.log.log import Log
+from pykbroker.log.segments import segment_swap
+from pykbroker.log.segments.batch_scan import scan_batches
+from pykbroker.log.segments.file_pool import FilePool
+from pykbroker.log.segments.index import OFFSET_ENTRY_SIZE, TIME_ENTRY_SIZE
+from pykbroker.log.segments.segment import (
+    INDEX_SUFFIX,
+    LOG_SUFFIX,
+    TIME_INDEX_SUFFIX,
+    TXN_INDEX_SUFFIX,
+    LogSegment,
+    SegmentLimits,
+    offset_name,
+)
+from pykbroker.log.state.producers import CorruptSnapshot, ProducerStateManager
+from wire.records.batch import BatchHeader, Buffer, CorruptBatch, InvalidRecord, read_header
+from wire.records.retain import empty_batch
+
+PACE_BYTES = 64 * 1024  # bytes read or written between calls of `pace`
+
+Pace = Callable[[int], None]
+"""Called periodically with the bytes read or written since the last call. It may sleep, or raise to abort the pass."""
+
+
+def plan_for_log(log: Log, stable_offset: int, settings: TopicSettings, now_ms: int) -> CompactionPlan:
+    """Decide whether `log` is due for compaction."""
+    first_dirty = first_dirty_offset(log.cleaned_upto, log.log_start_offset, log.log_end_offset)
+    return plan_compaction(sealed_segments(log, settings), first_dirty, stable_offset, settings, now_ms)
+
+
+def sealed_segments(log: Log, settings: TopicSettings) -> list[SealedSegment]:
+    """Describe all segments but the active one. Timestamps are read only if the compaction lag settings need them."""
+    needs_largest = settings.min_compaction_lag_ms > 0
+    needs_first = settings.max_compaction_lag_ms < NEVER
+    sources: list[SealedSegment] = []
+    for segment, following in zip(log.segments, log.segments[1:], strict=False):
+        newest_ms = segment.retention_timestamp() if needs_largest else -1
+        first_ms = segment.first_timestamp() if needs_first else -1
+        sources.append(
+            SealedSegment(segment.base_offset, segment.size, following.base_offset, newest_ms, first_ms)
+        )
+    return sources
+
+
+class NewSegment(NamedTuple):
+    """A segment that a pass has written. `bases` are the base offsets of the segments that it replaces, its own first."""
+
+    bases: list[int]
+    size: int  # bytes
+
+
+class CompactionJob:
+    """One compaction of one log.
+
+    Attributes:
+        end_offset: The offset up to which the log is clean after the pass. Valid after `build_offset_map`.
+        truncations: The log's counter when the pass started.
+    """
+
+    def __init__(
+        self,
+        log: Log,
+        plan: CompactionPlan,
+        settings: TopicSettings,
+        budget: int,
+        now_ms: int,
+        pace: Pace,
+        all_in_sync: bool = True,
+    ) -> None:
+        """Prepare a pass with `budget` bytes for the offset map. Flush the log after planning, and before this."""
+        log.finish_swap()
+        self._files = log.pool.files
+        self._directory = log.path
+        self._sources = [
+            each for each in sealed_segments(log, settings) if each.next_base <= plan.first_uncleanable
+        ]
+        self._settings = settings
+        producers = log.producers.entries.items()
+        self._last_offsets = {key: entry.batches[-1].last_offset for key, entry in producers if entry.batches}
+        self._epochs = {key: entry.epoch for key, entry in producers if not entry.batches}
+        # A transaction with records in these segments may have its abort marker in a later one.
+        self._transactions = CleanedTransactions(
+            entry for segment in log.segments for entry in segment.aborted
+        )
+        self._snapshot_paths = log.snapshot_paths(plan.first_uncleanable)
+        self.truncations = log.truncations
+        self._now_ms = now_ms
+        self._all_in_sync = all_in_sync
+        self._pace = pace
+        self._unpaced = 0
+        self._map = OffsetMap(plan.first_dirty, budget)
+        self._first_dirty = plan.first_dirty
+        self._batch_filter: BatchFilter | None = None
+        self._remaining: deque[SealedSegment] = deque()  # not copied yet
+        self.keys = 0  # distinct keys in the map
+        self.bytes_read = self.bytes_written = 0
+
+    @property
+    def end_offset(self) -> int:
+        return self._map.end_offset
+
+    def build_offset_map(self) -> None:
+        """Fill the offset map from the dirty part. Raise UncleanableError if a batch is corrupt."""
+        for source in self._sources:
+            if source.next_base <= self._first_dirty:
+                continue
+            for header, batch in self._batches(source):
+                if header.last_offset < self._first_dirty:
+                    continue
+                if self._map.is_full:
+                    return
+                if header.is_control or self._transactions.aborted_transaction_of(header):
+                    self._map.skip_batch(header)
+                    continue
+                try:
+                    self._map.add_batch(batch, header)
+                except (InvalidRecord, CorruptBatch) as error:
+                    raise _unreadable(header, error) from None
+            self._map.end_offset = max(self._map.end_offset, source.next_base)
+
+    def write_next(self) -> NewSegment | None:
+        """Write and sync the next changed segment under .cleaned names. Return None when there are no more.
+
+        On any error, including UncleanableError for a corrupt batch, the new files are removed.
+        """
+        if self._batch_filter is None:
+            self._batch_filter = self._begin()
+        remaining = self._remaining
+        while remaining:
+            source = remaining.popleft()
+            saved = self._transactions.save()
+            unchanged_bytes = self._unchanged_prefix(source)
+            group = SegmentGroup(source.base_offset, 1, source.size, self._index_size(source))
+            if unchanged_bytes == source.size and not (remaining and self._fits(group, remaining[0])):
+                continue
+            self._transactions.restore(saved)
+            return self._write(source, unchanged_bytes)
+        return None
+
+    def _begin(self) -> BatchFilter:
+        self.keys = len(self._map)
+        for offset, path in self._snapshot_paths.items():
+            with suppress(CorruptSnapshot, FileNotFoundError):  # No replay can start from such a snapshot.
+                data = self._files.read(path)
+                self._transactions.add_snapshot(ProducerStateManager.decode(data, offset))
+                self._count_io(len(data))
+        self._remaining.extend(source for source in self._sources if source.base_offset < self.end_offset)
+        return BatchFilter(
+            self._map.shards,
+            self.end_offset,
+            self._last_offsets,
+            self._epochs,
+            self._now_ms,
+            self._settings.delete_retention_ms,
+            self._all_in_sync,
+        )
+
+    def _fits(self, group: SegmentGroup, following: SealedSegment) -> bool:
+        return group.can_add(following, self._index_size(following), self._settings)
+
+    def _index_size(self, source: SealedSegment) -> int:
+        prefix = self._prefix(source)
+        size = 0
+        for suffix in (INDEX_SUFFIX, TIME_INDEX_SUFFIX):
+            try:
+                size = max(size, self._files.size(prefix + suffix))
+            except FileNotFoundError:
+                continue
+        return size
+
+    def _unchanged_prefix(self, source: SealedSegment) -> int:
+        """Return the length of the segment's prefix that stays unchanged if the segment is not merged with another."""
+        position = 0
+        for header, batch in self._batches(source):
+            is_void = self._transactions.on_batch(header)
+            # an empty last batch is kept
+            is_empty_last = not header.count and position + len(batch) == source.size
+            if not is_empty_last and self._filter(batch, header, is_void) is not batch:
+                break  # the rest is examined during the copy
+            position += len(batch)
+        return position
+
+    def _write(self, source: SealedSegment, unchanged_bytes: int) -> NewSegment:
+        """Write a new segment from `source` and as many of the following segments as fit."""
+        prefix = self._prefix(source)
+        segment_swap.discard(self._files, prefix)
+        settings = self._settings
+        limits = SegmentLimits(settings.index_interval_bytes, settings.segment_index_bytes)
+        new = LogSegment(
+            FilePool(self._files),
+            self._directory,
+            source.base_offset,
+            0,
+            limits,
+            self._now_ms,
+            suffix=segment_swap.CLEANED_SUFFIX,
+        )
+        bases = [source.base_offset]
+        try:
+            new.create()
+            dropped_last = self._copy(source, new, unchanged_bytes)
+            while self._remaining and self._fits(_group_of(new, bases), self._remaining[0]):
+                following = self._remaining.popleft()
+                bases.append(following.base_offset)
+                dropped_last = self._copy(following, new) if following.size else dropped_last
+            if dropped_last is not None:
+                self._append(new, empty_batch(dropped_last), dropped_last)
+            new.seal()
+            new.aborted.save()
+            last = f"{self._directory}/{offset_name(bases[-1])}{LOG_SUFFIX}"
+            self._files.set_modified_ms(new.handle.path, self._files.modified_ms(last))
+            self._make_durable(prefix, new.aborted.unsynced)
+        except BaseException:
+            new.retire()
+            segment_swap.discard(self._files, prefix)
+            raise
+        new.retire()
+        return NewSegment(bases, new.size)
+
+    def _copy(self, source: SealedSegment, new: LogSegment, unchanged_bytes: int = 0) -> BatchHeader | None:
+        """Copy what remains of `source`. If its last batch is removed, return that batch's header.
+
+        The first `unchanged_bytes` are already known to stay.
+        """
+        position = 0
+        dropped_last = None
+        for header, batch in self._batches(source):
+            is_void = self._transactions.on_batch(header)
+            kept = (
+                batch if position < unchanged_bytes and header.count else self._filter(batch, header, is_void)
+            )
+            position += len(batch)
+            if (
+                header.is_control
+                and not is_void
+                and (entry := self._transactions.aborted_transaction_of(header))
+            ):
+                new.aborted.append([entry])
+            dropped_last = header if kept is None else None
+            if kept is not None:
+                self._append(new, kept, header)
+        return dropped_last
+
+    def _append(self, new: LogSegment, kept: Buffer, header: BatchHeader) -> None:
+        new.append([kept], len(kept), header.last_offset, read_header(kept).max_timestamp)
+        self.bytes_written += len(kept)
+        self._count_io(len(kept))
+
+    def _filter(self, batch: memoryview, header: BatchHeader, is_void: bool) -> Buffer | None:
+        assert self._batch_filter is not None
+        try:
+            return self._batch_filter.retain(batch, header, is_void)
+        except (InvalidRecord, CorruptBatch) as error:
+            raise _unreadable(header, error) from None
+
+    def _make_durable(self, prefix: str, has_aborted: bool) -> None:
+        for suffix in segment_swap.NEW_FILES:
+            if suffix == TXN_INDEX_SUFFIX and not has_aborted:
+                continue
+            file = self._files.open(prefix + suffix + segment_swap.CLEANED_SUFFIX)
+            try:
+                file.fsync()
+            finally:
+                file.close()
+
+    def swap_in(self, log: Log, new: NewSegment) -> list[str] | None:
+        """Swap a segment from `write_next` into the log, and return the paths of the files to delete.
+
+        Return None if its sources are no longer in the log. The pass must then end.
+        """
+        return log.replace_segments(new.bases, new.size, self.truncations)
+
+    def discard(self, new: NewSegment) -> None:
+        """Delete a new segment that was not swapped in."""
+        segment_swap.discard(self._files, f"{self._directory}/{offset_name(new.bases[0])}")
+
+    def finish(self) -> None:
+        """Make the renames durable. Only then may the cleaner checkpoint advance."""
+        self._map.free()
+        self._files.sync_directory(self._directory)
+
+    # Reading
+
+    def _prefix(self, source: SealedSegment) -> str:
+        return f"{self._directory}/{offset_name(source.base_offset)}"
+
+    def _batches(self, source: SealedSegment) -> Iterator[tuple[BatchHeader, memoryview]]:
+        """Yield every batch of a segment. Raise UncleanableError at a corrupt one."""
+        file = self._files.open(self._prefix(source) + LOG_SUFFIX, write=False)
+        done, next_offset = 0, source.base_offset
+        try:
+            for position, header, batch in scan_batches(file, 0, source.size, verify=True):
+                # The checksum does not cover the base offset. A wrong one would corrupt the new index and `end_offset`.
+                # Only a failed marker legitimately reuses an offset (log_recovery.py).
+                if not (header.is_control and header.codec):
+                    if not next_offset <= header.base_offset <= header.last_offset < source.next_base:
+                        raise _unreadable(header, f"it is out of order in segment {source.base_offset}")
+                    next_offset = header.next_offset
+                yield header, batch
+                done = position + len(batch)
+                self.bytes_read += len(batch)
+                self._count_io(len(batch))
+        finally:
+            file.close()
+        if done != source.size:
+            raise UncleanableError(f"no valid batch at byte {done} of segment {source.base_offset}")
+
+    def _count_io(self, count: int) -> None:
+        self._unpaced += count
+        if self._unpaced >= PACE_BYTES:
+            self._pace(self._unpaced)
+            self._unpaced = 0
+
+
+def _group_of(new: LogSegment, bases: Sequence[int]) -> SegmentGroup:
+    index_size = max(len(new.index) * OFFSET_ENTRY_SIZE, len(new.time_index) * TIME_ENTRY_SIZE)
+    return SegmentGroup(new.base_offset, len(bases), new.size, index_size)
+
+
+def _unreadable(header: BatchHeader, error: Exception | str) -> UncleanableError:
+    return UncleanableError(f"the batch at offset {header.base_offset} cannot be read: {error}")

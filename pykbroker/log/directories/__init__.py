@@ -1,0 +1,1 @@
+"""A broker's log directories, and the logs in them."""

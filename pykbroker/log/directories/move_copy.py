@@ -1,0 +1,98 @@
+"""The copy phase of a log directory move (KIP-113). Kafka counterpart: ReplicaAlterLogDirsThread.
+
+The future log is a separate log that replicates the current one batch by batch, as a follower would. So concurrent
+appends, retention and compaction need no special handling. After a truncation, the copy starts again. Once the future
+log has caught up, it replaces the current one (move_switch.py). A large batch is read and written in a worker thread
+first.
+"""
+
+from __future__ import annotations
+
+import errno
+
+from pykbroker.log.batches.batch_file import LARGE_BATCH_BYTES, BatchFile
+from pykbroker.log.checkpoints import write_topic_id
+from pykbroker.log.directories.log_dir import LogDir
+from pykbroker.log.directories.log_names import FUTURE, marked_path
+from pykbroker.log.log import Log
+from pykbroker.log.segments.file_pool import FilePool
+from pykbroker.log.segments.file_slice import FileSlice
+from pykbroker.machine.files import Files
+from wire.records.batch import HEADER_SIZE, read_header
+
+CHUNK_BYTES = 1024 * 1024  # bytes per step, which take about 2 ms
+
+
+class LogMove:
+    """The move of `log` to the log directory `destination`.
+
+    Attributes:
+        future_log: The copy so far.
+        large_batch: The next batch, if it is too large to copy on the event loop.
+        renamed_path: The current log's temporary path while it has given up its name to the future log
+            (move_switch.py).
+    """
+
+    def __init__(
+        self, files: Files, pool: FilePool, log: Log, destination: LogDir, unique: bytes, now_ms: int
+    ) -> None:
+        """Create the future log. `unique` are 16 random bytes for its name."""
+        self._files = files
+        self.log = log
+        self.destination = destination
+        path = marked_path(f"{destination.path}/{log.topic}-{log.partition}", unique, FUTURE)
+        self.future_log = Log.open(files, path, log.topic, log.partition, log.settings, now_ms, pool=pool)
+        if log.topic_id is not None:
+            self.future_log.set_topic_id(log.topic_id)
+        self.renamed_path: str | None = None
+        self._truncations = -1
+        self.large_batch: FileSlice | None = None
+        self._written: tuple[bytes, BatchFile | None] = b"", None
+
+    def sync_topic_id(self) -> None:
+        """Make the future log's topic ID durable before it gets any records. This waits for the disk.
+
+        If its name was shortened, only the ID identifies it, and after a power failure it may be the only copy left.
+        """
+        if self.log.topic_id is not None:
+            write_topic_id(self._files, self.future_log.path, self.log.topic_id, durable=True)
+
+    @property
+    def lag(self) -> int:
+        """The number of offsets that the future log still lacks."""
+        return max(0, self.log.log_end_offset - self.future_log.log_end_offset)
+
+    def step(self, now_ms: int) -> int:
+        """Copy the next chunk and return its size, or 0 if the future log has caught up.
+
+        If this sets `large_batch`, `write_large_batch` and `append_large_batch` must follow.
+        """
+        log, future_log = self.log, self.future_log
+        must_restart = (
+            log.truncations != self._truncations or future_log.log_end_offset < log.log_start_offset
+        )
+        offset = log.log_start_offset if must_restart else future_log.log_end_offset
+        records = log.read_or_slice(offset, CHUNK_BYTES, log.log_end_offset, max_in_memory=LARGE_BATCH_BYTES)
+        if must_restart:
+            first = records.read(HEADER_SIZE) if isinstance(records, FileSlice) else records
+            # DeleteRecords can put the log start offset inside the first batch, and compaction can leave it earlier.
+            future_log.truncate_fully_and_start_at(
+                min(read_header(first).base_offset, offset) if first else offset
+            )
+            self._truncations = log.truncations
+        if isinstance(records, FileSlice):
+            self.large_batch = records
+        elif records:
+            future_log.append_as_follower(records, now_ms)
+        elif self.lag:
+            raise OSError(errno.EIO, f"no batch at offset {offset}", log.path)
+        return len(records)
+
+    def write_large_batch(self) -> None:
+        """Read the large batch and write it to a temporary file of the future log. This may run in a worker thread."""
+        records = bytes(self.large_batch or b"")
+        self._written = records, self.future_log.write_large_batches(records, self.future_log.log_end_offset)
+
+    def append_large_batch(self, now_ms: int) -> None:
+        (records, file), self._written, self.large_batch = self._written, (b"", None), None
+        self.future_log.append_as_follower(records, now_ms, file)

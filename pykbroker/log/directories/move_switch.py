@@ -1,0 +1,153 @@
+"""The switch to the future log at the end of a log directory move, and its crash recovery (KIP-113).
+
+The future log has the suffix -future until it has caught up. Then the current log is renamed to -delete, and the future
+log takes its name. So startup always finds one of three states:
+
+    both logs                    the move was in progress, and starts again
+    only the future log          the current log was already renamed, so the future log is complete and replaces it
+    only the current log         the move has finished, or never started
+
+If a long name was shortened, partition.metadata identifies the topic. Kafka counterpart:
+LogManager.replaceCurrentWithFutureLog.
+"""
+
+from __future__ import annotations
+
+import errno
+import re
+from collections.abc import Callable
+from contextlib import ExitStack
+
+from pykbroker.log.checkpoints import read_topic_id
+from pykbroker.log.directories.log_dir import LogDir, log_path, start_errors
+from pykbroker.log.directories.log_manager import LogManager
+from pykbroker.log.directories.log_names import DELETE, NAME_MAX, marked_path
+from pykbroker.log.directories.move_copy import LogMove
+from pykbroker.log.log import Log
+from pykbroker.machine.files import move_directory, wait_for_busy_files
+from pykbroker.partition_ids import TopicPartition
+from pykbroker.program_log import get_logger
+
+logger = get_logger("pykbroker.log.move_switch")  # Operators set its level by this name.
+
+FUTURE_NAME = re.compile(r"(?P<topic>.*)-(?P<partition>\d{1,10})\.[0-9a-f]+-future")
+
+
+class RollbackPendingError(OSError):
+    """The reason why a log rejects appends until `roll_back` has succeeded."""
+
+
+def begin(dirs: LogManager, log: Log, destination: LogDir, unique: bytes, now_ms: int) -> LogMove:
+    """Start a move. `unique` are 16 random bytes for the future log's name."""
+    if not dirs.is_present(destination):
+        raise OSError(errno.ENOENT, "the log directory was moved or unmounted", destination.path)
+    move = dirs.moves[log.topic, log.partition] = LogMove(
+        dirs.files, dirs.pool, log, destination, unique, now_ms
+    )
+    return move
+
+
+def interrupt(dirs: LogManager, move: LogMove) -> None:
+    """Stop a move at shutdown. The next startup resumes it."""
+    dirs.moves.pop((move.log.topic, move.log.partition), None)
+    move.future_log.abandon()
+
+
+def cancel(dirs: LogManager, move: LogMove) -> None:
+    """Cancel a move, and delete the future log unless the current log has lost its name."""
+    interrupt(dirs, move)
+    if move.renamed_path is None:
+        dirs.pending_deletion.append(move.future_log.path)
+
+
+def replace(dirs: LogManager, move: LogMove, unique: bytes) -> Log:
+    """Replace the current log with the future log, which must have caught up. Return it under its final name.
+
+    Raises:
+        OSError: The current log stays in use, once `roll_back` has succeeded.
+    """
+    old, future_log, to = move.log, move.future_log, move.destination
+    key = old.topic, old.partition
+    future_log.increment_log_start_offset(old.log_start_offset)
+    dirs.cap_checkpoints(key, future_log.recovery_point, keeps_log_start=True)
+    path, renamed_path = log_path(to, key), marked_path(old.path, unique, DELETE)
+    move_directory(dirs.files, old.path, renamed_path)
+    with ExitStack() as undo:
+        move.renamed_path = renamed_path
+        undo.callback(roll_back, dirs, move)
+        dirs.files.rename(future_log.path, path)
+        undo.pop_all()
+    move.renamed_path = None
+    new = future_log
+    new.relocate(dirs.pool, path)
+    new.durable_log_start = old.durable_log_start  # Both log directories have it in their checkpoints.
+    new.truncations = old.truncations  # for requests that wait for its records, it is the same log
+    # Until the renames are synced, a crash can bring the old log back, and with it only what that had flushed.
+    new.recovery_point = min(new.recovery_point, old.recovery_point)
+    new.unsynced_parents = to.path, old.path.rpartition("/")[0]
+    del dirs.moves[key]
+    old.abandon()
+    for directory in dirs.dirs:
+        directory.logs.pop(key, None)
+    dirs.pending_deletion.append(renamed_path)
+    to.logs[key] = dirs.logs[key] = new
+    return new
+
+
+def roll_back(dirs: LogManager, move: LogMove) -> None:
+    """Give both logs their former names back after a failed switch.
+
+    As long as the disk refuses, a startup would delete the current log. So the future log must stay, and the current
+    log must reject appends, which the future log would lack.
+    """
+    old = move.log
+    assert move.renamed_path is not None
+    try:
+        if not dirs.files.exists(move.future_log.path):
+            dirs.files.rename(log_path(move.destination, (old.topic, old.partition)), move.future_log.path)
+        dirs.files.rename(move.renamed_path, old.path)
+    except OSError as error:
+        if old.failure is None:
+            old.failure = RollbackPendingError(
+                error.errno, f"cannot restore the log's name: {error.strerror}", old.path
+            )
+            logger.error(
+                "Rejecting appends until a failed log directory move is rolled back: %s", old.failure
+            )
+    else:
+        move.renamed_path = None
+        if isinstance(old.failure, RollbackPendingError):
+            old.failure = None
+
+
+def resume(dirs: LogManager, name_of: Callable[[bytes], str | None]) -> dict[TopicPartition, LogDir]:
+    """Return the destination of each move that the last run left unfinished. Call this after `LogManager.load`.
+
+    `name_of` returns a topic's name by ID. A future log whose topic is unknown is left alone, unless it is empty.
+    """
+    unfinished: dict[TopicPartition, LogDir] = {}
+    for to in dirs.dirs:
+        for name in to.future_logs:
+            path, match = f"{to.path}/{name}", FUTURE_NAME.fullmatch(name)
+            if match is None:
+                continue
+            topic: str | None = match["topic"]
+            if len(name) == NAME_MAX:
+                with start_errors(to.path):
+                    topic_id = read_topic_id(dirs.files, path)
+                topic = None if topic_id is None else name_of(topic_id)
+            if topic is None:
+                if dirs.is_empty_log(path):  # the last run ended before it wrote the topic ID
+                    dirs.pending_deletion.append(path)
+                continue
+            key = topic, int(match["partition"])
+            if key in dirs.deferred:
+                dirs.pending_deletion.append(path)
+                unfinished[key] = to
+                continue
+            # Startup must fail if this does, or the partition would get a new, empty log.
+            with start_errors(to.path), wait_for_busy_files():
+                dirs.files.rename(path, log_path(to, key))
+            dirs.deferred[key] = [to]
+        to.future_logs.clear()
+    return unfinished

@@ -1,0 +1,129 @@
+"""The jobs that flush and close a log.
+
+An append only writes to the page cache. The recovery point is the offset below which every record is flushed, and
+recovery scans the records after it. A flush also covers the indexes, the leader epochs and the producer snapshots. It
+has three steps, so that the log's thread never waits for the disk:
+
+1. `Log.begin_flush` creates a `FlushJob` on the log's thread, and pins the files so that the pool cannot close them.
+2. `FlushJob.run` syncs the files and then the directory, in any thread.
+3. `Log.end_flush` applies the result on the log's thread, and unpins the files.
+
+Invariants:
+
+1. The recovery point advances only after a successful job, only to the end offset that the job captured at its start,
+   and only if the log was not truncated in the meantime.
+2. If a job does not complete, everything that it covered counts as unsynced again.
+3. A failed fsync is never retried: the kernel may have dropped the dirty pages, and reports that only once. The log
+   rejects appends and flushes until it is reopened.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import Any
+
+from pykbroker.log.segments.file_pool import FileHandle, FilePool
+from pykbroker.log.segments.index import TransactionIndex
+from pykbroker.machine.files import File, Files
+
+
+class FlushJob:
+    """The files that one flush has to sync. `run` may be called in another thread."""
+
+    __slots__ = (
+        "_files",
+        "aborted",
+        "directory",
+        "done",
+        "end_offset",
+        "error",
+        "handles",
+        "parents",
+        "snapshots",
+        "temporary",
+        "truncations",
+    )
+
+    def __init__(self, files: Files, end_offset: int, truncations: int) -> None:
+        self._files = files
+        self.directory: str | None = None  # None if no file was created, removed or renamed
+        self.parents: tuple[str, ...] = ()  # see `Log.unsynced_parents`
+        self.handles: list[tuple[FileHandle, File]] = []
+        self.temporary: list[FileHandle] = []  # created for this job
+        self.end_offset = end_offset  # the recovery point if the job succeeds
+        self.truncations = truncations  # the log's counter when the job was created
+        self.snapshots: list[int] = []
+        self.aborted: list[TransactionIndex] = []  # the transaction indexes that the job covers
+        self.done = False
+        self.error: OSError | None = None
+
+    def pin(self, handle: FileHandle) -> None:
+        self.handles.append((handle, handle.pin()))
+
+    def pin_path(self, pool: FilePool, path: str) -> None:
+        """Add an auxiliary file to the job. A missing one is ignored, because the log can rebuild or do without it."""
+        handle = FileHandle(pool, path)
+        self.temporary.append(handle)
+        with suppress(FileNotFoundError):
+            self.pin(handle)
+
+    def release(self) -> None:
+        for handle, _ in self.handles:
+            handle.unpin()
+        for handle in self.temporary:
+            handle.close()
+
+    def run(self) -> None:
+        """Sync the files and then the directory. Raise OSError on failure."""
+        for _, file in self.handles:
+            self.sync(file)
+        self.finish()
+
+    def sync(self, file: File) -> None:
+        """Sync one file, possibly in parallel with the others. An error is recorded for `finish` to raise."""
+        try:
+            file.fsync()
+        except OSError as error:
+            self.error = error
+
+    def finish(self) -> None:
+        """Sync the directory after all files, or raise the error of one of them."""
+        if self.error is not None:
+            raise self.error
+        for directory in self.parents if self.directory is None else (self.directory, *self.parents):
+            try:
+                self._files.sync_directory(directory)
+            except OSError as error:
+                self.error = error
+                raise
+        self.done = True
+
+
+ForEach = Callable[[Callable[[Any], object], Sequence[Any]], None]
+"""The type of `Threads.for_each`."""
+
+RunAll = Callable[[Sequence[FlushJob]], None]
+"""Runs flush jobs, in any order or in parallel, and returns when all have ended. Errors are left in `FlushJob.error`."""
+
+
+def run_sequentially(jobs: Sequence[FlushJob]) -> None:
+    for job in jobs:
+        with suppress(OSError):  # the error is stored in the job
+            job.run()
+
+
+def run_in_parallel(for_each: ForEach, jobs: Sequence[FlushJob]) -> None:
+    """Sync the files of all jobs in parallel, which takes a tenth of the time. With `for_each` bound, this is a `RunAll`."""
+    for_each(_sync_file, [(job, file) for job in jobs for _, file in job.handles])
+    for_each(_finish_job, jobs)
+
+
+def _sync_file(each: tuple[FlushJob, File]) -> None:
+    job, file = each
+    job.sync(file)
+
+
+def _finish_job(job: FlushJob) -> None:
+    with suppress(OSError):
+        job.finish()

@@ -1,0 +1,212 @@
+"""The loading of one partition's log from its directory. Kafka counterpart: LogLoader.
+
+A log needs no scan if its files are as a close at its recovery point leaves them, whether or not the broker shut down
+cleanly. Any other log needs recovery (log_recovery.py). That can take long, so a caller on the event loop forbids it, and
+gets `RecoveryNeeded`.
+"""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Callable
+from contextlib import closing, suppress
+from dataclasses import dataclass, field
+
+from pykbroker.log.flushing.segment_ends import END_SUFFIX, SegmentEnds
+from pykbroker.log.recovery.log_recovery import LoadedLog, LogRecovery, lacks_epochs
+from pykbroker.log.segments import segment_swap
+from pykbroker.log.segments.batch_scan import scan_batches
+from pykbroker.log.segments.file_pool import FilePool
+from pykbroker.log.segments.quarantine import Quarantine, list_quarantine
+from pykbroker.log.segments.segment import (
+    DELETED_SUFFIX,
+    INDEX_SUFFIX,
+    LOG_SUFFIX,
+    TIME_INDEX_SUFFIX,
+    TXN_INDEX_SUFFIX,
+    LogSegment,
+    SegmentLimits,
+    offset_name,
+)
+from pykbroker.log.state.epochs import LeaderEpochCache
+from pykbroker.log.state.producers import SNAPSHOT_SUFFIX, ProducerStateManager
+from pykbroker.log.state.snapshots import ProducerSnapshots
+from pykbroker.program_log import get_logger
+
+logger = get_logger("pykbroker.log.loader")  # Operators set its level by this name.
+
+OFFSET_DIGITS = 20
+LEFTOVER_SUFFIXES = (DELETED_SUFFIX, ".tmp")
+
+
+class RecoveryNeeded(OSError):
+    """The log cannot be used until a worker thread has recovered it."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__(errno.EBUSY, "the log is being recovered", path)
+
+
+@dataclass(slots=True)
+class LogLoader:
+    """One attempt to load the log in `directory`.
+
+    Attributes:
+        compacted: The topic is compacted, so there may be offset gaps between segments.
+        pace: Called during recovery with the bytes read since the last call, and may raise to abort it. None forbids
+            recovery.
+    """
+
+    pool: FilePool
+    directory: str
+    limits: SegmentLimits
+    now_ms: int
+    compacted: bool
+    pace: Callable[[int], None] | None
+    _names: list[str] = field(default_factory=list)
+    _segments: list[LogSegment] = field(default_factory=list)  # all that this attempt may have opened
+
+    def load(self, recovery_point: int | None, log_start_offset: int) -> LoadedLog:
+        """Load or create the log. The offsets come from the checkpoints, and None means that there is no entry.
+
+        Raises:
+            RecoveryNeeded: Only if `pace` is None.
+            StartError: The log contains an unsupported message format.
+        """
+        try:
+            return self._load(recovery_point, log_start_offset)
+        except BaseException:
+            for segment in self._segments:
+                segment.retire()
+            raise
+
+    def _load(self, recovery_point: int | None, log_start_offset: int) -> LoadedLog:
+        files = self.pool.files
+        has_swapped = not files.mkdir(self.directory) and self._list_names()
+        ends = SegmentEnds(files, self.directory, self._offsets_of(END_SUFFIX))
+        snapshots = ProducerSnapshots(files, self.directory, self._offsets_of(SNAPSHOT_SUFFIX))
+        if recovery_point is None:  # A flushed snapshot proves as much as the checkpoint would.
+            recovery_point = max(filter(ends.is_flushed, snapshots.offsets), default=0)
+        loaded = LoadedLog(
+            [self._new_segment(base) for base in self._offsets_of(LOG_SUFFIX)],
+            LeaderEpochCache(files, self.directory),
+            ends,
+            snapshots,
+            log_start_offset,
+            recovery_point,
+            needs_sync=has_swapped,
+        )
+        self._remove_leftovers({segment.base_offset for segment in loaded.segments})
+        if self._names:
+            loaded.epochs.load()
+        if loaded.segments:
+            self._load_segments(loaded)
+        if not loaded.segments or loaded.log_end_offset < log_start_offset:
+            self._reset(loaded, log_start_offset)
+        if loaded.log_end_offset < recovery_point:
+            logger.warning(
+                "Log %s ends at offset %d but was flushed up to offset %d: the disk has lost the records in between",
+                *(self.directory, loaded.log_end_offset, recovery_point),
+            )
+        loaded.quarantine = list_quarantine(
+            files, self.directory, None if loaded.truncated_bytes else self._names
+        )
+        return loaded
+
+    def _load_segments(self, loaded: LoadedLog) -> None:
+        for segment in loaded.segments[:-1]:
+            segment.sealed = True
+        indexed = {*self._offsets_of(INDEX_SUFFIX), *self._offsets_of(TXN_INDEX_SUFFIX)}
+        loaded.unindexed = {each.base_offset for each in loaded.segments[:-1] if each.size} - indexed
+        first_base = loaded.segments[0].base_offset
+        loaded.log_start_offset = max(loaded.log_start_offset, first_base)
+        if loaded.unindexed or not self._load_closed(loaded):
+            if self.pace is None:
+                raise RecoveryNeeded(self.directory)
+            LogRecovery(self.pool, self.directory, loaded, self.compacted, self.pace).run()
+        loaded.recovery_point = min(loaded.recovery_point, loaded.log_end_offset)
+        with suppress(OSError):  # The epochs are correct in memory, and the next flush writes them.
+            loaded.epochs.truncate_end(loaded.log_end_offset)
+        loaded.epochs.truncate_start(loaded.log_start_offset, first_base)
+        loaded.snapshots.remove_superseded(
+            {each.base_offset for each in loaded.segments}, loaded.recovery_point
+        )
+
+    def _load_closed(self, loaded: LoadedLog) -> bool:
+        """Load the end offset and the producer state without a scan. Return False if the log needs recovery."""
+        segments, end_offset = loaded.segments, loaded.recovery_point
+        if end_offset < loaded.log_start_offset or not loaded.ends.is_flushed(end_offset):
+            return False
+        if not segments[-1].is_closed_at(end_offset) or lacks_epochs(loaded):
+            return False
+        state = loaded.snapshots.load(end_offset, segments)
+        if state is None and any(segment.size for segment in segments):
+            return False
+        loaded.needs_sync |= loaded.snapshots.remove_if(lambda offset: offset > end_offset)
+        loaded.ends.truncate_end(end_offset)
+        loaded.producers = state or ProducerStateManager(end_offset)
+        loaded.log_end_offset = end_offset
+        return True
+
+    def _reset(self, loaded: LoadedLog, offset: int) -> None:
+        """Start an empty log at `offset`, because there are no segments or they end before that log start offset."""
+        quarantine = Quarantine(self.pool, self.directory, offset + 1)
+        quarantine.set_reason(f"the segments end before the log start offset {offset}")
+        for segment in loaded.segments:
+            loaded.truncated_bytes += segment.size
+            quarantine.add_segment(segment)
+        quarantine.report(loaded.log_end_offset)
+        loaded.snapshots.remove_if(lambda _: True)
+        loaded.epochs.truncate_end(0)
+        loaded.ends.truncate_end(0)
+        loaded.segments[:] = [self._new_segment(offset, 0)]
+        loaded.segments[0].create()
+        loaded.needs_sync = True
+        loaded.producers = ProducerStateManager(offset)
+        loaded.log_start_offset = loaded.log_end_offset = loaded.recovery_point = offset
+
+    # Files
+
+    def _list_names(self) -> bool:
+        """List the files, after completing or rolling back an interrupted compaction. Return whether there was one."""
+        files = self.pool.files
+        self._names = [name for name, is_directory in files.listdir(self.directory) if not is_directory]
+        if self.pace is None and any(name.endswith(segment_swap.SWAP_SUFFIX) for name in self._names):
+            raise RecoveryNeeded(self.directory)
+        if not segment_swap.recover_swaps(files, self.directory, self._names, self._end_of):
+            return False
+        self._names = [name for name, is_directory in files.listdir(self.directory) if not is_directory]
+        return True
+
+    def _end_of(self, name: str, base_offset: int) -> int:
+        """Return the offset after the last batch of a segment file that is not part of the log yet."""
+        with closing(self.pool.files.open(f"{self.directory}/{name}", write=False)) as file:
+            ends = [header.next_offset for _, header, _ in scan_batches(file, 0, file.size(), verify=False)]
+        return ends[-1] if ends else base_offset
+
+    def _offsets_of(self, suffix: str) -> list[int]:
+        return sorted(
+            int(name[:OFFSET_DIGITS])
+            for name in self._names
+            if name[OFFSET_DIGITS:] == suffix and name[:OFFSET_DIGITS].isdigit()
+        )
+
+    def _new_segment(self, base_offset: int, size: int | None = None) -> LogSegment:
+        """Return the segment at `base_offset`. Without a `size`, its file must exist."""
+        if size is None:
+            size = self.pool.files.size(f"{self.directory}/{offset_name(base_offset)}{LOG_SUFFIX}")
+        self._segments.append(
+            LogSegment(self.pool, self.directory, base_offset, size, self.limits, self.now_ms)
+        )
+        return self._segments[-1]
+
+    def _remove_leftovers(self, bases: set[int]) -> None:
+        """Remove temporary files, and indexes whose segment no longer exists."""
+        for name in self._names:
+            stem, suffix = name[:OFFSET_DIGITS], name[OFFSET_DIGITS:]
+            is_orphan = (
+                suffix in (INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX)
+                and stem.isdigit()
+                and int(stem) not in bases
+            )
+            if is_orphan or name.endswith(LEFTOVER_SUFFIXES):
+                self.pool.files.unlink(f"{self.directory}/{name}")

@@ -1,0 +1,1 @@
+"""Retention by time and size."""

@@ -1,0 +1,100 @@
+"""Tests that the last five batches of each active producer are restored after a clean shutdown."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+
+from pykbroker.config.topic_settings import TopicSettings
+from pykbroker.log.batches.validate import AppendOrigin
+from pykbroker.log.log import Log
+from pykbroker.log.state.last_batches import MAX_BATCHES
+from pykbroker.testing.simulated.disk import MemoryDisk
+from wire.records.batch import TRANSACTIONAL_BIT
+from wire.records.markers import EndMarker, build_marker
+from wire.records.record import Record, build_batch
+
+PRODUCERS = 10
+
+
+@pytest.mark.parametrize("size", [10, 3_000, 20_000])
+@pytest.mark.parametrize("segment_bytes", [100_000, 1_000_000_000])
+def test_recent_batches_of_interleaved_producers_survive_a_clean_shutdown(
+    size: int, segment_bytes: int
+) -> None:
+    disk, settings = MemoryDisk(), TopicSettings(segment_bytes=segment_bytes)
+    log = Log.open(disk, "/t-0", "t", 0, settings, 1000)
+    for number in range(100 * PRODUCERS):
+        sequence, producer_id = divmod(number, PRODUCERS)
+        records = [Record(0, 1000, None, bytes(size), ())]
+        log.append(
+            build_batch(records, producer_id=producer_id, producer_epoch=0, base_sequence=sequence), 0, 1000
+        )
+    before = {each: entry.batches for each, entry in log.producers.entries.items()}
+    end = log.log_end_offset
+    log.close()
+    log = Log.open(disk, "/t-0", "t", 0, settings, 1000, recovery_point=end, pace=None)
+    assert {each: entry.batches for each, entry in log.producers.entries.items()} == before
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_recent_batches_survive_a_clean_shutdown_after_every_step(seed: int) -> None:
+    """A batch or a marker with a new epoch empties a producer's recent batches, and a restart must not restore them."""
+    rng, disk, settings = Random(seed), MemoryDisk(), TopicSettings(segment_bytes=500)
+    log = Log.open(disk, "/t-0", "t", 0, settings, 1000)
+    epochs, sequences = [0] * 3, [0] * 3
+    for _ in range(40):
+        producer = rng.randrange(3)
+        if rng.random() < 0.2:
+            epochs[producer], sequences[producer] = epochs[producer] + 1, 0
+        if rng.random() < 0.3:
+            marker = build_marker(EndMarker(False, 0), producer, epochs[producer], 1000)
+            log.append(marker, 0, 1000, AppendOrigin.COORDINATOR)
+        else:
+            records = [Record(0, 1000, None, b"")]
+            batch = build_batch(
+                records,
+                producer_id=producer,
+                producer_epoch=epochs[producer],
+                base_sequence=sequences[producer],
+            )
+            log.append(batch, 0, 1000)
+            sequences[producer] += 1
+        before = {each: entry.batches for each, entry in log.producers.entries.items()}
+        log.close()
+        log = Log.open(disk, "/t-0", "t", 0, settings, 1000, recovery_point=log.log_end_offset, pace=None)
+        assert {each: entry.batches for each, entry in log.producers.entries.items()} == before
+
+
+def test_restart_does_not_restore_the_batches_of_an_expired_producer(disk, open_log):
+    """A repeated marker makes the producer known again, in the epoch of its old batches but without them."""
+    records = [Record(0, 1000, None, b"")]
+    batch = build_batch(
+        records, producer_id=1, producer_epoch=0, base_sequence=0, attributes=TRANSACTIONAL_BIT
+    )
+    marker = build_marker(EndMarker(True, 0), 1, 0, 1000)
+    log = open_log(disk)
+    log.append(batch, 0, 1000)
+    log.append(marker, 0, 1000, AppendOrigin.COORDINATOR)
+    assert log.producers.remove_expired(2000, expiration_ms=1000) == 1
+    log.append(marker, 0, 2000, AppendOrigin.COORDINATOR)
+    log.close()
+    log = open_log(disk, recovery_point=3, clean=True)
+    assert log.append(batch, 0, 2000).base_offset == 3, "the batch was taken for a retry"
+
+
+def test_restart_reads_no_older_segment_once_it_has_enough_batches() -> None:
+    def reads_at_startup(segments: int) -> int:
+        records = [Record(0, 1000, None, b"")]
+        disk, settings = MemoryDisk(), TopicSettings(segment_bytes=MAX_BATCHES * len(build_batch(records)))
+        log = Log.open(disk, "/t-0", "t", 0, settings, 1000)
+        for sequence in range(segments * MAX_BATCHES):
+            log.append(build_batch(records, producer_id=1, producer_epoch=0, base_sequence=sequence), 0, 1000)
+        log.close()
+        calls: list[str] = []
+        disk.before = calls.append
+        Log.open(disk, "/t-0", "t", 0, settings, 1000, recovery_point=log.log_end_offset, pace=None)
+        return calls.count("read")
+
+    assert reads_at_startup(5) == reads_at_startup(2) >= MAX_BATCHES
