@@ -188,7 +188,7 @@ def read_partitions(
             fetch_pass.byte_count += len(records)
             if isolation == READ_ALL and partition.is_leader_throttled:
                 fetch_pass.throttled_bytes += len(records)
-            if requested.fetch_offset < partition.log.segments[-1].base_offset:
+            if requested.fetch_offset < partition.log.segments.active.base_offset:
                 fetch_pass.respond_now = (
                     True  # A read stops at the end of a segment, so waiting would add nothing.
                 )

@@ -61,7 +61,7 @@ async def read_message_sets(
         row.records, row.high_watermark = result.records, result.high_watermark
         fetch_pass.byte_count += len(result.records)
         fetch_pass.available_bytes = max(fetch_pass.available_bytes, fetch_pass.byte_count)
-        if result.records and requested.fetch_offset < partition.log.segments[-1].base_offset:
+        if result.records and requested.fetch_offset < partition.log.segments.active.base_offset:
             fetch_pass.respond_now = True  # a read stops at the end of a segment
     return fetch_pass
 

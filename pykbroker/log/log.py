@@ -17,8 +17,7 @@ Invariants:
    appends until it is reopened.
 4. Each truncation increments `truncations`. Work that started earlier, such as a flush or a compaction, compares the
    counter before it applies its result, because its offsets may now hold other records.
-5. `segments` is not empty and is sorted by base offset. `_bases` has the same base offsets, and `_active` is the last
-   segment. `log_start_offset` and `recovery_point` are at most `log_end_offset`.
+5. `segments` is not empty. `log_start_offset` and `recovery_point` are at most `log_end_offset`.
 
 Unless a method says otherwise, it must be called from the one thread that owns the log. Nothing here waits or reads a
 clock, and any method that touches the disk can raise OSError.
@@ -31,7 +30,6 @@ from __future__ import annotations
 
 import errno
 import zlib
-from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from typing import NamedTuple
@@ -50,14 +48,15 @@ from pykbroker.log.batches.validate import (
 )
 from pykbroker.log.checkpoints import matches_topic_id, read_topic_id, write_topic_id
 from pykbroker.log.flushing.flush import FlushJob
-from pykbroker.log.flushing.unflushed import UnflushedFiles
+from pykbroker.log.flushing.flush_state import FlushState
+from pykbroker.log.recovery.loaded_log import LoadedLog
 from pykbroker.log.recovery.loader import LogLoader
-from pykbroker.log.recovery.log_recovery import LoadedLog, first_unflushed
 from pykbroker.log.recovery.truncation_replay import TruncationReplay
 from pykbroker.log.segments import segment_swap
 from pykbroker.log.segments.file_pool import FilePool
 from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.log.segments.index import MAX_RELATIVE_OFFSET
+from pykbroker.log.segments.log_segments import LogSegments
 from pykbroker.log.segments.quarantine import Quarantine, list_quarantine
 from pykbroker.log.segments.segment import LogSegment, SegmentLimits
 from pykbroker.log.segments.segment_shrink import SegmentShrink
@@ -73,7 +72,6 @@ from pykbroker.machine.files import OUT_OF_DESCRIPTORS, Buffer, Files, wait_for_
 from wire.errors import ErrorCode
 from wire.records.batch import NO_TIMESTAMP, PREFIX, PREFIX_SIZE, BatchHeader
 
-MAX_SEGMENTS_PER_FLUSH = 16  # per job, because `begin_flush` opens their files on the log's thread
 CHECKPOINT_SNAPSHOT_BYTES = 1024 * 1024  # recovering less than this costs less than a snapshot
 DELETE_BATCH_SIZE = 32  # segments per call; each takes three or four renames
 
@@ -113,13 +111,14 @@ class Log:
         self._topic_id: bytes | None = None  # read from partition.metadata at first use
 
         # Contents
-        self.segments = loaded.segments
-        self._bases = [segment.base_offset for segment in self.segments]
-        self._active = self.segments[-1]
+        self.segments = LogSegments(loaded.segments)
         self.log_start_offset = loaded.log_start_offset
         self.log_end_offset = loaded.log_end_offset
         self.epochs = loaded.epochs
         self.producers = loaded.producers
+        self._snapshots = loaded.snapshots
+        # `_bytes_since_snapshot` minus the size of the active segment, so that an append need not update it.
+        self._snapshot_bytes_before_active = loaded.bytes_since_snapshot - self.segments.active.size
 
         # Fetches that skip or cache their reads (`invalidate_reads`)
         self.version = 0
@@ -138,23 +137,19 @@ class Log:
         self._pending_swap: SegmentSwap | None = None  # an unfinished replacement of compacted segments
 
         # Durability
-        self.recovery_point = loaded.recovery_point  # all offsets below this are flushed
-        self.durable_log_start = loaded.log_start_offset  # no crash brings back the records below this offset
-        self._ends = loaded.ends
-        self._snapshots = loaded.snapshots
-        # The bytes that were appended since the last snapshot, minus the size of the active segment.
-        self._bytes_since_snapshot = loaded.bytes_since_snapshot - self._active.size
-        self._unflushed = UnflushedFiles(
-            self.epochs, self._snapshots, loaded.needs_sync, self.recovery_point > 0 and not loaded.needs_sync
+        self.flush_state = FlushState(
+            loaded.epochs,
+            loaded.snapshots,
+            loaded.ends,
+            recovery_point=loaded.recovery_point,
+            log_start_offset=loaded.log_start_offset,
+            directory_changed=loaded.needs_sync,
         )
-        # After a log directory move, the two log directories. Until they are synced, a crash can undo the move.
-        self.unsynced_parents: tuple[str, ...] = ()
 
         # Failure
         self.failure: OSError | None = None  # of a flush or a truncation
-        self.truncation_failed = (
-            False  # a truncation failed, so the disk has lost nothing that it had accepted
-        )
+        # The failure was that of a truncation, so the disk has lost nothing that it had accepted.
+        self.truncation_failed = False
         self._abandoned = False  # the files are closed, and another log may have this path
 
         # Set by `update_settings`
@@ -188,12 +183,14 @@ class Log:
     def relocate(self, pool: FilePool, path: str) -> None:
         """Continue in another thread's pool, or after the directory was renamed to `path`."""
         self.pool = pool
-        self.path = self._snapshots.directory = path
+        self.path = path
+        self._snapshots.directory = path
         self.epochs.relocate(path)
-        self._ends.relocate(path)
+        self.flush_state.ends.relocate(path)
         for segment in self.segments:
             segment.relocate(pool, path)
-        self.files_to_delete = [f"{path}/{each.rpartition('/')[2]}" for each in self.files_to_delete]
+        names = [old_path.rpartition("/")[2] for old_path in self.files_to_delete]
+        self.files_to_delete = [f"{path}/{name}" for name in names]
 
     def invalidate_reads(self) -> None:
         """Report that a read may now have another result.
@@ -209,7 +206,8 @@ class Log:
         self.settings = settings
         self.rules = ValidationRules(settings)
         self._limits = SegmentLimits.of(settings)
-        self._active.limits = self._limits._replace(preallocate_bytes=self._active.limits.preallocate_bytes)
+        active = self.segments.active
+        active.limits = self._limits._replace(preallocate_bytes=active.limits.preallocate_bytes)
         self._set_roll_time()
 
     def _set_roll_time(self) -> None:
@@ -220,7 +218,7 @@ class Log:
         if self.settings.is_compacted:  # the active segment cannot be compacted
             self._roll_after_ms = min(self._roll_after_ms, self.settings.max_compaction_lag_ms)
         if jitter > 0:
-            name = f"{self.topic}-{self.partition}-{self._active.base_offset}"
+            name = f"{self.topic}-{self.partition}-{self.segments.active.base_offset}"
             self._roll_after_ms -= zlib.crc32(name.encode()) % min(jitter, self._roll_after_ms + 1)
 
     def _offline_error(self, failure: OSError) -> OSError:
@@ -301,8 +299,8 @@ class Log:
             self.epochs.assign(leader_epoch, offset)
         batches = [(0, header._replace(base_offset=offset, partition_leader_epoch=leader_epoch))]
         appended = self._append_batches(records, batches, now_ms, file)
-        time = header.max_timestamp if self.rules.log_append_time else NO_TIMESTAMP
-        return appended._replace(log_append_time_ms=time)
+        append_time_ms = header.max_timestamp if self.rules.log_append_time else NO_TIMESTAMP
+        return appended._replace(log_append_time_ms=append_time_ms)
 
     def _duplicate_result(self, earlier: BatchMetadata) -> LogAppendInfo:
         first = earlier.last_offset - earlier.offset_delta
@@ -321,7 +319,7 @@ class Log:
     def aborted_transactions(self, offset: int, upto_offset: int) -> list[tuple[int, int]]:
         """Return (producer ID, first offset) for the aborted transactions that overlap [`offset`, `upto_offset`)."""
         aborted: list[tuple[int, int]] = []
-        for segment in self.segments[self._index_of(offset) :]:
+        for segment in self.segments.from_offset(offset):
             for entry in segment.aborted:
                 if entry.last_offset >= offset and entry.first_offset < upto_offset:
                     aborted.append((entry.producer_id, entry.first_offset))
@@ -340,12 +338,11 @@ class Log:
         Raises:
             ApiError: CORRUPT_MESSAGE, or INVALID_RECORD if the offsets are out of order.
         """
-        if (
-            file is not None
-            and file.directory == self.path
-            and file.header.base_offset >= self.log_end_offset
-        ):
-            return self._append_batches(records, file.batches, now_ms, file)
+        if file is not None:
+            # The log may have moved or grown while the file was written.
+            is_current = file.directory == self.path and file.header.base_offset >= self.log_end_offset
+            if is_current:
+                return self._append_batches(records, file.batches, now_ms, file)
         batches = validate_follower_batches(records, self.log_end_offset)
         return self._append_batches(records, batches, now_ms) if batches else None
 
@@ -356,7 +353,8 @@ class Log:
         """
         with suppress(ApiError):
             if batches := validate_follower_batches(records, next_offset):
-                (_, first), (last_position, last) = batches[0], batches[-1]
+                _, first = batches[0]
+                last_position, last = batches[-1]
                 size = last_position + last.size
                 file = BatchFile((first, size, [memoryview(records)[PREFIX_SIZE:size]]))
                 file.batches = batches
@@ -370,7 +368,8 @@ class Log:
         now_ms: int,
         file: BatchFile | None = None,
     ) -> LogAppendInfo:
-        (_, first), (last_position, last) = batches[0], batches[-1]
+        _, first = batches[0]
+        last_position, last = batches[-1]
         size = last_position + last.size
         max_timestamp = max(header.max_timestamp for _, header in batches)
         segment = self._segment_for(size, first.base_offset, last.last_offset, max_timestamp, now_ms)
@@ -385,7 +384,7 @@ class Log:
             else:
                 prefix = PREFIX.pack(first.base_offset, first.batch_length, first.partition_leader_epoch)
                 segment.adopt_file(file.path(), prefix, size, last.last_offset, max_timestamp)
-                self._unflushed.directory_changed = True
+                self.flush_state.directory_changed = True
         except OSError:
             # Otherwise the follower would claim to have records in these epochs. If the disk is full, the next `save`
             # writes the file.
@@ -407,21 +406,23 @@ class Log:
         self, size: int, base_offset: int, last_offset: int, max_timestamp: int, now_ms: int
     ) -> LogSegment:
         """Return the segment for the next `size` bytes, rolling first if the active one is full or too old."""
-        active = self._active
+        active = self.segments.active
         if self.failure is not None:
             raise self._offline_error(self.failure)
-        if (
-            active.size + size > self.rules.segment_bytes
-            or not 0 <= last_offset - active.base_offset <= MAX_RELATIVE_OFFSET
-            or active.indexes_full
-        ):
+        is_full = active.size + size > self.rules.segment_bytes or active.indexes_full
+        fits_index = 0 <= last_offset - active.base_offset <= MAX_RELATIVE_OFFSET
+        if is_full or not fits_index:
             return self._roll_for(base_offset, last_offset, now_ms)
         if active.size and not 0 <= max_timestamp <= self._no_roll_upto:
-            first = active.first_timestamp()
-            age = max_timestamp - first if first >= 0 <= max_timestamp else now_ms - active.created_ms
-            if age > self._roll_after_ms:
+            first_timestamp = active.first_timestamp()
+            has_timestamps = first_timestamp >= 0 and max_timestamp >= 0
+            age_ms = max_timestamp - first_timestamp if has_timestamps else now_ms - active.created_ms
+            if age_ms > self._roll_after_ms:
                 return self._roll_for(base_offset, last_offset, now_ms)
-            self._no_roll_upto = NO_TIMESTAMP if first < 0 else first + self._roll_after_ms
+            if first_timestamp < 0:
+                self._no_roll_upto = NO_TIMESTAMP
+            else:
+                self._no_roll_upto = first_timestamp + self._roll_after_ms
         return active
 
     def _roll_for(self, base_offset: int, last_offset: int, now_ms: int) -> LogSegment:
@@ -442,7 +443,7 @@ class Log:
         """
         if self.failure is not None:
             raise self._offline_error(self.failure)
-        old = self._active
+        old = self.segments.active
         if not old.size and old.base_offset == base_offset:
             return old
         new = LogSegment(self.pool, self.path, base_offset, 0, self._limits, now_ms)
@@ -450,8 +451,8 @@ class Log:
             if old.size:
                 old.seal(saves_indexes=not saves_space)
                 if self.recovery_point < self.log_end_offset:
-                    self._ends.record(self.log_end_offset)
-                if self.producers.is_snapshot_due(self._bytes_since_snapshot + old.size):
+                    self.flush_state.ends.record(self.log_end_offset)
+                if self.producers.is_snapshot_due(self._bytes_since_snapshot()):
                     with suppress(OSError) if saves_space else nullcontext():
                         self._take_snapshot(base_offset)
             new.create()
@@ -459,10 +460,8 @@ class Log:
             old.sealed = False  # it remains the active segment
             raise
         self.segments.append(new)
-        self._bases.append(base_offset)
-        self._active = new
-        self._bytes_since_snapshot += old.size
-        self._unflushed.directory_changed = True
+        self._snapshot_bytes_before_active += old.size
+        self.flush_state.directory_changed = True
         self._set_roll_time()
         if not old.size:
             # This comes last because it can fail, and a segment that has lost a file must not remain active.
@@ -470,10 +469,6 @@ class Log:
         return new
 
     # Reading
-
-    def _index_of(self, offset: int) -> int:
-        """Return the index of the segment for `offset`. A compaction gap may precede the first segment (`_roll_for`)."""
-        return bisect_right(self._bases, offset, 1) - 1
 
     def read(self, offset: int, max_bytes: int, upto_offset: int, min_one: bool = True) -> bytes:
         """Like `read_or_slice`, but always read the batches into memory."""
@@ -509,18 +504,22 @@ class Log:
         upto = upto_offset if upto_offset < log_end else log_end
         if offset >= upto:
             return b""
-        index = self._index_of(offset)
-        while index < len(self.segments):
+        base_offsets = self.segments.base_offsets
+        index = self.segments.index_of(offset)
+        # Compaction may have removed all records from `offset` to the end of its segment. The read then tries the next.
+        while index < len(base_offsets):
             segment = self.segments[index]
-            index += 1
-            end, end_offset = segment.size, upto
-            if index < len(self.segments) and self._bases[index] <= upto:
-                end_offset = self._bases[index]
+            next_index = index + 1
+            end_position = segment.size
+            end_offset = upto
+            if next_index < len(base_offsets) and base_offsets[next_index] <= upto:
+                end_offset = base_offsets[next_index]
             elif upto < log_end:
-                end = segment.position_of(upto)
-            data = segment.read(offset, max_bytes, end, end_offset, min_one, max_in_memory)
+                end_position = segment.position_of(upto)
+            data = segment.read(offset, max_bytes, end_position, end_offset, min_one, max_in_memory)
             if data is not None:
                 return data
+            index = next_index
         return b""
 
     @property
@@ -532,13 +531,13 @@ class Log:
     def search_timestamp(self, timestamp: int) -> TimestampSearch:
         """Start a search for the first record with a timestamp of at least `timestamp` (ms)."""
         start = self.log_start_offset
-        segments = self.segments[self._index_of(start) :]
+        segments = self.segments.from_offset(start)
         return TimestampSearch(first_record_at(segments, timestamp, start, self.rules.decompression_limit))
 
     def search_max_timestamp(self) -> TimestampSearch:
         """Start a search for the first record with the largest timestamp (KIP-734)."""
         start = self.log_start_offset
-        segments = self.segments[self._index_of(start) :]
+        segments = self.segments.from_offset(start)
         return TimestampSearch(max_timestamp_record(segments, start, self.rules.decompression_limit))
 
     def earliest(self) -> TimestampOffset:
@@ -574,7 +573,7 @@ class Log:
         """Write the topic ID to partition.metadata. The next flush makes it durable, unless records are durable already."""
         write_topic_id(self.pool.files, self.path, topic_id, durable=self.recovery_point > 0)
         self._topic_id = topic_id
-        self._unflushed.directory_changed, self._unflushed.is_id_durable = True, False
+        self.flush_state.on_topic_id_written()
 
     # Deleting, truncating and replacing
 
@@ -582,7 +581,7 @@ class Log:
         """Raise the log start offset to `offset`, and delete the segments that are entirely below it.
 
         One call deletes at most DELETE_BATCH_SIZE segments, and retention deletes the rest. This needs no free
-        disk space. The new offset is durable only after a checkpoint, which then raises `durable_log_start`.
+        disk space. The new offset is durable only after a checkpoint (`FlushState.durable_log_start`).
 
         Raises:
             ApiError: OFFSET_OUT_OF_RANGE if `offset` is above the log end offset.
@@ -592,11 +591,12 @@ class Log:
                 ErrorCode.OFFSET_OUT_OF_RANGE,
                 f"offset {offset} is above the log end offset {self.log_end_offset}",
             )
-        start = self.log_start_offset = max(self.log_start_offset, offset)
-        self.epochs.truncate_start(start, self._bases[0])
-        self._remove_segments(self.segments[: min(self._index_of(start), DELETE_BATCH_SIZE)])
-        self._snapshots.remove_if(self._bases[0].__gt__)
-        self._ends.remove_upto(self._bases[0])
+        self.log_start_offset = max(self.log_start_offset, offset)
+        self.epochs.truncate_start(self.log_start_offset, self.segments.first_offset)
+        obsolete_count = self.segments.index_of(self.log_start_offset)
+        self._remove_segments(self.segments[: min(obsolete_count, DELETE_BATCH_SIZE)])
+        self._snapshots.remove_before(self.segments.first_offset)
+        self.flush_state.ends.remove_upto(self.segments.first_offset)
 
     def plan_shrink(self) -> SegmentShrink | None:
         """Return how to free the deleted records in the first segment, or None if it has no such batches."""
@@ -614,26 +614,26 @@ class Log:
         """Replace the first segment with its synced copy. Return False if the log has changed since `plan_shrink`."""
         old = self.segments[0]
         is_usable = self.failure is None and not self._abandoned and self._pending_swap is None
-        if not is_usable or (old, old.size, self.truncations) != (
-            shrink.segment,
-            shrink.end,
-            shrink.truncations,
-        ):
+        is_unchanged = (
+            old is shrink.segment and old.size == shrink.end and self.truncations == shrink.truncations
+        )
+        if not (is_usable and is_unchanged):
             return False
-        self._unflushed.directory_changed = True
+        self.flush_state.directory_changed = True
         # A snapshot needs the batches after it, and the index entries before it.
-        self._snapshots.remove_if(lambda offset: offset < self._bases[1] if old.sealed else True)
-        new = LogSegment(self.pool, self.path, shrink.replace(), shrink.size, old.limits, old.created_ms)
+        if old is self.segments.active:
+            self._snapshots.remove_all()
+        else:
+            self._snapshots.remove_before(self.segments[1].base_offset)
+        base_offset = shrink.replace()
+        new = LogSegment(self.pool, self.path, base_offset, shrink.size, old.limits, old.created_ms)
         old.retire()
         new.sealed = old.sealed
         if new.base_offset == old.base_offset:  # The file of that name may lack the latest entries.
             new.aborted = old.aborted
-        self.segments[0], self._bases[0], self._active = (
-            new,
-            new.base_offset,
-            self._active if old.sealed else new,
-        )
-        self._bytes_since_snapshot += 0 if old.sealed else old.size - new.size
+        if old is self.segments.active:
+            self._snapshot_bytes_before_active += old.size - new.size
+        self.segments.replace([old], new)
         self.invalidate_reads()
         with suppress(OSError):  # The indexes are rebuilt at their first use, and the snapshot is optional.
             new.rebuild_indexes()
@@ -646,8 +646,7 @@ class Log:
 
     def segment_split_by(self, offset: int) -> LogSegment | None:
         """Return the segment of which `truncate_to` would remove only the end, if there is one."""
-        index = bisect_left(self._bases, offset) - 1
-        return self.segments[index] if index >= 0 else None
+        return self.segments.last_starting_before(offset)
 
     def prepare_truncation(self, offset: int) -> bool:
         """Do one short step of the reading that `truncate_to` would need. Return False once that call is short too."""
@@ -668,11 +667,10 @@ class Log:
         if quarantine is not None:
             with self.truncating():
                 self.finish_swap()
-                for segment in self.segments[bisect_left(self._bases, offset) :][
-                    ::-1
-                ]:  # newest first (invariant 1)
+                # The newest segment goes first (invariant 1).
+                for segment in reversed(self.segments.starting_at_or_after(offset)):
                     quarantine.take_file(segment)
-        if offset <= self._bases[0]:
+        if offset <= self.segments.first_offset:
             self.truncate_fully_and_start_at(offset)
             return
         with self.truncating():
@@ -686,24 +684,23 @@ class Log:
                 yield
         except OSError as error:
             if self.failure is None:
-                self.failure, self.truncation_failed = error, True
+                self.failure = error
+                self.truncation_failed = True
             raise
 
     def _truncate_to(self, offset: int) -> None:
-        keep = bisect_right(self._bases, offset)
-        if self._bases[keep - 1] == offset:
-            keep -= 1
-        removed = self.segments[: keep - 1 : -1]  # newest first (invariant 1)
-        had_snapshots = self._snapshots.remove_if(offset.__lt__)
+        removed = self.segments.starting_at_or_after(offset)
+        removed.reverse()  # The newest segment goes first (invariant 1).
+        had_snapshots = self._snapshots.remove_after(offset)
         self._remove_segments(removed)
         if (removed or had_snapshots) and offset < self.recovery_point:
             # Otherwise a power cut could restore these files and keep the shortened segment. Recovery would not notice,
             # because it scans nothing before the latest flushed snapshot.
             self.pool.files.sync_directory(self.path)
-        self._active = self.segments[-1]
-        self._active.sealed = False
-        self._active.truncate(offset)
-        self._after_truncation(self._active.next_offset())
+        active = self.segments.active
+        active.sealed = False
+        active.truncate(offset)
+        self._after_truncation(active.next_offset())
 
     def truncate_fully_and_start_at(self, offset: int) -> None:
         """Remove all records, and continue with an empty log at `offset`. Failures are handled as in `truncate_to`."""
@@ -711,17 +708,16 @@ class Log:
             self._restart_at(offset)
 
     def _restart_at(self, offset: int) -> None:
-        new = LogSegment(self.pool, self.path, offset, 0, self._limits, self._active.created_ms)
-        self._snapshots.remove_if(lambda _: True)
+        new = LogSegment(self.pool, self.path, offset, 0, self._limits, self.segments.active.created_ms)
+        self._snapshots.remove_all()
         try:
             self._remove_segments(self.segments[::-1])
         finally:
             if not self.segments:  # a log always has a segment, whatever fails
                 self.segments.append(new)
-                self._bases.append(offset)
-                self._active = new
         new.create()
-        has_moved, self.log_start_offset = offset != self.log_start_offset, offset
+        has_moved = offset != self.log_start_offset
+        self.log_start_offset = offset
         self._after_truncation(offset)
         if has_moved:  # The records before `offset` may have other epochs than this log has seen.
             self.epochs.truncate_end(0)
@@ -732,15 +728,14 @@ class Log:
         self.truncations += 1
         self.log_end_offset = end_offset
         self.log_start_offset = min(self.log_start_offset, end_offset)
-        self.durable_log_start = min(self.durable_log_start, self.log_start_offset)
-        self.recovery_point = min(self.recovery_point, end_offset)
+        self.flush_state.truncate(self.log_start_offset, end_offset)
         self.cleaned_upto = min(self.cleaned_upto, end_offset)
         self.epochs.truncate_end(end_offset)
-        self._ends.truncate_end(end_offset)
-        self._unflushed.directory_changed = True
+        self.flush_state.ends.truncate_end(end_offset)
+        self.flush_state.directory_changed = True
         self._set_roll_time()
-        self._snapshots.remove_if(end_offset.__lt__)
-        self._bytes_since_snapshot = 0
+        self._snapshots.remove_after(end_offset)
+        self._snapshot_bytes_before_active = 0
         self.producers = self._truncation_replay.finish(end_offset, self.segments)
 
     def _remove_segments(self, removed: list[LogSegment]) -> None:
@@ -748,9 +743,9 @@ class Log:
         self.finish_swap()
         for segment in removed:
             self.files_to_delete += segment.rename_to_deleted()
-            index = self.segments.index(segment)
-            del self.segments[index], self._bases[index]
-        self._unflushed.directory_changed |= bool(removed)
+            self.segments.remove(segment)
+        if removed:
+            self.flush_state.directory_changed = True
 
     def replace_segments(self, bases: Sequence[int], size: int, truncations: int) -> list[str] | None:
         """Replace the segments at `bases` with their compacted version of `size` bytes.
@@ -761,24 +756,24 @@ class Log:
         Raises:
             OSError: The log is still complete, with either the old segments or the new one.
         """
-        first = bisect_right(self._bases, bases[0]) - 1
-        last = first + len(bases)
-        if truncations != self.truncations or self._bases[first:last] != bases or last == len(self.segments):
+        old = self.segments.from_offset(bases[0])[: len(bases)]
+        are_unchanged = truncations == self.truncations and [each.base_offset for each in old] == bases
+        if not are_unchanged or old[-1] is self.segments.active:
             return None
         self.invalidate_reads()
         self._truncation_replay.discard()
-        old = self.segments[first:last]
-        limits, created_ms = self._limits, old[-1].created_ms
+        created_ms = old[-1].created_ms
         new = LogSegment(
-            self.pool, self.path, bases[0], size, limits, created_ms, suffix=segment_swap.SWAP_SUFFIX
+            self.pool, self.path, bases[0], size, self._limits, created_ms, suffix=segment_swap.SWAP_SUFFIX
         )
         new.sealed = True
         self._pending_swap = segment_swap.SegmentSwap(self.pool.files, old, new)
-        self.segments[first:last], self._bases[first:last] = [new], [bases[0]]
-        self._unflushed.directory_changed = True
+        self.segments.replace(old, new)
+        self.flush_state.directory_changed = True
         self.finish_swap()
-        self._snapshots.remove_if(set(bases[1:]).__contains__)
-        obsolete, self.files_to_delete = self.files_to_delete, []
+        self._snapshots.remove_at(set(bases[1:]))  # These offsets are now inside the new segment.
+        obsolete = self.files_to_delete
+        self.files_to_delete = []
         return obsolete
 
     def snapshot_paths(self, end_offset: int) -> dict[int, str]:
@@ -793,56 +788,54 @@ class Log:
 
     # Flushing and closing
 
+    @property
+    def recovery_point(self) -> int:
+        """The offset below which all records are flushed."""
+        return self.flush_state.recovery_point
+
     def prepare_checkpoint(self) -> bool:
         """Return whether a flush should precede the next checkpoint, because recovery would otherwise read too much.
 
         That is so after a roll, and if many flushed records follow the last snapshot. This then takes another.
         """
-        snapshots, size = self._snapshots, self._bytes_since_snapshot + self._active.size
-        has_rolled = self.recovery_point < self._active.base_offset or bool(snapshots.unsynced)
-        is_flushed = self.recovery_point > max([self._active.base_offset, *snapshots.offsets[-1:]])
+        snapshots = self._snapshots
+        active_offset = self.segments.active.base_offset
+        has_rolled = self.recovery_point < active_offset or bool(snapshots.unsynced)
+        resume_offset = max(active_offset, snapshots.latest_offset)
+        has_flushed_more = self.recovery_point > resume_offset
+        size = self._bytes_since_snapshot()
         is_long = size >= CHECKPOINT_SNAPSHOT_BYTES and self.producers.is_snapshot_due(size)
-        if (has_rolled or is_flushed) and is_long:
+        if (has_rolled or has_flushed_more) and is_long:
             with suppress(OSError):  # Recovery does not need it.
-                snapshots.remove_superseded(set(self._bases), self.recovery_point)
+                snapshots.remove_superseded(set(self.segments.base_offsets), self.recovery_point)
                 self._take_snapshot(self.log_end_offset)
         return has_rolled or bool(snapshots.unsynced)
 
     def begin_flush(self) -> FlushJob | None:
         """Return a job that flushes the appended records, or None if there is nothing to do. `end_flush` must follow.
 
-        A job covers at most MAX_SEGMENTS_PER_FLUSH segments, so the caller repeats until it gets None. After a failed
+        A job covers only a few segments, so the caller repeats until it gets None. After a failed
         flush this always raises OSError (invariant 3).
         """
         if self.failure is not None:
             raise self._offline_error(self.failure)
         if self._abandoned:  # another topic's log may have this path by now
             raise OSError(errno.ESTALE, "the log is closed", self.path)
-        if self.recovery_point >= self.log_end_offset and not self._unflushed.directory_changed:
+        if self.flush_state.is_flushed(self.log_end_offset):
             return None
-        first = first_unflushed(self._bases, self.recovery_point)
-        stop = first + MAX_SEGMENTS_PER_FLUSH
-        upto = self._bases[stop] if stop < len(self._bases) else self.log_end_offset
-        job = FlushJob(self.pool.files, upto, self.truncations)
-        job.parents = self.unsynced_parents
-        try:
-            self._unflushed.hand_over(job, self.pool, self.path, self.segments[first:stop])
-        except OSError:
-            job.release()
-            raise
-        return job
+        return self.flush_state.create_job(
+            self.pool, self.path, self.segments, self.log_end_offset, self.truncations
+        )
 
     def end_flush(self, job: FlushJob) -> None:
         """Apply a job's result. After a failed fsync the disk's contents are unknown, so the log rejects appends."""
         job.release()
         if job.done:
-            self.unsynced_parents = ()
-            if job.truncations == self.truncations:  # otherwise these offsets may hold other records by now
-                self.recovery_point = max(self.recovery_point, job.end_offset)
+            self.flush_state.complete(job, self.truncations)
             if not self._abandoned:  # another topic's log may have this path by now
-                self._ends.remove_upto(min([self.recovery_point + 1, *self._snapshots.unsynced[:1]]) - 1)
+                self.flush_state.remove_flushed_ends()
         else:
-            self._unflushed.take_back(job)
+            self.flush_state.take_back(job)
             # If the directory could not even be opened, nothing was lost.
             if job.error is not None and job.error.errno not in OUT_OF_DESCRIPTORS:
                 self.failure = job.error
@@ -877,7 +870,9 @@ class Log:
         if self.failure is not None:
             return None
         try:
-            self._unflushed.directory_changed |= self._active.seal()
+            has_written_indexes = self.segments.active.seal()
+            if has_written_indexes:
+                self.flush_state.directory_changed = True
             self._take_snapshot(self.log_end_offset)
             return self.begin_flush()
         except OSError:
@@ -909,10 +904,13 @@ class Log:
         for segment in self.segments:
             segment.retire()
 
+    def _bytes_since_snapshot(self) -> int:
+        return self._snapshot_bytes_before_active + self.segments.active.size
+
     def _take_snapshot(self, offset: int) -> None:
         """Write a snapshot of the producer state, for the log end offset or a segment that is about to follow it."""
         if self._snapshots.is_needed_at(offset):
-            self._unflushed.directory_changed = True
-            self._ends.record(self.log_end_offset)
+            self.flush_state.directory_changed = True
+            self.flush_state.ends.record(self.log_end_offset)
             self._snapshots.take(offset, self.producers)
-            self._bytes_since_snapshot = -self._active.size
+            self._snapshot_bytes_before_active = -self.segments.active.size

@@ -140,7 +140,7 @@ def deleted_records_do_not_return(disk: FlushOmittingDisk) -> None:
         job = manager.begin_log_start_sync()
         for step in (job.checkpoints.run, job.checkpoints.end, job.sync_directories, job.end):
             step()
-        assert start_after_crash(disk) == log.durable_log_start == offset
+        assert start_after_crash(disk) == log.flush_state.durable_log_start == offset
     manager.cap_checkpoints(("t", 0), 7)
     assert_durable(disk, "log-start", disk.after_crash_with_all_names())
 

@@ -47,7 +47,8 @@ class BatchFile(tuple[BatchHeader, int, list[Buffer]]):
     def write(self, files: Files, directory: str) -> BatchFile:
         """Write the file, in any thread. An error is kept for `path` to raise."""
         _, size, tail = self
-        self._files, self.directory = files, directory
+        self._files = files
+        self.directory = directory
         self._path = f"{directory}/batch-{next(_numbers)}{TEMPORARY_SUFFIX}"
         try:
             file = files.open(self._path, create=True)

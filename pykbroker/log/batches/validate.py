@@ -70,17 +70,17 @@ MAX_RECORD_ERRORS = 1000  # invalid records listed in one response
 MAX_BATCH_BYTES = 4 * 1024 * 1024 * 1024
 MAX_BATCH_RECORDS = 10_000_000
 SLOW_RECORD_COUNT = 10_000  # validating this many takes 4 ms, or 0.1 ms with the C extension
-SLOW_COMPRESSED_BYTES, SLOW_COMPRESSED_COUNT = (
-    16 * 1024,
-    1000,
-)  # for a batch that has to be decompressed or converted
+# These two apply to a batch that has to be decompressed or converted.
+SLOW_COMPRESSED_BYTES = 16 * 1024
+SLOW_COMPRESSED_COUNT = 1000
 SLOW_DECOMPRESSED_BYTES = 256 * 1024
 SLOW_CHECKSUM_BYTES = 4 * 1024 * 1024  # checksumming this many bytes takes milliseconds
 SMALL_BATCH_BYTES = 4096  # `is_slow_to_validate` is false for an uncompressed batch up to this size
 # The Produce handler checks a batch with these attributes, however small it is.
 SPECIAL_ATTRIBUTES = TRANSACTIONAL_BIT | CODEC_MASK
 MAX_TRUSTED_SKEW_MS = 3_600_000  # the default of message.timestamp.after.max.ms
-EARLIEST_MS, LATEST_MS = -(1 << 63), (1 << 63) - 1
+EARLIEST_MS = -(1 << 63)
+LATEST_MS = (1 << 63) - 1
 BROKER_ONLY_BITS = TIMESTAMP_TYPE_BIT | DELETE_HORIZON_BIT  # attributes that only a broker may set
 PLAIN_ATTRIBUTES = frozenset(map(int, Codec))  # attribute values that contain only a codec
 LZ4 = int(Codec.LZ4)
@@ -401,11 +401,11 @@ def _summarize(slices: RecordSlices, header: BatchHeader, rules: ValidationRules
     parts: list[RecordSummary] = []
     index = key_bytes = 0
     is_consecutive = True
-    for each in slices:
-        parts.append(summarize_records(*each))
-        if each.header is header:  # the only slice
+    for record_slice in slices:
+        parts.append(summarize_records(*record_slice))
+        if record_slice.header is header:  # the only slice
             return parts[0]
-        for record in RawRecords(*each):
+        for record in RawRecords(*record_slice):
             is_consecutive = is_consecutive and record.offset == header.base_offset + index
             index += 1
             key_bytes += len(record.key or b"")
@@ -441,7 +441,8 @@ def _with_consecutive_offsets(slices: Iterable[RecordSlice]) -> Iterator[Buffer]
 
 def _compress(records: Iterable[Buffer], codec: Codec, rules: ValidationRules) -> bytes:
     """Return the new body of a batch. Raise MESSAGE_TOO_LARGE as soon as it is too large."""
-    pieces, size = [], HEADER_SIZE
+    pieces = []
+    size = HEADER_SIZE
     for piece in compress_pieces(codec, records, rules.level if codec == rules.codec else None):
         pieces.append(piece)
         size += len(piece)
@@ -527,16 +528,12 @@ def _reject_records(
         if needs_keys and record.key is None:
             text = "a compacted topic needs a key in every record"
         elif rules.log_append_time and header.attributes & TIMESTAMP_TYPE_BIT:
-            code, text = (
-                ErrorCode.INVALID_TIMESTAMP,
-                "a producer may not set the timestamp type LogAppendTime",
-            )
+            code = ErrorCode.INVALID_TIMESTAMP
+            text = "a producer may not set the timestamp type LogAppendTime"
         elif rules.is_invalid_timestamp(timestamp, now_ms):
             bounds = f"{now_ms - rules.before_max_ms} to {now_ms + rules.after_max_ms}"
-            code, text = (
-                ErrorCode.INVALID_TIMESTAMP,
-                f"timestamp {timestamp} is outside the allowed range {bounds}",
-            )
+            code = ErrorCode.INVALID_TIMESTAMP
+            text = f"timestamp {timestamp} is outside the allowed range {bounds}"
         else:
             continue
         count += 1

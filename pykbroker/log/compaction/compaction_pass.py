@@ -320,7 +320,8 @@ class CompactionJob:
     def _batches(self, source: SealedSegment) -> Iterator[tuple[BatchHeader, memoryview]]:
         """Yield every batch of a segment. Raise UncleanableError at a corrupt one."""
         file = self._files.open(self._prefix(source) + LOG_SUFFIX, write=False)
-        done, next_offset = 0, source.base_offset
+        done = 0
+        next_offset = source.base_offset
         try:
             for position, header, batch in scan_batches(file, 0, source.size, verify=True):
                 # The checksum does not cover the base offset. A wrong one would corrupt the new index and `end_offset`.

@@ -70,4 +70,5 @@ class CleanedTransactions:
         return frozenset(self._ongoing), self._passed
 
     def restore(self, saved: tuple[frozenset[int], int]) -> None:
-        self._ongoing, self._passed = set(saved[0]), saved[1]
+        ongoing, self._passed = saved
+        self._ongoing = set(ongoing)

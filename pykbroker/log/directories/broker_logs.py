@@ -183,7 +183,8 @@ class BrokerLogs:
         return latest
 
     def _register(self, log: Log, directory: LogDir) -> None:
-        key, path = (log.topic, log.partition), log.path
+        key = (log.topic, log.partition)
+        path = log.path
         points = directory.checkpoints.recovery_points.offsets
         # Every truncation also caps these checkpoints (offset_checkpoints.py), so a shorter log has lost records.
         checkpointed = max(points.get(key, 0), directory.checkpoints.high_watermarks.offsets.get(key, 0))
@@ -222,12 +223,16 @@ class BrokerLogs:
         except OSError as error:  # its disk rejects writes, but the other one may still work
             logger.error(
                 "Ignoring duplicate log %s, which cannot be set aside (%s): %s is more up to date",
-                *(log.path, error.strerror, latest.path),
+                log.path,
+                error.strerror,
+                latest.path,
             )
             return
         logger.warning(
             "Set duplicate log %s aside as %s: %s is more up to date. Remove it if it is not needed",
-            *(log.path, stray_path, latest.path),
+            log.path,
+            stray_path,
+            latest.path,
         )
 
     def create(
@@ -249,7 +254,8 @@ class BrokerLogs:
         self.deferred.pop(key, None)
         for directory in self._locations(key):
             self._set_aside_earlier_topic(log_path(directory, key), topic_id)
-        locations, preferred = self._locations(key), self._preferred.pop(key, None)
+        locations = self._locations(key)
+        preferred = self._preferred.pop(key, None)
         if not all(self.is_empty_log(log_path(directory, key)) for directory in locations):
             self.cap_checkpoints(key, 0)  # The entries may belong to another log than this one.
             self.deferred[key] = locations

@@ -127,11 +127,14 @@ def compacted_topics(files: Files, directories: Iterable[str]) -> frozenset[str]
 def extent_of(files: Files, path: str) -> LogExtent:
     epochs = LeaderEpochCache(files, path)
     epochs.load()  # Without it, the last batches give the epoch.
-    written, end = NO_EPOCH, 0
+    written = NO_EPOCH
+    end = 0
     stems = [name.removesuffix(LOG_SUFFIX) for name, _ in files.listdir(path) if name.endswith(LOG_SUFFIX)]
     stems = sorted(each for each in stems if each.isdecimal())
-    for last_epoch, next_offset in _last_batches(files, path, stems[-1]) if stems else ():
-        written, end = last_epoch, next_offset
+    if stems:
+        for last_epoch, next_offset in _last_batches(files, path, stems[-1]):
+            written = last_epoch
+            end = next_offset
     if written == NO_EPOCH and end:
         written = epochs.epoch_of(end - 1)
     return LogExtent(written, end, max(epochs.latest, written), int(stems[0]) if stems else 0)

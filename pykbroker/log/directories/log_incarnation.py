@@ -97,18 +97,20 @@ def _write_run_file(files: Files, path: str, recorded: Mapping[str, str]) -> Non
 def read_directory_count(files: Files, directories: list[LogDir]) -> int:
     """Return the number of log directories in a standalone broker's last run, or 1 if it is not recorded."""
     count = 1
-    for each in directories:
-        with start_errors(each.path):
-            recorded = _read_run_file(files, each.path).get(DIRECTORIES_KEY, "")
+    for directory in directories:
+        with start_errors(directory.path):
+            recorded = _read_run_file(files, directory.path).get(DIRECTORIES_KEY, "")
         count = max(count, int(recorded) if recorded.isdecimal() else 1)
     return count
 
 
 def write_directory_count(files: Files, directories: list[LogDir]) -> None:
     """Durably record the number of log directories in each of them."""
-    for each in directories:
+    for directory in directories:
         _write_run_file(
-            files, each.path, _read_run_file(files, each.path) | {DIRECTORIES_KEY: str(len(directories))}
+            files,
+            directory.path,
+            _read_run_file(files, directory.path) | {DIRECTORIES_KEY: str(len(directories))},
         )
 
 
@@ -125,12 +127,14 @@ def incarnation_continues(files: Files, directories: list[LogDir], died: bool) -
 
     `died` is true if the last run ended uncleanly.
     """
-    current_boot, continues = boot_id(files), True
-    for each in directories:
-        if not each.is_new:
-            last, identity = _read_run_file(files, each.path), files.identity(each.path)
-            each.is_original = last.get(IDENTITY_KEY, identity) == identity
-            is_same = each.is_original and current_boot != "" and last.get("boot") == current_boot
+    current_boot = boot_id(files)
+    continues = True
+    for directory in directories:
+        if not directory.is_new:
+            last = _read_run_file(files, directory.path)
+            identity = files.identity(directory.path)
+            directory.is_original = last.get(IDENTITY_KEY, identity) == identity
+            is_same = directory.is_original and current_boot != "" and last.get("boot") == current_boot
             continues = continues and UNSURE_KEY not in last and (is_same or not died)
     return continues
 
@@ -162,14 +166,14 @@ def begin_run(
     incarnation = (
         (read_incarnation(files, existing) or FIRST_INCARNATION) if existing and keeps_incarnation else run
     )
-    for each in directories:
+    for directory in directories:
         fields = {
             "run": run,
             INCARNATION_KEY: incarnation,
-            IDENTITY_KEY: files.identity(each.path),
+            IDENTITY_KEY: files.identity(directory.path),
             "boot": boot_id(files),
         }
-        _write_run_file(files, each.path, {name: str(value) for name, value in fields.items()})
+        _write_run_file(files, directory.path, {name: str(value) for name, value in fields.items()})
     return LastRun(run, len(directories)), incarnation
 
 
@@ -183,16 +187,16 @@ def compare_with_last_run(
     intact: set[TopicPartition] = set()
     outdated: dict[TopicPartition, int] = {}
     recorded: set[TopicPartition] = set()
-    for each in directories:
-        run = read_run(files, each.path)
-        logs = _logs_in(files, each.path)
+    for directory in directories:
+        run = read_run(files, directory.path)
+        logs = _logs_in(files, directory.path)
         if NO_RUN < run < last.run:
             outdated |= dict.fromkeys(logs, run)
             continue
         with suppress(ValueError):
-            recorded |= read_offsets(files, each.path, RECOVERY_POINTS).keys()
+            recorded |= read_offsets(files, directory.path, RECOVERY_POINTS).keys()
         intact |= {key for key, path in logs.items() if not was_killed or _has_segment(files, path)}
-    is_same = len(directories) >= last.directories and not any(each.is_new for each in directories)
+    is_same = len(directories) >= last.directories and not any(directory.is_new for directory in directories)
     removed = frozenset(recorded - intact)
     if is_same and not outdated and not removed and not was_killed:
         return None

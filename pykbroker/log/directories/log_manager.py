@@ -218,7 +218,8 @@ class LogManager(BrokerLogs):
         """
         if not self.has_unrecorded_loss:
             return
-        recorded, failure = 0, OSError(errno.ENOENT, "no log directory is present", self.dirs[0].path)
+        recorded = 0
+        failure = OSError(errno.ENOENT, "no log directory is present", self.dirs[0].path)
         for directory in self.dirs:
             try:
                 if not directory.is_missing and self.files.exists(f"{directory.path}/{META_PROPERTIES}"):
@@ -256,7 +257,8 @@ class LogManager(BrokerLogs):
     def _checkpoint_contents(
         self, directory: LogDir, high_watermarks: dict[TopicPartition, int] | None
     ) -> Iterator[tuple[OffsetCheckpointFile, dict[TopicPartition, int]]]:
-        logs, checkpoints = directory.logs, directory.checkpoints
+        logs = directory.logs
+        checkpoints = directory.checkpoints
         points = {key: log.recovery_point for key, log in logs.items()}
         closed = {**self.deferred, **self.offline}
         yield checkpoints.recovery_points, self._entries_for(checkpoints.recovery_points, closed) | points
@@ -276,7 +278,7 @@ class LogManager(BrokerLogs):
         starts = {
             key: log.log_start_offset
             for key, log in directory.logs.items()
-            if log.log_start_offset > log.segments[0].base_offset
+            if log.log_start_offset > log.segments.first_offset
         }
         arriving = {
             key: move.log.log_start_offset
@@ -287,10 +289,8 @@ class LogManager(BrokerLogs):
 
     def begin_log_start_sync(self) -> LogStartSync:
         """Return a job that makes the log start offsets durable in all directories that are not missing."""
-        present, closed = (
-            [each for each in self.dirs if not each.is_missing],
-            {**self.deferred, **self.offline},
-        )
+        present = [each for each in self.dirs if not each.is_missing]
+        closed = {**self.deferred, **self.offline}
         checkpoints = CheckpointJob(
             (each.checkpoints.log_starts, self._log_starts(each, closed)) for each in present
         )

@@ -15,7 +15,9 @@ import re
 
 from pykbroker.partition_ids import TopicPartition
 
-DELETE, STRAY, FUTURE = "-delete", "-stray", "-future"
+DELETE = "-delete"
+STRAY = "-stray"
+FUTURE = "-future"
 MARKS = (DELETE, STRAY, FUTURE)
 # Directories that Kafka or the file system create.
 NOT_OURS = "remote-log-index-cache", "__cluster_metadata-0", "lost+found"

@@ -24,9 +24,9 @@ class LogStartSync:
         self._starts = [
             (log, log.log_start_offset, log.truncations)
             for log in logs
-            if log.durable_log_start < log.log_start_offset
+            if log.flush_state.durable_log_start < log.log_start_offset
         ]
-        self._logs = [log.path for log, start, _ in self._starts if start <= log.segments[0].base_offset]
+        self._logs = [log.path for log, start, _ in self._starts if start <= log.segments.first_offset]
 
     def sync_directories(self) -> None:
         for path in (*self._logs, *self._log_dirs):
@@ -37,6 +37,8 @@ class LogStartSync:
                     raise
 
     def end(self) -> None:
-        for log, offset, truncations in self._starts if self.checkpoints.is_complete else ():
+        if not self.checkpoints.is_complete:
+            return
+        for log, offset, truncations in self._starts:
             if log.truncations == truncations:
-                log.durable_log_start = max(log.durable_log_start, offset)
+                log.flush_state.durable_log_start = max(log.flush_state.durable_log_start, offset)

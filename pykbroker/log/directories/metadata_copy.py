@@ -27,7 +27,8 @@ FILE_NAME = "pykbroker.znodes"
 VERSION = "1"
 TRANSACTIONS = "transactions"  # the kind of count for an embedded store
 MAX_FIRST_LINE_BYTES = 64  # the first line fits into this many bytes
-CONNECT, COPY_VERSION = "zookeeper.connect", "version"
+CONNECT = "zookeeper.connect"
+COPY_VERSION = "version"
 
 
 class ChangeCount(NamedTuple):
@@ -103,13 +104,9 @@ def _first_line(files: Files, path: str) -> ChangeCount:
 
 def _count_of(line: bytes) -> ChangeCount:
     """Parse the first line. Earlier versions wrote no `losses`."""
-    version, kind, number, losses, *_ = (
-        *line[:MAX_FIRST_LINE_BYTES].decode("ascii", "replace").split(),
-        "",
-        "",
-        "",
-        "",
-    )
+    words = line[:MAX_FIRST_LINE_BYTES].decode("ascii", "replace").split()
+    padded = words + [""] * 4
+    version, kind, number, losses = padded[:4]
     if version != VERSION or not number.isdecimal():
         return ChangeCount()
     return ChangeCount(int(number), kind, int(losses) if losses.isdecimal() else 0)

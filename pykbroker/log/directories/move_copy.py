@@ -67,7 +67,8 @@ class LogMove:
 
         If this sets `large_batch`, `write_large_batch` and `append_large_batch` must follow.
         """
-        log, future_log = self.log, self.future_log
+        log = self.log
+        future_log = self.future_log
         must_restart = (
             log.truncations != self._truncations or future_log.log_end_offset < log.log_start_offset
         )

@@ -66,11 +66,14 @@ def replace(dirs: LogManager, move: LogMove, unique: bytes) -> Log:
     Raises:
         OSError: The current log stays in use, once `roll_back` has succeeded.
     """
-    old, future_log, to = move.log, move.future_log, move.destination
+    old = move.log
+    future_log = move.future_log
+    to = move.destination
     key = old.topic, old.partition
     future_log.increment_log_start_offset(old.log_start_offset)
     dirs.cap_checkpoints(key, future_log.recovery_point, keeps_log_start=True)
-    path, renamed_path = log_path(to, key), marked_path(old.path, unique, DELETE)
+    path = log_path(to, key)
+    renamed_path = marked_path(old.path, unique, DELETE)
     move_directory(dirs.files, old.path, renamed_path)
     with ExitStack() as undo:
         move.renamed_path = renamed_path
@@ -80,11 +83,12 @@ def replace(dirs: LogManager, move: LogMove, unique: bytes) -> Log:
     move.renamed_path = None
     new = future_log
     new.relocate(dirs.pool, path)
-    new.durable_log_start = old.durable_log_start  # Both log directories have it in their checkpoints.
+    # Both log directories have this offset in their checkpoints.
+    new.flush_state.durable_log_start = old.flush_state.durable_log_start
     new.truncations = old.truncations  # for requests that wait for its records, it is the same log
     # Until the renames are synced, a crash can bring the old log back, and with it only what that had flushed.
-    new.recovery_point = min(new.recovery_point, old.recovery_point)
-    new.unsynced_parents = to.path, old.path.rpartition("/")[0]
+    new.flush_state.recovery_point = min(new.recovery_point, old.recovery_point)
+    new.flush_state.unsynced_parents = to.path, old.path.rpartition("/")[0]
     del dirs.moves[key]
     old.abandon()
     for directory in dirs.dirs:
@@ -128,7 +132,8 @@ def resume(dirs: LogManager, name_of: Callable[[bytes], str | None]) -> dict[Top
     unfinished: dict[TopicPartition, LogDir] = {}
     for to in dirs.dirs:
         for name in to.future_logs:
-            path, match = f"{to.path}/{name}", FUTURE_NAME.fullmatch(name)
+            path = f"{to.path}/{name}"
+            match = FUTURE_NAME.fullmatch(name)
             if match is None:
                 continue
             topic: str | None = match["topic"]

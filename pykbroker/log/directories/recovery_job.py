@@ -77,11 +77,12 @@ class RecoveryJob:
             pace(0)
             self._open(pool, pace)
             # An interrupted startup then does not repeat a long scan.
-            for log in self.logs if self.scanned >= CHECKPOINT_SNAPSHOT_BYTES else ():
-                with suppress(OSError):  # The log records a failed fsync.
-                    log.flush()
-                    log.prepare_checkpoint()
-                    log.flush()
+            if self.scanned >= CHECKPOINT_SNAPSHOT_BYTES:
+                for log in self.logs:
+                    with suppress(OSError):  # The log records a failed fsync.
+                        log.flush()
+                        log.prepare_checkpoint()
+                        log.flush()
         except OSError as error:
             self.error = error
         finally:

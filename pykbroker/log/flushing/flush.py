@@ -48,7 +48,7 @@ class FlushJob:
     def __init__(self, files: Files, end_offset: int, truncations: int) -> None:
         self._files = files
         self.directory: str | None = None  # None if no file was created, removed or renamed
-        self.parents: tuple[str, ...] = ()  # see `Log.unsynced_parents`
+        self.parents: tuple[str, ...] = ()  # see `FlushState.unsynced_parents`
         self.handles: list[tuple[FileHandle, File]] = []
         self.temporary: list[FileHandle] = []  # created for this job
         self.end_offset = end_offset  # the recovery point if the job succeeds
@@ -91,7 +91,8 @@ class FlushJob:
         """Sync the directory after all files, or raise the error of one of them."""
         if self.error is not None:
             raise self.error
-        for directory in self.parents if self.directory is None else (self.directory, *self.parents):
+        directories = self.parents if self.directory is None else (self.directory, *self.parents)
+        for directory in directories:
             try:
                 self._files.sync_directory(directory)
             except OSError as error:
@@ -119,8 +120,8 @@ def run_in_parallel(for_each: ForEach, jobs: Sequence[FlushJob]) -> None:
     for_each(_finish_job, jobs)
 
 
-def _sync_file(each: tuple[FlushJob, File]) -> None:
-    job, file = each
+def _sync_file(job_and_file: tuple[FlushJob, File]) -> None:
+    job, file = job_and_file
     job.sync(file)
 
 

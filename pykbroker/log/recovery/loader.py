@@ -13,7 +13,8 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, field
 
 from pykbroker.log.flushing.segment_ends import END_SUFFIX, SegmentEnds
-from pykbroker.log.recovery.log_recovery import LoadedLog, LogRecovery, lacks_epochs
+from pykbroker.log.recovery.loaded_log import LoadedLog
+from pykbroker.log.recovery.log_recovery import LogRecovery
 from pykbroker.log.segments import segment_swap
 from pykbroker.log.segments.batch_scan import scan_batches
 from pykbroker.log.segments.file_pool import FilePool
@@ -81,7 +82,8 @@ class LogLoader:
 
     def _load(self, recovery_point: int | None, log_start_offset: int) -> LoadedLog:
         files = self.pool.files
-        has_swapped = not files.mkdir(self.directory) and self._list_names()
+        is_new = files.mkdir(self.directory)
+        has_swapped = False if is_new else self._list_names()
         ends = SegmentEnds(files, self.directory, self._offsets_of(END_SUFFIX))
         snapshots = ProducerSnapshots(files, self.directory, self._offsets_of(SNAPSHOT_SUFFIX))
         if recovery_point is None:  # A flushed snapshot proves as much as the checkpoint would.
@@ -105,7 +107,9 @@ class LogLoader:
         if loaded.log_end_offset < recovery_point:
             logger.warning(
                 "Log %s ends at offset %d but was flushed up to offset %d: the disk has lost the records in between",
-                *(self.directory, loaded.log_end_offset, recovery_point),
+                self.directory,
+                loaded.log_end_offset,
+                recovery_point,
             )
         loaded.quarantine = list_quarantine(
             files, self.directory, None if loaded.truncated_bytes else self._names
@@ -133,15 +137,16 @@ class LogLoader:
 
     def _load_closed(self, loaded: LoadedLog) -> bool:
         """Load the end offset and the producer state without a scan. Return False if the log needs recovery."""
-        segments, end_offset = loaded.segments, loaded.recovery_point
+        segments = loaded.segments
+        end_offset = loaded.recovery_point
         if end_offset < loaded.log_start_offset or not loaded.ends.is_flushed(end_offset):
             return False
-        if not segments[-1].is_closed_at(end_offset) or lacks_epochs(loaded):
+        if not segments[-1].is_closed_at(end_offset) or loaded.lacks_epochs():
             return False
         state = loaded.snapshots.load(end_offset, segments)
         if state is None and any(segment.size for segment in segments):
             return False
-        loaded.needs_sync |= loaded.snapshots.remove_if(lambda offset: offset > end_offset)
+        loaded.needs_sync |= loaded.snapshots.remove_after(end_offset)
         loaded.ends.truncate_end(end_offset)
         loaded.producers = state or ProducerStateManager(end_offset)
         loaded.log_end_offset = end_offset
@@ -155,14 +160,16 @@ class LogLoader:
             loaded.truncated_bytes += segment.size
             quarantine.add_segment(segment)
         quarantine.report(loaded.log_end_offset)
-        loaded.snapshots.remove_if(lambda _: True)
+        loaded.snapshots.remove_all()
         loaded.epochs.truncate_end(0)
         loaded.ends.truncate_end(0)
         loaded.segments[:] = [self._new_segment(offset, 0)]
         loaded.segments[0].create()
         loaded.needs_sync = True
         loaded.producers = ProducerStateManager(offset)
-        loaded.log_start_offset = loaded.log_end_offset = loaded.recovery_point = offset
+        loaded.log_start_offset = offset
+        loaded.log_end_offset = offset
+        loaded.recovery_point = offset
 
     # Files
 
@@ -194,15 +201,15 @@ class LogLoader:
         """Return the segment at `base_offset`. Without a `size`, its file must exist."""
         if size is None:
             size = self.pool.files.size(f"{self.directory}/{offset_name(base_offset)}{LOG_SUFFIX}")
-        self._segments.append(
-            LogSegment(self.pool, self.directory, base_offset, size, self.limits, self.now_ms)
-        )
-        return self._segments[-1]
+        segment = LogSegment(self.pool, self.directory, base_offset, size, self.limits, self.now_ms)
+        self._segments.append(segment)
+        return segment
 
     def _remove_leftovers(self, bases: set[int]) -> None:
         """Remove temporary files, and indexes whose segment no longer exists."""
         for name in self._names:
-            stem, suffix = name[:OFFSET_DIGITS], name[OFFSET_DIGITS:]
+            stem = name[:OFFSET_DIGITS]
+            suffix = name[OFFSET_DIGITS:]
             is_orphan = (
                 suffix in (INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX)
                 and stem.isdigit()

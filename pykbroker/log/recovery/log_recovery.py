@@ -18,46 +18,27 @@ Invariants:
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable
 from contextlib import closing, suppress
-from dataclasses import dataclass, field
-from functools import partial
 from itertools import pairwise
 
-from pykbroker.log.flushing.segment_ends import SegmentEnds
-from pykbroker.log.recovery.segment_reader import Damage, SegmentReader, is_failed_marker
-from pykbroker.log.segments.batch_scan import SCAN_CHUNK_BYTES, end_of_batches, header_at
+from pykbroker.log.flushing.flush_state import first_unflushed
+from pykbroker.log.recovery.failed_markers import remove_failed_markers
+from pykbroker.log.recovery.loaded_log import LoadedLog
+from pykbroker.log.recovery.replay import (
+    close_damaged_transactions,
+    producer_state_at,
+    read_batches,
+    replay_until,
+)
+from pykbroker.log.recovery.segment_reader import Damage, SegmentReader, is_failed_marker, starts_with_batch
+from pykbroker.log.segments.batch_scan import end_of_batches
 from pykbroker.log.segments.file_pool import FilePool
-from pykbroker.log.segments.index import AbortedTransaction
-from pykbroker.log.segments.quarantine import Quarantine, QuarantineFile, is_all_zeros
-from pykbroker.log.segments.segment import LOG_SUFFIX, CorruptSegmentError, LogSegment, offset_name
-from pykbroker.log.state.epochs import LeaderEpochCache
-from pykbroker.log.state.producers import ProducerStateManager
-from pykbroker.log.state.snapshots import ProducerSnapshots
+from pykbroker.log.segments.quarantine import Quarantine, is_all_zeros
+from pykbroker.log.segments.segment import LOG_SUFFIX, LogSegment, offset_name
 from pykbroker.program_log import get_logger
-from wire.records.batch import BatchHeader
 
 logger = get_logger("pykbroker.log.recovery")  # Operators set its level by this name.
-
-
-@dataclass(slots=True)
-class LoadedLog:
-    """The parts of a loaded log, from which `Log` is built."""
-
-    segments: list[LogSegment]
-    epochs: LeaderEpochCache
-    ends: SegmentEnds
-    snapshots: ProducerSnapshots
-    log_start_offset: int
-    recovery_point: int
-    log_end_offset: int = 0
-    producers: ProducerStateManager = field(default_factory=ProducerStateManager)
-    unindexed: Collection[int] = ()  # the base offsets of the sealed segments whose index files are missing
-    quarantine: Sequence[QuarantineFile] = ()
-    bytes_since_snapshot: int = 0
-    truncated_bytes: int = 0  # removed by recovery
-    needs_sync: bool = False  # loading created, removed or wrote files, and did not sync them
 
 
 class LogRecovery:
@@ -75,32 +56,56 @@ class LogRecovery:
         self._reported: set[tuple[int, int]] = set()  # the segments and positions of the damage
 
     def run(self) -> None:
-        loaded, segments = self._loaded, self._loaded.segments
-        loaded.needs_sync = loaded.epochs.unsynced = True  # A killed process may not have synced them.
-        first = first_unflushed([segment.base_offset for segment in segments], loaded.recovery_point)
-        while first and header_at(segments[first].handle.open(), 0, segments[first].size) is None:
-            first -= 1  # This may be a foreign file, whose offsets are in the segment before it.
+        loaded = self._loaded
+        # A killed process may not have synced the directory and the leader epochs.
+        loaded.needs_sync = True
+        loaded.epochs.unsynced = True
+
+        first = self._first_segment_to_scan()
         self._rebuild_lost_indexes(first)
-        position, loaded.log_end_offset = self._resume(segments[first])
-        resumed_at = loaded.producers.map_end_offset
-        for index in range(first, len(segments)):
-            if not self._recover_segment(index, position):
-                self._quarantine_after(index)
-                break
-            position = 0
+        position, loaded.log_end_offset = self._resume(loaded.segments[first])
+        snapshot_offset = loaded.producers.map_end_offset
+
+        self._recover_segments(first, position)
         self._quarantine.report(loaded.log_end_offset)
         loaded.ends.truncate_end(loaded.log_end_offset)
-        if loaded.log_end_offset < resumed_at:  # The snapshot describes records that the disk has lost.
-            segments[-1].aborted.truncate(loaded.log_end_offset)
-            loaded.snapshots.remove_if(lambda offset: offset > loaded.log_end_offset)
-            loaded.producers = producer_state_at(
-                loaded.log_end_offset, segments, loaded.snapshots, self._pace
-            )
+
+        if loaded.log_end_offset < snapshot_offset:
+            # The snapshot describes records that the disk has lost.
+            self._rewind_producer_state()
         loaded.producers.map_end_offset = loaded.log_end_offset
-        if lacks_epochs(loaded):
+
+        if loaded.lacks_epochs():
             self._rebuild_first_epochs()
-        with suppress(OSError):
+        with suppress(OSError):  # The disk may be full (invariant 5), and the next flush writes the file.
             loaded.epochs.save()
+
+    def _first_segment_to_scan(self) -> int:
+        """Return the index of the segment with the last flushed record."""
+        segments = self._loaded.segments
+        base_offsets = [segment.base_offset for segment in segments]
+        index = first_unflushed(base_offsets, self._loaded.recovery_point)
+        # A file that does not start with a batch may be foreign. Its offsets are then in the segment before it.
+        while index > 0 and not starts_with_batch(segments[index]):
+            index -= 1
+        return index
+
+    def _recover_segments(self, first: int, position: int) -> None:
+        """Scan from `position` in segment `first` until the log ends, and quarantine the segments after that."""
+        index = first
+        while self._recover_segment(index, position):
+            index += 1
+            position = 0
+        self._quarantine_after(index)
+
+    def _rewind_producer_state(self) -> None:
+        """Rebuild the producer state at the log end offset, from an earlier snapshot."""
+        loaded = self._loaded
+        loaded.segments[-1].aborted.truncate(loaded.log_end_offset)
+        loaded.snapshots.remove_after(loaded.log_end_offset)
+        loaded.producers = producer_state_at(
+            loaded.log_end_offset, loaded.segments, loaded.snapshots, self._pace
+        )
 
     def _rebuild_lost_indexes(self, count: int) -> None:
         """Rebuild the missing indexes of the first `count` segments, which are flushed.
@@ -108,9 +113,11 @@ class LogRecovery:
         Without aborted transactions a segment has no transaction index, so only a missing offset index shows that one
         may be lost. The offset index is therefore written last.
         """
-        loaded, state = self._loaded, None
+        loaded = self._loaded
+        state = None
         for segment, following in pairwise(loaded.segments[: count + 1]):
-            start, end = segment.base_offset, following.base_offset
+            start = segment.base_offset
+            end = following.base_offset
             if start not in loaded.unindexed:
                 continue
             if state is None or state.map_end_offset != start:
@@ -127,24 +134,46 @@ class LogRecovery:
 
     def _resume(self, segment: LogSegment) -> tuple[int, int]:
         """Load the state up to the batch of `segment` at which the scan begins. Return its position and offset."""
-        loaded, base_offset = self._loaded, segment.base_offset
-        flushed = [each for each in loaded.snapshots.offsets if each <= loaded.recovery_point]
-        for offset in filter(loaded.ends.is_flushed, reversed(flushed)):
-            if offset <= base_offset or segment.aborted.is_emptied():
-                break
+        resumed = self._resume_at_snapshot(segment)
+        if resumed is not None:
+            return resumed
+        self._resume_at_start(segment)
+        return 0, segment.base_offset
+
+    def _resume_at_snapshot(self, segment: LogSegment) -> tuple[int, int] | None:
+        """Like `_resume`, from the latest flushed snapshot inside `segment`. Return None if none is usable."""
+        loaded = self._loaded
+        for offset in reversed(loaded.snapshots.offsets_upto(loaded.recovery_point)):
+            if not loaded.ends.is_flushed(offset):
+                continue  # The index entries before this snapshot may be incomplete.
+            if offset <= segment.base_offset:
+                return None
+            if segment.aborted.is_emptied():
+                return None  # Only a scan of the whole segment restores its transaction index.
             batch = segment.resume_indexes(offset)
-            if batch is not None and (state := loaded.snapshots.load(offset, loaded.segments)) is not None:
-                loaded.snapshots.remove_if(offset.__lt__)
-                loaded.producers = state
-                return batch.position, batch.base_offset if batch.position else base_offset
-        loaded.snapshots.remove_if(base_offset.__lt__)
+            if batch is None:
+                continue  # The indexes do not lead to this offset.
+            state = loaded.snapshots.load(offset, loaded.segments)
+            if state is None:
+                continue  # The snapshot is corrupt.
+            loaded.snapshots.remove_after(offset)
+            loaded.producers = state
+            if batch.position == 0:
+                # No earlier batch confirms this one's base offset, which its checksum does not cover.
+                return 0, segment.base_offset
+            return batch.position, batch.base_offset
+        return None
+
+    def _resume_at_start(self, segment: LogSegment) -> None:
+        loaded = self._loaded
+        base_offset = segment.base_offset
+        loaded.snapshots.remove_after(base_offset)
         loaded.producers = producer_state_at(
             base_offset, loaded.segments, loaded.snapshots, self._pace, self._report_damage
         )
         if segment is not loaded.segments[0]:
             self._take_snapshot(base_offset, base_offset)
         segment.reset_indexes()
-        return 0, base_offset
 
     def _take_snapshot(self, end_offset: int, base_offset: int) -> None:
         """Do what the roll from `end_offset` to `base_offset` did, so that the next recovery need not replay as much."""
@@ -157,43 +186,57 @@ class LogRecovery:
 
     def _recover_segment(self, index: int, position: int) -> bool:
         """Recover a segment from the batch at `position` on, and return whether the log continues after it."""
-        loaded, segment = self._loaded, self._loaded.segments[index]
+        loaded = self._loaded
+        segment = self._loaded.segments[index]
         following = loaded.segments[index + 1] if index + 1 < len(loaded.segments) else None
         reader = SegmentReader(
             loaded.segments,
             index,
-            position,
-            loaded.log_end_offset,
-            loaded.recovery_point,
-            self._pace,
-            self._compacted,
+            position=position,
+            next_offset=loaded.log_end_offset,
+            flushed_upto=loaded.recovery_point,
+            pace=self._pace,
+            compacted=self._compacted,
         )
         failed_markers = self._index_and_replay(segment, reader)
         loaded.bytes_since_snapshot += reader.position - position
         loaded.log_end_offset = reader.next_offset
+
+        has_invalid_tail = reader.position < segment.size
+        has_lost_batch = False
         if following is not None and self._is_flushed_gap(reader.next_offset, following.base_offset):
-            # Compaction or damage has left this gap, and the next segment keeps the offsets in order.
-            if reader.position < segment.size or not self._compacted:
+            # Compaction or damage has left this gap. The flushed records after it stay (invariant 1).
+            if has_invalid_tail or not self._compacted:
                 self._report_damage(segment, reader.damage_until(segment.size, following.base_offset))
             loaded.log_end_offset = following.base_offset
-        elif reader.position < segment.size and self._truncate(segment, reader.position):
-            following = None
+        elif has_invalid_tail:
+            has_lost_batch = self._truncate(segment, reader.position)
         if failed_markers:
             self._remove_failed_markers(failed_markers, segment)
-        if following is None or not self._is_contiguous(following):
+
+        # After a lost batch or a gap, no later segment may stay (invariant 3).
+        if following is None or has_lost_batch or not self._is_contiguous(following):
             return False
+        self._roll(segment, following)
+        return True
+
+    def _roll(self, segment: LogSegment, following: LogSegment) -> None:
+        """Seal a recovered segment, and prepare the scan of the next one."""
+        loaded = self._loaded
         with suppress(OSError):  # The next flush writes the indexes.
             segment.seal()
         if loaded.producers.is_snapshot_due(loaded.bytes_since_snapshot):
             self._take_snapshot(loaded.log_end_offset, following.base_offset)
         following.reset_indexes()
         loaded.log_end_offset = following.base_offset
-        return True
 
     def _index_and_replay(self, segment: LogSegment, reader: SegmentReader) -> list[tuple[int, int]]:
         """Apply the batches of `reader`, and return the start and end positions of the failed markers among them."""
-        state, epochs = self._loaded.producers, self._loaded.epochs
+        state = self._loaded.producers
+        epochs = self._loaded.epochs
+        # The snapshot already covers the batches before this offset, which are only indexed.
         replay_from = max(state.map_end_offset, segment.base_offset)
+        # The stored entries tell how a transaction ended if its flushed marker turns out to be damaged.
         stored_aborts = list(segment.aborted) if replay_from < self._loaded.recovery_point else []
         if replay_from > segment.base_offset:
             segment.aborted.truncate(replay_from)
@@ -207,6 +250,7 @@ class LogRecovery:
             if damage.next_offset > replay_from:
                 close_damaged_transactions(state, damage, stored_aborts)
             if damage.header is not None and damage.header.size == damage.size:
+                # The damage is exactly one batch, so it gets an index entry. Its timestamp cannot be trusted.
                 timestamp = min(damage.header.max_timestamp, segment.max_timestamp)
                 segment.index_batch(
                     damage.position - removed_bytes, damage.size, damage.next_offset - 1, timestamp
@@ -231,7 +275,9 @@ class LogRecovery:
 
     def _truncate(self, segment: LogSegment, position: int) -> bool:
         """Remove the bytes from `position` on, and return whether they were more than zeros."""
-        file, end, loaded = segment.handle.open(), segment.size, self._loaded
+        file = segment.handle.open()
+        end = segment.size
+        loaded = self._loaded
         segment.size = position
         is_damaged = not is_all_zeros(file, position, end)
         if is_damaged:
@@ -243,7 +289,9 @@ class LogRecovery:
             logger.warning(
                 "Log %s ends at offset %d, followed by %d bytes of zeros: if the machine crashed, these were unflushed"
                 " records, and this replica has lost them",
-                *(self._directory, loaded.log_end_offset, end - position),
+                self._directory,
+                loaded.log_end_offset,
+                end - position,
             )
         loaded.truncated_bytes += end - position
         segment.trim()
@@ -252,11 +300,14 @@ class LogRecovery:
     def _is_flushed_gap(self, end_offset: int, next_base: int) -> bool:
         """Return whether the offsets between two segments were flushed. Compaction may have removed the last one."""
         loaded = self._loaded
-        if end_offset >= min(next_base, loaded.recovery_point):
-            return False
-        return next_base <= loaded.recovery_point or (
-            self._compacted and not loaded.ends.has_lost_tail(end_offset, next_base)
-        )
+        if end_offset >= next_base:
+            return False  # There is no gap.
+        if end_offset >= loaded.recovery_point:
+            return False  # None of its offsets was flushed.
+        if next_base <= loaded.recovery_point:
+            return True
+        # The recovery point is inside the gap. Only compaction explains that, if the segment was not longer once.
+        return self._compacted and not loaded.ends.has_lost_tail(end_offset, next_base)
 
     def _is_contiguous(self, segment: LogSegment) -> bool:
         """Return whether `segment` continues where the recovered part of the log ends.
@@ -264,7 +315,8 @@ class LogRecovery:
         A machine crash can lose the last writes to one file and keep a later file. Everything after such a gap has to
         go (invariant 3). Compaction leaves legitimate gaps, which segment_ends.py distinguishes from losses.
         """
-        base, end_offset = segment.base_offset, self._loaded.log_end_offset
+        base = segment.base_offset
+        end_offset = self._loaded.log_end_offset
         if self._compacted and base > end_offset:
             return not self._loaded.ends.has_lost_tail(end_offset, base)
         return base == end_offset
@@ -279,13 +331,18 @@ class LogRecovery:
         segments[-1].sealed = False
 
     def _report_damage(self, segment: LogSegment, damage: Damage) -> None:
-        place = segment.base_offset, damage.position
-        if damage.next_offset > self._loaded.log_start_offset and place not in self._reported:
-            self._reported.add(place)
+        location = segment.base_offset, damage.position
+        is_deleted = damage.next_offset <= self._loaded.log_start_offset
+        if not is_deleted and location not in self._reported:
+            self._reported.add(location)
             logger.error(
                 "Log %s has damaged or missing flushed records from offset %d to %d (%d bytes at byte %d of %s). All other"
                 " records are kept. Consumers cannot read these correctly: replace this replica, or skip or delete them",
-                *(self._directory, damage.offset, damage.next_offset - 1, damage.size, damage.position),
+                self._directory,
+                damage.offset,
+                damage.next_offset - 1,
+                damage.size,
+                damage.position,
                 offset_name(segment.base_offset) + LOG_SUFFIX,
             )
 
@@ -295,7 +352,8 @@ class LogRecovery:
         The checkpoint was lost, or version 1.2.0 or earlier trimmed it to a log start offset that a crash then undid.
         Without these epochs, a follower's diverging records would go unnoticed.
         """
-        loaded, epochs = self._loaded, self._loaded.epochs
+        loaded = self._loaded
+        epochs = self._loaded.epochs
         end_offset = epochs.starts[0] if epochs.starts else loaded.log_end_offset
         starts: dict[int, int] = {}
         latest = -1
@@ -305,133 +363,16 @@ class LogRecovery:
             if header.base_offset >= end_offset:
                 break
             epoch = header.partition_leader_epoch
-            if latest < epoch and (not epochs.epochs or epoch <= epochs.epochs[0]):
-                starts[epoch], latest = header.base_offset, epoch
+            precedes_known_epochs = not epochs.epochs or epoch <= epochs.epochs[0]
+            if epoch > latest and precedes_known_epochs:
+                starts[epoch] = header.base_offset
+                latest = epoch
         epochs.prepend(starts)
 
-    def _remove_failed_markers(self, failed_markers: list[tuple[int, int]], segment: LogSegment) -> None:
-        """Rewrite a segment without its compressed transaction markers.
-
-        Commits up to 6b1df3b9 wrote such markers to topics with their own `compression.type`. The append then failed,
-        and the following records reused the marker's offset.
-        """
-        files, path = self._pool.files, segment.handle.path
-        source, temporary = segment.handle.open(), path + ".tmp"
-        target = files.open(temporary, create=True)
-        try:
-            position = size = 0
-            for begin, end in [*failed_markers, (segment.size, segment.size)]:
-                while position < begin:
-                    data = source.pread(min(SCAN_CHUNK_BYTES, begin - position), position)
-                    target.pwritev([data], len(data), size)
-                    position, size = position + len(data), size + len(data)
-                position = end
-            target.fsync()
-        except OSError:
-            files.unlink(temporary)  # other logs need the space if the disk is nearly full
-            raise
-        finally:
-            target.close()
-        segment.handle.close()
-        files.rename(temporary, path)
-        self._loaded.truncated_bytes += segment.size - size
-        segment.size = size
+    def _remove_failed_markers(self, markers: list[tuple[int, int]], segment: LogSegment) -> None:
+        self._loaded.truncated_bytes += remove_failed_markers(self._pool.files, segment, markers)
         logger.warning(
             "Removed %d transaction markers from log %s: they were left by appends that failed",
-            len(failed_markers),
+            len(markers),
             self._directory,
         )
-
-
-def first_unflushed(bases: list[int], recovery_point: int) -> int:
-    """Return the index of the first segment that may not be fully durable: the one with the last flushed record.
-
-    Even if all its batches are flushed, it may have been sealed since then, which writes its indexes.
-    """
-    return max(bisect_left(bases, recovery_point) - 1, 0)
-
-
-def lacks_epochs(loaded: LoadedLog) -> bool:
-    """Return whether the first record of the log has a leader epoch that is not in the checkpoint."""
-    starts, start_offset = loaded.epochs.starts, loaded.log_start_offset
-    if starts and starts[0] <= start_offset:
-        return False
-    try:
-        for segment in loaded.segments:
-            if segment.size and (batch := segment.locate(start_offset)) is not None:
-                if starts and starts[0] <= batch.base_offset:
-                    return False  # Compaction has removed the earlier offsets.
-                header = header_at(segment.handle.open(), batch.position, segment.size)
-                return header is None or header.partition_leader_epoch >= 0
-    except CorruptSegmentError:
-        return True
-    return False
-
-
-def read_batches(
-    segments: Sequence[LogSegment],
-    offset: int,
-    end_offset: int,
-    pace: Callable[[int], None],
-    on_damage: Callable[[LogSegment, Damage], None],
-) -> Iterator[tuple[BatchHeader, memoryview]]:
-    """Yield the valid batches from `offset` up to `end_offset`, which are known to have been written completely."""
-    bases = [segment.base_offset for segment in segments]
-    for index in range(max(bisect_right(bases, offset) - 1, 0), bisect_left(bases, end_offset)):
-        segment, limit = segments[index], min([end_offset, *bases[index + 1 : index + 2]])
-        position = segment.index.lookup(offset - segment.base_offset) if offset > segment.base_offset else 0
-        reader = SegmentReader(segments, index, position, segment.base_offset, limit, pace)
-        for _, header, batch in reader.batches(partial(on_damage, segment)):
-            if header.base_offset >= end_offset:
-                return
-            if header.base_offset >= offset and not is_failed_marker(header):
-                yield header, batch
-        if reader.position < segment.size and reader.next_offset < limit:
-            on_damage(segment, reader.damage_until(segment.size, limit))
-
-
-def producer_state_at(
-    end_offset: int,
-    segments: Sequence[LogSegment],
-    snapshots: ProducerSnapshots,
-    pace: Callable[[int], None] = lambda _: None,
-    on_damage: Callable[[LogSegment, Damage], None] = lambda segment, damage: None,
-    state: ProducerStateManager | None = None,
-) -> ProducerStateManager:
-    """Return the producer state at `end_offset`, from `state` or else the latest snapshot, and the batches after it."""
-    if state is None:
-        state = snapshots.load_latest(end_offset, segments)
-    replay_until(end_offset, state, segments, pace, on_damage)
-    state.aborted.clear()  # They are already in the transaction indexes.
-    return state
-
-
-def replay_until(
-    end_offset: int,
-    state: ProducerStateManager,
-    segments: Sequence[LogSegment],
-    pace: Callable[[int], None],
-    on_damage: Callable[[LogSegment, Damage], None],
-) -> None:
-    """Advance `state` to `end_offset` with batches that are known to have been written completely."""
-
-    def skip(segment: LogSegment, damage: Damage) -> None:
-        on_damage(segment, damage)
-        if damage.next_offset > state.map_end_offset:
-            close_damaged_transactions(state, damage, list(segment.aborted))
-
-    if state.map_end_offset < end_offset:
-        for header, batch in read_batches(segments, state.map_end_offset, end_offset, pace, skip):
-            state.replay(header, batch)
-    state.map_end_offset = end_offset
-
-
-def close_damaged_transactions(
-    state: ProducerStateManager, damage: Damage, stored_aborts: Sequence[AbortedTransaction]
-) -> None:
-    """End the transactions whose markers are damaged, as far as the transaction index and the header show them."""
-    for entry in stored_aborts:
-        if damage.offset <= entry.last_offset < damage.next_offset:
-            state.close_transaction(entry.producer_id, entry.last_offset, committed=False)
-    if damage.header is not None and damage.header.is_control:
-        state.close_transaction(damage.header.producer_id, damage.offset, committed=True)

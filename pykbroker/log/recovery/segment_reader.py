@@ -8,6 +8,7 @@ from typing import NamedTuple
 from pykbroker.log.segments.batch_scan import SCAN_CHUNK_BYTES, find_batch, header_at, scan_batches
 from pykbroker.log.segments.index import MAX_RELATIVE_OFFSET
 from pykbroker.log.segments.segment import LogSegment
+from pykbroker.machine.files import File
 from wire.records.batch import CODEC_MASK, BatchHeader
 
 
@@ -27,6 +28,10 @@ class Damage(NamedTuple):
 def is_failed_marker(header: BatchHeader) -> bool:
     """Return whether a batch is a compressed transaction marker, whose offset the next batch has reused."""
     return header.is_control and bool(header.attributes & CODEC_MASK)
+
+
+def starts_with_batch(segment: LogSegment) -> bool:
+    return header_at(segment.handle.open(), 0, segment.size) is not None
 
 
 class SegmentReader:
@@ -57,7 +62,8 @@ class SegmentReader:
 
     def batches(self, on_damage: Callable[[Damage], None]) -> Iterator[tuple[int, BatchHeader, memoryview]]:
         """Yield the position, header and bytes of each valid batch, and pass the skipped damage to `on_damage`."""
-        segment, reported = self._segment, self.position
+        segment = self._segment
+        reported = self.position
         max_offset = segment.base_offset + MAX_RELATIVE_OFFSET
         file = segment.handle.pin()  # The caller may open other files in between.
         try:
@@ -77,7 +83,8 @@ class SegmentReader:
                 if (damage := self._flushed_damage()) is None:
                     break
                 on_damage(damage)
-                self.position, self.next_offset = self.position + damage.size, damage.next_offset
+                self.position += damage.size
+                self.next_offset = damage.next_offset
         finally:
             segment.handle.unpin()
         self._pace(self.position - reported)
@@ -107,12 +114,13 @@ class SegmentReader:
         if later is None:
             return None
         overlaps = later.base_offset < header.next_offset
-        is_foreign = overlaps and later.size and header_at(later.handle.open(), 0, later.size) is None
+        is_foreign = overlaps and later.size > 0 and not starts_with_batch(later)
         return None if is_foreign else later.base_offset
 
     def _flushed_damage(self) -> Damage | None:
         """Return the damage at `position` if it ends at a valid batch or with the last flushed one, and otherwise None."""
-        file, end = self._segment.handle.open(), self._segment.size
+        file = self._segment.handle.open()
+        end = self._segment.size
         if self.position >= end or self.next_offset >= self._flushed_upto:
             return None
         offsets = range(self.next_offset, self._segment.base_offset + MAX_RELATIVE_OFFSET + 1)
@@ -120,16 +128,27 @@ class SegmentReader:
         after = end if header is None else self.position + header.size
         # The length is tried first, so that the search does not pass through the values of an ordinary batch.
         found = find_batch(file, range(after, after + 1), end, offsets[1:])
-        for start in range(self.position + 1, end, SCAN_CHUNK_BYTES) if found is None else ():
-            if found := find_batch(file, range(start, min(start + SCAN_CHUNK_BYTES, end)), end, offsets):
-                break
-            self._pace(0)
+        if found is None:
+            found = self._search_batch(file, offsets)
         if found is not None:
             return self.damage_until(found[0], found[1].base_offset)
         if header is None:
             return None
-        is_last = self._flushed_upto - header.last_offset_delta - 1 in (self.next_offset, header.base_offset)
+        # If this is the last flushed batch, it starts at this offset. Its own base offset may be the damaged part.
+        last_base_offset = self._flushed_upto - header.last_offset_delta - 1
+        is_last = last_base_offset in (self.next_offset, header.base_offset)
         return self.damage_until(after, self._flushed_upto) if is_last else None
+
+    def _search_batch(self, file: File, offsets: range) -> tuple[int, BatchHeader] | None:
+        """Return the position and header of the first valid batch after `position` whose base offset is in `offsets`."""
+        end = self._segment.size
+        for start in range(self.position + 1, end, SCAN_CHUNK_BYTES):
+            positions = range(start, min(start + SCAN_CHUNK_BYTES, end))
+            found = find_batch(file, positions, end, offsets)
+            if found is not None:
+                return found
+            self._pace(0)
+        return None
 
     def damage_until(self, position: int, next_offset: int) -> Damage:
         """Describe the bytes from the current position up to a batch with this position and offset."""

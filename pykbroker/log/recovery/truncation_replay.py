@@ -11,7 +11,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Sequence
 
-from pykbroker.log.recovery.log_recovery import producer_state_at
+from pykbroker.log.recovery.replay import producer_state_at
 from pykbroker.log.segments.segment import LogSegment
 from pykbroker.log.state.producers import ProducerStateManager
 from pykbroker.log.state.snapshots import ProducerSnapshots
@@ -51,8 +51,10 @@ class TruncationReplay:
         self, offset: int, segments: Sequence[LogSegment]
     ) -> tuple[ProducerStateManager | None, int]:
         """Remove and return the prepared state if it is the best start for `offset`, and the offset of that start."""
-        state, self._state = self._state, None
-        start = max([segments[0].base_offset, *filter(offset.__ge__, self._snapshots.offsets)])
+        state = self._state
+        self._state = None
+        snapshot_offset = max(self._snapshots.offsets_upto(offset), default=0)
+        start = max(segments[0].base_offset, snapshot_offset)
         if state is not None and start < state.map_end_offset <= offset:
             return state, state.map_end_offset
         return None, start

@@ -94,7 +94,8 @@ def find_breaches(
         return result
     if settings.retention_bytes >= 0 and deleted < len(segments):
         cumulative = list(accumulate(segment.size for segment in segments[deleted:]))  # cumulative sizes
-        first, excess = deleted, cumulative[-1] - settings.retention_bytes
+        first = deleted
+        excess = cumulative[-1] - settings.retention_bytes
         apply_rule(
             lambda index: cumulative[index - first] <= excess,
             f"log retention size {settings.retention_bytes} breach",
@@ -147,8 +148,8 @@ def delete_old_segments(
     )
     if result:
         next_offset = result[-1].next_offset
-        if next_offset == log.log_end_offset and log.segments[-1].size:
-            log.increment_log_start_offset(log.segments[-1].base_offset)
+        if next_offset == log.log_end_offset and log.segments.active.size:
+            log.increment_log_start_offset(log.segments.active.base_offset)
             log.roll_segment(next_offset, now_ms, saves_space=is_disk_full)
         log.increment_log_start_offset(next_offset)
     return result
@@ -156,7 +157,8 @@ def delete_old_segments(
 
 def delete_committed_part(log: Log, high_watermark: int, now_ms: int) -> RetentionBreach | None:
     """If a leader's first segment has expired but is not all committed, raise the log start offset to the high watermark."""
-    start, end = log.log_start_offset, log.log_end_offset
+    start = log.log_start_offset
+    end = log.log_end_offset
     breaches = (
         find_breaches(log.segments, start, end, end, log.settings, now_ms)
         if start < high_watermark < end
@@ -182,7 +184,8 @@ def expired_quarantine(log: Log, now_ms: int) -> list[QuarantineFile]:
 
 def needs_timestamp_check(log: Log, now_ms: int) -> bool:
     """Return whether the oldest segment has expired by its timestamps but not by its file, and is not checked yet."""
-    settings, segment = log.settings, log.segments[0]
+    settings = log.settings
+    segment = log.segments[0]
     if "delete" not in settings.cleanup_policy or settings.retention_ms < 0 or not segment.size:
         return False
     return _is_old_in_a_new_file(segment, now_ms - settings.retention_ms)

@@ -82,9 +82,11 @@ def find_batch(file: File, positions: range, end: int, offsets: range) -> tuple[
     """
     for start in positions[::SCAN_CHUNK_BYTES]:
         chunk = file.pread(min(SCAN_CHUNK_BYTES, positions.stop - start) + HEADER_SIZE - 1, start)
-        at, last_magic = -1, max(len(chunk) - HEADER_SIZE + MAGIC_OFFSET + 1, 0)
+        at = -1
+        last_magic = max(len(chunk) - HEADER_SIZE + MAGIC_OFFSET + 1, 0)
         while (at := chunk.find(MAGIC_V2, at + 1 + MAGIC_OFFSET, last_magic) - MAGIC_OFFSET) >= 0:
-            header, position = batches.read_header(chunk, at), start + at
+            header = batches.read_header(chunk, at)
+            position = start + at
             if header.base_offset in offsets and _is_plausible(header, end - position):
                 data = memoryview(file.pread(header.size, position))
                 if batches.crc32c(data[ATTRIBUTES_OFFSET:]) == header.crc:

@@ -63,7 +63,8 @@ class OffsetIndex:
         if NEEDS_BYTESWAP:
             columns.byteswap()
         index = cls()
-        index.offsets, index.positions = columns[0::2], columns[1::2]
+        index.offsets = columns[0::2]
+        index.positions = columns[1::2]
         index.saved = len(index.offsets)
         index.stale = used != len(data)
         return index if _is_ascending(index.offsets) and _is_ascending(index.positions) else None
@@ -71,10 +72,16 @@ class OffsetIndex:
     def encode(self, start: int = 0) -> bytes:
         """Return the entries from index `start` on in the file format."""
         columns = array("i", bytes((len(self.offsets) - start) * OFFSET_ENTRY_SIZE))
-        columns[0::2], columns[1::2] = self.offsets[start:], self.positions[start:]
+        columns[0::2] = self.offsets[start:]
+        columns[1::2] = self.positions[start:]
         if NEEDS_BYTESWAP:
             columns.byteswap()
         return columns.tobytes()
+
+    @property
+    def last_position(self) -> int:
+        """The position of the last indexed batch, or 0 if there is no entry."""
+        return self.positions[-1] if self.positions else 0
 
     def __len__(self) -> int:
         return len(self.offsets)
@@ -142,6 +149,11 @@ class TimeIndex:
     def encode(self, start: int = 0) -> bytes:
         """Return the entries from index `start` on in the file format."""
         return b"".join(map(TIME_ENTRY.pack, self.timestamps[start:], self.offsets[start:]))
+
+    @property
+    def largest_timestamp(self) -> int:
+        """The timestamp of the last entry, or -1 if there is none."""
+        return self.timestamps[-1] if self.timestamps else -1
 
     def __len__(self) -> int:
         return len(self.offsets)
@@ -228,7 +240,10 @@ class TransactionIndex:
 
     def clear(self) -> None:
         """Remove all entries, before recovery rebuilds them."""
-        self._entries, self._added, self._stored, self._saved = [], [], 0, False
+        self._entries = []
+        self._added = []
+        self._stored = 0
+        self._saved = False
 
     def is_emptied(self) -> bool:
         """Return whether the file has no entries. Versions up to 1.2.0 replaced it, so a power cut could empty it."""
@@ -249,7 +264,9 @@ class TransactionIndex:
             write_tail(self._files, self.path, self._stored * ABORTED_ENTRY.size, data)
         else:
             self._files.unlink(self.path)
-        self._stored, self._saved, self.unsynced = len(entries), True, bool(entries)
+        self._stored = len(entries)
+        self._saved = True
+        self.unsynced = bool(entries)
 
 
 def write_tail(files: Files, path: str, position: int, data: bytes) -> None:

@@ -42,9 +42,12 @@ class QuarantineFile(NamedTuple):
 def list_quarantine(files: Files, directory: str, names: Iterable[str] | None = None) -> list[QuarantineFile]:
     """Return the quarantine files of the log in `directory`. `names` are the directory's entries, if they are known."""
     found = []
-    for name in (name for name, _ in files.listdir(directory)) if names is None else names:
+    if names is None:
+        names = [name for name, _ in files.listdir(directory)]
+    for name in names:
         if name.endswith(QUARANTINE_SUFFIX):
-            path, match = f"{directory}/{name}", NAME_WITH_END.fullmatch(name)
+            path = f"{directory}/{name}"
+            match = NAME_WITH_END.fullmatch(name)
             with suppress(FileNotFoundError):
                 end_offset = int(match[1]) if match else None
                 found.append(QuarantineFile(name, files.size(path), files.modified_ms(path), end_offset))
@@ -105,13 +108,13 @@ class Quarantine:
 
         The caller must call it. Both raise OSError.
         """
-        batch, files, end = segment.locate(offset), self._pool.files, segment.size
+        batch = segment.locate(offset)
+        files = self._pool.files
+        end = segment.size
         if batch is None:
             return lambda: None
-        path, source = (
-            self._free_path(batch.base_offset),
-            files.open(segment.handle.path, write=False),
-        )
+        path = self._free_path(batch.base_offset)
+        source = files.open(segment.handle.path, write=False)
 
         def copy() -> None:
             with closing(source), closing(files.open(path, create=True)) as target:

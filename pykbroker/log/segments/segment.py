@@ -195,12 +195,15 @@ class LogSegment:
             raise
         handle.path = self.handle.path
         self.handle.retire()
-        self.handle, self.size, self._is_torn = handle, size, False
+        self.handle = handle
+        self.size = size
+        self._is_torn = False
         self.index_batch(0, size, last_offset, max_timestamp)
 
     def add_index_entry(self, last_offset: int, position: int) -> None:
         """Add index entries for the batch at `position`, which ends with `last_offset`."""
-        index, times = self.index, self.time_index
+        index = self.index
+        times = self.time_index
         index.append(last_offset - self.base_offset, position)
         times.append(self.max_timestamp, self.max_timestamp_offset - self.base_offset)
         self._bytes_since_entry = 0
@@ -208,9 +211,9 @@ class LogSegment:
 
     def _update_indexes_full(self, index: OffsetIndex, times: TimeIndex) -> None:
         max_bytes = self.limits.index_bytes
-        self.indexes_full = (
-            len(index) >= max_bytes // OFFSET_ENTRY_SIZE or len(times) >= max_bytes // TIME_ENTRY_SIZE - 1
-        )
+        max_offset_entries = max_bytes // OFFSET_ENTRY_SIZE
+        max_time_entries = max_bytes // TIME_ENTRY_SIZE - 1  # Sealing adds one more.
+        self.indexes_full = len(index) >= max_offset_entries or len(times) >= max_time_entries
 
     def _repair(self) -> None:
         """Truncate the remains of a failed write."""
@@ -245,20 +248,20 @@ class LogSegment:
         Raises:
             CorruptSegmentError: That batch has a damaged header. Damaged batches before it are skipped.
         """
-        position, min_offset = self.index.lookup(offset - self.base_offset), self.base_offset
+        position = self.index.lookup(offset - self.base_offset)
+        min_offset = self.base_offset
         while True:
             try:
                 for batch in self.scan_headers(position):
                     if batch.last_offset >= offset:
                         return batch
-                    position, min_offset = batch.position, batch.last_offset + 1
+                    position = batch.position
+                    min_offset = batch.last_offset + 1
                 return None
             except CorruptSegmentError:
                 # A batch that starts further away has an index entry.
-                offsets, indexed = (
-                    range(min_offset, offset + 1),
-                    self.index.boundary_after(position, self.size),
-                )
+                offsets = range(min_offset, offset + 1)
+                indexed = self.index.boundary_after(position, self.size)
                 searched = range(position + 1, min(position + MAX_UNINDEXED_BYTES, indexed))
                 file = self.handle.open()
                 found = find_batch(file, searched, self.size, offsets)
@@ -290,7 +293,8 @@ class LogSegment:
             at = position - chunk_start
             if at + SCAN_FIELDS_SIZE > len(chunk):
                 chunk = self.handle.open().pread(min(HEADER_SCAN_BYTES, self.size - position), position)
-                chunk_start, at = position, 0
+                chunk_start = position
+                at = 0
                 if len(chunk) < SCAN_FIELDS_SIZE:
                     raise self._corrupt_at(position)
             base_offset, length, magic, delta, timestamp = SCAN_FIELDS.unpack_from(chunk, at)
@@ -320,14 +324,16 @@ class LogSegment:
         start = self.position_of(offset)
         if start >= end:
             return b"" if start < self.size else None
-        stop, next_offset = end, end_offset
+        stop = end
+        next_offset = end_offset
         if end - start > max_bytes:
             try:
                 stop, next_offset = self._last_boundary(start, max_bytes, min_one)
             except CorruptSegmentError:
                 # Return one batch at a time, so that the reader gets the error only when it reaches the damage.
                 first = next(self.scan_headers(start))
-                stop, next_offset = start + first.size, first.last_offset + 1
+                stop = start + first.size
+                next_offset = first.last_offset + 1
                 if first.size > max_bytes and not min_one:
                     return b""
             if stop == start:
@@ -341,9 +347,8 @@ class LogSegment:
         data = self.handle.open().pread(size, start)
         if len(data) < size:
             raise self._corrupt_at(start + len(data))
-        if (
-            data[MAGIC_OFFSET] != MAGIC_V2
-        ):  # The position may come from the cache, without a look at the header.
+        # The position may come from the cache, without a look at the header.
+        if data[MAGIC_OFFSET] != MAGIC_V2:
             raise self._corrupt_at(start)
         return FileSlice(self.handle, start, stop - start, next_offset) if is_slice else data
 
@@ -363,7 +368,7 @@ class LogSegment:
         """Return the offset after the last batch. Raise OSError if the file does not end with a complete batch."""
         last = self.base_offset - 1
         if self.size:
-            for batch in self.scan_headers(self.index.positions[-1] if self.index.positions else 0):
+            for batch in self.scan_headers(self.index.last_position):
                 last = batch.last_offset
         return last + 1
 
@@ -388,11 +393,8 @@ class LogSegment:
         largest = self.largest_timestamp()
         if idle:
             self.drop_indexes()
-        return (
-            largest
-            if largest >= 0 and self.timestamps_checked_upto == self.size
-            else max(largest, self.modified_ms())
-        )
+        is_reliable = largest >= 0 and self.timestamps_checked_upto == self.size
+        return largest if is_reliable else max(largest, self.modified_ms())
 
     def first_timestamp(self) -> int:
         """Return the max_timestamp of the first batch, or -1 if there is none. Time-based rolling uses it."""
@@ -418,7 +420,8 @@ class LogSegment:
         self._report_index_memory()
 
     def _use_indexes(self, index: OffsetIndex, times: TimeIndex) -> None:
-        self._index, self._time_index = index, times
+        self._index = index
+        self._time_index = times
         self._update_indexes_full(index, times)
         if times.timestamps and times.timestamps[-1] > self.max_timestamp:
             self.max_timestamp = times.timestamps[-1]
@@ -431,9 +434,12 @@ class LogSegment:
         """
         index = self._read_index(INDEX_SUFFIX, OffsetIndex.decode)
         times = self._read_index(TIME_INDEX_SUFFIX, TimeIndex.decode)
-        if index is None or times is None or (times and self.base_offset + times.offsets[-1] >= end_offset):
+        if index is None or times is None:
             return False
-        start, largest = index.positions[-1] if index else 0, times.timestamps[-1] if times else -1
+        if times and self.base_offset + times.offsets[-1] >= end_offset:
+            return False  # The time index has entries for later records.
+        start = index.last_position
+        largest = times.largest_timestamp
         next_offset = -1 if self.size else self.base_offset  # A stale index may point past the last batch.
         with suppress(CorruptSegmentError):
             for batch in self.scan_headers(start):
@@ -464,15 +470,15 @@ class LogSegment:
             return None
         index.truncate(index.position_from(offset - self.base_offset, self.size))
         times.truncate(index.offsets[-1] + 1 if index else 0)
-        position = index.positions[-1] if index else 0
+        position = index.last_position
         header = header_at(self.handle.open(), position, self.size)
         if header is None:
             return None
-        largest = times.timestamps[-1] if times else -1
-        if index and (
-            header.last_offset != self.base_offset + index.offsets[-1] or header.max_timestamp > largest
-        ):
-            return None
+        largest = times.largest_timestamp
+        if index:
+            matches_offset_index = header.last_offset == self.base_offset + index.offsets[-1]
+            if not matches_offset_index or header.max_timestamp > largest:
+                return None
         self.reset_indexes()
         self._use_indexes(index, times)
         return BatchPosition(
@@ -491,7 +497,7 @@ class LogSegment:
             return self.first_timestamp() < 0
         largest = max(times.timestamps[-1], self.max_timestamp)
         try:
-            last_batches = self.scan_headers(index.positions[-1] if index.positions else 0)
+            last_batches = self.scan_headers(index.last_position)
             return all(batch.max_timestamp <= largest for batch in last_batches)
         except CorruptSegmentError:
             return True  # A rebuild would stop at the damage, and lose the entries after it.
@@ -542,7 +548,8 @@ class LogSegment:
         self._bytes_since_entry = self.limits.interval_bytes + 1
 
     def reset_indexes(self) -> None:
-        self._index, self._time_index = OffsetIndex(), TimeIndex()
+        self._index = OffsetIndex()
+        self._time_index = TimeIndex()
         self._bytes_since_entry = 0
         self.indexes_full = False
         self.max_timestamp = -1
@@ -584,7 +591,8 @@ class LogSegment:
         """Have the next `save_indexes` write all entries, because the files are about to be deleted."""
         for index in (self._index, self._time_index):
             if index is not None:
-                index.saved, index.stale = 0, True
+                index.saved = 0
+                index.stale = True
 
     def seal(self, saves_indexes: bool = True) -> bool:
         """Mark the segment as complete: write its indexes and trim its file. Return whether an index was written."""
@@ -637,15 +645,16 @@ class LogSegment:
 
     def _truncate_indexes(self, position: int) -> None:
         """Remove the index entries for batches from `position` on, and recompute the largest timestamp."""
-        index, times = self.index, self.time_index
+        index = self.index
+        times = self.time_index
         index.truncate(position)
         # A time entry is added together with an offset entry, and refers to that batch or an earlier one.
         times.truncate(index.offsets[-1] + 1 if index.offsets else 0)
-        self.max_timestamp = times.timestamps[-1] if times.timestamps else -1
+        self.max_timestamp = times.largest_timestamp
         self.max_timestamp_offset = self.base_offset + (times.offsets[-1] if times.offsets else 0)
         self._bytes_since_entry = 0
         self._update_indexes_full(index, times)
-        start = index.positions[-1] if index.positions else 0
+        start = index.last_position
         if not start:
             self.roll_timestamp = None
         for batch in self.scan_headers(start):
@@ -692,7 +701,8 @@ class LogSegment:
     def relocate(self, pool: FilePool, directory: str) -> None:
         """Continue in another thread's pool, or after the directory was renamed."""
         self.retire()
-        self._pool, self.prefix = pool, f"{directory}/{offset_name(self.base_offset)}"
+        self._pool = pool
+        self.prefix = f"{directory}/{offset_name(self.base_offset)}"
         self.handle = FileHandle(pool, self.prefix + LOG_SUFFIX + self.suffix)
         self.aborted.path = self.prefix + TXN_INDEX_SUFFIX + self.suffix
         if self.sealed and self._index is not None:

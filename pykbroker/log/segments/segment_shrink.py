@@ -37,7 +37,8 @@ class SegmentShrink:
         self.segment = segment
         self.truncations = truncations
         self.base_offset = base_offset
-        self._position, self.end = position, segment.size
+        self._position = position
+        self.end = segment.size
         self.size = self.end - self._position  # the free space that the copy needs
         self._prefix = f"{segment.prefix.rpartition('/')[0]}/{offset_name(self.base_offset)}"
         self._copy = self._prefix + LOG_SUFFIX + TEMP_SUFFIX
@@ -54,7 +55,10 @@ class SegmentShrink:
 
     def sync(self) -> None:
         """Make the new files durable, in a worker thread."""
-        for path in (self._copy, self._aborted.path) if self._aborted.unsynced else (self._copy,):
+        paths = [self._copy]
+        if self._aborted.unsynced:
+            paths.append(self._aborted.path)
+        for path in paths:
             with closing(self._files.open(path)) as file:
                 file.fsync()
 

@@ -90,8 +90,8 @@ class BatchLookup:
         """Search the batch. Raise TooLarge if it decompresses to more than `max_bytes`."""
         record: RecordPosition | None = None
         try:
-            for each in RecordSlices(batch, header, self._limit, max_bytes):
-                found = find_by_timestamp(*each, self._from_offset, self._timestamp)
+            for record_slice in RecordSlices(batch, header, self._limit, max_bytes):
+                found = find_by_timestamp(*record_slice, self._from_offset, self._timestamp)
                 if found is not None and (record is None or found.timestamp > record.timestamp):
                     record = found
                     if self._timestamp is not None:

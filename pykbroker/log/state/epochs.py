@@ -88,7 +88,9 @@ class LeaderEpochCache:
             for epoch, start in parse_checkpoint(self._files.read(self._path), 2):
                 self._assign(int(epoch), int(start))
         except (FileNotFoundError, ValueError):
-            self.epochs, self.starts, self.latest = [], [], NO_EPOCH
+            self.epochs = []
+            self.starts = []
+            self.latest = NO_EPOCH
 
     def relocate(self, directory: str) -> None:
         self._path = f"{directory}/{EPOCH_FILE}"
@@ -96,8 +98,10 @@ class LeaderEpochCache:
     def prepend(self, starts: Mapping[int, int]) -> None:
         """Add the start offsets, by epoch, of the records before the first entry. The caller calls `save`."""
         merged = sorted((dict(zip(self.epochs, self.starts, strict=True)) | dict(starts)).items())
-        self.epochs, self.starts = [epoch for epoch, _ in merged], [start for _, start in merged]
-        self.latest, self.unsaved = max(self.epochs, default=NO_EPOCH), True
+        self.epochs = [epoch for epoch, _ in merged]
+        self.starts = [start for _, start in merged]
+        self.latest = max(self.epochs, default=NO_EPOCH)
+        self.unsaved = True
 
     def assign(self, epoch: int, start: int) -> None:
         """Start `epoch` at offset `start`, remove the entries that conflict with it, and write the checkpoint."""
@@ -126,7 +130,8 @@ class LeaderEpochCache:
         if {self.epoch_of(offset), self.epoch_of(last_offset)} - {epoch, NO_EPOCH}:
             kept = min(bisect_left(self.starts, offset), bisect_right(self.epochs, epoch))
             del self.epochs[kept:], self.starts[kept:]
-            self.latest, self.unsaved = self.epochs[-1] if kept else NO_EPOCH, True
+            self.latest = self.epochs[-1] if kept else NO_EPOCH
+            self.unsaved = True
         self.assign_if_later(epoch, offset)
 
     def _assign(self, epoch: int, start: int) -> bool:
@@ -169,7 +174,8 @@ class LeaderEpochCache:
     def truncate_end(self, end_offset: int) -> None:
         """Remove the epochs that start at or after `end_offset`."""
         if end_offset < self.deleted.end_offset:
-            self.deleted, self._trimmed = UNDEFINED, {}
+            self.deleted = UNDEFINED
+            self._trimmed = {}
         elif not self.starts or self.starts[-1] < end_offset:
             return
         while self.starts and self.starts[-1] >= end_offset:
@@ -199,7 +205,8 @@ class LeaderEpochCache:
         """Write the checkpoint if it is out of date, without syncing it. After an OSError, the next call tries again."""
         if self.unsaved:
             self._files.atomic_write(self._path, self._encode(), durable=False)
-            self.unsaved, self.unsynced = False, True
+            self.unsaved = False
+            self.unsynced = True
 
     def _encode(self) -> bytes:
         starts = dict(zip(self.epochs, self.starts, strict=True)) | self._trimmed

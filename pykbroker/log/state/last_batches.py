@@ -21,10 +21,8 @@ from wire.records.batch import HEADER_SIZE, BatchHeader, read_header
 MAX_BATCHES = 50
 MAX_SEGMENTS = 20
 SMALL_SEGMENT_BYTES = 32 * 1024  # a segment up to this size is scanned from its start
-LOOKBACK_ENTRIES = (
-    8,
-    MAX_BATCHES,
-)  # how many index entries to go back: enough for small batches, then for any
+# How many index entries to go back: enough for small batches, and then for any.
+LOOKBACK_ENTRIES = (8, MAX_BATCHES)
 
 
 def restore_last_batches(files: Files, segments: Sequence[LogSegment], state: ProducerStateManager) -> None:

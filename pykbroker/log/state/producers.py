@@ -200,7 +200,9 @@ class ProducerStateManager:
         if attributes & CONTROL_BIT:
             self._end_transaction(entry, header, base_offset, batch)
             return
-        sequence, delta, timestamp = header.base_sequence, header.last_offset_delta, header.max_timestamp
+        sequence = header.base_sequence
+        delta = header.last_offset_delta
+        timestamp = header.max_timestamp
         last = sequence + delta & 0x7FFF_FFFF if sequence >= 0 else NO_SEQUENCE
         appended = _new_tuple(BatchMetadata, (sequence, last, base_offset + delta, delta, timestamp))
         entry.batches = entry.batches[STILL_RETAINED] + (appended,)
@@ -308,9 +310,13 @@ class ProducerStateManager:
     def _encode_entry(producer_id: int, entry: ProducerStateEntry) -> bytes:
         if entry.batches:
             last = entry.batches[-1]
-            sequence, offset, delta = last.last_sequence, last.last_offset, last.offset_delta
+            sequence = last.last_sequence
+            offset = last.last_offset
+            delta = last.offset_delta
         else:
-            sequence, offset, delta = NO_SEQUENCE, -1, 0
+            sequence = NO_SEQUENCE
+            offset = -1
+            delta = 0
         return SNAPSHOT_ENTRY.pack(
             producer_id,
             entry.epoch,

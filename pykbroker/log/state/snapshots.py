@@ -38,6 +38,14 @@ class ProducerSnapshots:
     def path(self, offset: int) -> str:
         return f"{self.directory}/{offset_name(offset)}{SNAPSHOT_SUFFIX}"
 
+    @property
+    def latest_offset(self) -> int:
+        """The offset of the latest snapshot, or 0 if there is none."""
+        return self.offsets[-1] if self.offsets else 0
+
+    def offsets_upto(self, max_offset: int) -> list[int]:
+        return self.offsets[: bisect_right(self.offsets, max_offset)]
+
     def is_needed_at(self, offset: int) -> bool:
         return offset > 0 and offset not in self.offsets
 
@@ -54,7 +62,7 @@ class ProducerSnapshots:
         try:
             state = ProducerStateManager.decode(self._files.read(self.path(offset)), offset)
         except (CorruptSnapshot, FileNotFoundError):
-            self.remove_if(offset.__eq__)
+            self.remove_at({offset})
             return None
         restore_last_batches(self._files, segments, state)
         return state
@@ -62,12 +70,25 @@ class ProducerSnapshots:
     def load_latest(self, max_offset: int, segments: Sequence[LogSegment]) -> ProducerStateManager:
         """Return the state of the latest valid snapshot up to `max_offset`, or an empty one at the start of `segments`."""
         first_offset = segments[0].base_offset
-        for offset in self.offsets[: bisect_right(self.offsets, max_offset)][::-1]:
+        for offset in reversed(self.offsets_upto(max_offset)):
             if offset >= first_offset and (state := self.load(offset, segments)) is not None:
                 return state
         return ProducerStateManager(first_offset)
 
-    def remove_if(self, is_obsolete: Callable[[int], bool]) -> bool:
+    def remove_after(self, end_offset: int) -> bool:
+        """Delete the snapshots with a higher offset, and return whether there were any."""
+        return self._remove_if(lambda offset: offset > end_offset)
+
+    def remove_before(self, start_offset: int) -> None:
+        self._remove_if(lambda offset: offset < start_offset)
+
+    def remove_at(self, offsets: Collection[int]) -> None:
+        self._remove_if(lambda offset: offset in offsets)
+
+    def remove_all(self) -> None:
+        self._remove_if(lambda _: True)
+
+    def _remove_if(self, is_obsolete: Callable[[int], bool]) -> bool:
         """Delete the snapshots with these offsets, the latest first, and return whether there were any."""
         obsolete = [offset for offset in reversed(self.offsets) if is_obsolete(offset)]
         for offset in obsolete:
@@ -79,5 +100,5 @@ class ProducerSnapshots:
 
     def remove_superseded(self, bases: Collection[int], recovery_point: int) -> None:
         """Delete the snapshots inside segments, except for the latest one up to `recovery_point` and those after it."""
-        latest = max((offset for offset in self.offsets if offset <= recovery_point), default=0)
-        self.remove_if(lambda offset: offset < latest and offset not in bases)
+        latest = max(self.offsets_upto(recovery_point), default=0)
+        self._remove_if(lambda offset: offset < latest and offset not in bases)

@@ -85,7 +85,7 @@ class Checkpointer:
 
 def _is_pending(partition: Partition, offset: int) -> bool:
     log = partition.log
-    if partition.closed or log.durable_log_start >= min(offset, log.log_start_offset):
+    if partition.closed or log.flush_state.durable_log_start >= min(offset, log.log_start_offset):
         return False
     if log.failure is not None:  # No job covers a log whose directory is missing.
         raise OSError(log.failure.errno, log.failure.strerror, log.path)

@@ -45,7 +45,7 @@ def segment_offsets(partition: Partition, timestamp: int, max_count: int, now_ms
     """
     log = partition.log
     offsets = [max(segment.base_offset, log.log_start_offset) for segment in log.segments]
-    if log.segments[-1].size:
+    if log.segments.active.size:
         offsets.append(log.log_end_offset)
     if timestamp == EARLIEST:
         del offsets[1:]

@@ -84,7 +84,7 @@ def available_bytes(log: Log, offset: int, upto: int, limit: int) -> int:
     """
     if offset >= upto or limit <= 0:
         return 0
-    segment = log.segments[-1]
+    segment = log.segments.active
     if offset < segment.base_offset:
         return limit
     end = segment.size if upto >= log.log_end_offset else segment.position_of(upto)

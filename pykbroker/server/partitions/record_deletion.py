@@ -69,7 +69,7 @@ async def wait_low_watermark(partition: Partition, offset: int, live: Callable[[
     while True:
         partition.check_leader()
         # The caller has made `offset` durable, but a later deletion may not be durable yet.
-        low = min(partition.log_start_offset, max(offset, partition.log.durable_log_start))
+        low = min(partition.log_start_offset, max(offset, partition.log.flush_state.durable_log_start))
         if partition.followers is not None:
             low = partition.followers.low_watermark(low, live())
         if low >= offset:

@@ -265,14 +265,14 @@ class ReplicaFetcher:
             log = partition.log
             if self._is_draining and partition.high_watermark == log.log_end_offset:
                 continue
-            if log.durable_log_start < log.log_start_offset:
+            if log.flush_state.durable_log_start < log.log_start_offset:
                 self._sync_log_start(partition)
                 is_syncing = True
             positions[key] = (
                 partition.leader_epoch,
                 log.log_end_offset,
                 log.epochs.latest,
-                log.durable_log_start,
+                log.flush_state.durable_log_start,
             )
         self._sync_wait_ms = is_syncing * min(
             max(2 * self._sync_wait_ms, MIN_BACKOFF_MS), self._rules.wait_ms

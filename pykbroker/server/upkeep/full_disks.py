@@ -145,7 +145,7 @@ class FullDisks:
             if (
                 partition.closed
                 or log.failure is not None
-                or log.log_start_offset <= log.segments[0].base_offset
+                or log.log_start_offset <= log.segments.first_offset
             ):
                 continue
             await trio.lowlevel.checkpoint()

@@ -123,7 +123,7 @@ class LogCleaner:
     def _plan(self, partition: Partition) -> CompactionPlan | None:
         """Return the plan for a pass if one is due now. This first rolls an internal topic's oversized active segment."""
         log, settings = partition.log, partition.settings
-        needs_roll = partition.is_internal and log.segments[-1].size > MAX_INTERNAL_ACTIVE_BYTES
+        needs_roll = partition.is_internal and log.segments.active.size > MAX_INTERNAL_ACTIVE_BYTES
         if not settings.is_compacted or not (len(log.segments) > 1 or needs_roll) or log.failure is not None:
             return None
         is_busy = (partition.topic, partition.index) in self._busy
@@ -166,7 +166,7 @@ class LogCleaner:
             self._mark_uncleanable(partition, error)
         except OSError as error:
             # by retention or DeleteRecords
-            removed = partition.log.segments[0].base_offset > oldest.base_offset
+            removed = partition.log.segments.first_offset > oldest.base_offset
             if not partition.closed and not removed:
                 self._log_failure(partition, error)
         except Exception as error:

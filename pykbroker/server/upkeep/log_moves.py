@@ -104,7 +104,7 @@ class LogMoves:
                     log = move_switch.replace(dirs, move, clock.random_bytes(16))
                     partition.replace_log(log)
                     await self._threads.run(dirs.sync_names)  # before the old log is removed
-                    log.unsynced_parents = ()
+                    log.flush_state.unsynced_parents = ()
                     logger.info("Moved %s to log directory %s", partition, to.path)
                     return
                 await trio.lowlevel.checkpoint()

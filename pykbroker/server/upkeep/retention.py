@@ -98,7 +98,7 @@ class Retention:
         for partition in partitions:
             await turns.yield_if_due()
             log = partition.log
-            is_all_deleted = log.log_start_offset == log.log_end_offset and log.segments[-1].size > 0
+            is_all_deleted = log.log_start_offset == log.log_end_offset and log.segments.active.size > 0
             has_more = is_all_deleted or not has_nothing_to_delete(log, self._clock.now_ms())
             while has_more:
                 has_more = self._delete_expired(partition, reserve)

@@ -16,7 +16,7 @@ from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.topic import resolve
 from pykbroker.config.topic_settings import MAX_JAVA_ARRAY_BYTES
 from pykbroker.errors import DecompressionLimitError
-from pykbroker.log import validate
+from pykbroker.log.batches import validate
 from tests.support.batches import records_in
 from tests.support.handlers.storage_broker import NOW_MS, StorageBroker, batch, keyed_batch, topic
 from tests.support.log.compacting import compact

@@ -166,7 +166,9 @@ class History:
             if record.offset not in offsets:
                 assert self.now_ms >= self.first_cleaned_ms[record.offset] + OPTIONS["delete_retention_ms"]
         self._check_times(found)
-        assert [segment.base_offset for segment in self.log.segments] == sorted(self.log._bases)
+        assert [segment.base_offset for segment in self.log.segments] == sorted(
+            self.log.segments.base_offsets
+        )
 
     def _check_times(self, found: list[Record]) -> None:
         for timestamp in (0, 17, 40, 61):

@@ -163,7 +163,7 @@ class History:
         """Apply retention, and check that it deletes exactly the segments that break a limit."""
         log = self.log
         before, size, start = (
-            dict(zip(log._bases, log.segments, strict=True)),
+            dict(zip(log.segments.base_offsets, log.segments, strict=True)),
             log.size_bytes,
             self.model.start,
         )

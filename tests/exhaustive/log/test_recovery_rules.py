@@ -255,6 +255,8 @@ def test_recovered_state_follows_from_the_batches(seed):
         assert log.log_end_offset >= history.recovery_point
         assert stored == history.batches[len(history.batches) - len(stored) :]
         assert list(inconsistencies(log, stored, history.rng, history.batches)) == []
-        for segment, end in zip(log.segments, [*log._bases[1:], log.log_end_offset], strict=True):
+        for segment, end in zip(
+            log.segments, [*log.segments.base_offsets[1:], log.log_end_offset], strict=True
+        ):
             times = [h.max_timestamp for h, _ in stored if segment.base_offset <= h.base_offset < end]
             assert segment.largest_timestamp() == max(times, default=-1)

@@ -18,8 +18,8 @@ from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.log.log import Log
-from pykbroker.log.recovery import recovery
 from pykbroker.log.retention.decisions import delete_old_segments
+from pykbroker.log.segments import batch_scan
 from pykbroker.log.state.epochs import UNDEFINED, common_end, diverges
 from pykbroker.log.state.producers import RETAINED_BATCHES
 from pykbroker.testing.simulated.disk import MemoryDisk
@@ -405,7 +405,7 @@ def error_of(check: Callable[..., None], *arguments: object) -> ErrorCode:
 
 
 def test_replicas_match_a_list_of_batches(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(recovery, "SCAN_CHUNK_BYTES", 150)  # Batches then cross and exceed chunks.
+    monkeypatch.setattr(batch_scan, "SCAN_CHUNK_BYTES", 150)  # Batches then cross and exceed chunks.
     events: Counter[str] = Counter()
     for seed in range(HISTORIES):
         try:

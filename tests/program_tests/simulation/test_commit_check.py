@@ -22,7 +22,7 @@ def truncate_everything(follower: Partition) -> None:
 
 
 def raise_recovery_point(follower: Partition) -> None:
-    follower.log.recovery_point = follower.log.log_end_offset
+    follower.log.flush_state.recovery_point = follower.log.log_end_offset
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 import trio
 
-from pykbroker.log.recovery import recovery
+from pykbroker.log.recovery import segment_reader
 from pykbroker.testing.simulated.disk import Inode, MemoryDisk
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.programs.simulation.crash_images import Crash, crash_image
@@ -74,7 +74,7 @@ def test_checks_do_not_change_the_run() -> None:
 
 
 def test_small_limits_name_existing_constants() -> None:
-    usual = recovery.SCAN_CHUNK_BYTES
+    usual = segment_reader.SCAN_CHUNK_BYTES
     with small_limits(LIMITS):
-        assert usual > recovery.SCAN_CHUNK_BYTES
-    assert usual == recovery.SCAN_CHUNK_BYTES
+        assert usual > segment_reader.SCAN_CHUNK_BYTES
+    assert usual == segment_reader.SCAN_CHUNK_BYTES

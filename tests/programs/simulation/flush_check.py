@@ -28,7 +28,7 @@ class FlushCheck:
         for partition in changed:
             log = partition.log
             # Just after a move, a power cut restores the log's former copy, which log_durability.py checks.
-            if log.recovery_point == log.log_end_offset and not log.unsynced_parents:
+            if log.recovery_point == log.log_end_offset and not log.flush_state.unsynced_parents:
                 check_flushed(partition)
         znodes = self._cluster.znodes
         if self._durable_zxid != znodes.durable_zxid:
@@ -67,7 +67,7 @@ def check_flushed(partition: Partition) -> None:
             is_shrunk = (
                 segment is log.segments[0]
                 and segment.base_offset > 0
-                and (log._unflushed.directory_changed or partition.flusher.is_flushing)
+                and (log.flush_state.directory_changed or partition.flusher.is_flushing)
                 and not disk.inode(segment.handle.path).unsynced
             )
             if not (segment.suffix or is_shrunk or disk.is_synced(segment.handle.path)):

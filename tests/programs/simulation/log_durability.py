@@ -174,7 +174,7 @@ class LogDurabilityCheck:
             promise.durable_end = partition.high_watermark
         # A leader has acknowledged a deletion, or was elected after it. Any replica may have reported its own.
         deleted = self._deleted_upto.get(partition.topic_id, 0) * partition.is_leader
-        deleted = max(min(deleted, log.log_start_offset), log.durable_log_start)
+        deleted = max(min(deleted, log.log_start_offset), log.flush_state.durable_log_start)
         if deleted > promise.deleted_upto:
             events.append("deletion")
             promise.deleted_upto = deleted

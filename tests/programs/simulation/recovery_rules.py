@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from pykbroker.log.directories.log_manager import LogManager
+from pykbroker.log.flushing.flush_state import first_unflushed
 from pykbroker.log.log import Log
 from pykbroker.log.recovery.loader import RecoveryNeeded
-from pykbroker.log.recovery.log_recovery import first_unflushed
 from pykbroker.log.segments.segment import offset_name
 from pykbroker.log.state.producers import CorruptSnapshot, ProducerStateManager
 from tests.programs.simulation.log_model import stored_batches

@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 
 from pykbroker.errors import ApiError
-from pykbroker.log.log import MAX_SEGMENTS_PER_FLUSH, Log
+from pykbroker.log.flushing.flush_state import MAX_SEGMENTS_PER_FLUSH
+from pykbroker.log.log import Log
 from tests.support.log.log_contents import segment_bases
 from wire.errors import ErrorCode
 from wire.records.batch import iterate_batches

@@ -253,7 +253,7 @@ class History:
             self.fetcher.add_partition(partition)
 
     def sync_log_start(self, partition) -> None:
-        partition.log.durable_log_start = partition.log_start_offset
+        partition.log.flush_state.durable_log_start = partition.log_start_offset
         self.leader.awaits_log_start = True
 
     def on_truncated(self, log: Log) -> None:

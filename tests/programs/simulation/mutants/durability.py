@@ -9,7 +9,7 @@ BUGS = (
         "flush-skips-segment",
         (),
         "A flush does not sync the segments.",
-        (Edit("pykbroker/log/flushing/unflushed.py", "            job.pin(segment.handle)\n", ""),),
+        (Edit("pykbroker/log/flushing/flush_state.py", "            job.pin(segment.handle)\n", ""),),
     ),
     Bug(
         "flush-skips-directory",
@@ -23,7 +23,7 @@ BUGS = (
         "No flush syncs partition.metadata.",
         (
             Edit(
-                "pykbroker/log/flushing/unflushed.py",
+                "pykbroker/log/flushing/flush_state.py",
                 "if job.end_offset and not self.is_id_durable:",
                 "if False:",
             ),

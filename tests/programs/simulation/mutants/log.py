@@ -36,8 +36,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/log/log.py",
-                "for segment in self.segments[self._index_of(offset) :]:",
-                "for segment in self.segments[self._index_of(offset) :][:1]:",
+                "for segment in self.segments.from_offset(offset):",
+                "for segment in self.segments.from_offset(offset)[:1]:",
             ),
         ),
     ),
@@ -96,8 +96,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/log/log.py",
-                "self.recovery_point = max(self.recovery_point, job.end_offset)",
-                "self.recovery_point = self.log_end_offset",
+                "self.flush_state.complete(job, self.truncations)",
+                "job.end_offset = self.log_end_offset; self.flush_state.complete(job, self.truncations)",
             ),
         ),
     ),
@@ -129,7 +129,7 @@ BUGS = (
         "After a failed flush, no later flush syncs the transaction index.",
         (
             Edit(
-                "pykbroker/log/flushing/unflushed.py",
+                "pykbroker/log/flushing/flush_state.py",
                 "                job.aborted.append(segment.aborted)\n",
                 "                segment.aborted.unsynced = False\n",
             ),

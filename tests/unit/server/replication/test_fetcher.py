@@ -59,7 +59,11 @@ async def test_response_from_a_former_leader_epoch_is_dropped(
         flush=AsyncMock(),
     )
     partition.log = Mock(
-        log_end_offset=5, log_start_offset=0, durable_log_start=0, protected_end=0, epochs=Mock(latest=1)
+        log_end_offset=5,
+        log_start_offset=0,
+        flush_state=Mock(durable_log_start=0),
+        protected_end=0,
+        epochs=Mock(latest=1),
     )
     steps = [False, True, True]
 
