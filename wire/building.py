@@ -168,11 +168,13 @@ class BuilderWriter(SourceWriter):
 
     def numbers(self, shape: List, letter: str, var: str) -> None:
         """Emit an array of numbers whose count is in `n`. If nothing is pending, one call packs the count too."""
-        length, head = "", ""
+        length = ""
+        head = ""
         if self.pending:
             self.length(shape, "LV")
         else:
-            length, head = "B" if shape.compact else shape.length.letter, "n, "
+            length = "B" if shape.compact else shape.length.letter
+            head = "n, "
         short = self.constant(short_packers(letter, length), "A")
         self.emit(f"if len({var}) < {SHORT_ARRAY}: w({short}[len({var})]({head}*{var}))")
         self.emit("else:")

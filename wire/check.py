@@ -81,7 +81,8 @@ def first_difference(path: str, one: Any, other: Any) -> tuple[str, Any, Any]:
     """Return the path and both values of the first field that differs."""
     if isinstance(one, WireStruct) and isinstance(other, WireStruct) and one._group is other._group:
         for name in one._group.slots:
-            left, right = getattr(one, name), getattr(other, name)
+            left = getattr(one, name)
+            right = getattr(other, name)
             if not _same(left, right):
                 return first_difference(f"{path}.{name}", left, right)
     if isinstance(one, list) and isinstance(other, list) and len(one) == len(other):

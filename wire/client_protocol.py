@@ -28,7 +28,8 @@ class ClientProtocol:
     """Encodes requests, decodes responses and checks their correlation IDs."""
 
     def __init__(self, client_id: str, max_response_bytes: int) -> None:
-        self._client_id, self._max_response_bytes = client_id, max_response_bytes
+        self._client_id = client_id
+        self._max_response_bytes = max_response_bytes
         self.last_correlation_id = self._last_response_id = 0
         self._pieces: list[bytes | bytearray] = []  # Joined once, when the response is complete.
         self._missing = 0  # The number of bytes known to be missing.

@@ -35,7 +35,8 @@ def with_encoded(message: Message, element: Group) -> Message:
 
 
 def _variant(message: Message, name: str, fields: tuple[Field, ...]) -> Message:
-    versions, flexible = str(message.versions), str(message.flexible)
+    versions = str(message.versions)
+    flexible = str(message.flexible)
     return Message(name, key=None, kind=VARIANT, versions=versions, flexible=flexible, fields=fields)
 
 
@@ -59,10 +60,13 @@ def with_number(message: Message, version: int, buffers: list[Any], name: str, v
     fields = dict(shape.fields)
     if name not in fields:
         return buffers
-    data, position = pack(f">{fields[name].letter}", value), [*fields].index(name)
-    before, after = [*fields.values()][:position], [*fields.values()][position:]
+    data = pack(f">{fields[name].letter}", value)
+    position = [*fields].index(name)
+    before = [*fields.values()][:position]
+    after = [*fields.values()][position:]
     if all(isinstance(each, Number) for each in before):
-        index, at = 0, sum(each.size for each in before)
+        index = 0
+        at = sum(each.size for each in before)
     elif all(isinstance(each, Number) for each in after):
         index = len(buffers) - 1
         at = len(buffers[index]) - sum(each.size for each in after) - (shape.tagged is not None)

@@ -63,7 +63,8 @@ class FrameReader:
 
     def feed(self, data: bytes | bytearray | memoryview) -> None:
         if self._pos == len(self._data):
-            self._data, self._pos = bytes(data), 0
+            self._data = bytes(data)
+            self._pos = 0
             return
         if isinstance(self._data, bytes):
             self._data, self._pos = bytearray(memoryview(self._data)[self._pos :]), 0

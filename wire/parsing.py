@@ -106,9 +106,11 @@ class ParserWriter(SourceWriter):
         """Emit the read of a string or bytes, with a fast path for short non-null values."""
         size = self.read_length(shape)
         if shape.is_text:
-            result, long_decoder = self.text("buf[start:pos]"), "LS"
+            result = self.text("buf[start:pos]")
+            long_decoder = "LS"
         else:
-            result, long_decoder = self.data("buf[start:pos]"), "LV"
+            result = self.data("buf[start:pos]")
+            long_decoder = "LV"
             if shape.type is schema.Records:
                 result = "memoryview(buf)[start:pos]"
         if shape.compact:

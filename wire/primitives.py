@@ -245,11 +245,13 @@ class TagSection(Construct):  # type: ignore[misc]
             tag = UVarint._parsereport(stream, context, path)
             size = UVarint._parsereport(stream, context, path)
             check_tag(tag, last, size, remaining(stream), path)
-            last, field = tag, self.by_tag.get(tag)
+            last = tag
+            field = self.by_tag.get(tag)
             if field is None:
                 unknown[tag] = stream_read(stream, size, path)
                 continue
-            before, inside = stream.tell(), f"{path} -> {field.name}"
+            before = stream.tell()
+            inside = f"{path} -> {field.name}"
             values[field.name] = field.subcon._parsereport(stream, context, inside)
             if stream.tell() - before != size:
                 raise WireError(f"tag {tag} has {stream.tell() - before} bytes but declares {size}", inside)

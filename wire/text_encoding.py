@@ -57,7 +57,8 @@ def detect_encoding(data: bytes) -> tuple[bytes, str | None]:
 
 def detect_utf16(data: bytes) -> str | None:
     """Detect UTF-16 without a BOM, which some Windows programs write to pipes. Half of the text must be Latin."""
-    even, odd = data[::2].count(0), data[1::2].count(0)
+    even = data[::2].count(0)
+    odd = data[1::2].count(0)
     if 2 * max(even, odd) < len(data) // 2 or len(data) % 2:
         return None
     encoding = "utf-16-be" if even > odd else "utf-16-le"

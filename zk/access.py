@@ -127,7 +127,8 @@ def _is_in_network(address: str, network: str) -> bool:
     base, slash, bits = network.partition("/")
     family = AF_INET6 if ":" in base else AF_INET
     try:
-        network_bytes, address_bytes = inet_pton(family, base), inet_pton(family, address.partition("%")[0])
+        network_bytes = inet_pton(family, base)
+        address_bytes = inet_pton(family, address.partition("%")[0])
         if not slash:
             return network_bytes == address_bytes
         host_bits = 8 * len(network_bytes) - int(bits)

@@ -49,7 +49,8 @@ def parse_connect(text: str) -> tuple[list[Address], str]:
     for server in filter(None, (part.strip() for part in servers.split(","))):
         host, colon, port = server.rpartition(":")
         if not colon or server.endswith("]"):
-            host, port = server, str(DEFAULT_PORT)
+            host = server
+            port = str(DEFAULT_PORT)
         if not host or not port.isdecimal() or not 0 < int(port) < 65536:
             raise ValueError(f"{server!r} is not HOST:PORT")
         addresses.append(Address(host.strip("[]"), int(port)))
@@ -205,8 +206,11 @@ class ClientStore:
         self._link.abandon_session()
 
     # The former names.
-    give_up, make_chroot, on_refusal = abandon_session, create_chroot, on_handshake_closed
-    ticket, trouble = session_credentials, connect_error
+    give_up = abandon_session
+    make_chroot = create_chroot
+    on_refusal = on_handshake_closed
+    ticket = session_credentials
+    trouble = connect_error
 
     async def renew(self) -> None:
         await self._link.renew()
@@ -253,7 +257,8 @@ class ClientStore:
             size += len(path) + 4
             if size > MAX_SET_WATCHES_BYTES:
                 yield _set_watches(last_zxid, kinds)
-                kinds, size = [[], [], [], [], []], 0
+                kinds = [[], [], [], [], []]
+                size = 0
         if size:
             yield _set_watches(last_zxid, kinds)
 

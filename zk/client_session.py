@@ -42,7 +42,8 @@ RECEIVE_BYTES = 64 * 1024
 MAX_REPLY_BYTES = 64 * 1024 * 1024
 # The limits of the timeout for one connection attempt. With several servers it starts low and doubles each round, so that
 # one unresponsive server does not use up the session.
-MAX_CONNECT_TIMEOUT_S, MIN_CONNECT_TIMEOUT_S = 5.0, 0.5
+MAX_CONNECT_TIMEOUT_S = 5.0
+MIN_CONNECT_TIMEOUT_S = 0.5
 RETRY_BACKOFF_S = 0.05, 1.0  # The first and the longest pause after trying all servers.
 CLOSE_TIMEOUT_S = 2.0  # The timeout for the response to CloseSession.
 CLOSED_BY_SERVER = (
@@ -153,7 +154,9 @@ class ClientSession:
         self._requested_timeout_ms = timeout_ms
         self._connect = connect
         self._credentials = tuple(credentials)
-        self._on_event, self._on_state, self._watch_requests = on_event, on_state, watch_requests
+        self._on_event = on_event
+        self._on_state = on_state
+        self._watch_requests = watch_requests
         self._xid = 0
         self._queued: deque[Call] = deque()  # Not sent yet.
         self._in_flight: deque[Call] = deque()  # Sent, in the order of the expected responses.
@@ -293,7 +296,8 @@ class ClientSession:
     async def _connect_to_any(self) -> trio.abc.Stream | None:
         """Return a connection to a server that has accepted the session, or None if the session has ended."""
         pause, max_pause = RETRY_BACKOFF_S
-        tried, count = 0, len(self._addresses)
+        tried = 0
+        count = len(self._addresses)
         timeout_s = (
             max(self._requested_timeout_ms / 2000 / count, MIN_CONNECT_TIMEOUT_S)
             if count > 1

@@ -263,7 +263,8 @@ class Connection:
         """Process the complete requests until the turn ends. Return True if some may remain."""
         started_at = self._now
         self.database.sessions.touch(self.session_id, int(started_at * 1000))
-        before, must_yield = self.received, False
+        before = self.received
+        must_yield = False
         frames, self._frames = self._frames, self._reader
         if self._retry_frame is not None:
             frames, self._retry_frame = chain((self._retry_frame,), frames), None
@@ -286,7 +287,8 @@ class Connection:
         """Process one request and queue its response. Raise struct.error if it is shorter than a header."""
         self.received += 1
         xid, op = proto.REQUEST_HEADER.unpack_from(frame)
-        error, body = 0, b""
+        error = 0
+        body = b""
         handler = HANDLERS.get(op)
         try:
             if handler is not None:

@@ -231,7 +231,8 @@ class Database:
         lock: FileLock | None,
         is_member: bool,
     ) -> Database:
-        tree, sessions = Tree(), SessionTable()
+        tree = Tree()
+        sessions = SessionTable()
 
         def restore(snapshot: Snapshot) -> None:
             try:
@@ -483,7 +484,8 @@ class Database:
 
     async def _write_snapshot(self, picture: Snapshot) -> None:
         """Write a snapshot. On a full disk it borrows from the reserve, and repays it by replacing all older files."""
-        storage, encoded = self.storage, list[bytes]()
+        storage = self.storage
+        encoded = list[bytes]()
         try:
             await self.run_blocking(lambda: storage.write_snapshot(picture))
         except OSError as error:

@@ -95,7 +95,8 @@ def _wchs(server: Server) -> str:
 
 
 def _mntr(server: Server) -> str:
-    database, latency = server.database, server.latency
+    database = server.database
+    latency = server.latency
     statistics = database.statistics()
     values = {
         "version": VERSION,
@@ -155,7 +156,8 @@ def respond(server: Server | None, limits: Limits, first_bytes: bytes) -> str | 
     command = COMMANDS.get(first_bytes)
     if command is None:
         return None
-    word, allowed = first_bytes.decode(), limits.four_letter_words
+    word = first_bytes.decode()
+    allowed = limits.four_letter_words
     if allowed is not None and word not in allowed:
         return f"{word} is not executed because it is not in the whitelist.\n"  # ZooKeeper's exact text
     if server is None:

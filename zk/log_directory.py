@@ -27,7 +27,8 @@ class SplitFiles:
     def __init__(self, files: Files, directory: str, log_directory: str) -> None:
         self._files = files
         self._log_directory = log_directory
-        self._data, self._logs = f"{directory}/{DATA_NAME}", f"{log_directory}/{DATA_NAME}"
+        self._data = f"{directory}/{DATA_NAME}"
+        self._logs = f"{log_directory}/{DATA_NAME}"
 
     def _resolve(self, path: str) -> str:
         is_log = path.startswith(f"{self._data}/log.")
@@ -82,7 +83,8 @@ class SplitFiles:
 
 class _LockPair:
     def __init__(self, first: FileLock, second: FileLock) -> None:
-        self._first, self._second = first, second
+        self._first = first
+        self._second = second
 
     def release(self) -> None:
         self._second.release()

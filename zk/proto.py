@@ -23,7 +23,10 @@ from wire.schema import Message
 from zk import schemas
 from zk.data import OPEN_ACL_UNSAFE, Acl, Perms, Stat, WatchEvent
 
-XID_EVENT, XID_PING, XID_AUTH, XID_SET_WATCHES = -1, -2, -4, -8
+XID_EVENT = -1
+XID_PING = -2
+XID_AUTH = -4
+XID_SET_WATCHES = -8
 
 REQUEST_HEADER = struct.Struct(">ii")  # xid, type
 REPLY_HEADER = struct.Struct(">iqi")  # xid, zxid, error

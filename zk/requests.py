@@ -56,7 +56,8 @@ def _submit(connection: Connection, xid: int, operation: Operation) -> Result:
 def create_operation(op: int, request: Any) -> Create:
     """Convert a create request, and raise BadArguments if its flags do not match its type."""
     flags = request.flags
-    container, ttl = op == Op.CREATE_CONTAINER, op == Op.CREATE_TTL
+    container = op == Op.CREATE_CONTAINER
+    ttl = op == Op.CREATE_TTL
     allowed = (Flags.CONTAINER,) if container else (Flags.TTL, Flags.TTL_SEQUENTIAL) if ttl else range(4)
     if flags not in allowed or (ttl and request.ttl_ms <= 0):
         raise BadArguments(request.path, f"the flags {flags} are invalid for a create of type {op}")
@@ -214,7 +215,8 @@ def _node(connection: Connection, path: str, perms: int = Perms.READ) -> Node:
 
 def _exists(connection: Connection, xid: int, request: schemas.ReadRequest) -> bytes:
     """Return a znode's Stat. The watch is registered even if the znode does not exist."""
-    tree, path = connection.database.tree, request.path
+    tree = connection.database.tree
+    path = request.path
     node = tree.nodes.get(path)
     if node is not None:
         check_access(path, node.acl, Perms.READ, connection.identities)
@@ -246,7 +248,8 @@ def _get_data(connection: Connection, xid: int, request: schemas.ReadRequest) ->
 
 
 def _children(connection: Connection, request: schemas.ReadRequest) -> tuple[list[str], Stat]:
-    tree, path = connection.database.tree, request.path
+    tree = connection.database.tree
+    path = request.path
     node = _node(connection, path)
     if request.watch:
         connection.watches.watch_children(path, connection)
@@ -357,7 +360,9 @@ def _set_watches(
     connection: Connection, xid: int, request: schemas.SetWatches | schemas.SetWatches2
 ) -> bytes:
     """Restore the watches of a reconnected client. A watch that has missed an event fires at once instead."""
-    nodes, watches, since = connection.database.tree.nodes, connection.watches, request.relative_zxid
+    nodes = connection.database.tree.nodes
+    watches = connection.watches
+    since = request.relative_zxid
 
     def restore(path: str, missed: EventType | None, register: Callable[[str, Connection], None]) -> None:
         if missed is None:

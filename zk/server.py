@@ -312,10 +312,12 @@ class Server:
     # -- Observer
 
     def applied(self, txn: Txn, events: tuple[WatchEvent, ...]) -> None:
-        packet, packed = b"", None
+        packet = b""
+        packed = None
         for connection, event in self.watches.trigger(events):
             if event is not packed:
-                packet, packed = proto.event_packet(event), event
+                packet = proto.event_packet(event)
+                packed = event
             connection.send_event(packet)
         if isinstance(txn.body, CloseSessionTxn):
             owner = self._by_session.pop(txn.session_id, None)

@@ -100,7 +100,9 @@ def _decode_nodes(raw: bytes, pos: int, acls: Mapping[int, tuple[Acl, ...]]) -> 
         struct.error, KeyError, UnicodeDecodeError: The data is corrupt.
     """
     nodes: dict[str, Node] = {}
-    unpack_length, unpack_rest, new = INT.unpack_from, _REST_OF_NODE.unpack_from, tuple.__new__
+    unpack_length = INT.unpack_from
+    unpack_rest = _REST_OF_NODE.unpack_from
+    new = tuple.__new__
     (length,) = unpack_length(raw, pos)
     start = pos + 4
     while True:

@@ -107,7 +107,8 @@ class SyncJob:
         storage = self._storage
         zxid = storage.last_zxid  # Read it first: later appends may go to a file that this job misses.
         # In this order, because the log may roll in between.
-        log, retired = storage._log, tuple(storage._retired)
+        log = storage._log
+        retired = tuple(storage._retired)
         for file in (*(file for _, file in retired), log):
             if file is not None:
                 file.fsync()
@@ -190,7 +191,8 @@ class Storage:
     ) -> Recovery:
         names = [name for name, _ in self._files.listdir(self._data)]
         self.is_member = MEMBER_NAME in names
-        found, logs = files_by_zxid(names, "snapshot."), files_by_zxid(names, "log.")
+        found = files_by_zxid(names, "snapshot.")
+        logs = files_by_zxid(names, "log.")
         # A standalone server that has written a log starts with snapshot.0 or has taken several snapshots. A single later
         # one is a copy, and a follower may have received all its snapshots from leaders.
         if found and not logs and (len(found) > 1 or not found[0][0]) and "acceptedEpoch" not in names:
@@ -350,7 +352,8 @@ class Storage:
         self._size += len(record)
         self._logged_bytes += len(record)
         self._dirty = True
-        self.last_zxid, self.last_txn = txn.zxid, raw
+        self.last_zxid = txn.zxid
+        self.last_txn = raw
         self.since_snapshot += changes_of(txn)
 
     def write_with_reserve(
@@ -424,7 +427,8 @@ class Storage:
     def _truncate_tail(self, log: File) -> None:
         """Truncate the file after its last complete record. Raise OSError."""
         log.truncate(self._size)
-        self._has_torn_write, self._preallocated_end = False, 0
+        self._has_torn_write = False
+        self._preallocated_end = 0
 
     def _create_log_file(self, zxid: int) -> File:
         path = f"{self._logs}/log.{zxid:x}"
@@ -588,7 +592,8 @@ class Storage:
         for file in (*(file for _, file in self._retired), self._log):
             if file is not None:
                 file.close()
-        self._retired, self._log = [], None
+        self._retired = []
+        self._log = None
         self.since_snapshot = 0  # Closing must not write a snapshot now.
         if self._reserve is not None:
             self._reserve.close()

@@ -176,7 +176,10 @@ def _pack_create(body: CreateTxn) -> Pieces:
 
 
 def _parse_create(reader: Reader) -> CreateTxn:
-    path, data, acl, ephemeral = reader.string(), reader.buffer(), reader.acl(), reader.flag()
+    path = reader.string()
+    data = reader.buffer()
+    acl = reader.acl()
+    ephemeral = reader.flag()
     return CreateTxn(path, data, acl, ephemeral, reader.i32() if reader.pos < reader.end else -1)
 
 
@@ -230,7 +233,8 @@ def _parse_multi(reader: Reader) -> MultiTxn:
 
 
 def _parse_step(reader: Reader) -> StepTxn:
-    code, raw = reader.i32(), reader.buffer()
+    code = reader.i32()
+    raw = reader.buffer()
     if code not in _STEP_TYPES or raw is None:
         raise JuteError(f"a multi cannot contain a transaction of type {code}")
     step: Any = _decode_body(code, Reader(raw))

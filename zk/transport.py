@@ -83,8 +83,10 @@ class PolledTransport:
 
     def __init__(self, socket: Socket, poller: Poller) -> None:
         self.address = f"{socket.peer_host}:{socket.peer_port}"
-        self.receive, self.send = socket.receive, socket.send
-        self._socket, self._poller = socket, poller
+        self.receive = socket.receive
+        self.send = socket.send
+        self._socket = socket
+        self._poller = poller
 
     def watch(self, on_ready: OnReady) -> None:
         self._poller.add(self._socket.fileno(), on_ready)

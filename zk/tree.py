@@ -232,7 +232,8 @@ class Tree:
         return Result(None, None)
 
     def _apply_create(self, body: AnyCreateTxn, txn: Txn, events: list[WatchEvent]) -> Result:
-        path, zxid = body.path, txn.zxid
+        path = body.path
+        zxid = txn.zxid
         parent_path = parent_of(path)
         parent = self.nodes.get(parent_path)
         if parent is None:

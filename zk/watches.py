@@ -34,7 +34,8 @@ class Mode(enum.IntFlag):
 
 
 ALL_MODES = Mode.ONCE | Mode.PERSISTENT | Mode.RECURSIVE
-_ONCE, _RECURSIVE = int(Mode.ONCE), int(Mode.RECURSIVE)
+_ONCE = int(Mode.ONCE)
+_RECURSIVE = int(Mode.RECURSIVE)
 _Table = dict[str, dict[W, int]]  # path -> watcher -> modes
 
 

@@ -47,7 +47,9 @@ from wire.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResp
 if TYPE_CHECKING:
     from pykbroker.api.services import Services
 
-SASL_HANDSHAKE, API_VERSIONS, SASL_AUTHENTICATE = 17, 18, 36
+SASL_HANDSHAKE = 17
+API_VERSIONS = 18
+SASL_AUTHENTICATE = 36
 HANDSHAKE_PREFIX = struct.pack(">h", SASL_HANDSHAKE)  # a request begins with its API key
 GSSAPI, GSSAPI_TOKEN_TAG = "GSSAPI", 0x60  # No API key begins with this byte.
 LENGTH = struct.Struct(">i")
@@ -117,7 +119,8 @@ class SaslServerAuthenticator:
     def _select(
         self, connection: Connection, state: AuthenticationState, mechanism: str, is_raw: bool
     ) -> None:
-        state.mechanism, state.is_raw = mechanism, is_raw
+        state.mechanism = mechanism
+        state.is_raw = is_raw
         state.exchange = self._mechanisms.create_server(mechanism)
         self._limit_frames(connection, "sasl.server.max.receive.size")
         report_step(connection, is_authenticated=False)

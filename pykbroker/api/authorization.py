@@ -70,7 +70,8 @@ OPERATIONS_FIELDS = {
     ResourceType.GROUP: "authorized_operations",
     ResourceType.CLUSTER: "cluster_authorized_operations",
 }
-FETCH, METADATA = 1, 3
+FETCH = 1
+METADATA = 3
 ONLY_EMPTY_NAME = {NO_ID: ""}
 """The topic names by ID in a version without topic IDs, where an empty name is a name like any other."""
 
@@ -193,7 +194,8 @@ class AuthorizingHandler:
         """Return whether the client has every permission that the request might need. False leaves it to `_authorize`."""
         if self._simple_checks is None:
             return False
-        allows, client = self._authorizer.allows, ctx.connection
+        allows = self._authorizer.allows
+        client = ctx.connection
         for operation, kind, field, name_of in self._simple_checks:
             if (value := getattr(request, field)) is None:
                 continue
@@ -269,7 +271,10 @@ class AuthorizingHandler:
         self, ctx: Context, request: WireStruct | None, need: RequiredPermission
     ) -> Callable[[str], bool]:
         """Return a predicate that checks the permission for a resource name."""
-        operation, kind, when, allows = need.operation, need.resource_type, need.when, self._authorizer.allows
+        operation = need.operation
+        kind = need.resource_type
+        when = need.when
+        allows = self._authorizer.allows
         client = ctx.connection
         if need.or_cluster is not None and allows(
             client, need.or_cluster, ResourceType.CLUSTER, CLUSTER_NAME

@@ -23,7 +23,8 @@ logger = get_logger(__name__)
 P = ParamSpec("P")
 T = TypeVar("T")
 
-PRODUCE, API_VERSIONS = 0, 18
+PRODUCE = 0
+API_VERSIONS = 18
 # A larger request is parsed in a worker thread, because parsing takes up to a microsecond per byte.
 LARGE_REQUEST_BYTES = 8 * 1024
 # Records are not parsed, so Produce has a higher threshold. It covers the default request size limit of producers.
@@ -51,7 +52,9 @@ class Encoded:
         errors: Sequence[str] = (),
         fetched: Sequence[tuple[str | bytes, int, int]] = (),
     ) -> None:
-        self.body, self.errors, self.fetched = body, errors, fetched
+        self.body = body
+        self.errors = errors
+        self.fetched = fetched
 
 
 Request = WireStruct | bytes
@@ -143,7 +146,8 @@ class BoundApi:
             )
             self.build = lambda message: [*response.reference_build(version, message)]
         else:
-            self.parse, self.build = request.parser(version), response.builder(version)
+            self.parse = request.parser(version)
+            self.build = response.builder(version)
         if is_checked := os.environ.get("PYKBROKER_WIRE_CHECK") == "1":
             self.parse, self.build = close_on_mismatch(self.parse), close_on_mismatch(self.build)
         self.cls: Any = response.cls
@@ -152,7 +156,8 @@ class BoundApi:
         self.flexible_header: bool = request.flexible_version(version)
         is_flexible = response.flexible_version(version) and api.key != API_VERSIONS
         header = FLEXIBLE_RESPONSE_HEADER if is_flexible else RESPONSE_HEADER
-        self.pack_header, self.header_bytes = header.pack, header.size - LENGTH_BYTES
+        self.pack_header = header.pack
+        self.header_bytes = header.size - LENGTH_BYTES
         self.diversions: list[Callable[[Context], bool]] = []
         self.cache_observers: list[Callable[[Context, bytes], None]] = []
         self.observers: list[Callable[[Context, Request, ResponseBody], None]] = []
@@ -164,7 +169,8 @@ class BoundApi:
         hooks = wrapper(self)
         if not isinstance(hooks, Hooks):
             if hooks is not self.handle:
-                self.handle, self.cache_type = hooks, None
+                self.handle = hooks
+                self.cache_type = None
             return
         self.handle = hooks.handle or self.handle
         self.allows = hooks.allows or self.allows

@@ -99,7 +99,10 @@ class CachedFetch(fetch.WaitingFetch[ResponseBody]):
             raise NeedsHandler
         if ctx.quota_usage is not None:
             request = ctx.quota_usage.begin_fetch(request, False)
-        self.cache, self.ctx, self.body, self.request = cache, ctx, body, request
+        self.cache = cache
+        self.ctx = ctx
+        self.body = body
+        self.request = request
         self.max_bytes = min(request.max_bytes, ctx.broker.fetches.max_bytes, SEND_ABOVE)
         self.partitions: set[Partition] | None = None
         self.topics: list[tuple[str, TableKey, bytes, Sequence[bytes]]] = []
@@ -117,8 +120,12 @@ class CachedFetch(fetch.WaitingFetch[ResponseBody]):
         ctx = self.ctx
         if ctx.connection.memory.budget.responses.is_crowded:
             raise NeedsHandler
-        tables, may_read = ctx.broker.fetches.cache.tables, read_authorizer(ctx, self.request.isolation_level)
-        total, reads, topics, fetched = 0, 0, [], []
+        tables = ctx.broker.fetches.cache.tables
+        may_read = read_authorizer(ctx, self.request.isolation_level)
+        total = 0
+        reads = 0
+        topics = []
+        fetched = []
         rows: list[Row] = []
         for name, key, topic_id, entries in self.topics:
             if may_read is not None and not may_read(name):
@@ -152,9 +159,12 @@ class CachedFetch(fetch.WaitingFetch[ResponseBody]):
 
     def _read_row(self, key: TableKey, entry: bytes) -> Row:
         """Read a partition, and cache its row. The row must not depend on the other partitions of the request."""
-        ctx, (topic, isolation, _) = self.ctx, key
+        ctx = self.ctx
+        topic, isolation, _ = key
         requested, _ = self.cache.parse_entry(entry)
-        index, limit, replicas = requested.partition, requested.partition_max_bytes, ctx.broker.replicas
+        index = requested.partition
+        limit = requested.partition_max_bytes
+        replicas = ctx.broker.replicas
         try:
             partition = (
                 replicas.partition(topic, index)

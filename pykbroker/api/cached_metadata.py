@@ -19,12 +19,11 @@ class CachedMetadata(Cache):
     max_request_bytes = LARGE_REQUEST_BYTES
 
     def respond(self, ctx: Context, body: bytes) -> ResponseBody | Awaitable[ResponseBody]:
-        broker, client = ctx.broker, ctx.connection
-        responses, authorizer, controller_id = (
-            broker.metadata.responses,
-            broker.client_authorizer,
-            broker.controller_id,
-        )
+        broker = ctx.broker
+        client = ctx.connection
+        responses = broker.metadata.responses
+        authorizer = broker.client_authorizer
+        controller_id = broker.controller_id
         permissions = None if authorizer is None else authorizer.identify_permissions(client)
         key = (
             body,
@@ -55,8 +54,12 @@ class Miss:
         key: Hashable,
         controller_id: int,
     ) -> None:
-        self._bound, self._ctx, self._body = bound, ctx, body
-        self._responses, self._key, self._controller_id = responses, key, controller_id
+        self._bound = bound
+        self._ctx = ctx
+        self._body = body
+        self._responses = responses
+        self._key = key
+        self._controller_id = controller_id
 
     def respond(self) -> ResponseBody | Awaitable[ResponseBody]:
         if (in_progress := self._responses.in_progress.get(self._key)) is not None:

@@ -33,7 +33,8 @@ class Template:
     __slots__ = ("appender", "head", "response_head", "response_tail", "tail", "topic")
 
     def __init__(self, ctx: Context, request: ProduceRequest) -> None:
-        self.appender, (self.topic,) = Appender(ctx, request), request.topic_data
+        self.appender = Appender(ctx, request)
+        (self.topic,) = request.topic_data
         self.topic.partition_data = [b""]  # type: ignore[list-item]
         self.head, _, *tail = with_encoded(ProduceRequest, PartitionProduceData).build(ctx.version, request)
         empty = Appender(ctx, request)
@@ -41,7 +42,8 @@ class Template:
         self.response_head, _, *response_tail = with_encoded(ProduceResponse, PartitionProduceResponse).build(
             ctx.version, empty.response()
         )
-        self.tail, self.response_tail = b"".join(tail), b"".join(response_tail)
+        self.tail = b"".join(tail)
+        self.response_tail = b"".join(response_tail)
 
 
 class CachedProduces(Cache):
@@ -55,7 +57,8 @@ class CachedProduces(Cache):
         self._misses_left = 0
 
     def respond(self, ctx: Context, body: bytes) -> ResponseBody | Awaitable[ResponseBody]:
-        template, bound = self._template, self.bound
+        template = self._template
+        bound = self.bound
         if template is None or not body.startswith(template.head):
             self._miss(ctx, body)
             return None
@@ -63,7 +66,8 @@ class CachedProduces(Cache):
             data, end = self._parse_entry(body, len(template.head))
         except WireError:
             return None
-        topic, appender = template.topic, template.appender
+        topic = template.topic
+        appender = template.appender
         if body[end:] != template.tail or not (bound.allows is None or bound.allows(ctx, appender.request)):
             return None
         if unopened := ctx.broker.replicas.logs.unopened:

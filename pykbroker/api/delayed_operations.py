@@ -83,7 +83,8 @@ class DelayedResponder:
         self._encoders: Any = None
         self._is_resumed = False  # The task must try to complete the operation.
         self._has_task = False
-        self._sleep, self._sleeps_until = trio.CancelScope(), 0.0
+        self._sleep = trio.CancelScope()
+        self._sleeps_until = 0.0
 
     def start(
         self,
@@ -93,7 +94,8 @@ class DelayedResponder:
     ) -> None:
         """Send the operation's response when it is complete. `encode_later` also turns an exception into a response."""
         operation.watch(self._resume)
-        self._operation, self._encoders = operation, (encode, encode_later)
+        self._operation = operation
+        self._encoders = (encode, encode_later)
         if not self._has_task:
             self._has_task = True
             self._connection.spawn(self._run)
@@ -111,7 +113,8 @@ class DelayedResponder:
             self._sleep.cancel()
 
     def _try_complete(self, _ended: bool = False) -> bool:
-        operation, connection = self._operation, self._connection
+        operation = self._operation
+        connection = self._connection
         if operation is None:  # The broker is stopping.
             return False
         encode, encode_later = self._encoders

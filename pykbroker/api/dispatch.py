@@ -80,7 +80,8 @@ SLOW_TO_FREE_BYTES = 256 * 1024  # the objects of a larger request take more tha
 WARNINGS_PER_REASON = 3  # for one host and one reason
 WARNINGS_PER_HOST = 100
 REQUEST_HEADER = struct.Struct(">hhih")  # API key, version, correlation ID, length of the client ID
-REQUEST_HEADER_BYTES, unpack_header = REQUEST_HEADER.size, REQUEST_HEADER.unpack_from
+REQUEST_HEADER_BYTES = REQUEST_HEADER.size
+unpack_header = REQUEST_HEADER.unpack_from
 
 
 class DispatchState(Context):
@@ -110,7 +111,8 @@ class Dispatcher:
 
     def set_wrappers(self, *wrappers: HandlerWrapper, meter: QuotaMeter | None = None) -> None:
         """Replace the features and the quota meter, from the next request on."""
-        self._wrappers, self._meter = wrappers, meter
+        self._wrappers = wrappers
+        self._meter = meter
         self._bound.clear()
 
     def serve(self, connection: Connection, buffer: Buffer, start: int, end: int) -> ServeResult:
@@ -135,7 +137,8 @@ class Dispatcher:
         if at > end:
             raise ProtocolError(f"a request of {end - start} bytes is too short for a header")
         key, version, ctx.correlation_id, length = unpack_header(buffer, start)
-        bound, ctx.version = self._bound.get((key, version)) or self._bind(key, version), version
+        bound = self._bound.get((key, version)) or self._bind(key, version)
+        ctx.version = version
         try:
             if length > 0:
                 try:
@@ -186,7 +189,8 @@ class Dispatcher:
         self, bound: BoundApi, ctx: DispatchState, buffer: Buffer, at: int, end: int
     ) -> ResponseFrame | None:
         """Take the same steps for a request whose decoding, encoding and freeing need worker threads."""
-        size, limit = end - at, MAX_BYTES_WITHOUT_RECORDS
+        size = end - at
+        limit = MAX_BYTES_WITHOUT_RECORDS
         if size > limit and (scan := SIZE_SCANS.get(bound.api.name)):
             size = await self._threads.run(scan, buffer, at, end, ctx.version, limit)
         if size > limit:
@@ -208,7 +212,8 @@ class Dispatcher:
         ctx = connection.context = DispatchState(
             self._broker, connection, self._threads, self.warn_about_client
         )
-        ctx.caches, ctx.responder = {}, None
+        ctx.caches = {}
+        ctx.responder = None
         ctx.skips_idle_partitions = not self._uses_construct
         return ctx
 

@@ -102,7 +102,8 @@ def skip_idle(
     """Return the partitions of a session that must be read, and add the others to `fetch_pass.skipped`."""
     if not ctx.skips_idle_partitions:
         return partitions
-    changed, skipped = [], {}
+    changed = []
+    skipped = {}
     for each in partitions:
         if (
             each.idle_isolation == isolation
@@ -140,7 +141,8 @@ def read_partitions(
                 authorize_read(ctx, requested, may_read)
             partition = find_partition(ctx, requested)
             if requested.is_reported and is_unchanged(partition, requested, isolation):
-                requested.idle_replica, requested.idle_isolation = weakref.ref(partition), isolation
+                requested.idle_replica = weakref.ref(partition)
+                requested.idle_isolation = isolation
                 requested.idle_version = partition.log.version
                 fetch_pass.watched.append((partition, partition.log.version))
                 fetch_pass.is_idle = fetch_pass.is_idle and not partition.in_doubt
@@ -181,7 +183,8 @@ def read_partitions(
             )
             responses.append((requested, row))
             continue
-        records, row = result.records, row_of(requested.index, result, isolation)
+        records = result.records
+        row = row_of(requested.index, result, isolation)
         responses.append((requested, row))
         if records:
             remaining_bytes = max(0, remaining_bytes - len(records))

@@ -97,7 +97,8 @@ async def forward(bound: BoundApi, ctx: Context, request: WireStruct) -> WireStr
     Raises:
         ApiError: NOT_CONTROLLER, if the client must send the request to the controller itself.
     """
-    broker, raw = ctx.broker, RawMessage(bound.api.key)
+    broker = ctx.broker
+    raw = RawMessage(bound.api.key)
     controller = broker.metadata.image.brokers.get(broker.controller_id)
     if controller is None:
         return None

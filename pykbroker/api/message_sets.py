@@ -38,7 +38,8 @@ async def read_message_sets(
     ctx: Context, request: FetchRequest, partitions: Sequence[SessionPartition]
 ) -> FetchPass:
     """Read the partitions with `read_partitions`, which returns no records for these versions, and add the message sets."""
-    fetch_pass, turns = FetchPass(), TimeSlice(ctx.broker.clock)
+    fetch_pass = FetchPass()
+    turns = TimeSlice(ctx.broker.clock)
     max_bytes = min(request.max_bytes, ctx.broker.fetches.max_bytes)
     for requested in partitions:
         await turns.yield_if_due()
@@ -53,10 +54,8 @@ async def read_message_sets(
                 ctx, partition, requested.fetch_offset, limit, not fetch_pass.byte_count
             )
         except PARTITION_ERRORS as error:
-            fetch_pass.responses[-1], fetch_pass.respond_now = (
-                (requested, error_row(ctx, requested, error)),
-                True,
-            )
+            fetch_pass.responses[-1] = (requested, error_row(ctx, requested, error))
+            fetch_pass.respond_now = True
             continue
         row.records, row.high_watermark = result.records, result.high_watermark
         fetch_pass.byte_count += len(result.records)
@@ -72,7 +71,8 @@ async def read_message_set(
     """Read from the partition like `Partition.read`, and convert the records to a message set."""
     is_hard_limit = ctx.version < FIRST_WITH_SOFT_LIMIT
     magic = 0 if ctx.version < FIRST_WITH_FORMAT_V1 else 1
-    budget, offset = min(limit, MAX_CONVERTED_BYTES), from_offset
+    budget = min(limit, MAX_CONVERTED_BYTES)
+    offset = from_offset
 
     def convert(result: PartitionRead, max_bytes: int) -> tuple[bytes, int]:
         if len(result.records) > max_bytes:  # a single batch, rejected without reading it

@@ -174,7 +174,8 @@ def split(
     selected: list[WireStruct] = []
     rest: list[WireStruct] = []
     for row in getattr(request, field):
-        topic, list_field = topic_of(row, names), partition_list_field(row)
+        topic = topic_of(row, names)
+        list_field = partition_list_field(row)
         if list_field is None:
             (selected if selects(NamedPartition(topic, None)) else rest).append(row)
             continue
@@ -316,7 +317,8 @@ def merge(response: Struct, other: Struct) -> Struct:
     """Return a copy of the response with the list entries of `other` added. Entries for the same resource are merged."""
     merged = copy(response)
     for field in response._group.fields:
-        own_rows, other_rows = getattr(response, field.name), getattr(other, field.name)
+        own_rows = getattr(response, field.name)
+        other_rows = getattr(other, field.name)
         if isinstance(other_rows, list | tuple) and other_rows:
             rows = list(own_rows or ())
             positions: dict[tuple[str | bytes, ...], int] = {}

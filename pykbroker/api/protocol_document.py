@@ -49,7 +49,8 @@ def page() -> str:
 
 
 def _lines() -> Iterator[str]:
-    declared, supported = apis(), {api.key: api for api in own_apis(has_quorum=True)}
+    declared = apis()
+    supported = {api.key: api for api in own_apis(has_quorum=True)}
     yield _INTRODUCTION
     yield f"## Supported APIs: {len(supported)} of {len(declared)}\n"
     yield "| key | API | supported | declared | flexible | headers | ACLs | remark |\n|---|---|---|---|---|---|---|---|"

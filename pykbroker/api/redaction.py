@@ -14,7 +14,8 @@ if TYPE_CHECKING:
     from wire.messages.create_topics import CreateTopicsResponse
     from wire.messages.delete_topics import DeleteTopicsResponse
 
-CREATE_TOPICS, DELETE_TOPICS = 19, 20
+CREATE_TOPICS = 19
+DELETE_TOPICS = 20
 UNKNOWN = -1
 
 TopicPermissionCheck = Callable[[AclOperation, str], bool]
@@ -28,7 +29,9 @@ def redact_create_topics(
     for row in response.topics:
         if row.error_code == ErrorCode.NONE and not allows(AclOperation.DESCRIBE_CONFIGS, row.name):
             row.topic_config_error_code = int(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
-            row.num_partitions, row.replication_factor, row.configs = UNKNOWN, UNKNOWN, []
+            row.num_partitions = UNKNOWN
+            row.replication_factor = UNKNOWN
+            row.configs = []
     return response
 
 

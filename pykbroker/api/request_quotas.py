@@ -37,7 +37,8 @@ if TYPE_CHECKING:
     from pykbroker.api.context import AnyFetch, Context
     from pykbroker.machine.clock import Clock
 
-PRODUCE, FETCH = 0, 1
+PRODUCE = 0
+FETCH = 1
 INTER_BROKER_APIS = frozenset(
     api.key
     for api in APIS
@@ -72,11 +73,15 @@ class QuotaUsage:
     )
 
     def __init__(self, meter: QuotaMeter, ctx: Context) -> None:
-        self.meter, self._ctx, self.client_id, self.version = meter, ctx, ctx.client_id, meter.quotas.version
+        self.meter = meter
+        self._ctx = ctx
+        self.client_id = ctx.client_id
+        self.version = meter.quotas.version
         self.account: ClientAccount = meter.quotas.account(
             ctx.connection.principal.name, ctx.client_id or "", meter.now_ms()
         )
-        self.is_timed, self.is_exempt = self.account.request is not None, False
+        self.is_timed = self.account.request is not None
+        self.is_exempt = False
         self.throttle_ms: int | None = None
         self.overdrawn: MutationQuota | None = None
         self._began_ns = self._worked_ns = 0  # Time that is not charged yet carries over to the next request.
@@ -114,7 +119,8 @@ class QuotaUsage:
         quota = None if self.is_exempt else self.account.request
         now_ns = self.meter.work_ns()
         worked_ns = self._worked_ns + now_ns - self._began_ns
-        self._worked_ns, self._began_ns = 0, now_ns
+        self._worked_ns = 0
+        self._began_ns = now_ns
         if quota is None:
             return 0
         wait_ms = quota.record_and_throttle(worked_ns / NS_PER_PERCENT, self.meter.now_ms())
@@ -240,7 +246,8 @@ class TimedAwaitable:
 
     def __await__(self) -> Generator[object, object, ResponseFrame | None]:
         steps: Any = self._waiting.__await__()
-        resume, value = steps.send, None
+        resume = steps.send
+        value = None
         while True:
             self._cost.resume()
             try:
@@ -253,4 +260,5 @@ class TimedAwaitable:
             try:
                 resume, value = steps.send, (yield trap)
             except BaseException as error:  # such as a cancellation, which is forwarded to the coroutine
-                resume, value = steps.throw, error
+                resume = steps.throw
+                value = error

@@ -16,8 +16,12 @@ from wire.runtime import varint
 
 FIRST_FLEXIBLE, FIRST_WITH_TRANSACTIONS, FIRST_WITH_IDS = 9, 3, 13  # of Produce
 FIRST_FLEXIBLE_SYNC, FIRST_WITH_INSTANCE_ID, FIRST_WITH_PROTOCOL = 4, 3, 5  # of SyncGroup
-INT16, INT32 = struct.Struct(">h"), struct.Struct(">i")
-ACKS_AND_TIMEOUT_BYTES, TOPIC_ID_BYTES, INDEX_BYTES, GENERATION_BYTES = 6, 16, 4, 4
+INT16 = struct.Struct(">h")
+INT32 = struct.Struct(">i")
+ACKS_AND_TIMEOUT_BYTES = 6
+TOPIC_ID_BYTES = 16
+INDEX_BYTES = 4
+GENERATION_BYTES = 4
 
 
 class LimitExceeded(Exception):
@@ -30,7 +34,9 @@ class Scanner:
     def __init__(self, buffer: Buffer, at: int, is_flexible: bool, limit: int) -> None:
         self.position = self._start = at
         self._payload = 0
-        self._buffer, self._is_flexible, self._limit = buffer, is_flexible, limit
+        self._buffer = buffer
+        self._is_flexible = is_flexible
+        self._limit = limit
 
     def measure(self, walk: Callable[[], None], end: int) -> int:
         """Return the size without the payloads that `walk` skips.

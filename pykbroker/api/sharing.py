@@ -109,7 +109,9 @@ async def parse_acknowledgements(
     parsed = []
     previous_last = -1
     for batch in batches:
-        first, last, types = batch.first_offset, batch.last_offset, batch.acknowledge_types
+        first = batch.first_offset
+        last = batch.last_offset
+        types = batch.acknowledge_types
         if last < first or first < previous_last or len(types) not in (1, last - first + 1):
             return None
         for at in range(0, len(types), TYPES_PER_YIELD):

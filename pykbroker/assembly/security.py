@@ -50,7 +50,8 @@ if TYPE_CHECKING:
 Configs = Mapping[str, Mapping[str, str]]
 """Entity configs, by path below /config."""
 
-CREATION_RATE, UNLIMITED = "max.connection.creation.rate", (1 << 31) - 1
+CREATION_RATE = "max.connection.creation.rate"
+UNLIMITED = (1 << 31) - 1
 
 
 class BrokerSecurity:
@@ -124,7 +125,8 @@ class BrokerSecurity:
         Args:
             registered: Waits until this broker is registered in its current session.
         """
-        config, clock = self._static_config, self._world.clock
+        config = self._static_config
+        clock = self._world.clock
         # The second name is the one before Kafka 3.0.
         key = config.text("delegation.token.secret.key") or config.text("delegation.token.master.key")
         if key:

@@ -89,7 +89,8 @@ class SessionPartition:
         self.current_leader_epoch: int = entry.current_leader_epoch
         self.last_fetched_epoch: int = entry.last_fetched_epoch
         self.log_start_offset: int = entry.log_start_offset  # Only followers send it.
-        self.is_reported, self.idle_isolation = False, -1
+        self.is_reported = False
+        self.idle_isolation = -1
 
     def update_request_from(self, other: SessionPartition) -> None:
         self.fetch_offset = other.fetch_offset
@@ -97,7 +98,8 @@ class SessionPartition:
         self.current_leader_epoch = other.current_leader_epoch
         self.last_fetched_epoch = other.last_fetched_epoch
         self.log_start_offset = other.log_start_offset
-        self.is_reported, self.idle_isolation = False, -1
+        self.is_reported = False
+        self.idle_isolation = -1
 
     def update_response(self, response: PartitionData) -> bool:
         """Record the partition's response, and return whether it must be sent."""

@@ -133,7 +133,9 @@ class Registration:
         )
         unclean_shutdown = not self._log_dirs.had_clean_shutdown
         self._log_dirs.identify(self._broker_id, cluster_id)
-        is_shared, files, dirs = self._metadata_store.is_shared, self._log_dirs.files, self._log_dirs.dirs
+        is_shared = self._metadata_store.is_shared
+        files = self._log_dirs.files
+        dirs = self._log_dirs.dirs
         previous_dir_count = len(dirs) if is_shared else log_incarnation.read_directory_count(files, dirs)
         may_lack_logs = is_shared or (
             (self._log_dirs.has_new_directory or previous_dir_count > len(dirs))
@@ -203,7 +205,8 @@ class Registration:
 
     async def _begin_incarnation(self, last: log_incarnation.LastRun) -> lost_logs.NewRun:
         """Write the run files in a worker thread. `LogManager.record_loss` must not write them meanwhile."""
-        dirs, new_run = self._log_dirs, lost_logs.NewRun(None)
+        dirs = self._log_dirs
+        new_run = lost_logs.NewRun(None)
         was_unrecorded, dirs.has_unrecorded_loss = dirs.has_unrecorded_loss, False
         try:
             new_run = await self._threads.run(lost_logs.next_run, dirs, last, False)

@@ -106,7 +106,8 @@ def decompress_pieces(codec: Codec, data: Buffer, limit: int | None, piece_limit
 def compress_pieces(codec: Codec, pieces: Iterable[Buffer], level: int | None = None) -> Iterator[bytes]:
     """Like `compress` for the concatenation of `pieces`, without having all of them in memory. The result is one frame."""
     rest = iter(pieces)
-    first, second = next(rest, b""), next(rest, None)
+    first = next(rest, b"")
+    second = next(rest, None)
     if second is None:
         return iter((compress(codec, first, level),))
     pieces = chain((first, second), rest)
@@ -293,13 +294,16 @@ def _decompress_frames(
     errors: tuple[type[Exception], ...],
 ) -> Iterator[bytes]:
     """Decompress all frames in `data`. The library enforces `max_length`, whatever size a frame declares."""
-    remaining, frames = limit, 0
-    view, at = memoryview(data), 0
+    remaining = limit
+    frames = 0
+    view = memoryview(data)
+    at = 0
     while at < len(view):
         frames += 1
         if frames > MAX_FRAMES:
             raise CorruptBatch(f"{name}: more than {MAX_FRAMES} frames")
-        decompressor, chunk_bytes = new_decompressor(), FIRST_CHUNK_BYTES
+        decompressor = new_decompressor()
+        chunk_bytes = FIRST_CHUNK_BYTES
         while not decompressor.eof:
             chunk = view[at : at + chunk_bytes] if decompressor.needs_input else view[:0]
             if decompressor.needs_input and not chunk:

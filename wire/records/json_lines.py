@@ -15,7 +15,8 @@ from typing import Any
 
 from wire.records.record import Header, Record
 
-CREATE_TIME, LOG_APPEND_TIME = "CreateTime", "LogAppendTime"
+CREATE_TIME = "CreateTime"
+LOG_APPEND_TIME = "LogAppendTime"
 FIELDS = frozenset(["topic", "partition", "offset", "timestamp", "timestamp_type", "key", "value", "headers"])
 IGNORED_FIELDS = frozenset(["decoded_key", "decoded_value", "key_not_decoded", "value_not_decoded"])
 """Fields that a line may have for its readers, and that are ignored when the record is restored."""

@@ -87,7 +87,8 @@ def message_bounds(data: Buffer) -> Iterator[tuple[int, int]]:
         CorruptBatch: A size is too small, or a magic byte is unknown.
         InvalidRecord: The set contains a v2 batch.
     """
-    pos, end = 0, len(data)
+    pos = 0
+    end = len(data)
     while end - pos > MAGIC_OFFSET:
         size, _, magic = _FROM_SIZE.unpack_from(data, pos + 8)
         if size < LEGACY_OVERHEAD_MIN:
@@ -155,7 +156,8 @@ def decompress_wrapper(wrapper: Message, limit: int = DEFAULT_LIMIT) -> Iterator
     `limit` bounds the decompressed size. Raises CorruptBatch or InvalidRecord, including its subclasses TooLarge and
     UnsupportedCodec.
     """
-    codec, magic = wrapper.codec, wrapper.magic
+    codec = wrapper.codec
+    magic = wrapper.magic
     if wrapper.value is None:
         raise InvalidRecord("a compressed message without a value")
     compressed: Buffer = wrapper.value
@@ -204,7 +206,8 @@ def write_message(
 ) -> None:
     """Append one message to `out`. In v0, the timestamp and all attributes except the codec are dropped."""
     if key is None:
-        length, key = -1, b""
+        length = -1
+        key = b""
     else:
         length = len(key)
     head = (

@@ -16,7 +16,8 @@ from wire.records.record import Record, build_batch
 
 KEY = Struct(">hh")
 VALUE = Struct(">hi")
-ABORT, COMMIT = 0, 1
+ABORT = 0
+COMMIT = 1
 
 
 class EndMarker(NamedTuple):
@@ -37,7 +38,8 @@ def build_marker(marker: EndMarker, producer_id: int, producer_epoch: int, times
 
 def read_marker(record: Record) -> EndMarker | None:
     """Decode a control record. Return None if it has another type, such as KRaft's, or is too short."""
-    key, value = record.key or b"", record.value or b""
+    key = record.key or b""
+    value = record.value or b""
     if len(key) < KEY.size or len(value) < VALUE.size:
         return None
     _, kind = KEY.unpack_from(key)

@@ -373,7 +373,8 @@ def decode_records(
     Raises:
         InvalidRecord: A record is malformed. The records before it have been emitted.
     """
-    base_offset, base_timestamp = header.base_offset, header.base_timestamp
+    base_offset = header.base_offset
+    base_timestamp = header.base_timestamp
     append_time = header.max_timestamp if header.is_log_append_time else None
     cursor = _RecordCursor(data, header.count)
     while cursor.advance():
@@ -457,7 +458,8 @@ def find_by_timestamp(
     Raises:
         InvalidRecord: A record is malformed, and the search did not end before it.
     """
-    base_offset, base_timestamp = header.base_offset, header.base_timestamp
+    base_offset = header.base_offset
+    base_timestamp = header.base_timestamp
     append_time = header.max_timestamp if header.is_log_append_time else None
     latest = None
     cursor = _RecordCursor(data, header.count)

@@ -22,7 +22,8 @@ class RecordTooLarge(TooLarge):
 
     def __init__(self, size: int, limit: int) -> None:
         InvalidRecord.__init__(self, f"a record decompresses to {size} bytes, which is more than {limit}")
-        self.size, self.limit = size, limit
+        self.size = size
+        self.limit = limit
 
 
 class RecordSlice(NamedTuple):
@@ -64,9 +65,12 @@ class RecordSlices:
         return self._read() if self._only is None else iter((self._only,))
 
     def _read(self) -> Iterator[RecordSlice]:
-        header, is_first = self._header, True
+        header = self._header
+        is_first = True
         pieces: list[bytes] = []
-        size, needed, left = 0, SLICE_BYTES, header.count
+        size = 0
+        needed = SLICE_BYTES
+        left = header.count
         piece_limit = max(self._max_record_bytes + SLICE_BYTES, DEFAULT_LIMIT)
         for piece in decompress_pieces(header.codec, self._body, self._max_bytes, piece_limit):
             if self._check_cancelled is not None:
@@ -78,7 +82,8 @@ class RecordSlices:
             data = b"".join(pieces)
             pieces.clear()
             count, end, next_size = self._complete_records(data, left)
-            size, needed = len(data) - end, max(SLICE_BYTES, next_size)
+            size = len(data) - end
+            needed = max(SLICE_BYTES, next_size)
             pieces.append(data[end:])
             if count:
                 data, left, is_first = data[:end], left - count, False

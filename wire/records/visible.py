@@ -46,7 +46,8 @@ def visible_batches(
     """
     upcoming = sorted((first_offset, producer_id) for producer_id, first_offset in aborted)
     aborting: set[int] = set()  # producers whose records are skipped until their abort marker
-    position, end = 0, len(data)
+    position = 0
+    end = len(data)
     while (size := peek_size(data, position, end)) is not None and position + size <= end:
         if data[position + MAGIC_OFFSET] < MAGIC_V2:
             yield from legacy_batches(data[position : position + size], limit)
@@ -76,7 +77,9 @@ def legacy_batches(data: bytes, limit: int = DEFAULT_LIMIT) -> Iterator[VisibleB
 
 def next_fetch_offset(data: bytes) -> int:
     """Return the offset after the last complete batch or message, or -1 if there is none. Raises CorruptBatch."""
-    found, position, end = -1, 0, len(data)
+    found = -1
+    position = 0
+    end = len(data)
     while (size := peek_size(data, position, end)) is not None and position + size <= end:
         if data[position + MAGIC_OFFSET] < MAGIC_V2:
             found = int.from_bytes(data[position : position + 8], "big") + 1

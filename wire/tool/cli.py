@@ -200,7 +200,8 @@ def _body_version(options: argparse.Namespace) -> int | None:
 
 
 def decode_stream(options: argparse.Namespace) -> int:
-    code, number = 0, 0
+    code = 0
+    number = 0
     replies = ResponseIndex(read_input(read_file(options.replies))) if options.replies else None
     for number, exchange in enumerate(exchanges(read_input(read_file(options.stream)), replies), 1):
         code |= show(exchange.request, options, f"#{number} at byte {exchange.request_at}: ")

@@ -90,7 +90,8 @@ class _Reader:
         return part
 
     def body(self, message: Message, version: int) -> None:
-        self.result.message, self.result.version = message, version
+        self.result.message = message
+        self.result.version = version
         self.declared_part("body", message, version)
         self.trailing()
 
@@ -103,7 +104,8 @@ class _Reader:
             self.result.parts.append(trailing)
 
     def request(self) -> None:
-        data, start = self.result.data, self.pos
+        data = self.result.data
+        start = self.pos
         if len(data) - start < 8:
             self.fail(
                 f"{len(data) - start} bytes: too short for a request header",
@@ -134,7 +136,8 @@ class _Reader:
 
     def prefixed(self, message: Message) -> None:
         """Read an int16 version and the body that follows it."""
-        data, start = self.result.data, self.pos
+        data = self.result.data
+        start = self.pos
         if len(data) - start < 2:
             self.fail(f"{len(data) - start} bytes cannot hold a version", start, len(data), "version")
         version = int.from_bytes(data[start : start + 2], "big", signed=True)

@@ -126,9 +126,11 @@ def tcp_payload(packet: bytes) -> bytes:
     """Return the payload of a TCP/IP packet, and any other data unchanged."""
     start = 0
     if len(packet) >= 20 and packet[0] >> 4 == 4 and packet[9] == 6:
-        start, end = (packet[0] & 15) * 4, int.from_bytes(packet[2:4], "big")
+        start = (packet[0] & 15) * 4
+        end = int.from_bytes(packet[2:4], "big")
     elif len(packet) >= 40 and packet[0] >> 4 == 6 and packet[6] == 6:
-        start, end = 40, 40 + int.from_bytes(packet[4:6], "big")
+        start = 40
+        end = 40 + int.from_bytes(packet[4:6], "big")
     if not start or end > len(packet) or start + 20 > end:
         return packet
     return packet[start + (packet[start + 12] >> 4) * 4 : end]

@@ -57,7 +57,8 @@ def _trace_fields(node: TraceNode, data: bytes, at: int) -> None:
         node.children.append(TraceNode(name, type_, "value", at + pos - size, at + pos, at + pos, number))
     if len(data) < OVERHEADS[magic]:
         raise InvalidRecord(f"a message of {len(data)} bytes is too short for format v{magic}", "", at)
-    computed, crc = crc32(data[MAGIC_OFFSET:]), node.children[2]
+    computed = crc32(data[MAGIC_OFFSET:])
+    crc = node.children[2]
     crc.note = "valid" if computed == crc.value else ""
     if computed != crc.value:
         crc.error = WireError(
@@ -79,7 +80,8 @@ def _trace_fields(node: TraceNode, data: bytes, at: int) -> None:
 
 def _expand_wrapper(node: TraceNode, value: TraceNode, budget: Budget) -> None:
     """Decompress and trace the messages in a wrapper's value."""
-    number, magic = _number(node, "attributes") & CODEC_MASK, _number(node, "magic")
+    number = _number(node, "attributes") & CODEC_MASK
+    magic = _number(node, "magic")
     codec = Message(0, magic, number, 0, None, None).codec
     if value.value is None:
         raise InvalidRecord("a compressed message without a value", "", value.start)

@@ -95,12 +95,14 @@ class RecordsExpander:
 
     def records(self, body: TraceNode, payload: bytes, header: BatchHeader) -> None:
         """Add the batch's records to `body`. After a WireError, it keeps those that were read."""
-        data, base = payload, body.head
+        data = payload
+        base = body.head
         if header.codec != Codec.NONE:
             data = bytes(decompress(header.codec, payload, self.bytes_left))
             self.bytes_left -= len(data)
             body.type, body.head = f"{header.codec.name.lower()} records", body.end
-            body.data, base = data, 0
+            body.data = data
+            base = 0
             body.note = f"{len(payload)} bytes decompress to {len(data)}"
         if header.count < 0 or header.count > len(data):
             raise InvalidRecord(f"{len(data)} bytes cannot hold {header.count} records", "", base)
@@ -155,7 +157,8 @@ class _RecordReader:
         if not 0 <= count * 2 <= self.end - self.pos:
             self.pos = start - self.base
             self.fail(f"{self.end - self.pos} bytes cannot hold {count} record headers", node)
-        listed.shape, listed.type = "list", "[]header"
+        listed.shape = "list"
+        listed.type = "[]header"
         node.children.append(listed)
         for index in range(count):
             at = self.base + self.pos
@@ -179,7 +182,8 @@ class _RecordReader:
         start = self.pos
         length = self.varint(into, name)
         node = into.children[-1]
-        node.type, node.value = "varint bytes", None
+        node.type = "varint bytes"
+        node.value = None
         if length < -1 or length > self.end - self.pos:
             into.children.pop()
             self.pos = start
@@ -214,9 +218,11 @@ def _truncation_note(size: int | None, available: int) -> str:
 
 
 def _timestamp_note(header: BatchHeader, delta: int) -> str:
-    kind, time = "timestamp", header.base_timestamp + delta
+    kind = "timestamp"
+    time = header.base_timestamp + delta
     if header.is_log_append_time:
-        kind, time = "append time", header.max_timestamp
+        kind = "append time"
+        time = header.max_timestamp
     return f"{kind} {time_text(time) or time}"
 
 

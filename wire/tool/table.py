@@ -70,7 +70,8 @@ def _rows(node: TraceNode, data: bytes, plus: str, prefix: str, paths: bool) -> 
     own = data[node.start : node.head]
     yield TableRow(f"{plus}{node.start}", hex_text(own), name, node.type, value_text(node))
     if node.data is not None:
-        data, plus = node.data, "+"
+        data = node.data
+        plus = "+"
     child_prefix = name if paths else prefix + "  "
     if paths and node.shape in ("tag", "tags"):
         child_prefix = prefix  # Tagged fields belong to their struct.
@@ -151,7 +152,8 @@ def error_lines(error: WireError, data: bytes, context: str = "") -> Iterator[st
     start = error.start if isinstance(error, TraceError) else error.position
     stop = max(error.position, start + 1)
     yield f"error at byte {start} ({start:#x}){inside}: {where}{error.message}"
-    first, last = start // BYTES_PER_LINE, (stop - 1) // BYTES_PER_LINE
+    first = start // BYTES_PER_LINE
+    last = (stop - 1) // BYTES_PER_LINE
     numbers = [number for number in range(max(0, first - 1), last + 1) if number < first + MAX_DUMP_LINES]
     width = len(str((numbers[-1]) * BYTES_PER_LINE))
     for number in numbers:

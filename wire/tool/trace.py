@@ -157,7 +157,8 @@ class _Tracer:
         return node
 
     def group(self, codec: GroupStruct | NullableStruct, node: TraceNode, parent: TraceNode) -> None:
-        node.shape, node.value = "struct", 1
+        node.shape = "struct"
+        node.value = 1
         if isinstance(codec, NullableStruct):
             if self.read(codec.marker) < codec.tagged:
                 node.value = None
@@ -220,11 +221,13 @@ class _Tracer:
         for _ in range(count):
             start = self.stream.tell()
             self.path.append(f".({TAGS})")
-            tag, size = self.read(UVarint), self.read(UVarint)
+            tag = self.read(UVarint)
+            size = self.read(UVarint)
             self.start = start
             check_tag(tag, last, size, remaining(self.stream))
             self.path.pop()
-            last, known = tag, section.by_tag.get(tag)
+            last = tag
+            known = section.by_tag.get(tag)
             content = self.stream.tell()
             label = TraceNode(str(tag), "tag, size", "tag", start, content, content + size, (tag, size))
             node.children.append(label)

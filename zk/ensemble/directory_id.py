@@ -40,10 +40,14 @@ class DirectoryId:
         fingerprint: Callable[[str], str],
         random_bytes: Callable[[int], bytes],
     ) -> None:
-        self._files, self._directory = files, f"{directory}/{DATA_NAME}"
-        self._fingerprint, self._random_bytes = fingerprint, random_bytes
+        self._files = files
+        self._directory = f"{directory}/{DATA_NAME}"
+        self._fingerprint = fingerprint
+        self._random_bytes = random_bytes
         self._path = f"{self._directory}/{DIRECTORY_ID_FILE}"
-        self.value, self.is_copy, self.is_recorded = "", False, False
+        self.value = ""
+        self.is_copy = False
+        self.is_recorded = False
         with suppress(FileNotFoundError, NotADirectoryError):
             self.value, _, recorded = files.read(self._path).decode(errors="replace").strip().partition(" ")
             self.is_copy = recorded != fingerprint(self._path)
@@ -56,11 +60,14 @@ class DirectoryId:
 
     def replace(self) -> None:
         """Choose a new ID, without writing it."""
-        self.value, self.is_replaced, self.is_recorded = self._new_value(), True, False
+        self.value = self._new_value()
+        self.is_replaced = True
+        self.is_recorded = False
 
     def record(self) -> None:
         """Write the ID atomically and durably. This blocks, and raises OSError."""
-        value, temporary = self.value, f"{self._directory}/.{DIRECTORY_ID_FILE}"
+        value = self.value
+        temporary = f"{self._directory}/.{DIRECTORY_ID_FILE}"
         self._files.unlink(temporary)
         file = self._files.open(temporary, create=True)
         try:

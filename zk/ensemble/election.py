@@ -77,7 +77,8 @@ class Election:
         self.round += 1
         self._own_history = Vote(epoch, zxid, self.server_id)
         self.vote = self._own_vote()
-        self._decided, self._latest = {}, {}
+        self._decided = {}
+        self._latest = {}
         self._resend_s = MIN_RESEND_S
         return self._start_round(now)
 
@@ -122,7 +123,8 @@ class Election:
 
     def notification(self) -> Notification:
         assert self.state is not None
-        vote, is_provisional = self.vote, self.server_id in self.provisional
+        vote = self.vote
+        is_provisional = self.server_id in self.provisional
         return Notification(self.state, vote.leader, vote.zxid, self.round, vote.epoch, is_provisional)
 
     def _count_votes(self, now: float) -> None:
@@ -191,13 +193,17 @@ class Election:
     def _receive_vote(self, sender: int, notification: Notification, now: float) -> Outbox:
         if notification.round < self.round:
             return [(sender, self.notification())]
-        vote, outbox = Vote(notification.epoch, notification.zxid, notification.leader), []
+        vote = Vote(notification.epoch, notification.zxid, notification.leader)
+        outbox = []
         best = max(vote, self._own_vote())
         if notification.round > self.round:
-            self.round, self.vote, self._decide_at = notification.round, best, None
+            self.round = notification.round
+            self.vote = best
+            self._decide_at = None
             outbox = self._start_round(now)
         elif best > self.vote:
-            self.vote, self._decide_at = best, None
+            self.vote = best
+            self._decide_at = None
             outbox = self._broadcast(now)
         self._votes[sender] = vote
         self._count_votes(now)

@@ -51,8 +51,11 @@ class ElectionLinks:
         verifier: PeerVerifier,
         on_notification: Callable[[int, Notification], None],
     ) -> None:
-        self._config, self._server_id = config, config.server_id
-        self._connect, self._verifier, self._on_notification = connect, verifier, on_notification
+        self._config = config
+        self._server_id = config.server_id
+        self._connect = connect
+        self._verifier = verifier
+        self._on_notification = on_notification
         self._latest: dict[int, bytes] = {}
         self._links: dict[int, _Link] = {}
         self._dialing: set[int] = set()
@@ -97,7 +100,8 @@ class ElectionLinks:
             self._nursery.start_soon(self._dial, server_id)
 
     async def _dial(self, server_id: int) -> None:
-        own, peer = self._config.servers[self._server_id], self._config.servers[server_id]
+        own = self._config.servers[self._server_id]
+        peer = self._config.servers[server_id]
         address = f"{own.host}:{own.election_port}"
         stream = None
         try:

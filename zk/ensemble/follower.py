@@ -66,7 +66,8 @@ class Follower:
         self.has_adopted_epoch = False
         self.is_serving = False
         self._server_id = server_id
-        self._accepted_epoch, self._current_epoch = state.accepted_epoch, state.current_epoch
+        self._accepted_epoch = state.accepted_epoch
+        self._current_epoch = state.current_epoch
         self._last_zxid = state.last_zxid
         self._is_provisional = state.is_provisional
         self._needs_snapshot = state.needs_snapshot

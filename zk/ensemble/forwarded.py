@@ -26,7 +26,8 @@ def process_forwarded(
     server: QuorumServer, request: Request, auth_info: Sequence[Identity], follower: object
 ) -> None:
     """Process a request like one of the leader's own clients, and raise StorageError if the log cannot be written."""
-    database, owners = server.database, server.owners
+    database = server.database
+    owners = server.owners
     session_id, cxid, op, _ = request
     try:
         operation = _parse_operation(request, server.limits.max_operations)
@@ -57,7 +58,8 @@ def _log_failure(database: Database, request: Request, body: MultiTxn | ErrorTxn
 
 
 def _parse_operation(request: Request, max_operations: int) -> Operation:
-    op, body = request.op, request.body
+    op = request.op
+    body = request.body
     if op == OpCode.CREATE_SESSION:
         return CreateSession(*INT.unpack_from(body))
     if op == OpCode.CLOSE_SESSION:

@@ -174,7 +174,8 @@ def find_unsafe_change(own: PeerIdentity, node_ids: Collection[int]) -> str | No
 
 def is_outdated(voter: PeerIdentity, witness: PeerIdentity) -> bool:
     """Return whether `voter` claims to be a full member, although `witness` shows that it has lost acknowledged data."""
-    known, later = voter.recorded, witness.recorded
+    known = voter.recorded
+    later = witness.recorded
     if not (voter.is_member and witness.is_member) or later is None or (known and known.zxid >= later.zxid):
         return False
     was_replaced = later.excludes(voter.node_id, voter.directory_id)
@@ -225,7 +226,8 @@ class PeerVerifier:
         if self._own is None or identity is None:
             self.rejected.discard(server_id)
             return None
-        own, peer = self._own(), PeerIdentity.decode(identity)
+        own = self._own()
+        peer = PeerIdentity.decode(identity)
         was_dialed = self._dialed.get(server_id) == peer.key
         if mismatch := find_mismatch(own, peer, server_id, was_dialed) or self._find_conflict(own, peer):
             # An outdated address can lead this server to itself. No later connection would clear its own ID.

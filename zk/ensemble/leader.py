@@ -112,8 +112,11 @@ class Leader:
         self.learners: dict[LearnerHandler, None] = {}
         self.latest_learners: dict[int, LearnerHandler] = {}  # By server ID, also after a disconnection.
         self.last_zxid = self.committed_zxid = history.last_zxid
-        self._config, self._history, self._identity = config, history, identity
-        self._server_id, self._voters = config.server_id, frozenset(config.servers)
+        self._config = config
+        self._history = history
+        self._identity = identity
+        self._server_id = config.server_id
+        self._voters = frozenset(config.servers)
         self._own_history = history.current_epoch, self.last_zxid
         self._started_at = now
         self._discovered = {self._server_id}  # The servers whose accepted epochs are known.

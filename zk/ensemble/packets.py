@@ -53,7 +53,9 @@ PROTOCOL_VERSION = 0x10000  # The learner protocol of ZooKeeper 3.4 and later.
 SIGNATURE = pack_string("BenWasHere")  # Follows a snapshot.
 ALREADY_ACCEPTED = -1  # Replaces the current epoch in an ACK_EPOCH that the leader must not count.
 # The names of attributes.
-IDENTITY, DIGEST, SHUTDOWN = "pykbroker.identity", "pykbroker.digest", "pykbroker.shutdown"
+IDENTITY = "pykbroker.identity"
+DIGEST = "pykbroker.digest"
+SHUTDOWN = "pykbroker.shutdown"
 
 
 class ProtocolError(Exception):

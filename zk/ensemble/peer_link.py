@@ -51,10 +51,13 @@ class PeerLink:
     ) -> None:
         self._heard_at = trio.current_time()
         self._transport = transport
-        self._on_packet, self._is_paused, self._after_turn = on_packet, is_paused, after_turn
+        self._on_packet = on_packet
+        self._is_paused = is_paused
+        self._after_turn = after_turn
         self._reader = PacketReader()
         self._unsent: deque[Data | memoryview] = deque()
-        self._unsent_bytes, self._max_unsent_bytes = 0, MAX_UNSENT_BYTES
+        self._unsent_bytes = 0
+        self._max_unsent_bytes = MAX_UNSENT_BYTES
         self._wakeup = trio.Event()  # Set when there is data to produce, or the link is closed.
         self._is_closed = False
         self._error: Exception | None = None
@@ -105,7 +108,8 @@ class PeerLink:
 
     def close(self, error: Exception | None = None) -> None:
         if not self._is_closed:
-            self._is_closed, self._error = True, error
+            self._is_closed = True
+            self._error = error
             self._transport.close()
             self._wakeup.set()
 

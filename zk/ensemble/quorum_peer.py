@@ -34,7 +34,8 @@ logger = logging.getLogger(__name__)
 
 EARLY_FOLLOWER_S = 1.0  # A follower may finish its election this much earlier than its leader.
 MIN_TERM_S = 0.2  # The pause after a term that failed at once.
-FIRST_WAITING_LOG_S, NEXT_WAITING_LOG_S = 5.0, 60.0
+FIRST_WAITING_LOG_S = 5.0
+NEXT_WAITING_LOG_S = 60.0
 RESPONSE_TIMEOUT_S = 2.0  # The shortest wait for a leader's epoch, unless `Timeouts.silence_s` is shorter.
 RESPONSE_POLL_S = 0.1
 AVOID_S = 1.5  # A failed candidate is avoided for this much longer than it took to fail.
@@ -58,7 +59,8 @@ class QuorumPeer:
         io: PeerIo,
         identity: Callable[[], PeerIdentity] | None = None,
     ) -> None:
-        self.config, self.replica = config, replica
+        self.config = config
+        self.replica = replica
         self._io = io
         self._verifier = PeerVerifier(identity, self._restart_as_provisional)
         self._election = Election(config.server_id, frozenset(config.servers))
@@ -77,7 +79,8 @@ class QuorumPeer:
 
     def status(self) -> ServerStatus:
         """Return this server's view of the ensemble. Any thread may call this."""
-        term, replica = self._term, self.replica
+        term = self._term
+        replica = self.replica
         log = replica.current_epoch, replica.last_zxid, replica.database.committed_zxid
         if term is None or not term.is_serving:
             return ServerStatus("unattached", None, *log, {})
@@ -157,7 +160,8 @@ class QuorumPeer:
             self._start_election()
 
     def _start_election(self) -> None:
-        election, replica = self._election, self.replica
+        election = self._election
+        replica = self.replica
         now = trio.current_time()
         self._send(election.start(replica.current_epoch, replica.last_zxid, now, replica.is_provisional))
         self._election_changed.set()
@@ -196,7 +200,8 @@ class QuorumPeer:
 
     async def _run_term(self) -> OSError | None:
         """Lead or follow as the election decided, and return the disk error that ended the term, if one did."""
-        election, started_at = self._election, trio.current_time()
+        election = self._election
+        started_at = trio.current_time()
         leader_id = election.vote.leader
         term = Term(
             leader_id,
@@ -220,7 +225,8 @@ class QuorumPeer:
                 nursery.cancel_scope.cancel()
         finally:
             if self._term is not None:
-                self._term, self._term_started = None, trio.Event()
+                self._term = None
+                self._term_started = trio.Event()
             election.withdraw()
             self._links.discard_notifications()
         duration_s = trio.current_time() - started_at

@@ -42,8 +42,11 @@ from zk.transactions import Txn, encode
 CACHED_TXNS = 1_000
 CACHED_BYTES = 16 * 1024 * 1024
 PROBE_BYTES = 64 * 1024  # A disk counts as writable again when it accepts a file of this size.
-ACCEPTED_EPOCH_FILE, CURRENT_EPOCH_FILE, MEMBERSHIP_FILE = "acceptedEpoch", "currentEpoch", "membership"
-COMMITTED_FILE, QUARANTINE_PREFIX = "committedZxid", "cut.snapshot."
+ACCEPTED_EPOCH_FILE = "acceptedEpoch"
+CURRENT_EPOCH_FILE = "currentEpoch"
+MEMBERSHIP_FILE = "membership"
+COMMITTED_FILE = "committedZxid"
+QUARANTINE_PREFIX = "cut.snapshot."
 
 _END_OF_SNAPSHOT = pack_string("/")
 
@@ -90,7 +93,8 @@ class Replica:
         self._files = files
         self._snapshot_every = snapshot_every
         self._open_database = open_database
-        self._membership, self._directory_id = membership, directory_id
+        self._membership = membership
+        self._directory_id = directory_id
         self.zxids: list[int] = []
         self._cached: list[bytes] = []  # The encoded transactions of zxids[1:].
         self._cached_bytes = 0
@@ -219,7 +223,9 @@ class Replica:
         """Record the current epoch. The caller must have flushed the log."""
         self._record_directory_id()
         self._write_epoch(CURRENT_EPOCH_FILE, epoch)
-        self.current_epoch, self.needs_snapshot, self.has_foreign_history = epoch, False, False
+        self.current_epoch = epoch
+        self.needs_snapshot = False
+        self.has_foreign_history = False
         if not self.is_provisional:  # Earlier releases did not record the membership.
             with suppress(OSError):
                 self._record_membership()
@@ -244,7 +250,8 @@ class Replica:
             self._directory_id.record()
         self._record_membership()
         self._replace(MEMBER_NAME, b"%d" % epoch)
-        self.is_provisional, self.database.storage.is_member = False, True
+        self.is_provisional = False
+        self.database.storage.is_member = True
 
     def _record_membership(self) -> None:
         if self._membership not in (None, self.stored_membership):
@@ -365,13 +372,15 @@ class Replica:
             file.close()
 
     def _close(self) -> None:
-        self._lock, self.is_closed = self.database.storage.close_keeping_lock(), True
+        self._lock = self.database.storage.close_keeping_lock()
+        self.is_closed = True
 
     def reopen(self) -> None:
         """Make the directory's entries durable, and load the files as at startup."""
         self._files.sync_directory(self._directory)
         lock, self._lock = self._lock, None  # `Database.open` releases the lock if it fails.
-        self.database, self.is_closed = self._open(lock), False
+        self.database = self._open(lock)
+        self.is_closed = False
 
 
 def _snapshot_file(body: bytes) -> bytes:

@@ -50,7 +50,8 @@ WRITES = frozenset(
 )
 # The server stops reading from a client that has this much pending. One client could otherwise overflow the link to the
 # leader.
-MAX_PENDING, MAX_PENDING_BYTES = 1_000, 1024 * 1024
+MAX_PENDING = 1_000
+MAX_PENDING_BYTES = 1024 * 1024
 NO_XID = -1  # No client sends it, so its outcome completes no request.
 
 
@@ -60,7 +61,9 @@ class PendingRequest:
     __slots__ = ("frame", "is_done", "op", "outcome", "size", "xid")
 
     def __init__(self, xid: int, op: int, frame: bytes, size: int) -> None:
-        self.xid, self.op, self.frame = xid, op, frame
+        self.xid = xid
+        self.op = op
+        self.frame = frame
         self.size = size  # This includes the identities that are forwarded with it.
         self.is_done = False
         self.outcome: tuple[Txn, Applied] | None = None
@@ -105,7 +108,8 @@ class QuorumConnection(Connection):
 
     def complete(self, request: PendingRequest, outcome: tuple[Txn, Applied] | None) -> None:
         """Record the outcome of a pending request, and respond to all requests that are now complete, in order."""
-        request.is_done, request.outcome = True, outcome
+        request.is_done = True
+        request.outcome = outcome
         while self._pending and self._pending[0].is_done:
             first = self._pending.popleft()
             self._pending_bytes -= first.size

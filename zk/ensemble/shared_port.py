@@ -57,9 +57,13 @@ class PeekedSocket:
     """The counterpart of `PeekedStream` for a poller."""
 
     def __init__(self, socket: Socket, first: bytes) -> None:
-        self.peer_host, self.peer_port = socket.peer_host, socket.peer_port
-        self.send, self.fileno, self.close = socket.send, socket.fileno, socket.close
-        self._socket, self._first = socket, first
+        self.peer_host = socket.peer_host
+        self.peer_port = socket.peer_port
+        self.send = socket.send
+        self.fileno = socket.fileno
+        self.close = socket.close
+        self._socket = socket
+        self._first = first
 
     def receive(self, limit: int) -> bytes | None:
         if not self._first:
@@ -91,7 +95,9 @@ class SharedPort:
 
     def __init__(self, ports: Sequence[trio.abc.Listener[trio.abc.Stream]]) -> None:
         self._ports = list(ports)
-        self.election, self.quorum, self.clients = SubListener(), SubListener(), SubListener()
+        self.election = SubListener()
+        self.quorum = SubListener()
+        self.clients = SubListener()
 
     async def run(self) -> None:
         """Accept connections until cancelled."""

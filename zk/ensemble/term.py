@@ -97,8 +97,13 @@ class Term:
         self.leader: Leader | None = None
         self.write_error: OSError | None = None
         self.lacked_quorum = False
-        self._leader_id, self._config, self._replica = leader_id, config, replica
-        self._io, self._verifier, self._log, self._on_serving = io, verifier, log, on_serving
+        self._leader_id = leader_id
+        self._config = config
+        self._replica = replica
+        self._io = io
+        self._verifier = verifier
+        self._log = log
+        self._on_serving = on_serving
         self._follower: Follower | None = None
         self._server: QuorumServer | None = None
         self._leader_link: PeerLink | None = None
@@ -293,7 +298,8 @@ class Term:
             self._perform_one(effect)
 
     async def _perform_paused(self, remaining: Iterator[Effect]) -> None:
-        replica, leader_name = self._replica, self._config.name_of(self._leader_id)
+        replica = self._replica
+        leader_name = self._config.name_of(self._leader_id)
         for effect in remaining:
             if isinstance(effect, effects.AcceptEpoch):
                 await self._write(partial(replica.accept_epoch, effect.epoch))
@@ -320,7 +326,8 @@ class Term:
 
     async def _quarantine_if_needed(self, zxid: int, is_foreign: bool = False) -> None:
         """Keep the tree if going back to the leader's history at `zxid` would discard something that was committed."""
-        replica, paths = self._replica, list[str]()
+        replica = self._replica
+        paths = list[str]()
         if zxid < replica.committed_zxid:
             replica.has_lost_commits = True
         elif not is_foreign:
@@ -456,7 +463,9 @@ class Term:
     # -- serving clients
 
     def _start_serving(self, epoch: int) -> None:
-        database, config, leader = self._replica.database, self._config, self.leader
+        database = self._replica.database
+        config = self._config
+        leader = self.leader
         self._on_serving(epoch)
         # A standalone server derives other session passwords (`QuorumServer.password`), so no client can resume.
         was_standalone = database.tree.zxid >> 32 == 0

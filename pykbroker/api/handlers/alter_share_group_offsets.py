@@ -78,7 +78,8 @@ def error_response(
     _ctx: Context, request: AlterShareGroupOffsetsRequest, error: ApiError
 ) -> AlterShareGroupOffsetsResponse:
     """Report a topic authorization error for each partition, and any other error for the whole request."""
-    code, message = error.code, error.message or error.code.meaning
+    code = error.code
+    message = error.message or error.code.meaning
     if code is not ErrorCode.TOPIC_AUTHORIZATION_FAILED:
         return AlterShareGroupOffsetsResponse(error_code=code, error_message=message)
     return AlterShareGroupOffsetsResponse(

@@ -42,14 +42,16 @@ def handle(ctx: Context, request: ApiVersionsRequest) -> ApiVersionsResponse:
         return ApiVersionsResponse(error_code=error)
     response = ApiVersionsResponse(api_keys=advertised_to(ctx))
     if ctx.version >= FIRST_WITH_FEATURES:
-        name, version = request.client_software_name, request.client_software_version
+        name = request.client_software_name
+        version = request.client_software_version
         ctx.software = name[:MAX_SOFTWARE_NAME_LENGTH], version[:MAX_SOFTWARE_NAME_LENGTH]
         add_features(ctx, response)
     return response
 
 
 def advertised_to(ctx: Context) -> list[ApiVersion]:
-    release, with_telemetry = ctx.broker.config.release, ctx.broker.telemetry is not None
+    release = ctx.broker.config.release
+    with_telemetry = ctx.broker.telemetry is not None
     if release is None:
         return own_versions(with_telemetry, ctx.broker.metadata_store.quorum is not None)
     from pykbroker.api.emulated_versions import advertised_versions  # noqa: PLC0415
@@ -71,7 +73,8 @@ def own_versions(with_telemetry: bool, has_quorum: bool) -> list[ApiVersion]:
 
 
 def add_features(ctx: Context, response: ApiVersionsResponse) -> None:
-    broker, release = ctx.broker, ctx.broker.config.release
+    broker = ctx.broker
+    release = ctx.broker.config.release
     supported: Mapping[str, tuple[int, int]]
     levels: Mapping[str, int]
     if release is None:
@@ -80,7 +83,8 @@ def add_features(ctx: Context, response: ApiVersionsResponse) -> None:
     else:
         from pykbroker.api.emulated_versions import finalized_levels  # noqa: PLC0415
 
-        supported, levels = release.supported_features, finalized_levels(broker, release)
+        supported = release.supported_features
+        levels = finalized_levels(broker, release)
     response.finalized_features_epoch = broker.config.integer("pykbroker.features.epoch")
     response.finalized_features = [
         FinalizedFeatureKey(name=name, min_version_level=level, max_version_level=level)
@@ -105,7 +109,8 @@ def validate(ctx: Context, request: ApiVersionsRequest) -> ErrorCode:
         and is_valid_software_name(request.client_software_version)
     ):
         return ErrorCode.INVALID_REQUEST
-    cluster_id, node_id = request.cluster_id, request.node_id
+    cluster_id = request.cluster_id
+    node_id = request.node_id
     if (cluster_id is None) != (node_id == ANY_NODE):
         return ErrorCode.INVALID_REQUEST
     broker = ctx.broker

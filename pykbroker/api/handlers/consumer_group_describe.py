@@ -34,7 +34,8 @@ Names = Mapping[bytes, str]
 
 async def handle(ctx: Context, request: ConsumerGroupDescribeRequest) -> ConsumerGroupDescribeResponse:
     check_consumer_protocol(ctx)
-    names, can_describe = ctx.broker.metadata.image.topic_names, ctx.topic_authorizer(AclOperation.DESCRIBE)
+    names = ctx.broker.metadata.image.topic_names
+    can_describe = ctx.topic_authorizer(AclOperation.DESCRIBE)
     row = partial(group_row, names, can_describe)
     rows = await describe_groups(ctx, request, "consumer", DescribeConsumerGroup, DescribedGroup, row)
     return ConsumerGroupDescribeResponse(groups=rows)

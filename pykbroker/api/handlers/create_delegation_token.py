@@ -16,7 +16,8 @@ from wire.messages.create_delegation_token import CreateDelegationTokenRequest, 
 
 async def handle(ctx: Context, request: CreateDelegationTokenRequest) -> CreateDelegationTokenResponse:
     check_token_requests_allowed(ctx)
-    requester, owner = ctx.connection.principal, owner_of(ctx, request)
+    requester = ctx.connection.principal
+    owner = owner_of(ctx, request)
     if owner != requester and not ctx.allows(AclOperation.CREATE_TOKENS, ResourceType.USER, str(owner)):
         raise ApiError(ErrorCode.DELEGATION_TOKEN_AUTHORIZATION_FAILED)
     tokens = require_token_manager(ctx)
@@ -45,7 +46,8 @@ def owner_of(ctx: Context, request: CreateDelegationTokenRequest) -> Principal:
 def error_response(
     ctx: Context, request: CreateDelegationTokenRequest, error: ApiError
 ) -> CreateDelegationTokenResponse:
-    requester, owner = ctx.connection.principal, owner_of(ctx, request)
+    requester = ctx.connection.principal
+    owner = owner_of(ctx, request)
     return CreateDelegationTokenResponse(
         error_code=int(error.code),
         principal_type=owner.principal_type,

@@ -56,7 +56,8 @@ def error_response(
     _ctx: Context, request: DeleteShareGroupOffsetsRequest, error: ApiError
 ) -> DeleteShareGroupOffsetsResponse:
     """Report a topic authorization error for each topic, and any other error for the whole request."""
-    code, message = error.code, error.message or error.code.meaning
+    code = error.code
+    message = error.message or error.code.meaning
     if code is not ErrorCode.TOPIC_AUTHORIZATION_FAILED:
         return DeleteShareGroupOffsetsResponse(error_code=code, error_message=message)
     return DeleteShareGroupOffsetsResponse(

@@ -23,7 +23,8 @@ MAX_INLINE_ENTITIES = 100  # more are searched in a worker thread
 def handle(
     ctx: Context, request: DescribeClientQuotasRequest
 ) -> MaybeAwaitable[DescribeClientQuotasResponse]:
-    configs, behavior = ctx.broker.metadata.image.configs, ctx.broker.config.behavior
+    configs = ctx.broker.metadata.image.configs
+    behavior = ctx.broker.config.behavior
     if ctx.is_large or len(configs) > MAX_INLINE_ENTITIES:
         return ctx.run_in_thread(describe, configs, request, behavior)
     return describe(configs, request, behavior)

@@ -47,14 +47,12 @@ def handle(ctx: Context, request: DescribeClusterRequest) -> MaybeAwaitable[Desc
 
 def _wrong_endpoint(version: int, endpoint_type: int) -> ApiError:
     if endpoint_type == CONTROLLERS:
-        code, message = (
-            ErrorCode.MISMATCHED_ENDPOINT_TYPE,
+        code = ErrorCode.MISMATCHED_ENDPOINT_TYPE
+        message = (
             "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER."
-            " This cluster has no separate controller endpoint; use endpoint type 1 (BROKER).",
+            " This cluster has no separate controller endpoint; use endpoint type 1 (BROKER)."
         )
     else:
-        code, message = (
-            ErrorCode.UNSUPPORTED_ENDPOINT_TYPE,
-            f"Unsupported endpoint type {endpoint_type}; use endpoint type 1 (BROKER).",
-        )
+        code = ErrorCode.UNSUPPORTED_ENDPOINT_TYPE
+        message = f"Unsupported endpoint type {endpoint_type}; use endpoint type 1 (BROKER)."
     return ApiError(ErrorCode.INVALID_REQUEST if version == 0 else code, message)

@@ -86,7 +86,9 @@ def _describe_resource(
     ctx: Context, resource: DescribeConfigsResource, request: DescribeConfigsRequest
 ) -> list[DescribeConfigsResourceResult]:
     """Return one resource's configs, or raise INVALID_REQUEST, INVALID_TOPIC_EXCEPTION or UNKNOWN_TOPIC_OR_PARTITION."""
-    kind, name, keys = resource.resource_type, resource.resource_name, resource.configuration_keys
+    kind = resource.resource_type
+    name = resource.resource_name
+    keys = resource.configuration_keys
     check_resource_type(kind, ctx.broker.config)
     if kind == ConfigResourceType.TOPIC:
         rows = _topic_configs(ctx, name, keys)

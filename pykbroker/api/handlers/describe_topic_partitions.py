@@ -47,9 +47,11 @@ def _build_page(
 ) -> DescribeTopicPartitionsResponse:
     """Build the page that starts at the request's cursor. Raise INVALID_REQUEST for an invalid cursor."""
     names = {each.name for each in request.topics} or image.topics.keys()
-    first, start = "", 0
+    first = ""
+    start = 0
     if request.cursor is not None:
-        first, start = request.cursor.topic_name, request.cursor.partition_index
+        first = request.cursor.topic_name
+        start = request.cursor.partition_index
         if request.topics and first not in names:
             raise ApiError(
                 ErrorCode.INVALID_REQUEST, f"The cursor's topic {first!r} is not in the request's topic list."

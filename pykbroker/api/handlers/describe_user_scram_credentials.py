@@ -42,11 +42,13 @@ def describe(
 
 def user_result(image: ClusterImage, name: str, is_duplicate: bool) -> DescribeUserScramCredentialsResult:
     if is_duplicate:
-        code, message = ErrorCode.DUPLICATE_RESOURCE, "The user appears more than once in the request."
+        code = ErrorCode.DUPLICATE_RESOURCE
+        message = "The user appears more than once in the request."
         return DescribeUserScramCredentialsResult(user=name, error_code=code, error_message=message)
     iterations = iterations_of(image.config(USER_PREFIX + sanitize(name)))
     if not iterations:
-        code, message = ErrorCode.RESOURCE_NOT_FOUND, "The user has no SCRAM credential."
+        code = ErrorCode.RESOURCE_NOT_FOUND
+        message = "The user has no SCRAM credential."
         return DescribeUserScramCredentialsResult(user=name, error_code=code, error_message=message)
     infos = [
         CredentialInfo(mechanism=ID_BY_MECHANISM[mechanism], iterations=count)
@@ -59,7 +61,8 @@ def error_response(
     _ctx: Context, request: DescribeUserScramCredentialsRequest, error: ApiError
 ) -> DescribeUserScramCredentialsResponse:
     """Report the error for each user too, as Kafka does, because some clients read only the results."""
-    code, message = int(error.code), error.message or error.code.meaning
+    code = int(error.code)
+    message = error.message or error.code.meaning
     return DescribeUserScramCredentialsResponse(
         error_code=code,
         error_message=message,

@@ -24,7 +24,8 @@ from wire.messages.elect_leaders import (
     TopicPartitions,
 )
 
-PREFERRED, UNCLEAN = 0, 1
+PREFERRED = 0
+UNCLEAN = 1
 
 
 async def handle(ctx: Context, request: ElectLeadersRequest) -> ElectLeadersResponse:

@@ -100,7 +100,8 @@ async def handle_large(ctx: Context, request: FetchRequest) -> FetchResponse:
 def fetch(
     ctx: Context, request: FetchRequest, requested_by_key: Mapping[SessionKey, SessionPartition]
 ) -> MaybeAwaitable[FetchResponse]:
-    broker, version = ctx.broker, ctx.version
+    broker = ctx.broker
+    version = ctx.version
     if request.isolation_level not in ISOLATION_LEVELS:
         raise ApiError(
             ErrorCode.INVALID_REQUEST, f"Unknown isolation level {request.isolation_level}; expected 0 or 1."
@@ -176,7 +177,8 @@ def has_valid_broker_epoch(ctx: Context, request: FetchRequest) -> bool:
 
 def partitions_to_record(ctx: Context, request: FetchRequest, plan: FetchPlan) -> list[SessionPartition]:
     """Return the partitions whose fetch offsets must be recorded now. If that omits some, shorten the request's wait."""
-    session, now_ms = plan.session, ctx.broker.clock.monotonic_ms()
+    session = plan.session
+    now_ms = ctx.broker.clock.monotonic_ms()
     if session is None:
         return plan.partitions
     if now_ms - session.recorded_ms < IDLE_RECORD_INTERVAL_MS:
@@ -272,7 +274,8 @@ class WaitingFetch(DelayedOperation[T]):
         self, partitions: set[Partition], isolation: int, on_resume: Callable[[], None] | None
     ) -> None:
         """Wait for any new byte."""
-        ctx, waiter = self.ctx, self.ctx.fetch_waiter
+        ctx = self.ctx
+        waiter = self.ctx.fetch_waiter
         if waiter is None or not waiter.reuse(partitions, isolation, on_resume):
             queue = ctx.broker.fetches.wakeup_queue
             waiter = ctx.fetch_waiter = FetchWaiter(partitions, 1, queue, isolation, on_resume)
@@ -297,7 +300,10 @@ class DelayedFetch(WaitingFetch[FetchResponse]):
     def __init__(
         self, ctx: Context, request: FetchRequest, plan: FetchPlan, fetch_pass: FetchPass, isolation: int
     ) -> None:
-        self.ctx, self.request, self.plan, self.isolation = ctx, request, plan, isolation
+        self.ctx = ctx
+        self.request = request
+        self.plan = plan
+        self.isolation = isolation
         self._first_pass = fetch_pass
         self._min_bytes = min(request.min_bytes, ctx.broker.fetches.max_bytes, request.max_bytes)
 
@@ -391,7 +397,9 @@ def build_response(
 
 def response_of(error: ErrorCode, session_id: int, topics: list[FetchableTopicResponse]) -> FetchResponse:
     response = new_response()
-    response.error_code, response.session_id, response.responses = int(error), session_id, topics
+    response.error_code = int(error)
+    response.session_id = session_id
+    response.responses = topics
     return response
 
 
@@ -407,7 +415,8 @@ def by_topic(responses: PartitionResponses) -> list[FetchableTopicResponse]:
     for requested, row in responses:
         key = requested.key[0]
         if key != last:
-            last, rows = key, []
+            last = key
+            rows = []
             topics.append(topic_of(requested.topic or "", requested.topic_id, rows))
         rows.append(row)
     return topics

@@ -19,7 +19,8 @@ from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.find_coordinator import Coordinator, FindCoordinatorRequest, FindCoordinatorResponse
 
-SHARE_PARTITION, FIRST_WITH_SHARES = 2, 6
+SHARE_PARTITION = 2
+FIRST_WITH_SHARES = 6
 TOPICS = {
     0: OFFSETS_TOPIC,
     1: TRANSACTION_STATE_TOPIC,

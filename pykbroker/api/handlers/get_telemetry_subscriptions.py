@@ -22,7 +22,8 @@ NO_ID = bytes(16)
 async def handle(
     ctx: Context, request: GetTelemetrySubscriptionsRequest
 ) -> GetTelemetrySubscriptionsResponse:
-    telemetry, clock = require_telemetry(ctx), ctx.broker.clock
+    telemetry = require_telemetry(ctx)
+    clock = ctx.broker.clock
     instance_id = request.client_instance_id
     client = await get_or_register_client(
         ctx, telemetry, random_uuid(clock) if instance_id == NO_ID else instance_id

@@ -23,7 +23,8 @@ MEMBERS_PER_COMMAND = 1000  # the coordinator handles other requests between two
 
 async def handle(ctx: Context, request: LeaveGroupRequest) -> LeaveGroupResponse:
     require_group_id(request.group_id)
-    version, groups = ctx.version, ctx.broker.groups
+    version = ctx.version
+    groups = ctx.broker.groups
     members = await ctx.maybe_offload(leaving_members, version, request)
     results: list[MemberLeaveResult] = []
     turns = TimeSlice(ctx.broker.clock)

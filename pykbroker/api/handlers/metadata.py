@@ -116,7 +116,8 @@ def _distinct_topics(ctx: Context, requested: Iterable[MetadataRequestTopic]) ->
     """Return the distinct (name, topic ID) pairs of the request. Raise INVALID_REQUEST for an invalid entry."""
     topics: dict[tuple[str, bytes], None] = {}
     for each in requested:
-        name, topic_id = each.name, each.topic_id
+        name = each.name
+        topic_id = each.topic_id
         if ctx.version < 12:
             if name is None:
                 raise ApiError(
@@ -236,7 +237,10 @@ def _topic_row(
     """Build a topic's entry. `reachable` are the brokers that have the client's listener."""
     partitions = []
     for each in topic.partitions:
-        replicas, isr, leader, code = each.replicas, each.isr, each.leader, ErrorCode.NONE
+        replicas = each.replicas
+        isr = each.isr
+        leader = each.leader
+        code = ErrorCode.NONE
         if leader not in reachable:
             missing_listener = has_listener_error and leader in image.brokers
             code = ErrorCode.LISTENER_NOT_FOUND if missing_listener else ErrorCode.LEADER_NOT_AVAILABLE

@@ -133,7 +133,8 @@ def split_into_chunks(
             indexes_slice = tuple(indexes[at : at + PARTITIONS_PER_CHUNK])
             if count + len(indexes_slice) > PARTITIONS_PER_CHUNK:
                 yield tuple(chunk)
-                chunk, count = [], 0
+                chunk = []
+                count = 0
             chunk.append((name, indexes_slice))
             count += len(indexes_slice)
     yield tuple(chunk)

@@ -257,7 +257,8 @@ class Appender:
         self, topic: TopicProduceData, index: int, records: bytes | memoryview, header: BatchHeader | None
     ) -> PartitionProduceResponse | SlowBatch:
         """Check and append one batch, and return its row. After a `SlowBatch`, nothing has happened yet."""
-        ctx, acks = self.ctx, self.request.acks
+        ctx = self.ctx
+        acks = self.request.acks
         try:
             if ctx.version < FIRST_VERSION_WITH_TOPIC_IDS:
                 partition = ctx.broker.replicas.partition(topic.name, index)
@@ -423,10 +424,8 @@ class DelayedProduce(DelayedOperation[ProduceResponse]):
     def watch(self, on_resume: Callable[[], None] | None) -> None:
         appender = self.appender
         self.deadline = appender.deadline()
-        partitions, queue = (
-            [each.partition for each in appender.pending],
-            appender.ctx.broker.fetches.producer_queue,
-        )
+        partitions = [each.partition for each in appender.pending]
+        queue = appender.ctx.broker.fetches.producer_queue
         self.waiter = FetchWaiter(partitions, 1, queue, READ_UNCOMMITTED, on_resume)
         if not self._waits_for_replicas():
             self.waiter.wake()

@@ -18,7 +18,8 @@ RESERVED_IDS = bytes(16), bytes(15) + b"\1"  # never assigned to a client
 
 
 async def handle(ctx: Context, request: PushTelemetryRequest) -> PushTelemetryResponse:
-    telemetry, clock = require_telemetry(ctx), ctx.broker.clock
+    telemetry = require_telemetry(ctx)
+    clock = ctx.broker.clock
     if request.client_instance_id in RESERVED_IDS:
         raise ApiError(
             ErrorCode.INVALID_REQUEST,

@@ -64,7 +64,8 @@ async def handle(ctx: Context, request: ShareFetchRequest) -> ShareFetchResponse
             ErrorCode.INVALID_REQUEST,
             "A request that renews locks must set max_bytes, min_bytes, max_records and max_wait_ms to 0.",
         )
-    epoch, partitions_in_request = request.share_session_epoch, requested_partitions(request.topics)
+    epoch = request.share_session_epoch
+    partitions_in_request = requested_partitions(request.topics)
     has_acknowledgements = any(
         each.acknowledgement_batches for topic in request.topics for each in topic.partitions
     )
@@ -238,7 +239,8 @@ class DelayedShareFetch:
         turns = TimeSlice(self._ctx.broker.clock)
         self._visited.clear()
         rows: dict[TopicIdPartition, PartitionData] = {}
-        remaining_bytes, remaining_records = self._max_bytes, self._acquire_request.max_records
+        remaining_bytes = self._max_bytes
+        remaining_records = self._acquire_request.max_records
         for key, each in opened:
             if remaining_records <= 0 or remaining_bytes <= 0:
                 break

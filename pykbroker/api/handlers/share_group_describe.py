@@ -30,7 +30,8 @@ Names = Mapping[bytes, str]
 
 async def handle(ctx: Context, request: ShareGroupDescribeRequest) -> ShareGroupDescribeResponse:
     check_share_groups_enabled(ctx)
-    names, can_describe = ctx.broker.metadata.image.topic_names, ctx.topic_authorizer(AclOperation.DESCRIBE)
+    names = ctx.broker.metadata.image.topic_names
+    can_describe = ctx.topic_authorizer(AclOperation.DESCRIBE)
     row = partial(group_row, names, can_describe)
     rows = await describe_groups(ctx, request, "share", DescribeShareGroup, DescribedGroup, row)
     return ShareGroupDescribeResponse(groups=rows)

@@ -40,7 +40,9 @@ async def handle(ctx: Context, request: StopReplicaRequest) -> StopReplicaRespon
     rows = []
     for topic in request.topic_states:
         for state in topic.partition_states:
-            epoch, name, index = state.leader_epoch, topic.topic_name, state.partition_index
+            epoch = state.leader_epoch
+            name = topic.topic_name
+            index = state.partition_index
             is_fenced = 0 <= epoch < replicas.leader_epoch(name, index) or (name, index) in kept
             if not is_fenced:
                 stop.append(StopReplica(name, index, epoch, state.delete_partition))

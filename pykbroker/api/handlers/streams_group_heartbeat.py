@@ -98,7 +98,8 @@ def to_command(ctx: Context, request: wire.StreamsGroupHeartbeatRequest) -> Stre
         raise ApiError(
             ErrorCode.INVALID_REQUEST, "Active, standby and warm-up tasks must all be set or all be null."
         )
-    endpoint, tags = request.user_endpoint, request.client_tags
+    endpoint = request.user_endpoint
+    tags = request.client_tags
     command = StreamsHeartbeat(
         group_id=request.group_id,
         member_id=request.member_id,

@@ -35,7 +35,8 @@ class EntityConfigs(Mapping[str, Config]):
 
     def with_config(self, entity: str, config: Config) -> EntityConfigs:
         """Return a copy in which this is the entity's entire config. An empty config removes the entity."""
-        buckets, index = [*self._buckets], bucket_of(entity)
+        buckets = [*self._buckets]
+        index = bucket_of(entity)
         bucket = buckets[index] = {**buckets[index], entity: config}
         if not config:
             del bucket[entity]

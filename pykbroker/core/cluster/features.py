@@ -22,12 +22,10 @@ from pykbroker.core.cluster.image import BrokerImage
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
-TRANSACTION_VERSION, GROUP_VERSION, STREAMS_VERSION, SHARE_VERSION = (
-    "transaction.version",
-    "group.version",
-    "streams.version",
-    "share.version",
-)
+TRANSACTION_VERSION = "transaction.version"
+GROUP_VERSION = "group.version"
+STREAMS_VERSION = "streams.version"
+SHARE_VERSION = "share.version"
 MIN_LEVEL = 0
 MAX_LEVELS: Mapping[str, int] = {
     TRANSACTION_VERSION: 2,
@@ -42,7 +40,9 @@ SETTINGS = {
     SHARE_VERSION: "pykbroker.share.version",
 }
 """The setting that holds each feature's level."""
-UPGRADE, SAFE_DOWNGRADE, UNSAFE_DOWNGRADE = 1, 2, 3
+UPGRADE = 1
+SAFE_DOWNGRADE = 2
+UNSAFE_DOWNGRADE = 3
 
 
 class FeatureUpdate(NamedTuple):

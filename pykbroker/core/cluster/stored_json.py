@@ -63,7 +63,8 @@ class ZnodeJson:
     __slots__ = ("_data", "_path")
 
     def __init__(self, path: str, data: bytes | None) -> None:
-        self._path, self._data = path, data
+        self._path = path
+        self._data = data
 
     def __enter__(self) -> dict[str, Any]:
         return parse(self._path, self._data)

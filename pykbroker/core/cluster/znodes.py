@@ -290,7 +290,8 @@ def parse_state(
     """
     path = state_path(topic, index)
     with ZnodeJson(path, data) as value:
-        isr, eligible = broker_ids(value["isr"]), broker_ids(value.get("eligible", []))
+        isr = broker_ids(value["isr"])
+        eligible = broker_ids(value.get("eligible", []))
         incarnations = _incarnations(value.get("whole", {}))
         if eligible:
             eligible = tuple(each for each in isr if each in eligible)

@@ -75,7 +75,8 @@ def apply_changes(
     """
     result = dict(current)
     for change in changes:
-        name, value = change.name, change.value or ""
+        name = change.name
+        value = change.value or ""
         if change.operation == Operation.SET:
             result[name] = value
         elif change.operation == Operation.DELETE:

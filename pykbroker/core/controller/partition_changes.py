@@ -38,7 +38,8 @@ def without_departing_broker(
     intact = (intact_replicas(partition, incarnations) & responsive) - {departing}
     if not intact:
         return partition
-    leader, isr = partition.leader, tuple(each for each in partition.isr if each != departing)
+    leader = partition.leader
+    isr = tuple(each for each in partition.isr if each != departing)
     if leader == departing:
         leader = max((each for each in partition.replicas if each in intact), key=lambda each: each in isr)
     return with_new_epoch(partition, leader, isr if leader in isr else (leader,), incarnations)

@@ -146,7 +146,8 @@ def check_case_collision(known: dict[str, str], name: str) -> None:
 def _automatic_replicas(
     image: ClusterImage, topic: NewTopic, defaults: TopicDefaults, random_below: RandomBelow
 ) -> list[Replicas]:
-    factor, count = topic.replication_factor, topic.partitions
+    factor = topic.replication_factor
+    count = topic.partitions
     if factor != USE_DEFAULT and factor <= 0:
         raise ApiError(
             ErrorCode.INVALID_REPLICATION_FACTOR,
@@ -221,7 +222,8 @@ def _manual_replicas(image: ClusterImage, topic: NewTopic) -> list[Replicas]:
                 ErrorCode.INVALID_REQUEST,
                 f"A manual partition assignment was specified, but {name} was not set to -1.",
             )
-    available, offline = racks_for_new_partitions(image), offline_brokers(image)
+    available = racks_for_new_partitions(image)
+    offline = offline_brokers(image)
     by_index: dict[int, Replicas] = {}
     factor: int | None = None
     for index, replicas in topic.assignments:
@@ -287,7 +289,8 @@ def plan_partitions(
         ApiError: UNKNOWN_TOPIC_OR_PARTITION, INVALID_PARTITIONS, INVALID_REPLICA_ASSIGNMENT, REASSIGNMENT_IN_PROGRESS
             or POLICY_VIOLATION.
     """
-    name, count = request.name, request.count
+    name = request.name
+    count = request.count
     topic = image.topics.get(name)
     if topic is None:
         raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"The topic '{name}' does not exist.")

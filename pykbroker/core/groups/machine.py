@@ -172,7 +172,8 @@ class GroupMachine:
 
     def _apply_to_group(self, record: GroupRecord | PartRecord) -> None:
         """Apply a group record. The latest record determines the group's type."""
-        group_type, group_id = record.group_type, record.group_id
+        group_type = record.group_type
+        group_id = record.group_id
         group = self.groups.get(group_id)
         is_other_type = group is not None and group.group_type != group_type
         # Ignore a tombstone of another type. The exception is a classic tombstone during replay: then an older broker

@@ -40,7 +40,9 @@ from wire.errors import ErrorCode
 JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH = 0, -1, -2  # Special member epochs in a heartbeat.
 # The kinds of timeout besides the session: for revoking an assignment, and for a classic member's JoinGroup and
 # SyncGroup.
-REVOCATION, JOIN, SYNC = "revocation", "JoinGroup", "SyncGroup"
+REVOCATION = "revocation"
+JOIN = "JoinGroup"
+SYNC = "SyncGroup"
 MAX_INLINE_WORK = 1_000  # Partitions, topics and members per decision on the event loop: a few milliseconds.
 
 
@@ -276,7 +278,9 @@ class GroupDraft(Generic[GroupT, VolatileT, RulesT, SettingsT]):
         ticket: Ticket | None = None,
         is_offloaded: bool = False,
     ) -> None:
-        self.ctx, self.out, self.now_ms = ctx, ctx.out, ctx.now_ms
+        self.ctx = ctx
+        self.out = ctx.out
+        self.now_ms = ctx.now_ms
         self.image = image
         self.rules = rules
         self.settings: SettingsT = rules.for_group(image, group.group_id)
@@ -336,7 +340,8 @@ class GroupDraft(Generic[GroupT, VolatileT, RulesT, SettingsT]):
 
     def write_targets(self, targets: Mapping[str, object], computed_ms: int) -> None:
         """Write the target assignment for the group epoch. The assignment interval starts at `computed_ms`."""
-        group, epoch = self.group, self.group.epoch.epoch
+        group = self.group
+        epoch = self.group.epoch.epoch
         changed = [member_id for member_id, target in targets.items() if target != group.target(member_id)]
         for member_id in changed:
             self.write(TARGET, targets[member_id], member_id)
@@ -431,7 +436,8 @@ class GroupDraft(Generic[GroupT, VolatileT, RulesT, SettingsT]):
 
     def replace_static_member(self, former_id: str, member_id: str) -> None:
         """Transfer the state of a static member to its successor, which usually has a new member ID."""
-        (metadata, current), target = self.group.members[former_id], self.group.target(former_id)
+        metadata, current = self.group.members[former_id]
+        target = self.group.target(former_id)
         self.remove(former_id)
         self.write(MEMBER, metadata, member_id)
         self.write(TARGET, target, member_id)

@@ -179,7 +179,9 @@ class ModernGroupManager(GroupManager, Generic[GroupT, VolatileT, RulesT, Settin
     def _decide_first(self, ctx: DecisionContext, queue: list[QueuedCommand]) -> None:
         """Decide the first command of the queue, or offload it."""
         command, ticket = queue[0]
-        out, group, kept = ctx.out, None, (0, 0)
+        out = ctx.out
+        group = None
+        kept = (0, 0)
         try:
             self.validate(command)
             if self.directory.image is None and ticket is not None:

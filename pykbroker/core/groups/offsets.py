@@ -55,7 +55,8 @@ class Offsets:
             self.pending.abort(producer_id)
 
     def apply(self, record: OffsetRecord) -> None:
-        key, stored = record[:3], record.stored
+        key = record[:3]
+        stored = record.stored
         if stored is not None:
             self.pending.supersede(key)
             self._put(key, stored)
@@ -152,7 +153,8 @@ def commit_offsets(ctx: DecisionContext, command: CommitOffsets) -> CommitResult
 def fetch(offsets: Offsets, command: FetchOffsets) -> list[FetchedOffset]:
     """Return the requested offsets. An unknown group is treated as one without offsets."""
     committed = offsets.of_group(command.group_id)
-    topics, existing = command.topics, command.existing
+    topics = command.topics
+    existing = command.existing
     if topics is None:
         topics = tuple(
             (topic, tuple(current_offsets(partitions, existing.get(topic))))
@@ -160,7 +162,8 @@ def fetch(offsets: Offsets, command: FetchOffsets) -> list[FetchedOffset]:
         )
     results: list[FetchedOffset] = []
     for topic, requested in topics:
-        partitions, topic_image = committed.get(topic, {}), existing.get(topic)
+        partitions = committed.get(topic, {})
+        topic_image = existing.get(topic)
         for partition in requested:
             stored = partitions.get(partition)
             if command.requires_stable and (command.group_id, topic, partition) in offsets.pending:

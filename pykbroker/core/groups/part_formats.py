@@ -18,8 +18,11 @@ Assignment = Mapping[bytes, frozenset[int]]
 Row = TypeVar("Row")
 
 # The parts that every modern group has. Each member has three: its metadata, target assignment and current assignment.
-EPOCH, TARGET_EPOCH = "epoch", "target epoch"
-MEMBER, TARGET, CURRENT = "member", "target", "current"
+EPOCH = "epoch"
+TARGET_EPOCH = "target epoch"
+MEMBER = "member"
+TARGET = "target"
+CURRENT = "current"
 
 
 class GroupEpoch(NamedTuple):

@@ -111,7 +111,9 @@ def adjust_count(counts: dict[Name, int], name: Name, step: int) -> None:
 
 def maybe_bump_epoch(draft: SubscribedDraft[Current, VolatileT], has_changed: bool) -> None:
     """Bump the group epoch if the caller reports a change, or if the metadata hash has changed."""
-    group, image, last_image = draft.group, draft.image, draft.volatile.image
+    group = draft.group
+    image = draft.image
+    last_image = draft.volatile.image
     metadata_hash = group.epoch.metadata_hash
     has_new_metadata = (
         last_image is None or last_image.topics is not image.topics or last_image.brokers is not image.brokers
@@ -175,7 +177,8 @@ class SubscriptionResolver:
     """
 
     def __init__(self, draft: SubscribedDraft[Current, VolatileT]) -> None:
-        self._group, self._existing = draft.group, draft.image.topics
+        self._group = draft.group
+        self._existing = draft.image.topics
         self._cache: dict[tuple[tuple[str, ...], str], frozenset[bytes]] = {}
         self.sizes: dict[bytes, int] = {}
 

@@ -135,7 +135,8 @@ class LeaderState:
         eligible: tuple[int, ...] = (),
         first_log_start: int = 0,
     ) -> None:
-        self.first_log_start, self.deleted_upto = first_log_start, 0
+        self.first_log_start = first_log_start
+        self.deleted_upto = 0
         self.eligible = eligible
         self.has_proposed_release = False
         self.broker_id = broker_id
@@ -176,7 +177,8 @@ class LeaderState:
         for each in self.isr:
             if each not in isr and each in self.followers:
                 self.followers[each].caught_up_ms = NEVER
-        self.isr, self.partition_epoch = isr, partition_epoch
+        self.isr = isr
+        self.partition_epoch = partition_epoch
 
     def forget_dead_follower(self, broker_id: int) -> None:
         """Stop waiting for a dead follower outside the ISR, which cannot join anyway."""

@@ -55,11 +55,9 @@ class Throttles:
     """A broker's throttles for sending to followers, fetching from leaders, and moving logs between directories."""
 
     def __init__(self) -> None:
-        self.sending, self.fetching, self.moving = (
-            ReplicationThrottle(),
-            ReplicationThrottle(),
-            ReplicationThrottle(),
-        )
+        self.sending = ReplicationThrottle()
+        self.fetching = ReplicationThrottle()
+        self.moving = ReplicationThrottle()
 
 
 def is_throttled_replica(throttled: Container[str], index: int, broker_id: int) -> bool:

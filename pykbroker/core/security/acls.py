@@ -26,8 +26,11 @@ from pykbroker.core.security.operations import AclOperation, ResourceType, opera
 
 ANY = 1  # In a filter, this matches every resource type, pattern type, operation or permission.
 ALL = 2  # The operation that stands for all operations.
-DENY, ALLOW = 2, 3
-MATCH, LITERAL, PREFIXED = 2, 3, 4
+DENY = 2
+ALLOW = 3
+MATCH = 2
+LITERAL = 3
+PREFIXED = 4
 WILDCARD_RESOURCE = "*"
 WILDCARD_PRINCIPAL = "User:*"
 WILDCARD_HOST = "*"
@@ -258,7 +261,8 @@ class AclCache:
             return
         self._count += len(rules) - len(before)
         # Usually only one of thousands has been added or removed.
-        added, removed = rules.keys() - before.keys(), before.keys() - rules.keys()
+        added = rules.keys() - before.keys()
+        removed = before.keys() - rules.keys()
         old_networks: set[str] = set()
         new_networks: set[str] = set()
         if any("/" in host for _, host in added | removed):
@@ -327,11 +331,9 @@ class AclCache:
         if not found:
             return None
         mask = 0
-        any_host, any_principal, any_both = (
-            (principal, WILDCARD_HOST),
-            (WILDCARD_PRINCIPAL, host),
-            (WILDCARD_PRINCIPAL, WILDCARD_HOST),
-        )
+        any_host = (principal, WILDCARD_HOST)
+        any_principal = (WILDCARD_PRINCIPAL, host)
+        any_both = (WILDCARD_PRINCIPAL, WILDCARD_HOST)
         for rules in found:
             get = rules.get
             mask |= get((principal, host), 0) | get(any_host, 0) | get(any_principal, 0) | get(any_both, 0)
@@ -363,7 +365,8 @@ def java_address(host: str) -> str:
 
 def effective_operations(mask: int) -> int:
     """Return the bit field of operations that a combined mask allows, including implied ones."""
-    allowed, denied = mask & ALLOW_MASK, mask >> DENY_SHIFT
+    allowed = mask & ALLOW_MASK
+    denied = mask >> DENY_SHIFT
     if denied & ALL_BIT:
         return 0
     if allowed & ALL_BIT:

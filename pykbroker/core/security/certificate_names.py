@@ -75,7 +75,8 @@ def escape_value(value: str) -> str:
     inner = text.strip(WHITESPACE)
     if not inner:
         return "".join(f"\\{char}" for char in text)
-    before, after = text[: text.index(inner)], text[text.index(inner) + len(inner) :]
+    before = text[: text.index(inner)]
+    after = text[text.index(inner) + len(inner) :]
     return "".join((*(f"\\{char}" for char in before), inner, *(f"\\{char}" for char in after)))
 
 

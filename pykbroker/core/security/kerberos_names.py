@@ -39,7 +39,9 @@ class Rule:
             raise ValueError(
                 "it is neither DEFAULT nor RULE:[COUNT:FORMAT](EXPRESSION)s/PATTERN/REPLACEMENT/"
             )
-        self._count, self._format, self._case = int(found["count"]), found["format"], found["case"]
+        self._count = int(found["count"])
+        self._format = found["format"]
+        self._case = found["case"]
         for parameter in PARAMETER.finditer(self._format):
             if not parameter[1] or int(parameter[1]) > self._count:
                 raise ValueError(f"{parameter[0]} is not one of $0 to ${self._count}")

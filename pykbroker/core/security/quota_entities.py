@@ -23,7 +23,9 @@ from pykbroker.core.cluster.znodes import desanitize, sanitize
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
-USER, CLIENT_ID, IP = "user", "client-id", "ip"
+USER = "user"
+CLIENT_ID = "client-id"
+IP = "ip"
 TYPES = (USER, CLIENT_ID, IP)
 
 PRODUCE = "producer_byte_rate"

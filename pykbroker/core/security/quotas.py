@@ -34,7 +34,8 @@ EntityName = str | Scope
 QuotaKey = tuple[EntityName, EntityName]
 """A user and a client ID."""
 
-DEFAULT, ALL = Scope.DEFAULT, Scope.ALL
+DEFAULT = Scope.DEFAULT
+ALL = Scope.ALL
 MAX_THROTTLE_MS = (1 << 31) - 1
 
 
@@ -50,7 +51,9 @@ def resolve_quota(quotas: Mapping[QuotaKey, float], user: str, client_id: str) -
 
     As in Kafka, a client without an ID has only the quotas of its user.
     """
-    both, by_user, by_client = (user, client_id), (user, ALL), (ALL, client_id)
+    both = (user, client_id)
+    by_user = (user, ALL)
+    by_client = (ALL, client_id)
     for entity, usage_key in (
         (both, both),
         ((user, DEFAULT), both),
@@ -107,7 +110,8 @@ class Rate:
 
         It is 0 if there is no recent usage, so a request larger than the windows allow succeeds after an idle period.
         """
-        samples, (number, length_ms) = self._samples, self._windows
+        samples = self._samples
+        number, length_ms = self._windows
         oldest_ms = now_ms - number * length_ms
         while samples and samples[0][1] <= oldest_ms:
             self._used -= samples.pop(0)[2]

@@ -17,7 +17,8 @@ from collections.abc import Callable, Mapping
 
 from pykbroker.core.security.jwts import ClaimRules
 
-LOGIN, VALIDATOR = "unsecuredLogin", "unsecuredValidator"
+LOGIN = "unsecuredLogin"
+VALIDATOR = "unsecuredValidator"
 LIFETIME = f"{LOGIN}LifetimeSeconds"
 DEFAULT_LIFETIME_S = "3600"
 RESERVED_CLAIMS = ("iat", "exp")

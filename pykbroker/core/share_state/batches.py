@@ -52,7 +52,8 @@ def drop_stale(known: Sequence[StateBatch], written: Iterable[StateBatch]) -> It
 
 def find_batch(batches: Sequence[StateBatch], offset: int) -> int:
     """Return the index of the first batch that ends at or after `offset`."""
-    low, high = 0, len(batches)
+    low = 0
+    high = len(batches)
     while low < high:
         middle = (low + high) // 2
         if batches[middle].last < offset:

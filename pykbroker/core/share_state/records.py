@@ -15,7 +15,8 @@ from wire.schema import Message
 from wire.stored.share_state import ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue
 from wire.stored.share_state import StateBatch as StoredBatch
 
-SNAPSHOT_RECORD_TYPE, UPDATE_RECORD_TYPE = 0, 1
+SNAPSHOT_RECORD_TYPE = 0
+UPDATE_RECORD_TYPE = 1
 VALUE_VERSION = 0
 AVAILABLE, ACQUIRED, ACKNOWLEDGED, ARCHIVING, ARCHIVED = range(5)
 """Delivery states. ACQUIRED is never stored. ARCHIVING records are waiting to be written to the dead-letter topic."""

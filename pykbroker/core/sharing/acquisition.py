@@ -49,12 +49,14 @@ def ranges_to_acquire(
     for span in spans:
         if span.is_skipped or span.last < first or span.first > last:
             continue
-        low, high = max(span.first, first), min(span.last, last)
+        low = max(span.first, first)
+        high = min(span.last, last)
         if begin >= 0 and low == end + 1 and (low - begin < request.batch_size or request.is_strict):
             end = high
             continue
         if begin >= 0:
             yield begin, end
-        begin, end = low, high
+        begin = low
+        end = high
     if begin >= 0:
         yield begin, end

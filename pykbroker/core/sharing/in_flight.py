@@ -40,21 +40,29 @@ class InFlightBatch:
     )
 
     def __init__(self, first: int, last: int, state: int = AVAILABLE, deliveries: int = 0) -> None:
-        self.first, self.last = first, last
-        self.state, self.deliveries = state, deliveries
-        self.member_id, self.lock_expiry_ms = NO_MEMBER, 0
+        self.first = first
+        self.last = last
+        self.state = state
+        self.deliveries = deliveries
+        self.member_id = NO_MEMBER
+        self.lock_expiry_ms = 0
         self.size = last - first + 1
         self.pending: tuple[int, int] | None = None
         self.is_rejected = False
 
     def acquire(self, member_id: str, lock_expiry_ms: int) -> AcquiredRecords:
-        self.state, self.member_id, self.lock_expiry_ms = ACQUIRED, member_id, lock_expiry_ms
+        self.state = ACQUIRED
+        self.member_id = member_id
+        self.lock_expiry_ms = lock_expiry_ms
         self.deliveries += 1
         return AcquiredRecords(self.first, self.last, self.deliveries)
 
     def set_state(self, state: int, deliveries: int) -> None:
-        self.state, self.deliveries = state, deliveries
-        self.member_id, self.lock_expiry_ms, self.pending = NO_MEMBER, 0, None
+        self.state = state
+        self.deliveries = deliveries
+        self.member_id = NO_MEMBER
+        self.lock_expiry_ms = 0
+        self.pending = None
 
     @property
     def is_available(self) -> bool:

@@ -157,7 +157,8 @@ class SharePartition:
         """
         throttle_threshold = max(MIN_THROTTLED_DELIVERY_COUNT, -(-settings.delivery_count_limit // 2))
         acquired: list[AcquiredRecords] = []
-        remaining, index = request.max_records, self._index(low)
+        remaining = request.max_records
+        index = self._index(low)
         span_end = -1  # The last offset of the log batch that the member has partly acquired.
         while index < len(self.in_flight) and self.in_flight[index].first <= (
             spans[-1].last if remaining > 0 else span_end
@@ -252,7 +253,8 @@ class SharePartition:
         first, last, types = acknowledged
         if len(types) == 1:
             return acknowledged
-        low, high = min(max(first, self.start), last), max(min(last, self.end), first)
+        low = min(max(first, self.start), last)
+        high = max(min(last, self.end), first)
         return AcknowledgementBatch(low, high, types[low - first : high - first + 1])
 
     def _check_acquired(self, member_id: str, first: int, last: int) -> None:
@@ -345,7 +347,8 @@ class SharePartition:
 
     def _index(self, offset: int) -> int:
         """Return the index of the first batch that ends at or after `offset`."""
-        low, high = 0, len(self.in_flight)
+        low = 0
+        high = len(self.in_flight)
         while low < high:
             middle = (low + high) // 2
             if self.in_flight[middle].last < offset:

@@ -14,7 +14,8 @@ from pykbroker.errors import ApiError
 from pykbroker.partition_ids import TopicIdPartition
 from wire.errors import ErrorCode
 
-INITIAL_EPOCH, FINAL_EPOCH = 0, -1
+INITIAL_EPOCH = 0
+FINAL_EPOCH = -1
 MAX_EPOCH = 2**31 - 1
 
 

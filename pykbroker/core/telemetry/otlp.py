@@ -11,13 +11,17 @@ import struct
 from collections.abc import Iterator
 from typing import NamedTuple
 
-VARINT, FIXED_64, BYTES, FIXED_32 = 0, 1, 2, 5
+VARINT = 0
+FIXED_64 = 1
+BYTES = 2
+FIXED_32 = 5
 DELTA = 1  # The aggregation temporality of a value that is the increase since the last push.
 MAX_FIELDS = 100_000  # Per push. A megabyte could hold five times as many, which would take seconds.
 MAX_POINTS = 10_000
 MAX_ATTRIBUTES = 50  # Per resource or data point.
 MAX_VARINT_BYTES = 10
-DOUBLE, SIGNED_64 = struct.Struct("<d"), struct.Struct("<q")
+DOUBLE = struct.Struct("<d")
+SIGNED_64 = struct.Struct("<q")
 
 Attributes = tuple[tuple[str, str], ...]
 
@@ -102,7 +106,8 @@ class MetricsDataReader:
 
     def _attribute(self, pair: Field) -> tuple[str, str] | None:
         """Parse a KeyValue. Return None unless its value is a string, a boolean or an integer."""
-        key, value = "", None
+        key = ""
+        value = None
         for field in self._fields(pair.value, pair.end):
             if field.number == 1 and field.wire_type == BYTES:
                 key = self._text(field)
@@ -129,7 +134,8 @@ class MetricsDataReader:
             if self._remaining_fields < 0:
                 raise MalformedMetrics(f"the payload has more than {MAX_FIELDS} fields")
             tag, position = self._varint(position)
-            number, wire_type = tag >> 3, tag & 7
+            number = tag >> 3
+            wire_type = tag & 7
             if wire_type == VARINT:
                 value, position = self._varint(position)
                 after = position
@@ -147,7 +153,8 @@ class MetricsDataReader:
 
     def _varint(self, position: int) -> tuple[int, int]:
         """Return a varint and the position after it."""
-        data, value = self._data, 0
+        data = self._data
+        value = 0
         for index in range(MAX_VARINT_BYTES):
             byte = data[position + index]
             value |= (byte & 0x7F) << 7 * index

@@ -76,7 +76,8 @@ def validate_end_v2(command: EndTransaction, old: Transaction | None) -> Transac
         return ProducerResult(ErrorCode.INVALID_PRODUCER_ID_MAPPING)
     if is_next_producer(old, command.producer):
         return ProducerResult(ErrorCode.CONCURRENT_TRANSACTIONS)
-    requested, current = command.producer, old.producer
+    requested = command.producer
+    current = old.producer
     has_new_id = requested == (old.previous_id, MAX_PRODUCER_EPOCH) and current.epoch == 0
     # Otherwise the current epoch was never given to a producer, and only fences.
     is_issued = current.epoch <= MAX_PRODUCER_EPOCH or old.next_id != NO_ID

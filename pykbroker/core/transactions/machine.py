@@ -202,7 +202,9 @@ class TransactionMachine:
             if new_id == NO_ID:
                 self._allocate_producer_id(ctx, command, ticket)
                 return
-            producer, last_epoch, previous_id = Producer(new_id, 0), NO_EPOCH, NO_ID
+            producer = Producer(new_id, 0)
+            last_epoch = NO_EPOCH
+            previous_id = NO_ID
         elif old.state is TxnState.ONGOING:
             self._prepare(ctx, old, False, raises_epoch=True)
             ctx.out.reply(ticket, ProducerResult(ErrorCode.CONCURRENT_TRANSACTIONS))
@@ -212,16 +214,20 @@ class TransactionMachine:
             return
         elif expected is not None and expected.epoch != old.producer.epoch <= MAX_PRODUCER_EPOCH:
             # This is a retry after a lost response.
-            producer, last_epoch, previous_id = old.producer, old.last_epoch, old.previous_id
+            producer = old.producer
+            last_epoch = old.last_epoch
+            previous_id = old.previous_id
         else:
             last_epoch = NO_EPOCH if expected is None else expected.epoch
             if old.producer.epoch < MAX_PRODUCER_EPOCH:
-                producer, previous_id = Producer(old.producer.id, old.producer.epoch + 1), old.previous_id
+                producer = Producer(old.producer.id, old.producer.epoch + 1)
+                previous_id = old.previous_id
             elif new_id == NO_ID:
                 self._allocate_producer_id(ctx, command, ticket)
                 return
             else:
-                producer, previous_id = Producer(new_id, 0), old.producer.id
+                producer = Producer(new_id, 0)
+                previous_id = old.producer.id
         ctx.out.records.append(
             Transaction(
                 command.transactional_id,
@@ -293,9 +299,11 @@ class TransactionMachine:
             if command.partitions <= old.partitions:
                 ctx.out.reply(ticket, ErrorCode.NONE)
                 return
-            partitions, started_ms = old.partitions | command.partitions, old.started_ms
+            partitions = old.partitions | command.partitions
+            started_ms = old.started_ms
         else:
-            partitions, started_ms = command.partitions, ctx.now_ms
+            partitions = command.partitions
+            started_ms = ctx.now_ms
         new = old._replace(
             state=TxnState.ONGOING,
             partitions=partitions,

@@ -29,7 +29,10 @@ from zk.store import Store
 logger = get_logger(__name__)
 
 # The highest supported feature levels (core/cluster/features.py).
-TRANSACTION_VERSION, GROUP_VERSION, STREAMS_VERSION, SHARE_VERSION = 2, 1, 1, 2
+TRANSACTION_VERSION = 2
+GROUP_VERSION = 1
+STREAMS_VERSION = 1
+SHARE_VERSION = 2
 
 
 async def prepare_cluster(

@@ -292,8 +292,11 @@ class InProcessStore(BrokerStore):
     ) -> None:
         self.database = database
         self.store: Store = database.connect()
-        self._world, self._port, self._controller = world, port, controller
-        self._broker_id, self.is_shared = broker_id, is_shared
+        self._world = world
+        self._port = port
+        self._controller = controller
+        self._broker_id = broker_id
+        self.is_shared = is_shared
         self.quorum = None if controller is None else controller.plan
         # Once this process has taken a count, later comparisons use the current zxid.
         self._is_counted = False

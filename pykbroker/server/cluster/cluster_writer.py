@@ -302,17 +302,20 @@ def pack_transactions(groups: Sequence[Sequence[Step]], max_steps: int = MAX_STE
         group_size = sum(map(max_size, group))
         if batch and (len(batch) + len(group) > max_steps or size + group_size > MAX_MULTI_BYTES):
             yield batch
-            batch, size = [], 0
+            batch = []
+            size = 0
         for step in group:
             step_size = max_size(step)
             if batch and (len(batch) == max_steps or size + step_size > MAX_MULTI_BYTES):
                 yield batch
-                batch, size = [], 0
+                batch = []
+                size = 0
             batch.append(step)
             size += step_size
         if len(group) > max_steps or group_size > MAX_MULTI_BYTES:
             yield batch
-            batch, size = [], 0
+            batch = []
+            size = 0
     if batch:
         yield batch
 

@@ -42,7 +42,8 @@ class ControllerNetwork:
         self.sockets: list[ListeningSocket] = []
         self.listeners: list[trio.abc.Listener[trio.abc.Stream]] = []
         self.tls: dict[str, ListenerTls] = {}
-        self._config, self._world = config, world
+        self._config = config
+        self._world = world
 
     @property
     def certificates(self) -> dict[str, ListenerTls]:
@@ -92,4 +93,5 @@ class ControllerNetwork:
     def close(self) -> None:
         for socket in self.sockets:
             socket.close()
-        self.sockets, self.listeners = [], []
+        self.sockets = []
+        self.listeners = []

@@ -45,7 +45,8 @@ OFFER_PATH = re.compile(rf".*{OFFERS}/(\d{{1,10}})")  # under any chroot
 ADDRESS = re.compile(rb"([\w.:%-]{1,253}):(\d{1,5})")
 GRACE_S = 0.2  # A live broker reconnects within a few round trips.
 CONNECT_TIMEOUT_S = 5.0  # Windows reports a refusal after two seconds.
-VERIFY_INTERVAL_S, MAX_VERIFY_INTERVAL_S = 1.0, 300.0
+VERIFY_INTERVAL_S = 1.0
+MAX_VERIFY_INTERVAL_S = 300.0
 MAX_OFFERS = 1000  # Each one costs the server a task and a connection attempt.
 RETRY_S = 0.5
 
@@ -95,7 +96,9 @@ class CrashDetector:
 
     async def run(self, server: Server, serve: Callable[[], Awaitable[None]]) -> None:
         """Run `serve`, which runs `server`, and detect crashes until it returns."""
-        self._server, self._offers, self._suspects = server, {}, set()
+        self._server = server
+        self._offers = {}
+        self._suspects = set()
         database = server.database
         self._reached = {each: found for each, found in self._reached.items() if each in database.sessions}
         async with trio.open_nursery() as self._nursery:
@@ -173,7 +176,8 @@ class CrashDetector:
     async def _test(self, session_id: int) -> None:
         await trio.sleep(GRACE_S)
         self._suspects.discard(session_id)
-        address, server = self._address(session_id), self._server
+        address = self._address(session_id)
+        server = self._server
         if address is None or session_id not in self._reached or not server.is_detached(session_id):
             return
         try:

@@ -91,10 +91,12 @@ class EnsembleStore(BrokerStore):
             has_run: The log directories show that this broker has run before.
         """
         self._broker_id = broker_id
-        self._files, self._session_path = files, session_path
+        self._files = files
+        self._session_path = session_path
         self._previous_session = load_session(files, session_path)
         self._has_run = has_run or self._previous_session is not None
-        self.servers, self.quorum = servers, quorum
+        self.servers = servers
+        self.quorum = quorum
         self._query_leader = LeaderQuery(connect, () if quorum is None else quorum.voters)
         timeout_ms = config.integer("zookeeper.session.timeout.ms")
         wait_ms = config.value("zookeeper.connection.timeout.ms")
@@ -222,7 +224,8 @@ class EnsembleStore(BrokerStore):
     async def _warn_while_disconnected(self) -> None:
         """Warn while no server is reachable, soon at first and then rarely, until cancelled."""
         while True:
-            self._state_changed, pause_s = trio.Event(), FIRST_WARNING_S
+            self._state_changed = trio.Event()
+            pause_s = FIRST_WARNING_S
             while self._client.state is not KeeperState.SYNC_CONNECTED and not self._state_changed.is_set():
                 with trio.move_on_after(pause_s) as scope:
                     await self._state_changed.wait()
@@ -254,7 +257,8 @@ class EnsembleStore(BrokerStore):
         # that. The timeout restarts after a failed attempt to close the session, and when a server restarts. If this
         # broker has run before, the last packet of that run may also arrive that late and extend the session.
         sessions = 3 if self._has_run else 1.5
-        max_wait_s, tried_at = sessions * self._client.timeout_ms / 1000 + 1, trio.current_time()
+        max_wait_s = sessions * self._client.timeout_ms / 1000 + 1
+        tried_at = trio.current_time()
         while trio.current_time() < (deadline := max(tried_at, self._connected_at) + max_wait_s):
             with trio.move_on_at(deadline):
                 await wait_unregistered(self._client, self._broker_id)

@@ -21,7 +21,8 @@ class FeatureLevels:
         self._cache: dict[str, tuple[BrokerConfig, Mapping[int, BrokerImage], int]] = {}
 
     def level(self, feature: str) -> int:
-        config, brokers = self._config(), self._metadata.image.brokers
+        config = self._config()
+        brokers = self._metadata.image.brokers
         cached = self._cache.get(feature)
         if cached is None or cached[0] is not config or cached[1] is not brokers:
             configured = config.integer(features.SETTINGS[feature])

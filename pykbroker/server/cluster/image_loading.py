@@ -173,7 +173,9 @@ async def complete_topic(
         new_id: Generates a topic ID.
         intact: A broker that has lost nothing, however recent its registration is.
     """
-    name, assignment, brokers = stored.name, stored.assignment, loaded.image.brokers
+    name = stored.name
+    assignment = stored.assignment
+    brokers = loaded.image.brokers
     partitions: list[PartitionImage] = []
     missing: list[PartitionImage] = []
     for index, state in enumerate(stored.states):

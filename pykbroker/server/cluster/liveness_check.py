@@ -58,7 +58,8 @@ class LivenessCheck:
 
     async def _probe_unconfirmed(self, timeout_s: float, needed_s: Mapping[int, float]) -> dict[int, float]:
         """Return the response time of each broker that responds."""
-        started, times = trio.current_time(), {}
+        started = trio.current_time()
+        times = {}
 
         async def measure(broker: BrokerImage, peer: Peer) -> None:
             own_s = needed_s.get(broker.id, 0.0)

@@ -26,7 +26,9 @@ TIMEOUT_S = 5.0
 COMMAND_ERRORS = OSError, trio.BrokenResourceError
 MAX_RESPONSE_BYTES = 64 * 1024
 UNKNOWN = -1  # for a node ID, a zxid or a time, as in DescribeQuorum
-LEADER, FOLLOWER, UNATTACHED = "leader", "follower", "unattached"
+LEADER = "leader"
+FOLLOWER = "follower"
+UNATTACHED = "unattached"
 
 
 class VoterStatus(NamedTuple):
@@ -71,7 +73,8 @@ class QuorumStatus(NamedTuple):
 
 def only_voter_status(node_id: int, database: Database) -> QuorumStatus:
     """Return the status of a quorum with one voter. It holds no elections, so its epoch changes only after a recovery."""
-    zxid, now_ms = database.tree.zxid, database.now_ms()
+    zxid = database.tree.zxid
+    now_ms = database.now_ms()
     voter = VoterStatus(node_id, None, zxid, now_ms, now_ms, is_in_sync=True)
     return QuorumStatus(LEADER, node_id, max(zxid >> 32, 1), zxid, zxid, (voter,))
 
@@ -92,7 +95,8 @@ class LeaderQuery(SharedQuery[QuorumStatus | NoLeader]):
 
     def __init__(self, connect: Connect, voters: Sequence[Voter]) -> None:
         super().__init__(self._query_all)
-        self._connect, self._voters = connect, voters
+        self._connect = connect
+        self._voters = voters
 
     async def _query_all(self) -> QuorumStatus | NoLeader:
         statuses: list[QuorumStatus] = []

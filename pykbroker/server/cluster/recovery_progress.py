@@ -46,7 +46,8 @@ class RecoveryProgress(NamedTuple):
     cause: str = ""
 
     def format(self) -> bytes:
-        brokers, finders = format_ints(sorted(self.brokers)), format_ints(sorted(self.finders))
+        brokers = format_ints(sorted(self.brokers))
+        finders = format_ints(sorted(self.finders))
         cause = f',"cause":"{self.cause}"' if self.cause else ""
         return (
             f'{{"version":1,"losses":{self.losses},"brokers":{brokers},"finders":{finders}{cause}}}'.encode()

@@ -149,7 +149,8 @@ class TopicDeletionManager:
 
     async def release_names(self, names: Collection[str]) -> ClusterImage:
         """Free the names of topics whose deletion is still waiting, and return the new image."""
-        image, store = self._writer.image, self._writer.store
+        image = self._writer.image
+        store = self._writer.store
         waiting = [each for each in image.deleted.values() if each.name in names and not each.is_replaced]
         if not waiting:
             return image

@@ -94,7 +94,9 @@ class QuorumVoter:
         plan = network.plan
         assert plan.server_id is not None
         self.peer: QuorumPeer | None = None  # Set by `run`.
-        self._network, self._world, self._expected_cluster_id = network, world, cluster_id
+        self._network = network
+        self._world = world
+        self._expected_cluster_id = cluster_id
         node_ids = tuple(each.id for each in plan.voters)
         self._addresses = tuple(each.address for each in plan.voters)
         self._membership = Membership(
@@ -135,7 +137,8 @@ class QuorumVoter:
         try:
             with open_errors(directory):
                 open_own = partial(open_database, directory, self._world, "always")
-                files, membership = self._world.files.private(), self._membership
+                files = self._world.files.private()
+                membership = self._membership
                 return Replica(
                     files,
                     open_own,
@@ -152,7 +155,8 @@ class QuorumVoter:
             raise StartError(f"{error.__cause__}. Or {fix}", ExitCode.DATAERR) from None
 
     def _identity(self) -> PeerIdentity:
-        replica, server_id = self.replica, self._ensemble.server_id
+        replica = self.replica
+        server_id = self._ensemble.server_id
         return PeerIdentity(
             server_id,
             self._membership.node_id,
@@ -172,10 +176,13 @@ class QuorumVoter:
         Args:
             now: The time on the voter's event loop. Without it, the result has no times.
         """
-        peer, replica, own_id = self.peer, self.replica, self._ensemble.server_id
+        peer = self.peer
+        replica = self.replica
+        own_id = self._ensemble.server_id
         if peer is None:
             return QuorumStatus(UNATTACHED, UNKNOWN, replica.current_epoch, replica.last_zxid, UNKNOWN)
-        server, now_ms = peer.status(), self._world.clock.now_ms()
+        server = peer.status()
+        now_ms = self._world.clock.now_ms()
         voters = dict(enumerate(self.known_voters(), 1))
 
         def wall_ms(at: float | None) -> int:
@@ -208,7 +215,8 @@ class QuorumVoter:
 
     async def run(self) -> OSError | None:
         """Take part in the quorum until cancelled, or until a flush fails and its error is returned. Raise StartError."""
-        network, replica = self._network, self.replica
+        network = self._network
+        replica = self.replica
         poller = self._world.network.new_poller(self._world.clock)
         worker = self._world.threads.worker(poller)
         port = SharedPort(network.listeners)
@@ -268,7 +276,8 @@ def committed_cluster_id(tree: Tree) -> str | None:
 
     An uncommitted ID can still be truncated and replaced with another. A broker registers only after the commit.
     """
-    node, brokers = tree.nodes.get(znodes.CLUSTER_ID), tree.nodes.get(znodes.BROKER_IDS)
+    node = tree.nodes.get(znodes.CLUSTER_ID)
+    brokers = tree.nodes.get(znodes.BROKER_IDS)
     if node is not None and brokers is not None and brokers.cversion:
         with suppress(znodes.MalformedZnode):
             return znodes.parse_cluster_id(node.data)
@@ -283,7 +292,8 @@ class VoterStore(EnsembleStore):
 
     def __init__(self, voter: QuorumVoter, threads: Threads, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self.voter, self._threads = voter, threads
+        self.voter = voter
+        self._threads = threads
 
     def voter_ids(self) -> list[int | None]:
         return [None if each.node_id == UNKNOWN else each.node_id for each in self.voter.known_voters()]
@@ -293,7 +303,8 @@ class VoterStore(EnsembleStore):
 
     async def now_ms(self) -> int | None:
         """Return the quorum leader's time. If this node is the leader, ask the other voters for a second opinion."""
-        now_ms, peer = await super().now_ms(), self.voter.peer
+        now_ms = await super().now_ms()
+        peer = self.voter.peer
         return await self.voter.others_now_ms() if peer is not None and peer.is_leader else now_ms
 
     @property
@@ -335,7 +346,8 @@ def set_aside_standalone_metadata(
     Args:
         local_count: What the log directories have recorded about the metadata that the broker used last.
     """
-    files, data = world.files, f"{directory}/{DATA_NAME}"
+    files = world.files
+    data = f"{directory}/{DATA_NAME}"
     if (
         local_count.kind == COPY_WRITES
         and files.exists(data)

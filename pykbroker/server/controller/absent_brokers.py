@@ -48,10 +48,12 @@ class AbsentBrokers:
             # Other brokers may have been disconnected for longer.
             if self._has_expired or now - self._disconnected_at > session_s / 2:
                 self._await_all(self._store.lives_until)
-            self._disconnected_at, self._has_expired = FOREVER, False
+            self._disconnected_at = FOREVER
+            self._has_expired = False
 
     def _await_all(self, until: float) -> None:
-        self._awaited, self.until = dict(self._known()), until
+        self._awaited = dict(self._known())
+        self.until = until
 
     def with_awaited(self, registered: Mapping[int, BrokerImage]) -> dict[int, BrokerImage]:
         """Return the registered brokers plus those that are still in their grace period."""

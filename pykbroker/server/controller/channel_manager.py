@@ -152,7 +152,8 @@ class BrokerChannel:
         self._sent_image = ClusterImage()
         self._image_number, self._sent_number = 0, 0  # Images are numbered as they arrive.
         self._image = ClusterImage()
-        self._wakeup, self._progress = trio.Event(), trio.Event()
+        self._wakeup = trio.Event()
+        self._progress = trio.Event()
         self._is_shutting_down = False
         self._undeleted: set[tuple[str, int]] = set()  # The logs that the broker could not delete.
 
@@ -202,7 +203,8 @@ class BrokerChannel:
 
     async def _send_loop(self) -> None:
         while True:
-            image, number = self._image, self._image_number
+            image = self._image
+            number = self._image_number
             if self._sent_number < number:
                 await self._send_with_retries(image)
                 deleted_topics = [
@@ -216,7 +218,8 @@ class BrokerChannel:
                 ]
                 if deleted_topics:
                     self._on_deleted(self.broker.id, deleted_topics)
-                self._sent_image, self._sent_number = image, number
+                self._sent_image = image
+                self._sent_number = number
                 progress, self._progress = self._progress, trio.Event()
                 progress.set()
                 continue
@@ -330,5 +333,6 @@ def needs_leader_and_isr(old: ClusterImage, command: HostReplica) -> bool:
         or command.partition.index >= len(topic.partitions)
     ):
         return True
-    before, now = topic.partitions[command.partition.index], command.partition
+    before = topic.partitions[command.partition.index]
+    now = command.partition
     return (before.leader_epoch, before.replicas) != (now.leader_epoch, now.replicas)

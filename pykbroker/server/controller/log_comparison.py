@@ -37,7 +37,8 @@ from wire.errors import ErrorCode
 
 logger = get_logger(__name__)
 
-REPORT_WAIT_S, RESTART_WAIT_S = 10.0, 30.0
+REPORT_WAIT_S = 10.0
+RESTART_WAIT_S = 30.0
 MIN_POLL_INTERVAL_S, MAX_POLL_INTERVAL_S = 0.5, 5.0  # A change of the metadata ends the interval early.
 REQUEST_TIMEOUT_S = 5.0
 
@@ -68,12 +69,15 @@ class LogComparison:
         """Compare logs and elect leaders until no partition is waiting."""
         began: dict[TopicPartition, float] = {}
         while waiting := self._state_machine.awaiting_comparison():
-            image, now = self._metadata.image, trio.current_time()
+            image = self._metadata.image
+            now = trio.current_time()
             began = {key: began.get(key, now) for key in waiting}
             reports = await self._request_reports(image, waiting)
-            incarnations, chosen = incarnations_of(image.brokers), {}
+            incarnations = incarnations_of(image.brokers)
+            chosen = {}
             for key, partition in waiting.items():
-                choice, waited_s = choose_log(partition, reports[key]), now - began[key]
+                choice = choose_log(partition, reports[key])
+                waited_s = now - began[key]
                 if choice is not None and (
                     choice.is_clean
                     or (
@@ -105,7 +109,9 @@ class LogComparison:
         outcome: dict[TopicPartition, ApiError | None] = {}
         began = trio.current_time()
         while True:
-            image, waited_s, waiting = self._metadata.image, trio.current_time() - began, {}
+            image = self._metadata.image
+            waited_s = trio.current_time() - began
+            waiting = {}
             for key in (each for each in keys if each not in outcome):
                 partition = image.partition(*key)
                 if partition is None:
@@ -116,7 +122,8 @@ class LogComparison:
                     outcome[key] = None
                 else:
                     waiting[key] = partition
-            reports, chosen = await self._request_reports(image, waiting), {}
+            reports = await self._request_reports(image, waiting)
+            chosen = {}
             for key, partition in waiting.items():
                 if has_waited_for_reports(image, partition, reports[key], waited_s):
                     if choice := choose_log(partition, reports[key]):

@@ -53,7 +53,8 @@ class LostTopics:
                     await self._recreate([image.topics[name] for name in lost])
 
     async def _recreate(self, topics: Sequence[TopicImage]) -> None:
-        store, image = self._writer.store, self._writer.image
+        store = self._writer.store
+        image = self._writer.image
         existing = {
             *await children(store, znodes.BROKER_TOPICS),
             *await children(store, znodes.DELETE_TOPICS),

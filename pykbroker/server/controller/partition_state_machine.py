@@ -364,7 +364,8 @@ class PartitionStateMachine:
         self, broker_id: int, image: ClusterImage, keys: Collection[TopicPartition] | None = None
     ) -> ClusterImage:
         """Remove a broker from the ISRs of these offline replicas, or from all for None, and return the new image."""
-        incarnations, responsive = incarnations_of(image.brokers), await self._responsive_brokers(image)
+        incarnations = incarnations_of(image.brokers)
+        responsive = await self._responsive_brokers(image)
 
         def change(topic: TopicImage, partition: PartitionImage) -> PartitionImage:
             if keys is None:
@@ -516,7 +517,8 @@ class PartitionStateMachine:
         image = with_trimmed_eligible(before, image)
         groups: list[list[Step]] = []
         for name, partitions in diff_partitions(before, image).items():
-            topic, known = image.topics[name], before.topics[name].partitions
+            topic = image.topics[name]
+            known = before.topics[name].partitions
             if any(replica_assignment(each) != replica_assignment(known[each.index]) for each in partitions):
                 data = znodes.format_topic(topic.topic_id, topic.partitions)
                 groups.append([SetData(znodes.topic_path(name), data)])

@@ -391,7 +391,8 @@ def topic_batches(
         new = max(1, size(topic))
         if count and count + new > max_partitions:
             yield topics[begin:at]
-            begin, count = at, 0
+            begin = at
+            count = 0
         count += new
     if topics:
         yield topics[begin:]

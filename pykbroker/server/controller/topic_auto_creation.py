@@ -134,7 +134,8 @@ class TopicAutoCreation:
                 and not result.code.retriable
             ):
                 self._logged_failures.add(name)  # Clients retry forever without reporting it.
-                feature, setting = INTERNAL_TOPIC_USES[name], REPLICATION_SETTINGS[name]
+                feature = INTERNAL_TOPIC_USES[name]
+                setting = REPLICATION_SETTINGS[name]
                 logger.warning(
                     "%s are unavailable: cannot create %s: %s (%s)", feature, name, result, setting
                 )
@@ -146,7 +147,8 @@ class TopicAutoCreation:
 
     def _log_if_release_would_fail(self, feature: str, setting: str) -> None:
         """Warn once if the emulated release's default would have prevented the creation of an internal topic."""
-        config, brokers = self._config(), len(self._metadata.image.brokers)
+        config = self._config()
+        brokers = len(self._metadata.image.brokers)
         definition = None if config.release is None else config.release.broker_settings.get(setting)
         if definition is None or config.is_set(setting) or setting in self._logged_defaults:
             return

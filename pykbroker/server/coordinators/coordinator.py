@@ -84,7 +84,8 @@ class Coordinator(Generic[Command, Record]):
     def image_changed(self, old: ClusterImage, new: ClusterImage) -> None:
         """Open and close shards for a new image, and pass it to each. Call this after the replicas have applied it."""
         self._known_image = new
-        before, after = old.topics.get(self.topic), new.topics.get(self.topic)
+        before = old.topics.get(self.topic)
+        after = new.topics.get(self.topic)
         if before is not after:
             self._topic_changed(before, after)
         if self._shards:

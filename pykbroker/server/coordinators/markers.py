@@ -110,7 +110,8 @@ class MarkerWriter:
         self, marker: TxnMarker, partitions: Iterable[TopicPartition], is_current: Callable[[], bool]
     ) -> None:
         """Retry until all markers are replicated, or another coordinator is responsible for them."""
-        remaining, backoff_s = partitions, INITIAL_BACKOFF_S
+        remaining = partitions
+        backoff_s = INITIAL_BACKOFF_S
         while (remaining := await self._send_to_leaders(marker, remaining, is_current)) and is_current():
             await trio.sleep(backoff_s)
             backoff_s = min(2 * backoff_s, MAX_BACKOFF_S)

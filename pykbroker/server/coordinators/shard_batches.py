@@ -68,13 +68,15 @@ def split_by_size(records: list[Record], max_bytes: int) -> Iterator[list[Record
     if HEADER_SIZE + contents + MAX_RECORD_OVERHEAD * len(records) <= max_bytes:  # The common case.
         yield from filter(None, [records])
         return
-    start, size = 0, HEADER_SIZE
+    start = 0
+    size = HEADER_SIZE
     for i, (_, _, key, value, _) in enumerate(records):
         lengths = [-1 if text is None else len(text) for text in (key, value)]
         length = record_size(i - start, *lengths)
         if size + length > max_bytes and i > start:
             yield records[start:i]
-            start, size = i, HEADER_SIZE
+            start = i
+            size = HEADER_SIZE
         size += length
     if records:
         yield records[start:]

@@ -105,7 +105,8 @@ class CompactingLoader(Generic[MachineRecord]):
         Most batches commit a single offset. There may be a million of those, so only their key is parsed.
         """
         last = self._last
-        position, size = 0, len(data)
+        position = 0
+        size = len(data)
         while size - position >= HEADER_SIZE:
             offset, length, magic, attributes, last_delta, count = HEADER_FIELDS.unpack_from(data, position)
             stop = position + LOG_OVERHEAD + length

@@ -62,7 +62,8 @@ def find_regression(current: LoadedTls, new: LoadedTls, host: str | None, now_s:
         return problem
     if host and (problem := _host_problem(new, host)) and not _host_problem(current, host):
         return f"{problem}. If that is intended, set ssl.allow.san.changes=true"
-    current_client, new_client = current.trial_client, new.trial_client
+    current_client = current.trial_client
+    new_client = new.trial_client
     if current_client is None or new_client is None or handshake_error(current_client, current.server):
         return None
     for client, server, peer in (
@@ -110,7 +111,8 @@ def handshake_error(
 ) -> ssl.SSLError | None:
     """Run a handshake in memory and return its error, if any. A client that verifies host names needs `host`."""
     assert host or not client.check_hostname
-    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    to_server = ssl.MemoryBIO()
+    to_client = ssl.MemoryBIO()
     try:
         connecting = client.wrap_bio(to_client, to_server, server_hostname=host)
         accepting = server.wrap_bio(to_server, to_client, server_side=True)

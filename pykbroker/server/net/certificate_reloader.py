@@ -63,8 +63,10 @@ class CertificateReloader:
     @contextmanager
     def _reloading(self) -> Iterator[bool]:
         """Cover one reload of all listeners, and yield whether it was requested."""
-        is_requested, reloaded = self._reload_requested.is_set(), self._reloaded
-        self._reload_requested, self._reloaded = trio.Event(), trio.Event()
+        is_requested = self._reload_requested.is_set()
+        reloaded = self._reloaded
+        self._reload_requested = trio.Event()
+        self._reloaded = trio.Event()
         try:
             yield is_requested
         finally:
@@ -91,7 +93,8 @@ class CertificateReloader:
                 validity_s = certificate.not_after_s - certificate.not_before_s
                 if left_s > min(WARNING_PERIOD_S, validity_s * WARNING_FRACTION):
                     continue
-                key, reason = f"{name} {role}", (certificate.not_after_s, left_s < 0)
+                key = f"{name} {role}"
+                reason = (certificate.not_after_s, left_s < 0)
                 last_reason, again_at_s = self._warn_again_at_s.get(key, (None, 0))
                 if reason == last_reason and now_s < again_at_s:
                     continue
@@ -111,7 +114,8 @@ class CertificateReloader:
     async def _reload(
         self, name: str, tls: ListenerTls, load: Callable[[ListenerSettings], None], is_forced: bool
     ) -> None:
-        settings, logged = ListenerSettings(self._config(), name), self._waiting.pop(name, None)
+        settings = ListenerSettings(self._config(), name)
+        logged = self._waiting.pop(name, None)
         try:
             if not is_forced and not await self._threads.run(tls.has_changed, settings):
                 return

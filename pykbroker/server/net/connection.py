@@ -181,8 +181,10 @@ class Connection:
         self.number = next(CONNECTION_NUMBERS)
         self.max_frame_bytes = max_frame_bytes
         self.limit_name = limit_name
-        self.peer_host, self.peer_port = transport.peer_host, transport.peer_port
-        self.local_host, self.local_port = transport.local_host, transport.local_port
+        self.peer_host = transport.peer_host
+        self.peer_port = transport.peer_port
+        self.local_host = transport.local_host
+        self.local_port = transport.local_port
         self._now_ms = clock.monotonic_ms
         self.last_active_ms = clock.monotonic_ms()
         self.waiting = False
@@ -290,7 +292,10 @@ class Connection:
         if self.closed:
             return
         self.closed = True
-        self._unprocessed, self._frame, self._waiting_buffer, self._outgoing = None, None, None, []
+        self._unprocessed = None
+        self._frame = None
+        self._waiting_buffer = None
+        self._outgoing = []
         self.memory.release_all()
         try:
             with closing(self.transport):
@@ -332,7 +337,8 @@ class Connection:
         Returns:
             Whether there is more work that needs no new event from the transport.
         """
-        has_more, memory = False, self.memory
+        has_more = False
+        memory = self.memory
         deadline_ms = None  # set at the first use of the clock; a turn takes 1 to 2 ms, and shorter ones cost more sends
         while True:
             if self._outgoing_bytes:
@@ -418,11 +424,13 @@ class Connection:
         self._frame_received += count
         self.memory.record_transfer(count)
         if self._frame_received == size:
-            self._unprocessed, self._frame = (frame, 0, size), None
+            self._unprocessed = (frame, 0, size)
+            self._frame = None
 
     def _process(self, data: Buffer, at: int, size: int, deadline_ms: int) -> None:
         """Process the complete frames in `data[at:size]` until the deadline has passed. No response may be pending."""
-        pending, memory = 0, self.memory
+        pending = 0
+        memory = self.memory
         responses = memory.budget.responses
         try:
             while True:
@@ -486,12 +494,14 @@ class Connection:
 
     def _begin_frame(self, head: memoryview, size: int) -> None:
         """Copy the start of a frame into a buffer of its own, which has room for more if the budget allows that."""
-        memory, length = self.memory, frame_buffer_size(len(head), size)
+        memory = self.memory
+        length = frame_buffer_size(len(head), size)
         frame = memory.budget.take_buffer(size) if size > FREE_BYTES else None
         if frame is not None or length > FREE_BYTES:
             pool = memory.charge_request(head, LENGTH_BYTES)
             if not pool.try_acquire(memory, len(frame) if frame else length, size):
-                frame, length = None, max(len(head), FREE_BYTES)
+                frame = None
+                length = max(len(head), FREE_BYTES)
                 pool.hold(memory, length if length > FREE_BYTES else 0)
         self._frame = frame or bytearray(length)
         with memoryview(self._frame) as view:  # assigning to a bytearray's slice would copy `head` twice

@@ -86,7 +86,8 @@ class Listener:
     ) -> None:
         self.name = name
         self._host_name = host_name
-        self.host, self.port = sock.host, sock.port
+        self.host = sock.host
+        self.port = sock.port
         self.connections: dict[Connection, None] = {}  # A dict, because a set's order differs between runs.
         self._sock = sock
         self._service = service

@@ -68,7 +68,8 @@ class MemoryBudget:
     """
 
     def __init__(self, limit: int, clock: Clock, limit_name: str = "queued.max.request.bytes") -> None:
-        size, name = math.inf if limit < 0 else limit, f"({limit_name}={limit})"
+        size = math.inf if limit < 0 else limit
+        name = f"({limit_name}={limit})"
         self.produce = MemoryPool(f"Produce requests {name}", size * PRODUCE_SHARE, clock)
         self.requests = MemoryPool(f"requests {name}", size * REQUESTS_SHARE, clock)
         self.responses = MemoryPool(f"responses {name}", size * RESPONSES_SHARE, clock)

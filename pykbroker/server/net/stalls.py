@@ -25,7 +25,8 @@ class StallTimeout:
 
     def current_ms(self, now_ms: int) -> int:
         if self._halved_ms is not None and now_ms - self._halved_ms > RESTORE_MS:
-            self._timeout_ms, self._halved_ms = STALL_MS, None
+            self._timeout_ms = STALL_MS
+            self._halved_ms = None
         return self._timeout_ms
 
     def record_close(self, now_ms: int) -> None:

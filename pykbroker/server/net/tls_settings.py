@@ -107,12 +107,10 @@ class ListenerTls:
         is_inter_broker: bool = False,
         host: str | None = None,
     ) -> None:
-        self._files, self._uses_sasl, self._is_inter_broker, self._host = (
-            files,
-            uses_sasl,
-            is_inter_broker,
-            host,
-        )
+        self._files = files
+        self._uses_sasl = uses_sasl
+        self._is_inter_broker = is_inter_broker
+        self._host = host
         self._file_stamps: dict[str, tuple[int, int]] = {}  # each file's modification time and size
         self._map_subject: PrincipalMapper
         self._disabled_suites: frozenset[str]  # disabled TLS 1.3 suites, which OpenSSL may still negotiate
@@ -131,11 +129,14 @@ class ListenerTls:
         self._use(settings, loaded)
 
     def _use(self, settings: ListenerSettings, loaded: LoadedTls) -> None:
-        map_subject, principal = principal_mapper(settings), own_principal(settings, loaded)
+        map_subject = principal_mapper(settings)
+        principal = own_principal(settings, loaded)
         suites = frozenset(settings.listing("ssl.cipher.suites"))
         self._disabled_suites = frozenset(TLS_1_3_SUITES) - suites if suites else frozenset()
-        self._map_subject, self.own_principal = map_subject, principal
-        self.context, self.loaded = loaded.server, loaded
+        self._map_subject = map_subject
+        self.own_principal = principal
+        self.context = loaded.server
+        self.loaded = loaded
 
     def load(self, settings: ListenerSettings) -> LoadedTls:
         """Read the stores and build the contexts, without using them yet. Raise ConfigError."""

@@ -35,7 +35,8 @@ class DiskFaults:
 
     def close(self) -> None:
         """Stop reporting failures. They are expected once the log's files have been deleted."""
-        self._closed, self.on_failure = True, None
+        self._closed = True
+        self.on_failure = None
 
     def record_write_failure(self, error: OSError) -> None:
         if not self.write_failed and not self._closed:

@@ -43,7 +43,8 @@ DISK_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT, errno.EROFS)
 PROBE_FILE = "pykbroker.probe"
 PROBE_BYTES = 4 * 1024 * 1024
 PROBE_READ_BYTES = 1024 * 1024
-MIN_PROBE_INTERVAL_S, MAX_PROBE_INTERVAL_S = 5.0, 300.0
+MIN_PROBE_INTERVAL_S = 5.0
+MAX_PROBE_INTERVAL_S = 300.0
 RELAPSE_WINDOW_S = 60.0  # A disk that fails again within this time is probed less often.
 RETRY_S = 0.5
 

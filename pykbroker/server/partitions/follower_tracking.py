@@ -34,7 +34,8 @@ def record_follower_fetch(
     """
     if last_fetched_epoch != NO_EPOCH and diverging_epoch(partition.log, offset, last_fetched_epoch):
         return False
-    followers, log_end_offset = partition.followers, partition.log.log_end_offset
+    followers = partition.followers
+    log_end_offset = partition.log.log_end_offset
     previous_start = -1 if followers is None else followers.log_start_of(broker_id)
     if followers is None or not followers.record_fetch(
         broker_id, offset, log_start_offset, broker_epoch, log_end_offset, partition.clock.monotonic_ms()

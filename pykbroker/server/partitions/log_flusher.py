@@ -59,7 +59,8 @@ class LogFlusher:
 
     async def _flush_and_release(self, log: Log) -> None:
         self.last_flush_ms = self._clock.monotonic_ms()
-        target, flushed = log.log_end_offset, -1
+        target = log.log_end_offset
+        flushed = -1
         try:
             while flushed < target and (job := log.begin_flush()) is not None:
                 try:

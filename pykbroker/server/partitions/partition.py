@@ -93,7 +93,9 @@ class Partition:
         threads: Threads,
         rules: ReplicaOptions,
     ) -> None:
-        self.topic, self.topic_id, self.index = topic, topic_id, index
+        self.topic = topic
+        self.topic_id = topic_id
+        self.index = index
         self.is_internal = is_internal(topic)
         self.log = log
         self.closed = False  # The replica was deleted or shut down, and rejects every use.
@@ -102,7 +104,8 @@ class Partition:
         self.role = Role.FOLLOWER
         self.is_leader = False  # Caches `role is Role.LEADER` for the request path.
         self.in_doubt = False  # Another leader may have been elected (roles.py).
-        self.leader, self.leader_epoch = NO_LEADER, NO_EPOCH
+        self.leader = NO_LEADER
+        self.leader_epoch = NO_EPOCH
         self.replicas: tuple[int, ...] = ()
         self.isr: tuple[int, ...] = ()
         self.followers: LeaderState | None = None  # Set for a LEADER or SUSPENDED replica that has followers.
@@ -123,8 +126,11 @@ class Partition:
         self.waiters = PartitionWaiters()
         self.faults = DiskFaults(topic, index)
         self.flusher = LogFlusher(self.waiters, self.faults, clock, threads, rules.flush_permits)
-        self.broker_id, self.clock, self._threads = broker_id, clock, threads
-        self.rules, self._rejected_batches = rules, rules.rejected_batches
+        self.broker_id = broker_id
+        self.clock = clock
+        self._threads = threads
+        self.rules = rules
+        self._rejected_batches = rules.rejected_batches
         self.update_settings(settings)
 
     def __str__(self) -> str:
@@ -158,7 +164,8 @@ class Partition:
             self.assign_epoch()
 
     def close(self) -> None:
-        self.closed, self.followers = True, None
+        self.closed = True
+        self.followers = None
         self.set_role(Role.RESIGNED)
         self.faults.close()
         self.waiters.wake_all()
@@ -168,7 +175,9 @@ class Partition:
     def resign(self, role: Role = Role.RESIGNED) -> None:
         """Stop leading and forget the followers until the controller names the leader again."""
         self.set_role(role)
-        self.leader, self.followers, self.in_doubt = NO_LEADER, None, True
+        self.leader = NO_LEADER
+        self.followers = None
+        self.in_doubt = True
         self.waiters.wake_all()
 
     def suspend(self) -> None:
@@ -278,7 +287,8 @@ class Partition:
     def set_high_watermark(self, offset: int) -> None:
         """Set the high watermark, clamped to the log. Every change goes through here (invariant 1)."""
         log = self.log
-        start, end = log.log_start_offset, log.log_end_offset
+        start = log.log_start_offset
+        end = log.log_end_offset
         self.high_watermark = end if offset > end else start if offset < start else offset
         log.invalidate_reads()
 
@@ -310,7 +320,8 @@ class Partition:
 
         A fetch reads again only when it may have its min_bytes, because it may have thousands of partitions.
         """
-        waiters, byte_count = self.waiters, self._uncommitted_bytes
+        waiters = self.waiters
+        byte_count = self._uncommitted_bytes
         read_uncommitted, read_committed, read_all = waiters.fetches
         if self.is_leader and self.high_watermark == self.log.log_end_offset:
             self._uncommitted_bytes = 0
@@ -500,7 +511,8 @@ class Partition:
         last_sequence = None
         if producer is not None and producer.epoch == batch.producer_epoch and producer.batches:
             last_sequence = producer.batches[-1].last_sequence
-        key, now_ms = (self.topic_id, self.index), self.clock.monotonic_ms()
+        key = (self.topic_id, self.index)
+        now_ms = self.clock.monotonic_ms()
         code = self._rejected_batches.error_for(key, batch, last_sequence, now_ms)
         if code is not None:
             raise ApiError(code, "an earlier batch of this producer was rejected and must be retried first")
@@ -623,7 +635,8 @@ class Partition:
             ApiError: OFFSET_OUT_OF_RANGE.
             OSError: The read failed.
         """
-        log, high_watermark = self.log, self.high_watermark
+        log = self.log
+        high_watermark = self.high_watermark
         if last_fetched_epoch != NO_EPOCH:
             diverging = diverging_epoch(log, offset, last_fetched_epoch)
             if diverging is not None:

@@ -94,7 +94,8 @@ class PartitionSettings:
         settings = self.resolve(overrides)
         if self.adjust is not None:
             settings = self.adjust(topic, settings)
-        self._overrides[topic], self._settings[topic] = overrides, settings
+        self._overrides[topic] = overrides
+        self._settings[topic] = settings
         if settings != before:
             self._outdated.update(dict.fromkeys(self._partitions_of(topic)))
         if settings.flush_ms != (NEVER if before is None else before.flush_ms):

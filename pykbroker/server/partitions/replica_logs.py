@@ -119,7 +119,9 @@ class ReplicaLogs:
         self._recovery_ended = trio.Event()
 
     def _open(self, command: HostReplica, settings: TopicSettings) -> Log:
-        dirs, key, now_ms = self._log_dirs, (command.topic, command.partition.index), self._clock.now_ms()
+        dirs = self._log_dirs
+        key = (command.topic, command.partition.index)
+        now_ms = self._clock.now_ms()
         log = dirs.get(*key)
         if key in dirs.deferred:
             log = dirs.open_deferred(key, settings, now_ms)
@@ -143,7 +145,8 @@ class ReplicaLogs:
 
         The broker then begins a new log incarnation (server/registration.py). Call this before the first append.
         """
-        dirs, key = self._log_dirs, (log.topic, log.partition)
+        dirs = self._log_dirs
+        key = (log.topic, log.partition)
         if key not in dirs.suspect:
             return False
         dirs.suspect.discard(key)

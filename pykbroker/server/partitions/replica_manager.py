@@ -273,7 +273,8 @@ class ReplicaManager:
             self._host(command)
 
     def _host(self, command: HostReplica) -> None:
-        name, index = command.topic, command.partition.index
+        name = command.topic
+        index = command.partition.index
         hosted = self._topics.get(name, {}).get(index)
         if hosted is not None:
             self._apply_state(hosted, command.partition)
@@ -323,7 +324,8 @@ class ReplicaManager:
         This holds for a leader whose log was closed by a clean shutdown, and for the only replica of a new partition,
         of which one topic may have ten thousand.
         """
-        key, partition = (command.topic, command.partition.index), command.partition
+        key = (command.topic, command.partition.index)
+        partition = command.partition
         if partition.leader != self._broker_id:
             return False
         dirs = self._log_dirs
@@ -450,7 +452,8 @@ class ReplicaManager:
                     raise
             yield
         finally:
-            hosted, deferred = self._topics.get(topic.name, {}), self._deferred.get(topic.name, {})
+            hosted = self._topics.get(topic.name, {})
+            deferred = self._deferred.get(topic.name, {})
             for index in local_isrs:
                 if not (index in hosted or index in deferred or (topic.name, index) in self._failed):
                     self.logs.delete(topic.name, index)
@@ -476,7 +479,9 @@ class ReplicaManager:
 
     def reopen(self, partition: Partition) -> None:
         """Recover the log of a follower whose truncation failed halfway, as a startup would."""
-        name, index, error = partition.topic, partition.index, partition.log.failure
+        name = partition.topic
+        index = partition.index
+        error = partition.log.failure
         if error is None or partition.closed or partition.is_leader:
             return
         self._remove(name, index)

@@ -200,7 +200,9 @@ class FetchWaiter:
         if self._state != SUSPENDED or isolation != self._isolation or partitions != self._partitions:
             self.close_if_suspended()
             return False
-        self._state, self._missing_bytes, self.on_resume = WAITING, 1, on_resume
+        self._state = WAITING
+        self._missing_bytes = 1
+        self.on_resume = on_resume
         return True
 
     def forbid_reuse(self) -> None:

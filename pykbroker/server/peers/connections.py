@@ -63,7 +63,8 @@ class Peers:
 
     def new_peer(self, broker: BrokerImage, purpose: str = "controller") -> Peer:
         """Return a new connection, which the caller must close."""
-        endpoint, protocol = self._endpoint(broker), self._inter_broker.protocol
+        endpoint = self._endpoint(broker)
+        protocol = self._inter_broker.protocol
         client_id = broker_client_id(self._broker_id, purpose)
         if endpoint is None:
             return Peer(_no_listener(broker.id, protocol), broker.endpoints[0].host, 0, client_id)

@@ -33,7 +33,8 @@ class GssapiClient:
     """The `SaslClient` for one authentication. The constructor may wait for the KDC, and raises GSSError."""
 
     def __init__(self, credentials: raw.Creds, target: raw.Name) -> None:
-        self._credentials, self._target = credentials, target
+        self._credentials = credentials
+        self._target = target
         self._context = None
         self._is_established = self._has_chosen_layer = False
         self._first = self._continue(None)

@@ -132,7 +132,8 @@ class TokenCache:
             self._failure = f"failed to get a token from {request.location}: {error}"
             raise CredentialsUnavailable(self._failure) from error
         self._failures = 0
-        self._token, self._expires_ms = token, expires_ms
+        self._token = token
+        self._expires_ms = expires_ms
         self._fresh_until_ms = now_ms + int((expires_ms - now_ms) * self._timing.window_factor)
 
 

@@ -45,7 +45,8 @@ class Peer(trio.abc.AsyncResource):
         self, connect: Connect, host: str, port: int, client_id: str, expected: ExpectedBroker | None = None
     ) -> None:
         self.expected = expected
-        self.host, self.port = host, port
+        self.host = host
+        self.port = port
         self._connect = connect
         self.client_id = client_id
         self._stream: trio.abc.Stream | None = None

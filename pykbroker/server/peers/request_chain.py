@@ -57,7 +57,8 @@ class RequestChain(Generic[Request, Response]):
         self._connect_transport = connect_transport
         self._poller = poller
         self._clock = clock
-        self._host, self._port = host, port
+        self._host = host
+        self._port = port
         self._client_id = client_id
         self._api = api
         self._connection: Connection | None = None
@@ -73,13 +74,15 @@ class RequestChain(Generic[Request, Response]):
 
         Raise Unreachable if the connection fails. Cancellation closes the connection.
         """
-        self._next_request, self._unsent = next_request, request
+        self._next_request = next_request
+        self._unsent = request
         try:
             while self._unsent is not None:
                 request, self._unsent = self._unsent, None
                 if self._session is not None and self._session.needs_renewal():
                     self.close()
-                self._finished, self._failure = trio.Event(), None
+                self._finished = trio.Event()
+                self._failure = None
                 connection = self._connection or await self._connect()
                 if self._unverified is None:
                     connection.reply(self._encode(request))

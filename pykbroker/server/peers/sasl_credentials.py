@@ -37,7 +37,8 @@ def credentials_from_jaas(jaas: str | None, setting: str, mechanism: str, clock:
     """Return the credentials in a JAAS config, or raise ConfigError for `setting`."""
     module = PLAIN_MODULE if mechanism == "PLAIN" else SCRAM_MODULE
     options = module_options(jaas, setting, module)
-    user, password = options.get("username"), options.get("password")
+    user = options.get("username")
+    password = options.get("password")
     if not user or not password:
         fix = (
             f"the {mechanism} user name or password is missing; give"

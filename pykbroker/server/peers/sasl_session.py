@@ -34,7 +34,8 @@ class SessionStream(trio.abc.Stream):
     """A stream and its session."""
 
     def __init__(self, stream: trio.abc.Stream, session: SaslSession) -> None:
-        self._stream, self.session = stream, session
+        self._stream = stream
+        self.session = session
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
         await self._stream.send_all(data)
@@ -54,8 +55,13 @@ class SessionTransport:
 
     def __init__(self, transport: Transport, session: SaslSession) -> None:
         self.session = session
-        self.peer_host, self.peer_port = transport.peer_host, transport.peer_port
-        self.local_host, self.local_port = transport.local_host, transport.local_port
-        self.receive, self.receive_into = transport.receive, transport.receive_into
-        self.send, self.send_stored = transport.send, transport.send_stored
-        self.fileno, self.close = transport.fileno, transport.close
+        self.peer_host = transport.peer_host
+        self.peer_port = transport.peer_port
+        self.local_host = transport.local_host
+        self.local_port = transport.local_port
+        self.receive = transport.receive
+        self.receive_into = transport.receive_into
+        self.send = transport.send
+        self.send_stored = transport.send_stored
+        self.fileno = transport.fileno
+        self.close = transport.close

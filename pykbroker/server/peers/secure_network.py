@@ -55,7 +55,9 @@ class SecureNetwork:
         authenticate: Authenticate | None,
         poller: Callable[[], Poller],
     ) -> None:
-        self._network, self._threads, self._clock = world.network, world.threads, world.clock
+        self._network = world.network
+        self._threads = world.threads
+        self._clock = world.clock
         self._tls = tls
         self._authenticate = authenticate
         self._poller = poller
@@ -87,7 +89,8 @@ class SecureNetwork:
         transport = await self._network.connect_transport(host, port)
         try:
             if self._tls is not None:
-                context, poller = self._tls(), self._poller()
+                context = self._tls()
+                poller = self._poller()
                 transport = await handshake(transport, context, poller, self._threads.run, server_name=host)
             if self._authenticate is not None:
                 stream = TransportStream(transport, self._poller())

@@ -42,7 +42,8 @@ class FetchSessionHandler:
     """Remembers the fetch positions that the leader knows, so that a request carries only the changes."""
 
     def __init__(self) -> None:
-        self.id, self.epoch = NO_SESSION, 0
+        self.id = NO_SESSION
+        self.epoch = 0
         self._sent: dict[TopicIdPartition, FetchPosition] = {}
 
     def restart(self) -> None:

@@ -250,7 +250,8 @@ class ReplicaFetcher:
     def _fetch_positions(self, keys: list[TopicIdPartition]) -> dict[TopicIdPartition, FetchPosition]:
         """Return the positions of those partitions that can be fetched now."""
         now_ms = self._clock.monotonic_ms()
-        positions, is_syncing = {}, False
+        positions = {}
+        is_syncing = False
         for key in keys:
             partition = self.partitions[key]
             delayed = self._delayed.get(key)
@@ -359,7 +360,8 @@ class ReplicaFetcher:
     async def _process_deferred(
         self, data: PartitionData, key: TopicIdPartition, partition: Partition
     ) -> None:
-        file, epoch = None, partition.leader_epoch
+        file = None
+        epoch = partition.leader_epoch
         if data.records is not None and len(data.records) >= LARGE_BATCH_BYTES:
             file = await partition.write_large_batches(data.records)
         if data.diverging_epoch is not None and data.diverging_epoch.end_offset >= 0:

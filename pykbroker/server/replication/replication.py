@@ -103,11 +103,10 @@ class Replication:
 
     def __init__(self, broker: ReplicatingBroker) -> None:
         self._broker = broker
-        config, replicas = broker.config, broker.replicas
-        wait_ms, lag_ms = (
-            config.integer("replica.fetch.wait.max.ms"),
-            config.integer("replica.lag.time.max.ms"),
-        )
+        config = broker.config
+        replicas = broker.replicas
+        wait_ms = config.integer("replica.fetch.wait.max.ms")
+        lag_ms = config.integer("replica.lag.time.max.ms")
         self._fetcher_options = FetcherOptions(
             wait_ms,
             config.integer("replica.fetch.min.bytes"),
@@ -211,7 +210,8 @@ class Replication:
     async def _send_isr_changes(
         self, proposals: list[PendingIsrChange]
     ) -> Mapping[Partition, IsrChangeResult]:
-        broker, registered = self._broker, self._broker.registration.current
+        broker = self._broker
+        registered = self._broker.registration.current
         if registered is None:
             return {}
         changes = {

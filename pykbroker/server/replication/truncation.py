@@ -68,13 +68,16 @@ async def truncate_committed(partition: Partition, offset: int, is_followed: Cal
     shows what is needed then.
     """
     log = partition.log
-    quarantine, split = Quarantine(log.pool, log.path, log.log_end_offset), log.segment_split_by(offset)
+    quarantine = Quarantine(log.pool, log.path, log.log_end_offset)
+    split = log.segment_split_by(offset)
     try:
         if split is not None:
             await partition.run_in_thread(quarantine.prepare_copy(split, offset))
             if not is_followed() or partition.log is not log or log.segment_split_by(offset) is not split:
                 return
-        end, committed, protected = log.log_end_offset, partition.high_watermark, log.protected_end
+        end = log.log_end_offset
+        committed = partition.high_watermark
+        protected = log.protected_end
         log.truncate_to(offset, quarantine)
     finally:
         log.refresh_quarantine()

@@ -70,8 +70,13 @@ class SecureControllerListener(trio.abc.Listener[trio.abc.Stream]):
         sasl: EnabledMechanisms | None,
         own_principal: Callable[[], Principal | None],
     ) -> None:
-        self._address, self._socket, self._world = address, socket, world
-        self._access, self._tls, self._sasl, self._own_principal = access, tls, sasl, own_principal
+        self._address = address
+        self._socket = socket
+        self._world = world
+        self._access = access
+        self._tls = tls
+        self._sasl = sasl
+        self._own_principal = own_principal
         self._sender, self._receiver = trio.open_memory_channel[trio.abc.Stream](0)
         self._unauthenticated = PendingConnections(world.clock, IDLE_TIMEOUT_MS)
         self._sessions = WeakValueDictionary[tuple[str, Principal, str | None], SharedSession]()
@@ -150,7 +155,8 @@ class SecureControllerListener(trio.abc.Listener[trio.abc.Stream]):
         scope: trio.CancelScope,
     ) -> None:
         """Finish the checks after the TLS handshake, if any, and hand the connection to `accept`."""
-        host, guarded = transport.peer_host, GuardedTransport(transport)
+        host = transport.peer_host
+        guarded = GuardedTransport(transport)
         to_close: Transport | TransportStream | None = transport
         try:
             with scope:
@@ -159,7 +165,8 @@ class SecureControllerListener(trio.abc.Listener[trio.abc.Stream]):
                 if self._sasl is None:
                     self._authorize(host, principal)
                 else:
-                    authorize, world = partial(self._authorize, host), self._world
+                    authorize = partial(self._authorize, host)
+                    world = self._world
                     peer = await authenticate(
                         stream, self._sasl, world.threads, authorize, world.clock.now_ms
                     )
@@ -220,8 +227,10 @@ class GuardedTransport:
 
     def __init__(self, transport: Transport) -> None:
         self.check: Callable[[], None] = lambda: None
-        self.peer_host, self.peer_port = transport.peer_host, transport.peer_port
-        self.local_host, self.local_port = transport.local_host, transport.local_port
+        self.peer_host = transport.peer_host
+        self.peer_port = transport.peer_port
+        self.local_host = transport.local_host
+        self.local_port = transport.local_port
         self._transport = transport
         self._next_check_at = 0.0
 

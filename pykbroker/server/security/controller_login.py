@@ -29,7 +29,8 @@ if TYPE_CHECKING:
 
 MECHANISM = "sasl.mechanism.controller.protocol"
 CHECK_INTERVAL_S = 0.25
-RENEWAL_TIMEOUT_S, RETRY_S = 5.0, 0.75
+RENEWAL_TIMEOUT_S = 5.0
+RETRY_S = 0.75
 
 
 class ControllerLogin:
@@ -40,7 +41,8 @@ class ControllerLogin:
     """
 
     def __init__(self, config: BrokerConfig, plan: QuorumPlan, world: World) -> None:
-        self._world, self._voters = world, plan.voters
+        self._world = world
+        self._voters = plan.voters
         self._client_id = f"node-{config.integer('broker.id')}-{world.clock.random_bytes(16).hex()}"
         self._sessions: dict[
             tuple[str, int], SaslSession

@@ -59,7 +59,8 @@ async def authenticate(
         AccessDenied, BrokenResourceError
     """
     header, handshake = await _receive(stream, SaslHandshakeRequest)
-    mechanism, enabled = handshake.mechanism, offered.names
+    mechanism = handshake.mechanism
+    enabled = offered.names
     code = ErrorCode.NONE if mechanism in enabled else ErrorCode.UNSUPPORTED_SASL_MECHANISM
     await _send(stream, header, SaslHandshakeResponse(error_code=code, mechanisms=enabled))
     if code:

@@ -115,7 +115,8 @@ class JwksVerifier:
         }
 
     def __call__(self, token: Jwt) -> None:
-        algorithm, key_id = token.header.get("alg"), token.header.get("kid")
+        algorithm = token.header.get("alg")
+        key_id = token.header.get("kid")
         if not isinstance(algorithm, str) or algorithm not in self._verify:
             raise InvalidToken("the token is not signed with a supported public-key algorithm")
         if "crit" in token.header or not isinstance(key_id, str | None):
@@ -200,8 +201,10 @@ class OAuthBearerSaslServer:
 
 def prepare(context: MechanismContext) -> SaslServerFactory:
     """Read the listener's OAUTHBEARER settings. Raise ConfigError if they are invalid."""
-    settings, clock = context.settings, context.world.clock
-    handler_class, url = settings.text(CALLBACK_HANDLER), settings.text(JWKS_URL)
+    settings = context.settings
+    clock = context.world.clock
+    handler_class = settings.text(CALLBACK_HANDLER)
+    url = settings.text(JWKS_URL)
     options = login_options(settings, OAUTH_MODULE)
     if handler_class == UNSECURED_VALIDATOR_HANDLER or (
         not (handler_class or url) and unsecured_tokens.has_unsecured_options(options)
@@ -255,7 +258,8 @@ def claim_rules(settings: ListenerSettings) -> ClaimRules:
     """Return the claim rules for signed tokens. Raise ConfigError if the issuer or audience is missing without an
     opt-out.
     """
-    issuer, audiences = settings.text(ISSUER), settings.listing(AUDIENCE)
+    issuer = settings.text(ISSUER)
+    audiences = settings.listing(AUDIENCE)
     for name, value, opt_out in (
         (ISSUER, issuer, "sasl.oauthbearer.allow.unverified.issuer"),
         (AUDIENCE, audiences, "sasl.oauthbearer.allow.unverified.audience"),

@@ -54,7 +54,8 @@ T = TypeVar("T", Rate, TokenBucket)
 
 def quota_windows(config: BrokerConfig) -> tuple[Windows, Windows]:
     """Return the windows for rate quotas and for the controller mutation quota."""
-    number, seconds = config.integer("quota.window.num"), config.integer("quota.window.size.seconds")
+    number = config.integer("quota.window.num")
+    seconds = config.integer("quota.window.size.seconds")
     mutation_number = config.integer("controller.quota.window.num")
     mutation_seconds = config.integer("controller.quota.window.size.seconds")
     return Windows(number, 1000 * seconds), Windows(mutation_number, 1000 * mutation_seconds)

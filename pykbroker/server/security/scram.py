@@ -71,7 +71,8 @@ def own_user(settings: ListenerSettings) -> dict[str, str]:
         options = module_options(settings.text(JAAS), settings.name(JAAS), SCRAM_MODULE)
     except ConfigError:  # A node that needs these credentials to connect reports the error.
         return {}
-    user, password = options.get("username"), options.get("password")
+    user = options.get("username")
+    password = options.get("password")
     return {user: password} if user and password else {}
 
 

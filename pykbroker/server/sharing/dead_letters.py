@@ -94,7 +94,8 @@ class DeadLetterWriter(NamedTuple):
 
     async def _get_or_create_topic(self, name: str) -> TopicImage:
         """Return the dead-letter topic, creating it if that is enabled. Raise ApiError if it may not be used."""
-        config, topic = self.config(), self.image().topics.get(name)
+        config = self.config()
+        topic = self.image().topics.get(name)
         name_prefix = config.text("errors.deadletterqueue.topic.name.prefix") or ""
         problem = None
         if name.startswith("__") or not name.startswith(name_prefix):
@@ -147,7 +148,8 @@ class DeadLetterWriter(NamedTuple):
         dead_letters: Sequence[DeadLetterBatch],
     ) -> AsyncGenerator[bytes, None]:
         """Yield the dead letters in batches that fit the topic's size limit."""
-        now_ms, size = self.clock.now_ms(), 0
+        now_ms = self.clock.now_ms()
+        size = 0
         topic = self.image().topics.get(settings.dead_letter_topic)
         topic_limit = None if topic is None else topic.config.get("max.message.bytes")
         max_bytes = min(MAX_BATCH_BYTES, int(topic_limit or self.config().integer("message.max.bytes")))
@@ -180,7 +182,8 @@ class DeadLetterWriter(NamedTuple):
                 )
                 if records and (size + record_bytes > max_bytes or len(records) >= MAX_BATCH_RECORDS):
                     yield build_batch(records)
-                    records, size = [], 0
+                    records = []
+                    size = 0
                 records.append(Record(0, now_ms, key, value, headers))
                 size += record_bytes
         if records:

@@ -66,7 +66,8 @@ FATAL_ERRORS = (
 DEAD_LETTER_VERSION = 2  # The level of the feature share.version that enables dead-letter queues.
 WRITE_BACKOFF_S = 5  # The delay before retrying a failed state write.
 # For share-partitions that finish loading after their last session has ended.
-IDLE_TIMEOUT_S, MAX_IDLE_PARTITIONS = 30, 1_000
+IDLE_TIMEOUT_S = 30
+MAX_IDLE_PARTITIONS = 1_000
 MAX_EMPTY_READS = 10  # The limit of consecutive reads that find nothing to deliver.
 
 
@@ -229,7 +230,8 @@ class SharePartitionManager:
 
     async def _initialize_start_offset(self, opened: OpenSharePartition, epoch: int) -> int:
         """Choose the start offset for a group that has none yet, and store it unless the reset strategy is earliest."""
-        partition, start = opened.partition, await self._reset_offset(opened)
+        partition = opened.partition
+        start = await self._reset_offset(opened)
         if timestamp_for(self.settings(opened.key.group_id).offset_reset, 0) != EARLIEST:
             # Unless it is stored, the next load would choose a later offset, and the group would miss records.
             first = WriteState(opened.key, epoch, opened.leader_epoch, start, 0, ())
@@ -287,7 +289,8 @@ class SharePartitionManager:
         The result is empty if no records are available or the state is still loading. Raise ApiError or OSError if the
         log cannot be read.
         """
-        partition, shared = opened.partition, opened.shared
+        partition = opened.partition
+        shared = opened.shared
         settings = self.settings(opened.key.group_id)
         if shared is None:
             return b"", []
@@ -311,7 +314,8 @@ class SharePartitionManager:
 
     def available_bytes(self, opened: OpenSharePartition, max_bytes: int, isolation: int) -> int:
         """Return how many bytes count towards min_bytes, without acquiring them. Raise OSError as `acquire` does."""
-        shared, partition = opened.shared, opened.partition
+        shared = opened.shared
+        partition = opened.partition
         if shared is None or not shared.can_acquire(self.settings(opened.key.group_id)):
             return 0
         offset = max(shared.next_offset, partition.log_start_offset)
@@ -328,7 +332,8 @@ class SharePartitionManager:
         acknowledgements: Mapping[TopicIdPartition, Sequence[AcknowledgementBatch]],
     ) -> dict[TopicIdPartition, ErrorCode]:
         """Apply a member's acknowledgements, and return each partition's error code once they are stored."""
-        settings, now_ms = self.settings(session_key.group_id), self._clock.monotonic_ms()
+        settings = self.settings(session_key.group_id)
+        now_ms = self._clock.monotonic_ms()
         codes: dict[TopicIdPartition, ErrorCode] = {}
         writes: list[tuple[OpenSharePartition, list[StateBatch]]] = []
         for topic_partition, batches in acknowledgements.items():
@@ -367,7 +372,8 @@ class SharePartitionManager:
         commands = []
         for opened, changes in writes:
             assert opened.shared is not None
-            shared, all_changes = opened.shared, (*opened.unwritten, *changes)
+            shared = opened.shared
+            all_changes = (*opened.unwritten, *changes)
             shared.has_unstored_progress = False
             commands.append(
                 WriteState(
@@ -431,7 +437,8 @@ class SharePartitionManager:
 
     async def _archive(self, opened: OpenSharePartition) -> None:
         """Write the pending dead letters to the group's dead-letter topic, and only then archive them."""
-        group_id, shared = opened.key.group_id, opened.shared
+        group_id = opened.key.group_id
+        shared = opened.shared
         assert shared is not None
         while (
             self._open.get(opened.key) is opened
@@ -547,7 +554,8 @@ class SharePartitionManager:
         self._connections.pop(session_key, None)
         if session is None:
             return []
-        writes, settings = [], self.settings(session_key.group_id)
+        writes = []
+        settings = self.settings(session_key.group_id)
         for topic_partition in session.partitions:
             opened = self._open.get(ShareKey(session_key.group_id, *topic_partition))
             if opened is not None and opened.shared is not None and opened.is_leader:

@@ -40,7 +40,8 @@ MIN_FREE_BYTES = PROBE_BYTES
 RESERVE_FILE = "pykbroker.reserve"
 RESERVE_BYTES = 256 * 1024
 MAX_COPY_BYTES = 8 * 1024 * 1024  # Step 3 writes on the event loop.
-CHECK_INTERVAL_S, FULL_INTERVAL_S = 5.0, 2.0
+CHECK_INTERVAL_S = 5.0
+FULL_INTERVAL_S = 2.0
 MB = 1_000_000
 
 
@@ -66,7 +67,8 @@ class FullDisks:
     async def run(self) -> None:
         """Run until cancelled."""
         with ExitStack() as stack:
-            files, dirs = self._log_dirs.files, self._log_dirs.dirs
+            files = self._log_dirs.files
+            dirs = self._log_dirs.dirs
             reserves = [
                 stack.enter_context(closing(DiskReserve(files, f"{each.path}/{RESERVE_FILE}", 0)))
                 for each in dirs
@@ -182,7 +184,8 @@ class FullDisks:
 
     def _log_too_large(self, partition: Partition, shrink: SegmentShrink, reserve: DiskReserve) -> None:
         """Log once for each segment why its deleted records still take much space."""
-        deleted, base_offset = shrink.end - shrink.size, shrink.segment.base_offset
+        deleted = shrink.end - shrink.size
+        base_offset = shrink.segment.base_offset
         if deleted >= MIN_FREE_BYTES and self._too_large.get(partition) != base_offset:
             self._too_large[partition] = base_offset
             segments = partition.log.segments

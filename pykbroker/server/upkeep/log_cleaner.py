@@ -122,7 +122,8 @@ class LogCleaner:
 
     def _plan(self, partition: Partition) -> CompactionPlan | None:
         """Return the plan for a pass if one is due now. This first rolls an internal topic's oversized active segment."""
-        log, settings = partition.log, partition.settings
+        log = partition.log
+        settings = partition.settings
         needs_roll = partition.is_internal and log.segments.active.size > MAX_INTERNAL_ACTIVE_BYTES
         if not settings.is_compacted or not (len(log.segments) > 1 or needs_roll) or log.failure is not None:
             return None
@@ -181,7 +182,8 @@ class LogCleaner:
             self._pass_ended.set()
 
     async def _run_pass(self, nursery: trio.Nursery, partition: Partition, plan: CompactionPlan) -> None:
-        log, truncations = partition.log, partition.log.truncations
+        log = partition.log
+        truncations = partition.log.truncations
         if log.recovery_point < log.log_end_offset:
             # Otherwise a crash could lose a record or its commit marker after compaction has removed its predecessor.
             await partition.flush()

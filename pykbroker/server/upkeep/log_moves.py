@@ -90,7 +90,8 @@ class LogMoves:
             await self._has_request.wait()
 
     async def _move(self, partition: Partition, to: LogDir) -> None:
-        dirs, clock = self._log_dirs, self._clock
+        dirs = self._log_dirs
+        clock = self._clock
         move = move_switch.begin(dirs, partition.log, to, clock.random_bytes(16), clock.now_ms())
         try:
             await self._threads.run(move.sync_topic_id)

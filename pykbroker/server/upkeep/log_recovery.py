@@ -58,7 +58,9 @@ class LogRecovery:
         """Run the jobs until none is left. This can be cancelled at any time."""
         if not self._log_dirs.queued:
             return
-        started_ms, self._done, self._scanned = self._clock.monotonic_ms(), 0, 0
+        started_ms = self._clock.monotonic_ms()
+        self._done = 0
+        self._scanned = 0
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._report_progress)
             async with trio.open_nursery() as workers:

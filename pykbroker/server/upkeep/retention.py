@@ -109,7 +109,9 @@ class Retention:
 
     def _delete_expired(self, partition: Partition, reserve: DiskReserve | None = None) -> bool:
         """Delete a log's expired segments, and return whether there may be more. `reserve` is that of a full disk."""
-        log, now_ms, start = partition.log, self._time.now_ms(), partition.log.log_start_offset
+        log = partition.log
+        now_ms = self._time.now_ms()
+        start = partition.log.log_start_offset
         if partition.closed or log.failure is not None:
             return False
         try:
@@ -166,7 +168,8 @@ class Retention:
 
     async def _check_timestamps(self, partition: Partition) -> bool:
         """Scan a segment if retention or compaction needs that to know its age, and return whether one was scanned."""
-        log, now_ms = partition.log, self._time.now_ms()
+        log = partition.log
+        now_ms = self._time.now_ms()
         if partition.closed or log.failure is not None:
             return False
         segment: LogSegment | None = log.segments[0]

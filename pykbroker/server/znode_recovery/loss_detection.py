@@ -183,7 +183,8 @@ class MetadataRecovery:
 
     async def detect_loss_at_startup(self) -> MetadataLoss | None:
         """Like `detect_loss`, but raise StartError if the settings point to the wrong store (wrong_store.py)."""
-        doubt, cluster_id = await self.detect_loss(), self._log_dirs.cluster_id
+        doubt = await self.detect_loss()
+        cluster_id = self._log_dirs.cluster_id
         if doubt is None or not doubt.detected_locally or not cluster_id:
             return doubt
         found_id = await self._stored_cluster_id()
@@ -215,7 +216,8 @@ class MetadataRecovery:
         count_stat = await store.exists(znodes.change_count_path(self._broker_id))
         if count_stat is None or (parent is not None and parent.czxid < count_stat.mzxid):
             return False
-        names, is_lost = topic_names((await self._latest_copy()).znodes), False
+        names = topic_names((await self._latest_copy()).znodes)
+        is_lost = False
         if names.keys() & self._metadata.image.topic_names.keys():
             return False  # The controller still knows them, and rewrites them.
         try:
@@ -261,10 +263,12 @@ class MetadataRecovery:
         """
         from pykbroker.server.znode_recovery.restore_from_logs import LogReporter, version_of  # noqa: PLC0415
 
-        files, paths = self._log_dirs.files, self._log_dirs.paths if has_logs else ()
+        files = self._log_dirs.files
+        paths = self._log_dirs.paths if has_logs else ()
         copy = await self._threads.run(metadata_copy.read, files, paths)
         copy = await self._threads.run(self._with_acls, copy)
-        version, acl_version = version_of(copy), None
+        version = version_of(copy)
+        acl_version = None
         if self._authorizer is not None and self._authorizer.is_loaded:  # They were current until the loss.
             epoch = max(version.controller_epoch, self._metadata.image.controller_epoch)
             acl_version = CopyVersion(version.losses, epoch, LATEST_ZXID)
@@ -322,7 +326,8 @@ class MetadataRecovery:
 
     def _has_content_changed(self) -> bool:
         """Return whether the copy's content would differ now, apart from its change count."""
-        written, image = self._written, self._metadata.image
+        written = self._written
+        image = self._metadata.image
         if written is None or self._acl_version() != self._written_acls:
             return True
         return written is not image and (
@@ -369,10 +374,12 @@ class MetadataRecovery:
             return True
         if await self._is_store_outdated():
             return False
-        image, changes = self._metadata.image, self._acl_version()
+        image = self._metadata.image
+        changes = self._acl_version()
         if not await self._write(image):
             return False
-        self._written, self._written_acls = image, changes
+        self._written = image
+        self._written_acls = changes
         return True
 
     async def _is_store_outdated(self) -> bool:
@@ -434,7 +441,8 @@ class MetadataRecovery:
 
         Without these entries, a broker whose image lags would claim that the topics were deleted.
         """
-        zxid, missing = count.number, set[str]()
+        zxid = count.number
+        missing = set[str]()
         if self._store.is_shared:
             store = self._store.store
             missing = {*await children(store, znodes.BROKER_TOPICS)} - image.topics.keys()

@@ -78,7 +78,8 @@ async def begin_run(
         last = await last_run(store, broker_id)
     else:
         last = LastRun(directories=log_incarnation.read_directory_count(log_dirs.files, log_dirs.dirs))
-    files, dirs = log_dirs.files, log_dirs.dirs
+    files = log_dirs.files
+    dirs = log_dirs.dirs
     with start_errors(dirs[0].path):
         lives_on = log_incarnation.incarnation_continues(files, dirs, unclean_shutdown)
         found = log_incarnation.compare_with_last_run(
@@ -120,7 +121,8 @@ async def record_run(store: Store, broker_id: int, new_run: NewRun) -> None:
     """
     if new_run.number is None:
         return
-    path, data = znodes.run_path(broker_id), znodes.format_run(*new_run.number)
+    path = znodes.run_path(broker_id)
+    data = znodes.format_run(*new_run.number)
     while True:
         with suppress(ConnectionLoss, NodeExists):  # Read it again.
             if await store.exists(path):

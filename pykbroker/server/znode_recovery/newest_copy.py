@@ -142,7 +142,8 @@ class CopyMerger(NamedTuple):
     async def _merge_entry(self, section: Section, path: str, previous: Manifest) -> None:
         wanted = section.entries.get(path)
         while True:
-            data, stat = None, None
+            data = None
+            stat = None
             with suppress(NoNode):
                 raw, stat = await self.store.get(path)
                 data = section.normalize(path, raw)

@@ -75,7 +75,8 @@ class LogReporter(BrokerLogs):
         """
         start_zxid = await self._join_recovery(detected_locally)
         await self._wait_for_stale_brokers(start_zxid, stale_session_s)
-        current, missing = await stray_rounds.read_round(self.store), await self._topics_for_round(start_zxid)
+        current = await stray_rounds.read_round(self.store)
+        missing = await self._topics_for_round(start_zxid)
         reporter = self._replace(skipped=current.topics | missing)
         if not start_zxid or self.is_alone:
             outcomes = await reporter._report(detected_locally, start_zxid, 0)
@@ -100,7 +101,8 @@ class LogReporter(BrokerLogs):
                 else:
                     unaware_log_ends[each] = ends
         controller_epoch = await self._raise_controller_epoch(start_zxid)
-        reporter, is_newest = self, True
+        reporter = self
+        is_newest = True
         if start_zxid:
             # The change count of a copy from before an earlier loss is not comparable.
             detected_locally |= self.is_newer_than_store and self.copy.count.losses + 1 >= progress.losses
@@ -130,7 +132,8 @@ class LogReporter(BrokerLogs):
         """Take this broker's turn in a round of `pykbroker recover` (stray_rounds.py), and add the `missing` topics."""
         async with exclusive_report(self.store):
             current = await stray_rounds.read_round(self.store)
-            names, finished = sorted(current.topics.union(missing)), current.finished | {self.broker_id}
+            names = sorted(current.topics.union(missing))
+            finished = current.finished | {self.broker_id}
             await stray_rounds.record_round(self.store, current.finished, names)
             context = RecoveryContext(
                 start_zxid=0,
@@ -241,7 +244,8 @@ class LogReporter(BrokerLogs):
         Return a reporter without the topics that were deleted after the copy was written, and whether it is the newest
         copy so far.
         """
-        copied, version = self.copy.znodes, version_of(self.copy)
+        copied = self.copy.znodes
+        version = version_of(self.copy)
         if not copied:
             return self, True
         if not merger.is_newer_than_store and cause != recovery_progress.TOPICS_DELETED:

@@ -67,7 +67,8 @@ class ConfigSection:
 
     def __init__(self, copied: Mapping[str, bytes], version: CopyVersion, is_alone: bool) -> None:
         self.version = version
-        self._topic_ids, self._is_alone = topic_ids(copied), is_alone
+        self._topic_ids = topic_ids(copied)
+        self._is_alone = is_alone
         configs = {znodes.topic_config_path(name): EMPTY_CONFIG for name in self._topic_ids}
         configs |= {path: data for path, data in copied.items() if path.startswith(f"{znodes.CONFIG}/")}
         self.entries: Mapping[str, bytes] = {

@@ -138,7 +138,8 @@ class TopicRecovery:
     """
 
     def __init__(self, reporter: BrokerLogs, context: RecoveryContext) -> None:
-        self._reporter, self._store = reporter, reporter.store
+        self._reporter = reporter
+        self._store = reporter.store
         self._copied = reporter.copy.znodes
         self._context = context
         self._known_brokers: set[int] | None = None  # the brokers in the local copy's assignments
@@ -166,7 +167,8 @@ class TopicRecovery:
         try:
             data, stat = await self._store.get(znodes.topic_path(name))
         except NoNode:
-            stored, version = None, None
+            stored = None
+            version = None
         else:
             stored, version = znodes.parse_topic(name, data), stat.version
         if (
@@ -175,7 +177,8 @@ class TopicRecovery:
             and self._was_deleted(name, stored, local_logs)
         ):
             await self._write(await removal_steps(self._store, [name]))
-            stored, version = None, None
+            stored = None
+            version = None
             if not local_logs:
                 logger.info("Deleting topic %s again: it was deleted after the metadata backup", name)
                 self.missing.add(name)
@@ -312,7 +315,8 @@ class TopicRecovery:
         try:
             data, stat = await self._store.get(path)
         except NoNode:
-            data, stat = None, None
+            data = None
+            stat = None
         was_guessed = (
             stat is not None
             and stat.mzxid > self._context.start_zxid > 0
@@ -399,7 +403,8 @@ class TopicRecovery:
         elif (stat is not None and earlier_reports is not None) or partition.leader in self._context.live:
             return partition, [], set()
         else:
-            updated, reports = awaiting_reports(partition), {}
+            updated = awaiting_reports(partition)
+            reports = {}
         waits_for = set() if reports is None else {*updated.replicas, *(awaited or ())} - reports.keys()
         state = znodes.format_state(updated._replace(reported_ends=reports), self._context.controller_epoch)
         if stat is None:
@@ -419,14 +424,14 @@ class TopicRecovery:
         return tuple(sorted(self._known_brokers))
 
     def _log_report(self, found: FoundLog | None) -> ReplicaLogReport:
-        reporter, context = self._reporter, self._context
+        reporter = self._reporter
+        context = self._context
         if found is not None:
-            log, latest_epoch = (
-                log_end(found.extent.written_epoch, found.extent.start_offset, found.extent.end_offset),
-                found.extent.latest_epoch,
-            )
+            log = log_end(found.extent.written_epoch, found.extent.start_offset, found.extent.end_offset)
+            latest_epoch = found.extent.latest_epoch
         else:
-            log, latest_epoch = NO_LOG if context.start_zxid and not reporter.is_alone else (-1, 0), -1
+            log = NO_LOG if context.start_zxid and not reporter.is_alone else (-1, 0)
+            latest_epoch = -1
         return ReplicaLogReport(
             reporter.broker_id, log, latest_epoch, context.detected_locally, reporter.incarnation
         )

@@ -28,10 +28,13 @@ def check_same_store(copy: MetadataCopy, servers: str, is_quorum: bool = False) 
     if not copy.znodes.keys() - {CONTROLLER_EPOCH} or not is_different_store(copy, servers):
         return
     current = f"zookeeper.connect={servers}" if servers else "zookeeper.connect is not set"
-    previous, fix = "in the broker itself", "remove the setting"
+    previous = "in the broker itself"
+    fix = "remove the setting"
     if copy.servers:
-        previous, fix = f"at {copy.servers}", "use that address"
-    guide, precondition = "`pykbroker manual migration`", ""
+        previous = f"at {copy.servers}"
+        fix = "use that address"
+    guide = "`pykbroker manual migration`"
+    precondition = ""
     if is_quorum:
         current = f"the controller quorum at {servers}"
         guide, precondition = (
@@ -57,7 +60,8 @@ def is_different_store(copy: MetadataCopy, servers: str) -> bool:
     An ensemble that has replaced some of its servers is the same store. So is a loopback address with an ephemeral port
     both times, because `pykbroker cluster` gets a new port at each start.
     """
-    was_embedded, is_embedded = copy.count.kind == TRANSACTIONS, not servers
+    was_embedded = copy.count.kind == TRANSACTIONS
+    is_embedded = not servers
     if was_embedded or is_embedded:
         return was_embedded != is_embedded
     if not copy.servers:

@@ -93,7 +93,8 @@ class ClassicGroupManager(GroupManager):
             join(ctx, group, command, ticket)
 
     def replay(self, record: GroupRecord | PartRecord) -> ClassicGroup | None:
-        group, stored = self._find(record.group_id), record.stored
+        group = self._find(record.group_id)
+        stored = record.stored
         if stored is None:
             if group is not None:
                 group.transition_to(ClassicGroupState.DEAD, group.state_timestamp_ms)

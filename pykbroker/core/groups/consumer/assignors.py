@@ -83,7 +83,8 @@ class UniformAssignmentBuilder:
             for topic_id, partitions in member.target.items():
                 if topic_id not in member.topics or not remaining:
                     continue
-                others, size = taken[topic_id], self.sizes[topic_id]
+                others = taken[topic_id]
+                size = self.sizes[topic_id]
                 kept = [each for each in partitions if each < size and each not in others]
                 if len(kept) > remaining:
                     kept = sorted(kept)[:remaining]
@@ -168,7 +169,8 @@ class UniformAssignmentBuilder:
 
         Return whether any moved. A changed load is pushed onto both heaps again, and stale entries are skipped.
         """
-        loads, owned = self.loads, self.owned
+        loads = self.loads
+        owned = self.owned
         positions = {member_id: position for position, member_id in enumerate(member_ids)}
         min_heap = [(loads[member_id], position, member_id) for member_id, position in positions.items()]
         max_heap = [

@@ -33,7 +33,8 @@ from wire.errors import ErrorCode
 
 
 def join(draft: Draft, command: Join) -> JoinResult:
-    group, instance_id = draft.group, command.instance_id
+    group = draft.group
+    instance_id = command.instance_id
     member_id = command.member_id or new_member_id(command)
     if not (draft.rules.upgrades or draft.rules.downgrades):  # The migration policy is "disabled".
         return JoinResult(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
@@ -134,7 +135,8 @@ def must_rejoin(draft: Draft, member_id: str, member: Consumer) -> bool:
 
     During the assignment interval, a rejoin could not compute the next target and would only interrupt the member.
     """
-    group, current = draft.group, member.current
+    group = draft.group
+    current = member.current
     reachable = group.target_epoch.epoch if draft.is_in_assignment_interval else group.epoch.epoch
     if current.epoch < reachable or current.state is MemberState.UNREVOKED:
         return True

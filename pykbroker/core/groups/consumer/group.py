@@ -164,7 +164,7 @@ class ConsumerGroup(SubscribedGroup[CurrentAssignment, VolatileState]):
         member = self.members.get(command.member_id)
         if member is None:
             return ErrorCode.UNKNOWN_MEMBER_ID
-        (metadata, current) = member
+        metadata, current = member
         if metadata.classic is None and not command.supports_member_epochs:
             return ErrorCode.UNSUPPORTED_VERSION
         if epoch == current.epoch:

@@ -66,7 +66,8 @@ def heartbeat(draft: Draft, command: ConsumerHeartbeat) -> GroupHeartbeatResult:
         current = draft.group.members[member_id].current
         return heartbeat_result(draft, member_id, current, current, False)
     draft.offload_if_large(len(command.topics or ()) + len(command.owned or ()))
-    is_joining, instance_id = command.epoch == JOIN_EPOCH, command.instance_id
+    is_joining = command.epoch == JOIN_EPOCH
+    instance_id = command.instance_id
     is_known = member_id in draft.group.members
     if is_joining and is_known and instance_id is not None and instance_id not in draft.group.static_ids:
         raise ApiError(

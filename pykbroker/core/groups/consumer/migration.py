@@ -133,7 +133,8 @@ def fence_members(draft: Draft, member_ids: list[str]) -> None:
 
 def maybe_downgrade(draft: Draft, rebalances: bool) -> bool:
     """Downgrade the group if only classic members remain and the settings allow it. Return whether it was downgraded."""
-    group, out = draft.group, draft.out
+    group = draft.group
+    out = draft.out
     if (
         group.classic_count < len(group.members)
         or not draft.rules.downgrades
@@ -161,7 +162,8 @@ def to_classic_group(draft: Draft) -> StoredGroup | None:
         return None
     members = []
     for member_id, member in group.members.items():
-        metadata, classic = member.metadata, member.metadata.classic
+        metadata = member.metadata
+        classic = member.metadata.classic
         assert classic is not None
         subscription = next(each.metadata for each in classic.protocols if each.name == common[0])
         members.append(

@@ -32,7 +32,8 @@ def is_refresh_due(draft: Draft) -> bool:
     oldest_ms = min(group.matched[pattern].matched_ms for pattern in group.patterns)
     if not 0 <= draft.now_ms - oldest_ms < draft.rules.pattern_refresh_ms:
         return True
-    volatile, image = draft.volatile, draft.image
+    volatile = draft.volatile
+    image = draft.image
     if volatile.matched_image is image:
         return False
     if volatile.matched_image is None or volatile.matched_image.topics.keys() != image.topics.keys():

@@ -44,7 +44,8 @@ from wire.stored.consumer_groups import (
     TopicPartitions,
 )
 
-PATTERN, PARTITION_METADATA = "pattern", "partition metadata"
+PATTERN = "pattern"
+PARTITION_METADATA = "partition metadata"
 """Kafka up to 4.0 wrote the partition metadata instead of a metadata hash. It is read only so that it can be deleted."""
 
 PartitionEpochs = Mapping[bytes, Mapping[int, int]]

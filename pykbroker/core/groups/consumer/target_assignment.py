@@ -11,7 +11,8 @@ def maybe_update_target(draft: Draft) -> None:
     """Compute the target assignment if it is outdated and the assignment interval has elapsed."""
     if not draft.needs_target or draft.is_in_assignment_interval:
         return
-    group, topics = draft.group, SubscriptionResolver(draft)
+    group = draft.group
+    topics = SubscriptionResolver(draft)
     members = {
         member_id: MemberSpec(
             topics.topic_ids_of(member_id), group.target(member_id), member.metadata.instance_id

@@ -83,7 +83,8 @@ def heartbeat(draft: Draft, command: ShareHeartbeat) -> GroupHeartbeatResult | N
 
 def assignable_partitions(draft: Draft, member_id: str) -> Sequence[TopicIdPartition]:
     """Return the member's initialized partitions in order. The list is cached, because most members subscribe alike."""
-    states, metadata = draft.group.states, draft.group.members[member_id].metadata
+    states = draft.group.states
+    metadata = draft.group.members[member_id].metadata
     cached: AssignablePartitions = draft.volatile.assignable
     if cached.states is not states or cached.topics != metadata.topics:
         subscribed_ids = SubscribedTopicIds(draft, metadata)
@@ -118,7 +119,8 @@ def has_unassigned_partitions(draft: Draft) -> bool:
 
 
 def update_target(draft: Draft) -> None:
-    group, topics = draft.group, SubscriptionResolver(draft)
+    group = draft.group
+    topics = SubscriptionResolver(draft)
     initialized = group.states.initialized
     draft.offload_if_large(
         topics.assignor_cost() + sum(len(each.partitions) for each in initialized.values())

@@ -36,8 +36,10 @@ def maybe_initialize_partitions(draft: Draft) -> None:
     `share.auto.offset.reset` applies only to the partitions that a topic has when the group first subscribes to it. A
     partition that is added later starts at offset 0, because producers may write to it before any member learns of it.
     """
-    group, topics = draft.group, draft.image.topics
-    states, requested_ms = group.states, draft.volatile.requested_ms
+    group = draft.group
+    topics = draft.image.topics
+    states = group.states
+    requested_ms = draft.volatile.requested_ms
     missing: dict[bytes, NamedPartitions] = {}
     first_counts: dict[bytes, int] = {}
     for name in group.subscribed_topics():
@@ -82,7 +84,8 @@ def mark_initializing(draft: Draft, requested: Mapping[bytes, NamedPartitions]) 
 
 def is_initializing(draft: Draft) -> bool:
     """Return whether an initialization is in flight and not yet due for a retry."""
-    requested_ms, retry_ms = draft.volatile.requested_ms, draft.rules.retry_ms
+    requested_ms = draft.volatile.requested_ms
+    retry_ms = draft.rules.retry_ms
     return any(
         draft.now_ms - requested_ms.get(topic_id, -retry_ms) < retry_ms
         for topic_id in draft.group.states.initializing
@@ -205,7 +208,8 @@ def start_deletion(
 
 def on_deleted(draft: Draft, result: PartitionStateDeleted) -> dict[bytes, ErrorCode] | ErrorCode:
     """Complete the DeleteGroups or DeleteShareGroupOffsets request that deleted the state."""
-    partitions, cause = result.effect.partitions, result.effect.cause
+    partitions = result.effect.partitions
+    cause = result.effect.cause
     # A partition that no longer exists counts as deleted.
     errors = {
         topic_id: error

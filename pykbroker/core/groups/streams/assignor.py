@@ -53,7 +53,8 @@ class Quota:
     """
 
     def __init__(self, tasks: int, members: int) -> None:
-        self._tasks, self._members = tasks, members
+        self._tasks = tasks
+        self._members = members
         self.each = -(-tasks // members)
 
     def record(self, count: int) -> None:
@@ -72,7 +73,8 @@ class StickyAssignmentBuilder:
         self.active: dict[str, set[Task]] = {}
         self.standby: dict[str, set[Task]] = {}
         self.counts = dict.fromkeys(specs, 0)
-        self.active_quota, self.total_quota = Quota(active, len(specs)), Quota(total, len(specs))
+        self.active_quota = Quota(active, len(specs))
+        self.total_quota = Quota(total, len(specs))
         self.process_tasks: dict[str, set[Task]] = {}
         self.members: dict[str, list[str]] = {}  # Keyed by process ID.
         for member_id, spec in specs.items():
@@ -156,7 +158,8 @@ def least_loaded_candidate(
             continue
         load_now = builder.load(process_id), builder.counts[member_id]
         if best is None or (load_now[0] < best_load[0] and load_now[1] < best_load[1]):
-            best, best_load = member_id, load_now
+            best = member_id
+            best_load = load_now
     return best
 
 

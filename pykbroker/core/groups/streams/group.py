@@ -124,7 +124,8 @@ class StreamsGroup(ModernGroup[StreamsMemberMetadata, Tasks, CurrentTasks, Volat
     def validate_offset_commit(
         self, _turn: DecisionContext, command: CommitOffsets, _image: ClusterImage
     ) -> ErrorCode:
-        epoch, member_id = command.generation, command.member_id
+        epoch = command.generation
+        member_id = command.member_id
         if epoch < 0 and (not self.members or command.is_anonymous_transactional):
             return ErrorCode.NONE
         member = self.members.get(member_id)

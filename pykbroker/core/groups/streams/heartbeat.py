@@ -29,7 +29,8 @@ DESCRIPTION_TIMEOUT_MS = 30_000
 
 def check_request(command: StreamsHeartbeat) -> None:
     """Raise INVALID_REQUEST or STREAMS_INVALID_TOPOLOGY if the request is invalid regardless of the group's state."""
-    topology, owned = command.topology, command.owned
+    topology = command.topology
+    owned = command.owned
     problem = None
     if topology is not None and any(each.patterns for each in topology.subtopologies):
         problem = "regular expressions for source topics are not supported, as in Kafka 4.4"
@@ -74,7 +75,8 @@ def heartbeat(draft: Draft, command: StreamsHeartbeat) -> StreamsHeartbeatResult
         map(len, command.owned or ())
     )
     draft.offload_if_large(request_size)
-    member_id, is_joining = command.member_id, command.epoch == JOIN_EPOCH
+    member_id = command.member_id
+    is_joining = command.epoch == JOIN_EPOCH
     was_empty = not draft.group.members
     member = draft.admit(member_id, command.epoch, command.instance_id, command.owned)
     old, before = member or (StreamsMemberMetadata(), CurrentTasks())
@@ -153,7 +155,8 @@ def heartbeat(draft: Draft, command: StreamsHeartbeat) -> StreamsHeartbeatResult
 
 def maybe_request_description(draft: Draft) -> bool:
     """Return whether to request the topology description from this member. Only one member is asked at a time."""
-    volatile, now_ms = draft.volatile, draft.now_ms
+    volatile = draft.volatile
+    now_ms = draft.now_ms
     if (
         not draft.rules.keeps_descriptions
         or volatile.description is not None
@@ -235,7 +238,8 @@ def has_missed_tasks(draft: Draft, command: StreamsHeartbeat, assigned: Assigned
 
     A member reports its tasks after a failed heartbeat, whose response may have been the only one with the assignment.
     """
-    member_id, confirmed = command.member_id, draft.volatile.confirmed_tasks
+    member_id = command.member_id
+    confirmed = draft.volatile.confirmed_tasks
     if command.owned is not None and confirmed.get(member_id) != assigned:
         matches = command.owned == Tasks(frozenset(assigned.active), assigned.standby, assigned.warmup)
         confirmed = {other: each for other, each in confirmed.items() if other in draft.group.members}

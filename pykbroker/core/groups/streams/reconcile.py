@@ -46,7 +46,8 @@ def next_tasks(group: StreamsGroup, member_id: str, owned: Owned) -> CurrentTask
     step = diff_tasks(TaskOwners(group, member_id), current.assigned, target)
     if not step.revoking.is_empty and may_own_any(owned, step.revoking):
         return CurrentTasks(epoch, current.epoch, MemberState.UNREVOKED, step.kept, step.revoking)
-    kept, free = step.kept, step.free
+    kept = step.kept
+    free = step.free
     assigned = AssignedTasks(
         {**kept.active, **dict.fromkeys(sorted(free.active), target_epoch)},
         (kept.standby | free.standby) - free.active,

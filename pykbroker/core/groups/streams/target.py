@@ -39,7 +39,8 @@ def get_or_set_topology(draft: Draft, requested: Topology | None) -> Topology:
 
 def maybe_configure_topology(draft: Draft, topology: Topology) -> ConfiguredTopology:
     """Return the configured topology, and recompute it if the required topics have changed."""
-    volatile, image = draft.volatile, draft.image
+    volatile = draft.volatile
+    image = draft.image
     configured: ConfiguredTopology | None = volatile.configured
     if configured is not None and volatile.image is image:
         return configured

@@ -26,8 +26,8 @@ BUGS = (
         edits=(
             Edit(
                 MACHINE,
-                "Producer(old.producer.id, old.producer.epoch + 1), old.previous_id",
-                "Producer(old.producer.id, old.producer.epoch), old.previous_id",
+                "producer = Producer(old.producer.id, old.producer.epoch + 1)",
+                "producer = Producer(old.producer.id, old.producer.epoch)",
             ),
         ),
     ),
@@ -56,8 +56,8 @@ BUGS = (
         edits=(
             Edit(
                 MACHINE,
-                "old.partitions | command.partitions, old.started_ms",
-                "old.partitions | command.partitions, ctx.now_ms",
+                "started_ms = old.started_ms",
+                "started_ms = ctx.now_ms",
             ),
         ),
     ),
