@@ -16,6 +16,7 @@ from pykbroker.program_log import get_logger
 from pykbroker.server.net.connection import ProtocolError, ResponseFrame
 from wire.codegen import make_lenient_parser
 from wire.errors import ErrorCode, WireError
+from wire.messages.api_versions import ApiVersion, ApiVersionsResponse
 from wire.schema import WireStruct
 
 logger = get_logger(__name__)
@@ -253,7 +254,8 @@ def frame_response(bound: BoundApi, correlation_id: int, buffers: Sequence[Buffe
 def unsupported_version_frame(correlation_id: int) -> ResponseFrame:
     """Return the response to an unsupported version of ApiVersions: a v0 frame with the range to retry with."""
     own = BY_KEY[API_VERSIONS]
-    body = struct.pack(
-        ">ihihhh", correlation_id, ErrorCode.UNSUPPORTED_VERSION, 1, own.key, own.lowest, own.highest
-    )
-    return [struct.pack(">i", len(body)), body]
+    supported = ApiVersion(api_key=own.key, min_version=own.lowest, max_version=own.highest)
+    response = ApiVersionsResponse(error_code=int(ErrorCode.UNSUPPORTED_VERSION), api_keys=[supported])
+    body = b"".join(ApiVersionsResponse.build(0, response))
+    size = RESPONSE_HEADER.size - LENGTH_BYTES + len(body)
+    return [RESPONSE_HEADER.pack(size, correlation_id), body]

@@ -47,7 +47,7 @@ from pykbroker.api.error_codes import client_error
 from pykbroker.api.forwarding import handle_or_forward
 from pykbroker.api.long_requests import RequestThreads, use_and_free
 from pykbroker.api.recovering_logs import TIMEOUT_FIELDS, handle_after_recovery
-from pykbroker.api.request_sizes import SIZE_SCANS
+from pykbroker.api.request_sizes import APIS_WITH_PAYLOADS, size_without_payloads
 from pykbroker.api.served_versions import BY_KEY, DESCRIBE_QUORUM, Api
 from pykbroker.errors import ApiError
 from pykbroker.machine.transport import Buffer
@@ -141,16 +141,19 @@ class Dispatcher:
         ctx.version = version
         try:
             if length > 0:
+                client_id = buffer[at : at + length]
+                at += length
                 try:
-                    ctx.client_id = str(buffer[at : (at := at + length)], "utf-8")
+                    ctx.client_id = str(client_id, "utf-8")
                 except UnicodeDecodeError:
-                    ctx.client_id = lenient_text(buffer[at - length : at])
+                    ctx.client_id = lenient_text(client_id)
                 if at > end:
                     raise WireError(f"a client ID of {length} bytes extends past the end of the request")
             else:
                 ctx.client_id = None if length < 0 else ""
             if bound is not None and bound.flexible_header:
-                at = at + 1 if at < end and not buffer[at] else skip_header_tags(buffer, at, end)
+                has_no_tags = at < end and buffer[at] == 0
+                at = at + 1 if has_no_tags else skip_header_tags(buffer, at, end)
         except PARSE_ERRORS as error:
             raise ProtocolError(f"{bound.api.name if bound else 'ApiVersions'} v{version}: {error}") from None
         return bound, at
@@ -191,8 +194,11 @@ class Dispatcher:
         """Take the same steps for a request whose decoding, encoding and freeing need worker threads."""
         size = end - at
         limit = MAX_BYTES_WITHOUT_RECORDS
-        if size > limit and (scan := SIZE_SCANS.get(bound.api.name)):
-            size = await self._threads.run(scan, buffer, at, end, ctx.version, limit)
+        if size > limit and bound.api.name in APIS_WITH_PAYLOADS:
+            message, _ = bound.api.messages()
+            size = await self._threads.run(
+                size_without_payloads, message, ctx.version, buffer, at, end, limit
+            )
         if size > limit:
             name = f"{bound.api.name} v{ctx.version}"
             raise ProtocolError(

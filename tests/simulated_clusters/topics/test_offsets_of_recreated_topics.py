@@ -7,6 +7,7 @@ import trio
 
 from pykbroker.api import offset_commits
 from pykbroker.core.groups.commands import OffsetToCommit
+from tests.support.handlers.handler_client import versions_of
 from tests.support.world.cluster import Cluster
 from tests.support.world.decorators import on_cluster
 from tests.support.world.transactional import GROUP, ClusterClient, TransactionalProducer
@@ -50,7 +51,7 @@ async def fetched_offsets(cluster: Cluster, group: str) -> set[int]:
     offsets = set()
     for broker_id, broker in cluster.brokers.items():
         topic_id = broker.metadata.image.topics["t"].topic_id
-        for version in range(1, 11):
+        for version in versions_of("OffsetFetch", since=1):
             for names_topic in (True, False) if version > 1 else (True,):
                 if version < 8:
                     topics = [OffsetFetchRequestTopic(name="t", partition_indexes=[0])]

@@ -35,6 +35,12 @@ CORRELATION_ID = 5
 Broker = TypeVar("Broker")
 
 
+def versions_of(name: str, since: int = 0) -> range:
+    """Return the supported versions of an API from `since` on, so that a test also covers future ones."""
+    api = APIS_BY_NAME[name]
+    return range(max(since, api.lowest), api.highest + 1)
+
+
 def api_of(request: Any) -> Api:
     return APIS_BY_NAME[request._group.name.removesuffix("Request")]
 

@@ -16,6 +16,7 @@ from pykbroker.core.controller.config_rules import ConfigResourceType
 from pykbroker.core.controller.topic_creation_rules import NewTopic
 from pykbroker.server.cluster.notifications import PURGE_INTERVAL_MS, RETENTION_MS
 from tests.support.handlers.controller_broker import ControllerClient, controller_client
+from tests.support.handlers.handler_client import versions_of
 from wire.errors import ErrorCode
 from wire.messages import alter_configs, incremental_alter_configs
 from wire.messages.describe_configs import DescribeConfigsResource
@@ -88,7 +89,7 @@ def notifications(tree: dict[str, bytes | None]) -> list[bytes | None]:
 # -- describe ----------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("version", range(5))
+@pytest.mark.parametrize("version", versions_of("DescribeConfigs"))
 async def test_describe_topic_configs_in_every_version(tmp_path: Path, version: int) -> None:
     async with controller_client(tmp_path, {"log.segment.bytes": "1048576"}) as client:
         await create_topic(client, retention_ms="5")
@@ -216,7 +217,7 @@ async def test_topic_config_changes_are_stored_and_notified(tmp_path: Path) -> N
 async def test_alter_configs_replaces_all_configs(tmp_path: Path) -> None:
     async with controller_client(tmp_path) as client:
         await create_topic(client, retention_ms="5", segment_bytes="1000")
-        for version in range(3):
+        for version in versions_of("AlterConfigs"):
             assert (await alter_all(client, TOPIC, "t", version, flush_ms=str(version))).error_code == 0
             assert client.broker.image.topics["t"].config == {"flush.ms": str(version)}
         assert (await alter_all(client, TOPIC, "t")).error_code == 0

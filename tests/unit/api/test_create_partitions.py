@@ -9,6 +9,7 @@ import pytest
 
 from pykbroker.core.controller.topic_creation_rules import NewTopic
 from tests.support.handlers.controller_broker import ControllerClient, controller_client
+from tests.support.handlers.handler_client import versions_of
 from wire.errors import ErrorCode
 from wire.messages.create_partitions import CreatePartitionsAssignment, CreatePartitionsTopic
 
@@ -27,7 +28,7 @@ def new_partitions(name: str, count: int, *assignments: list[int]) -> Any:
     return CreatePartitionsTopic(name=name, count=count, assignments=manual or None)
 
 
-@pytest.mark.parametrize("version", range(4))
+@pytest.mark.parametrize("version", versions_of("CreatePartitions"))
 async def test_partitions_are_added_in_every_version(tmp_path: Path, version: int) -> None:
     async with controller_client(tmp_path) as client:
         await client.broker.controller.topics.create([NewTopic("t", 1, 1)])

@@ -15,6 +15,7 @@ from pykbroker.core.security.tokens import TokenLifetimes
 from pykbroker.server.net.connection import Connection
 from pykbroker.server.security.tokens import DelegationTokenManager
 from tests.support.handlers.controller_broker import ControllerClient, controller_client
+from tests.support.handlers.handler_client import versions_of
 from wire.errors import ErrorCode
 from wire.messages.create_delegation_token import CreatableRenewers
 from wire.messages.describe_delegation_token import DescribeDelegationTokenOwner
@@ -71,7 +72,7 @@ async def described_token_ids(client: ControllerClient, *owners: Principal) -> l
     return [each.token_id for each in response.tokens]
 
 
-@pytest.mark.parametrize("version", range(4))
+@pytest.mark.parametrize("version", versions_of("CreateDelegationToken"))
 async def test_token_is_created_renewed_described_and_expired_in_every_version(
     tmp_path: Path, version: int
 ) -> None:
@@ -112,7 +113,7 @@ async def test_anonymous_and_token_authenticated_clients_are_not_allowed(
     tmp_path: Path, name: str, principal: Principal
 ) -> None:
     async with token_client(tmp_path, principal) as client:
-        for version in range(3):
+        for version in versions_of(name):
             response = await client.call(name, version)
             assert response.error_code == ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED
         client.broker.tokens = None

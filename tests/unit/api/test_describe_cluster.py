@@ -8,10 +8,11 @@ import pytest
 
 from pykbroker.core.cluster.image import BrokerImage, Endpoint
 from tests.support.handlers.controller_broker import controller_client
+from tests.support.handlers.handler_client import versions_of
 from wire.errors import ErrorCode
 
 
-@pytest.mark.parametrize("version", range(3))
+@pytest.mark.parametrize("version", versions_of("DescribeCluster"))
 async def test_brokers_and_controller_are_described_in_every_version(tmp_path: Path, version: int) -> None:
     other = BrokerImage(1, 0, (Endpoint("PLAINTEXT", "elsewhere", 9093),), "r1")
     async with controller_client(tmp_path, other_brokers=(other,)) as client:

@@ -23,6 +23,7 @@ from tests.support.handlers.fetch_requests import (
     partitions_of,
     record_sizes,
 )
+from tests.support.handlers.handler_client import versions_of
 from tests.support.handlers.storage_broker import StorageBroker, batch, topic, topic_id, values
 from wire.errors import ErrorCode
 from wire.messages.fetch import FetchRequest, ReplicaState
@@ -30,7 +31,7 @@ from wire.records.batch import TRANSACTIONAL_BIT, iterate_batches
 from wire.records.markers import EndMarker, build_marker
 
 
-@pytest.mark.parametrize("version", range(4, 19))
+@pytest.mark.parametrize("version", versions_of("Fetch", since=4))
 def test_batches_are_read_in_every_version(broker: StorageBroker, version: int) -> None:
     broker.set_topics(topic("t"))
     append_values(broker, b"a", b"b")

@@ -13,6 +13,7 @@ from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.cluster.placement import partition_of
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC
 from tests.support.handlers.group_broker import BROKER_ID, GroupClient, group_client, local_topic
+from tests.support.handlers.handler_client import versions_of
 from wire.errors import ErrorCode
 from wire.messages.consumer_group_heartbeat import TopicPartitions
 from wire.messages.leave_group import MemberIdentity
@@ -20,7 +21,7 @@ from wire.messages.leave_group import MemberIdentity
 # --- FindCoordinator ------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("version", range(7))
+@pytest.mark.parametrize("version", versions_of("FindCoordinator"))
 async def test_first_find_coordinator_creates_the_offsets_topic(
     autojump_clock: MockClock, version: int
 ) -> None:
@@ -73,7 +74,7 @@ async def test_leaderless_partition_has_no_coordinator(autojump_clock: MockClock
 # --- JoinGroup ------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("version", range(10))
+@pytest.mark.parametrize("version", versions_of("JoinGroup"))
 async def test_new_member_joins_in_each_version(autojump_clock: MockClock, version: int) -> None:
     async with group_client() as client:
         first = await client.join(version)
@@ -204,7 +205,7 @@ async def test_heartbeat_can_name_any_number_of_topics(autojump_clock: MockClock
 # --- SyncGroup, Heartbeat, LeaveGroup -------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("version", range(6))
+@pytest.mark.parametrize("version", versions_of("SyncGroup"))
 async def test_sync_returns_the_assignment_in_each_version(autojump_clock: MockClock, version: int) -> None:
     async with group_client() as client:
         joined = await client.join_and_sync()
@@ -221,7 +222,7 @@ async def test_sync_v5_requires_protocol_type_and_name(autojump_clock: MockClock
         assert synced.error_code == ErrorCode.INCONSISTENT_GROUP_PROTOCOL
 
 
-@pytest.mark.parametrize("version", range(5))
+@pytest.mark.parametrize("version", versions_of("Heartbeat"))
 async def test_heartbeat_checks_the_generation_in_each_version(
     autojump_clock: MockClock, version: int
 ) -> None:
@@ -233,7 +234,7 @@ async def test_heartbeat_checks_the_generation_in_each_version(
         assert wrong.error_code == ErrorCode.ILLEGAL_GENERATION
 
 
-@pytest.mark.parametrize("version", range(6))
+@pytest.mark.parametrize("version", versions_of("LeaveGroup"))
 async def test_leave_removes_the_member_in_each_version(autojump_clock: MockClock, version: int) -> None:
     async with group_client() as client:
         joined = await client.join_and_sync()

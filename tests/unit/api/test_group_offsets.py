@@ -12,6 +12,7 @@ from trio.testing import MockClock
 from pykbroker.machine.files import DiskFiles
 from tests.support.cost_counters import at_most_lines
 from tests.support.handlers.group_broker import TOPIC_ID, GroupClient, group_client
+from tests.support.handlers.handler_client import versions_of
 from wire.errors import ErrorCode
 from wire.messages.offset_commit import OffsetCommitRequestPartition, OffsetCommitRequestTopic
 from wire.messages.offset_delete import OffsetDeleteRequestPartition, OffsetDeleteRequestTopic
@@ -51,7 +52,7 @@ async def fetch(
 # --- commit and fetch -----------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("version", range(1, 11))
+@pytest.mark.parametrize("version", versions_of("OffsetCommit", since=1))
 async def test_offset_committed_in_any_version_is_fetched_in_every_version(
     autojump_clock: MockClock, version: int
 ) -> None:
@@ -64,7 +65,7 @@ async def test_offset_committed_in_any_version_is_fetched_in_every_version(
             assert await fetch(client, other, 0, 1) == {0: (5, 0), 1: (-1, 0)}
 
 
-@pytest.mark.parametrize("version", range(1, 11))
+@pytest.mark.parametrize("version", versions_of("OffsetCommit", since=1))
 async def test_commit_rejects_only_the_unknown_partitions(autojump_clock: MockClock, version: int) -> None:
     async with group_client() as client:
         response = await client.commit(version, 3, 4, -1)
@@ -211,7 +212,7 @@ async def test_v0_stores_offsets_in_znodes_as_kafka_does(tmp_path: Path) -> None
 # --- group administration -------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("version", range(7))
+@pytest.mark.parametrize("version", versions_of("DescribeGroups"))
 async def test_describe_groups_in_each_version(autojump_clock: MockClock, version: int) -> None:
     async with group_client() as client:
         joined = await client.join_and_sync()
@@ -239,7 +240,7 @@ async def test_describe_groups_in_each_version(autojump_clock: MockClock, versio
             assert group.authorized_operations == 0b1101_0100_1000
 
 
-@pytest.mark.parametrize("version", range(6))
+@pytest.mark.parametrize("version", versions_of("ListGroups"))
 async def test_list_groups_in_each_version(autojump_clock: MockClock, version: int) -> None:
     async with group_client() as client:
         await client.join_and_sync()
@@ -259,7 +260,7 @@ async def test_a_broker_without_the_offsets_topic_lists_nothing(autojump_clock: 
         assert (response.error_code, list(response.groups)) == (0, [])
 
 
-@pytest.mark.parametrize("version", range(3))
+@pytest.mark.parametrize("version", versions_of("DeleteGroups"))
 async def test_delete_groups_deletes_only_empty_groups(autojump_clock: MockClock, version: int) -> None:
     async with group_client() as client:
         await client.join_and_sync()

@@ -14,7 +14,7 @@ import trio
 from pykbroker.errors import ApiError
 from pykbroker.machine.files import DiskFiles
 from pykbroker.server.cluster.producer_ids import BLOCK_SIZE, MAX_PRODUCER_ID, PATH, ProducerIdManager
-from tests.support.handlers.handler_client import HandlerClient
+from tests.support.handlers.handler_client import HandlerClient, versions_of
 from wire.errors import ErrorCode
 from wire.messages.init_producer_id import InitProducerIdRequest
 from zk.embedded import EmbeddedStore
@@ -42,7 +42,7 @@ async def init(ids: ProducerIdManager, version: int = 4, **fields: Any) -> Any:
     return await response if isinstance(response, Coroutine) else response
 
 
-@pytest.mark.parametrize("version", range(6))
+@pytest.mark.parametrize("version", versions_of("InitProducerId"))
 async def test_each_producer_gets_its_own_id_at_epoch_0(tmp_path: Path, version: int) -> None:
     async with open_store(tmp_path) as store:
         ids = ProducerIdManager(store, 3)

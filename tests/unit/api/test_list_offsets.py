@@ -11,6 +11,7 @@ import trio
 
 from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.partitions.record_deletion import delete_records
+from tests.support.handlers.handler_client import versions_of
 from tests.support.handlers.storage_broker import StorageBroker, batch, topic
 from wire.errors import ErrorCode
 from wire.messages.list_offsets import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic
@@ -54,7 +55,7 @@ def error_code(broker: StorageBroker, requested: Any, version: int = 11, name: s
     return int(row.error_code)
 
 
-@pytest.mark.parametrize("version", range(1, 12))
+@pytest.mark.parametrize("version", versions_of("ListOffsets", since=1))
 def test_earliest_and_latest_in_every_version(broker: StorageBroker, version: int) -> None:
     broker.set_topics(topic("t", leader_epoch=3))
     append(broker, 1, 2, 3)

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from pykbroker.log.batches.validate import AppendOrigin
+from tests.support.handlers.handler_client import versions_of
 from tests.support.handlers.storage_broker import StorageBroker, batch, topic
 from wire.errors import ErrorCode
 from wire.messages.offset_for_leader_epoch import (
@@ -41,7 +42,7 @@ def epoch_end(
     return row.error_code, row.leader_epoch, row.end_offset
 
 
-@pytest.mark.parametrize("version", range(5))
+@pytest.mark.parametrize("version", versions_of("OffsetForLeaderEpoch"))
 def test_end_offset_of_an_epoch_is_returned_in_every_version(broker: StorageBroker, version: int) -> None:
     assert epoch_end(broker, 2, version=version) == (0, 2 if version >= 1 else -1, 3)
     assert epoch_end(broker, 5, version=version) == (0, 5 if version >= 1 else -1, 5)

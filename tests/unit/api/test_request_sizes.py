@@ -4,11 +4,21 @@ from __future__ import annotations
 
 import pytest
 
-from pykbroker.api.request_sizes import size_without_assignments, size_without_records
+from pykbroker.api.request_sizes import size_without_payloads
+from tests.support.handlers.handler_client import versions_of
 from wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
 from wire.messages.sync_group import SyncGroupRequest, SyncGroupRequestAssignment
+from wire.schema import Array, Bytes, Field, Group, Int32, Message, Records, String, Uuid
 
 NO_LIMIT = 1 << 30
+
+
+def size_without_records(buffer, at, end, version, limit):
+    return size_without_payloads(ProduceRequest, version, buffer, at, end, limit)
+
+
+def size_without_assignments(buffer, at, end, version, limit):
+    return size_without_payloads(SyncGroupRequest, version, buffer, at, end, limit)
 
 
 def body(version: int, partitions: int, records: bytes | None) -> bytes:
@@ -20,7 +30,7 @@ def body(version: int, partitions: int, records: bytes | None) -> bytes:
     return b"".join(ProduceRequest.build(version, request))
 
 
-@pytest.mark.parametrize("version", range(14))
+@pytest.mark.parametrize("version", versions_of("Produce"))
 def test_everything_except_the_records_is_counted(version: int) -> None:
     data = b"before" + body(version, 3, bytes(1000))
     expected = len(data) - len(b"before") - 6 * 1000
@@ -30,7 +40,7 @@ def test_everything_except_the_records_is_counted(version: int) -> None:
     assert size_without_records(without, 0, len(without), version, NO_LIMIT) == len(without)
 
 
-@pytest.mark.parametrize("version", range(14))
+@pytest.mark.parametrize("version", versions_of("Produce"))
 def test_counting_stops_at_the_limit_and_at_malformed_data(version: int) -> None:
     data = body(version, 1000, None)
     assert size_without_records(data, 0, len(data), version, 500) > 500
@@ -46,7 +56,7 @@ def test_tagged_fields_are_counted() -> None:
     assert size_without_records(data, 0, len(data), 9, 10_000) > 10_000
 
 
-@pytest.mark.parametrize("version", range(6))
+@pytest.mark.parametrize("version", versions_of("SyncGroup"))
 def test_assignments_are_not_counted(version: int) -> None:
     rows = [SyncGroupRequestAssignment(member_id="m", assignment=bytes(size)) for size in (0, 5, 70_000)]
     data = b"".join(
@@ -54,3 +64,29 @@ def test_assignments_are_not_counted(version: int) -> None:
     )
     assert size_without_assignments(data, 0, len(data), version, 100) == len(data) - 70_005
     assert size_without_assignments(data, 0, len(data), version, 20) > 20
+
+
+@pytest.mark.parametrize("version", [0, 1])
+def test_scan_follows_the_declaration(version):
+    """The message has every kind of field, before and between its payloads."""
+    inner = Group("Inner", [Field("id", Uuid), Field("data", Bytes)])
+    row = Group(
+        "Row",
+        [
+            Field("numbers", Array(Int32)),
+            Field("names", Array(String), nullable="0+"),
+            Field("inner", inner, nullable="0+", default=None),
+            Field("note", String, "1+", tag=0),
+            Field("records", Records, nullable="0+"),
+        ],
+    )
+    message = Message(
+        "Future", key=None, kind="data", versions="0-1", flexible="1+", fields=[Field("rows", Array(row))]
+    )
+    rows = [
+        row(numbers=[1, 2], names=["a", "bc"], inner=inner(data=bytes(300)), note="n", records=bytes(1000)),
+        row(names=None, records=bytes(20_000)),
+    ]
+    data = b"".join(message.build(version, message(rows=rows)))
+    assert size_without_payloads(message, version, data, 0, len(data), 200) == len(data) - 21_300
+    assert size_without_payloads(message, version, data, 0, len(data), 20) > 20

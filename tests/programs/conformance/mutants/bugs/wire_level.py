@@ -37,8 +37,8 @@ BUGS = (
         edits=(
             Edit(
                 "pykbroker/api/bound_apis.py",
-                '">ihihhh", correlation_id, ErrorCode.UNSUPPORTED_VERSION, 1, own.key, own.lowest, own.highest',
-                '">ihi", correlation_id, ErrorCode.UNSUPPORTED_VERSION, 0',
+                "api_keys=[supported]",
+                "api_keys=[]",
             ),
         ),
     ),
