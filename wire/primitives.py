@@ -161,9 +161,8 @@ class Records(Bytes):
     """Record batches. Generated code parses them as a view of the input, and builds them without copying."""
 
     def _build(self, obj: Any, stream: Any, context: Any, path: str) -> Any:
-        return super()._build(
-            bytes(obj) if hasattr(obj, "__bytes__") else obj, stream, context, path
-        )  # a file's part
+        is_file_part = hasattr(obj, "__bytes__")
+        return super()._build(bytes(obj) if is_file_part else obj, stream, context, path)
 
 
 class Array(Sized):

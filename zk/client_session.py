@@ -364,7 +364,8 @@ class ClientSession:
                 KeeperState.EXPIRED, SessionExpired(None, f"the session 0x{self.session_id:x} has ended")
             )
             return False
-        self.session_id, self._password = response.session_id, response.password
+        self.session_id = response.session_id
+        self._password = response.password
         self.timeout_ms = response.timeout_ms
         self._extend_deadlines(sent_at)
         return True

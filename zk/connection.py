@@ -48,9 +48,8 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 MAX_RESPONSE_BYTES_PER_TURN = 1024 * 1024  # A turn ends when its responses exceed this size.
-MAX_READ_AHEAD_BYTES = (
-    16 * 1024
-)  # While responses wait, requests are processed only until the queue has this size.
+# While responses wait, requests are processed only until the queue has this size.
+MAX_READ_AHEAD_BYTES = 16 * 1024
 MAX_UNSENT_BYTES = 32 * 1024 * 1024  # The queue of one client that does not read.
 # The queues of all clients together. Above this, clients with more than an equal share are disconnected.
 MAX_TOTAL_UNSENT_BYTES = 64 * 1024 * 1024

@@ -124,7 +124,7 @@ class Database:
         # Clients may see transactions up to here: they are flushed or, in an ensemble, committed by a majority.
         self.committed_zxid = self.durable_zxid
         self.is_member = False
-        self._committed = trio.Event()  # Set when `settle` is called.
+        self._committed = trio.Event()  # Set and replaced by each `commit`.
         self.tree = tree
         self.sessions = sessions
         self.storage = storage
@@ -468,12 +468,12 @@ class Database:
         self._snapshotting = trio.Event()
         try:
             self.storage.begin_snapshot()
-            picture = self.capture_snapshot()
+            snapshot = self.capture_snapshot()
             # A snapshot must contain only committed transactions, because it cannot be truncated like the log.
-            while self.is_member and self.committed_zxid < picture.zxid:
+            while self.is_member and self.committed_zxid < snapshot.zxid:
                 await self._committed.wait()
             with trio.CancelScope(shield=True):
-                await self._write_snapshot(picture)
+                await self._write_snapshot(snapshot)
         except OSError:
             self._snapshot_failures += 1
         else:
@@ -482,21 +482,21 @@ class Database:
             self._snapshotting.set()
             self._snapshotting = None
 
-    async def _write_snapshot(self, picture: Snapshot) -> None:
+    async def _write_snapshot(self, snapshot: Snapshot) -> None:
         """Write a snapshot. On a full disk it borrows from the reserve, and repays it by replacing all older files."""
         storage = self.storage
         encoded = list[bytes]()
         try:
-            await self.run_blocking(lambda: storage.write_snapshot(picture))
+            await self.run_blocking(lambda: storage.write_snapshot(snapshot))
         except OSError as error:
             if error.errno not in OUT_OF_SPACE:
                 raise
-            await self.run_blocking(lambda: encoded.append(snapshots.encode(picture)))
+            await self.run_blocking(lambda: encoded.append(snapshots.encode(snapshot)))
             storage.write_snapshot_to_reserve(encoded.pop())
-            await self.run_blocking(lambda: storage.publish_snapshot(picture.zxid))
+            await self.run_blocking(lambda: storage.publish_snapshot(snapshot.zxid))
             while self._syncing is not None:
                 await self._syncing.wait()
-            storage.purge_all(picture.zxid)
+            storage.purge_all(snapshot.zxid)
         finally:
             storage.refill_reserve()
 
@@ -523,9 +523,10 @@ class Database:
     async def _flush_for_close(self) -> None:
         if not self.closed:
             self._mark_closed()
-            with suppress(StorageError):  # On a full disk, the next startup closes them.
-                for session_id in () if self.is_member else filter(is_embedded, self.sessions.ids()):
-                    self._write(CloseSession(), session_id)
+            if not self.is_member:
+                with suppress(StorageError):  # On a full disk, the next startup closes them.
+                    for session_id in filter(is_embedded, self.sessions.ids()):
+                        self._write(CloseSession(), session_id)
         with suppress(ConnectionLoss):  # `failure` has the cause.
             await self.wait_durable(self.tree.zxid)
         while self._snapshotting is not None:

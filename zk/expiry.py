@@ -96,6 +96,8 @@ class Expiry:
         database = self._database
         while True:
             await trio.sleep(CONTAINER_CHECK_INTERVAL_S)
-            for path in () if database.closed else database.tree.expired_containers(database.now_ms()):
+            if database.closed:
+                continue
+            for path in database.tree.expired_containers(database.now_ms()):
                 with suppress(ZkError):  # It has a child again, or the disk is full.
                     database.submit(DeleteContainer(path), 0)

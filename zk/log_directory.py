@@ -156,9 +156,9 @@ def _record(files: Files, directory: str, log_directory: str | None) -> None:
     if log_directory is None:
         files.unlink(marker)
     else:
-        for each in directory, log_directory:
-            files.mkdir(f"{each}/{DATA_NAME}")
-            files.sync_directory(each)
+        for parent in directory, log_directory:
+            files.mkdir(f"{parent}/{DATA_NAME}")
+            files.sync_directory(parent)
         files.sync_directory(os.path.dirname(log_directory) or ".")
         content = os.fsencode(log_directory)
         file = files.open(f"{marker}.new", create=True)

@@ -7,7 +7,7 @@ reveals is committed. ZooKeeper's counterparts are PrepRequestProcessor and Fina
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -58,7 +58,13 @@ def create_operation(op: int, request: Any) -> Create:
     flags = request.flags
     container = op == Op.CREATE_CONTAINER
     ttl = op == Op.CREATE_TTL
-    allowed = (Flags.CONTAINER,) if container else (Flags.TTL, Flags.TTL_SEQUENTIAL) if ttl else range(4)
+    allowed: Container[int]
+    if container:
+        allowed = (Flags.CONTAINER,)
+    elif ttl:
+        allowed = (Flags.TTL, Flags.TTL_SEQUENTIAL)
+    else:
+        allowed = range(4)  # persistent or ephemeral, each also sequential
     if flags not in allowed or (ttl and request.ttl_ms <= 0):
         raise BadArguments(request.path, f"the flags {flags} are invalid for a create of type {op}")
     return Create(

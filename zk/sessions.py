@@ -24,7 +24,9 @@ from zk.transactions import CloseSessionTxn, CreateSessionTxn, Txn
 EMBEDDED_SERVER_ID = 0x7E
 NETWORK_SERVER_ID = 1  # The ID of a standalone ZooKeeper.
 PASSWORD_BYTES = 16
-MIN_TICKS, MAX_TICKS = 2, 20  # The defaults of minSessionTimeout and maxSessionTimeout.
+# The defaults of minSessionTimeout and maxSessionTimeout.
+MIN_TICKS = 2
+MAX_TICKS = 20
 RETRY_MS = 1000  # `expired` returns a session again after this time if it could not be closed.
 
 

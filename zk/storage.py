@@ -440,12 +440,10 @@ class Storage:
             log.close()
             self._files.unlink(path)
             raise
-        self._log, self._size, self._has_torn_write, self._preallocated_end = (
-            log,
-            len(txnlog.HEADER),
-            False,
-            0,
-        )
+        self._log = log
+        self._size = len(txnlog.HEADER)
+        self._has_torn_write = False
+        self._preallocated_end = 0
         self._mark_directory_dirty()
         return log
 

@@ -51,7 +51,8 @@ SASL_HANDSHAKE = 17
 API_VERSIONS = 18
 SASL_AUTHENTICATE = 36
 HANDSHAKE_PREFIX = struct.pack(">h", SASL_HANDSHAKE)  # a request begins with its API key
-GSSAPI, GSSAPI_TOKEN_TAG = "GSSAPI", 0x60  # No API key begins with this byte.
+GSSAPI = "GSSAPI"
+GSSAPI_TOKEN_TAG = 0x60  # No API key begins with this byte.
 LENGTH = struct.Struct(">i")
 MAX_LOGGED_USER_LENGTH = 100  # for user names in log lines
 MIN_REAUTH_INTERVAL_MS = 1000  # between two re-authentications of one connection
@@ -160,7 +161,8 @@ class SaslServerAuthenticator:
     # Handlers.
 
     def _limit_frames(self, connection: Connection, setting: str) -> None:
-        connection.limit_name, connection.max_frame_bytes = setting, self._broker.config.integer(setting)
+        connection.limit_name = setting
+        connection.max_frame_bytes = self._broker.config.integer(setting)
 
     def _wrap_handler(self, bound: BoundApi) -> Handler:
         """Return the handler that replaces the API's own during authentication (a `HandlerWrapper`)."""

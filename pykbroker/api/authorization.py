@@ -199,7 +199,8 @@ class AuthorizingHandler:
         for operation, kind, field, name_of in self._simple_checks:
             if (value := getattr(request, field)) is None:
                 continue
-            for name in (value,) if name_of is None else map(name_of, value):
+            names = (value,) if name_of is None else map(name_of, value)
+            for name in names:
                 known = ctx.broker.metadata.image.topic_names.get(name) if isinstance(name, bytes) else name
                 if known is None or not allows(client, operation, kind, known):
                     return False

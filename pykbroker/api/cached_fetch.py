@@ -113,7 +113,8 @@ class CachedFetch(fetch.WaitingFetch[ResponseBody]):
             # The handler merges consecutive entries of one topic.
             if not name or not topic.partitions or key == last_key:
                 raise NeedsHandler
-            self.topics.append((name, last_key := key, topic.topic_id, topic.partitions))
+            self.topics.append((name, key, topic.topic_id, topic.partitions))
+            last_key = key
 
     def read(self, must_respond: bool) -> ResponseBody:
         """Return the response, or None if there are no records and the fetch may wait. Raise NeedsHandler."""
@@ -130,15 +131,20 @@ class CachedFetch(fetch.WaitingFetch[ResponseBody]):
         for name, key, topic_id, entries in self.topics:
             if may_read is not None and not may_read(name):
                 raise NeedsHandler
-            found: list[Any] = [*map(tables.get(key, NO_ROWS).get, entries)]
+            # `map` keeps the loops over a topic's partitions out of the interpreter. A row that is not cached is None.
+            cached_rows = tables.get(key, NO_ROWS)
+            found: list[Any] = [*map(cached_rows.get, entries)]
             read_bytes = total
-            for position in compress(count(), map(not_, found)):
+            missing_positions = compress(count(), map(not_, found))
+            for position in missing_positions:
                 reads += 1
                 if reads > MAX_READS or read_bytes >= self.max_bytes:
                     raise NeedsHandler
-                _, _, size = found[position] = self._read_row(key, entries[position])
-                read_bytes += size
-            total += (size := sum(map(size_of, found)))
+                row = self._read_row(key, entries[position])
+                found[position] = row
+                read_bytes += size_of(row)
+            size = sum(map(size_of, found))
+            total += size
             if total >= self.max_bytes:
                 raise NeedsHandler
             rows += found
@@ -153,9 +159,8 @@ class CachedFetch(fetch.WaitingFetch[ResponseBody]):
             return None
         if ctx.quota_usage is not None and ctx.quota_usage.throttle_fetch(total):
             return fetch.response_of(ErrorCode.NONE, NO_SESSION, [])
-        return Encoded(
-            self.cache.build_response(fetch.response_of(ErrorCode.NONE, NO_SESSION, topics)), (), fetched
-        )
+        response = fetch.response_of(ErrorCode.NONE, NO_SESSION, topics)
+        return Encoded(self.cache.build_response(response), (), fetched)
 
     def _read_row(self, key: TableKey, entry: bytes) -> Row:
         """Read a partition, and cache its row. The row must not depend on the other partitions of the request."""
@@ -176,14 +181,11 @@ class CachedFetch(fetch.WaitingFetch[ResponseBody]):
             raise NeedsHandler from None
         records, high_watermark, stable_offset, _, diverging, _ = read
         size = len(records)
-        if (
-            not partition.is_leader
-            or high_watermark < partition.epoch_start_offset
-            or diverging
-            or type(records) is not bytes
-            or size > limit
-            or (not size and requested.fetch_offset < stable_offset)
-        ):
+        is_settled_leader = partition.is_leader and high_watermark >= partition.epoch_start_offset
+        # Whether an oversized first batch is returned depends on the other partitions of the request.
+        has_oversized_batch = size > limit or (not size and requested.fetch_offset < stable_offset)
+        is_in_memory = type(records) is bytes
+        if not is_settled_leader or diverging or has_oversized_batch or not is_in_memory:
             raise NeedsHandler
         row = b"".join(self.cache.build_row(row_of(index, read, isolation))), partition, size
         ctx.broker.fetches.cache.add(partition.log, key, entry, row)

@@ -59,9 +59,9 @@ async def apply_alterations(
     duplicates, stored, loggers = await ctx.maybe_offload(classify, alterations)
     errors = await ctx.broker.controller.configs.alter(stored, validate_only)
     turns = TimeSlice(ctx.broker.clock)
-    for each in loggers:
+    for alteration in loggers:
         await turns.yield_if_due()
-        errors.append(_alter_loggers(ctx, each, validate_only))
+        errors.append(_alter_loggers(ctx, alteration, validate_only))
     return await ctx.maybe_offload(
         errors_in_request_order, alterations, duplicates, zip([*stored, *loggers], errors, strict=True)
     )
@@ -78,10 +78,10 @@ def classify(
     duplicates = repeated((each.kind, each.name) for each in alterations)
     stored: list[ConfigAlteration] = []
     loggers: list[ConfigAlteration] = []
-    for each in alterations:
-        if (each.kind, each.name) not in duplicates:
-            is_logger = each.kind == ConfigResourceType.BROKER_LOGGER and each.incremental
-            (loggers if is_logger else stored).append(each)
+    for alteration in alterations:
+        if (alteration.kind, alteration.name) not in duplicates:
+            is_logger = alteration.kind == ConfigResourceType.BROKER_LOGGER and alteration.incremental
+            (loggers if is_logger else stored).append(alteration)
     return duplicates, stored, loggers
 
 

@@ -36,7 +36,8 @@ def advertised_versions(broker: Services, release: Release) -> dict[int, Range]:
     """Return the version range of each API key that the release and pykbroker have in common."""
     versions = {}
     store = broker.metadata_store
-    for api in own_apis(store.quorum is not None) if store.is_shared else KNOWN_APIS.values():
+    apis = own_apis(store.quorum is not None) if store.is_shared else KNOWN_APIS.values()
+    for api in apis:
         lowest, highest = release.apis.get(api.name, (0, -1))
         lowest, highest = max(lowest, api.lowest), min(highest, api.highest)
         if lowest <= highest:

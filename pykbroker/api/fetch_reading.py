@@ -49,6 +49,7 @@ FIRST_WITH_BATCHES = 4
 FIRST_WITH_ZSTD = 10
 FIRST_WITH_FOLLOWER_READS = 11
 FIRST_WITH_TOPIC_IDS = 13
+FIRST_WITH_CURRENT_LEADER = 16
 MAX_IN_MEMORY_BYTES = 2 * 1024 * 1024
 MAX_AUTHORIZED_TOPICS = 500  # Authorizing more in one step would block the event loop.
 UNKNOWN_TOPIC_ERRORS = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID)
@@ -104,16 +105,16 @@ def skip_idle(
         return partitions
     changed = []
     skipped = {}
-    for each in partitions:
+    for requested in partitions:
         if (
-            each.idle_isolation == isolation
-            and (replica := each.idle_replica()) is not None
-            and each.idle_version == replica.log.version
+            requested.idle_isolation == isolation
+            and (replica := requested.idle_replica()) is not None
+            and requested.idle_version == replica.log.version
             and not replica.in_doubt
         ):
-            skipped[replica] = each.idle_version
+            skipped[replica] = requested.idle_version
         else:
-            changed.append(each)
+            changed.append(requested)
     may_read = read_authorizer(ctx, isolation) if skipped else None
     if may_read is not None:
         topics = {replica.topic for replica in skipped}
@@ -135,6 +136,7 @@ def read_partitions(
     responses = fetch_pass.responses
     reads_from_followers = ctx.broker.replicas.rules.allows_follower_reads
     may_read = read_authorizer(ctx, isolation)
+    is_follower = isolation == READ_ALL
     for requested in partitions:
         try:
             if may_read is not None:
@@ -148,21 +150,16 @@ def read_partitions(
                 fetch_pass.is_idle = fetch_pass.is_idle and not partition.in_doubt
                 continue
             fetch_pass.is_idle = False
-            if (
-                reads_from_followers
-                and isolation != READ_ALL
-                and (row := preferred_replica_row(ctx, partition, requested, request))
-            ):
-                fetch_pass.respond_now = True
-                responses.append((requested, row))
-                continue
-            if (
-                isolation == READ_ALL
-                and partition.is_leader_throttled
-                and is_follower_throttled(ctx, partition, request)
-            ):
-                # Return only the offsets, no records.
-                result = read_partition(ctx, partition, requested, 0, isolation, 1)
+            if reads_from_followers and not is_follower:
+                redirection = preferred_replica_row(ctx, partition, requested, request)
+                if redirection is not None:
+                    fetch_pass.respond_now = True
+                    responses.append((requested, redirection))
+                    continue
+            is_throttled_replica = is_follower and partition.is_leader_throttled
+            if is_throttled_replica and is_follower_throttled(ctx, partition, request):
+                # Return only the offsets. A response that seems to have records gets no oversized first batch.
+                result = read_partition(ctx, partition, requested, limit=0, isolation=isolation, byte_count=1)
             else:
                 # This runs for every partition of every fetch, and a comparison is several times faster than `min`.
                 limit = requested.max_bytes if requested.max_bytes < remaining_bytes else remaining_bytes
@@ -178,9 +175,8 @@ def read_partitions(
             row = error_row(ctx, requested, error)
             # A client can learn of a new topic before its leader does. For a consumer, that error waits for max_wait_ms.
             # A follower gets it at once and retries soon.
-            fetch_pass.respond_now = (
-                fetch_pass.respond_now or isolation == READ_ALL or row.error_code not in UNKNOWN_TOPIC_ERRORS
-            )
+            if is_follower or row.error_code not in UNKNOWN_TOPIC_ERRORS:
+                fetch_pass.respond_now = True
             responses.append((requested, row))
             continue
         records = result.records
@@ -189,12 +185,11 @@ def read_partitions(
         if records:
             remaining_bytes = max(0, remaining_bytes - len(records))
             fetch_pass.byte_count += len(records)
-            if isolation == READ_ALL and partition.is_leader_throttled:
+            if is_throttled_replica:
                 fetch_pass.throttled_bytes += len(records)
             if requested.fetch_offset < partition.log.segments.active.base_offset:
-                fetch_pass.respond_now = (
-                    True  # A read stops at the end of a segment, so waiting would add nothing.
-                )
+                # A read stops at the end of a segment, so waiting would add nothing.
+                fetch_pass.respond_now = True
         elif result.diverging is not None:
             epoch, end_offset = result.diverging
             row.diverging_epoch = EpochEndOffset(epoch=epoch, end_offset=end_offset)
@@ -206,7 +201,7 @@ def read_partitions(
         ):
             # The next batch did not fit. Kafka then returns no aborted transactions (ReplicaManager.readFromLog).
             row.aborted_transactions = None
-        elif isolation == READ_ALL:
+        elif is_follower:
             if requested.sent_high_watermark < result.high_watermark:
                 # Send a new high watermark at once if consumers read from this follower, or if it may become the only
                 # replica and leader, when it could not work out the committed offset itself.
@@ -266,12 +261,12 @@ def read_partition(
     """Read up to `limit` bytes of one partition, for a response that has `byte_count` bytes so far."""
     min_one = not byte_count
     epoch = requested.current_leader_epoch  # Every negative epoch means "none" (FetchRequest.optionalEpoch).
-    if not partition.is_leader or 0 <= epoch != partition.leader_epoch:
-        allow_follower = (
-            partition.role is Role.SUSPENDED
-            if isolation == READ_ALL
-            else ctx.version >= FIRST_WITH_FOLLOWER_READS
-        )
+    has_other_epoch = epoch >= 0 and epoch != partition.leader_epoch
+    if not partition.is_leader or has_other_epoch:
+        if isolation == READ_ALL:
+            allow_follower = partition.role is Role.SUSPENDED
+        else:
+            allow_follower = ctx.version >= FIRST_WITH_FOLLOWER_READS
         partition.check_leader(epoch if epoch >= 0 else NO_EPOCH, allow_follower)
     if requested.fetch_offset > partition.log.log_end_offset:
         # This replica may simply lag behind the real leader. OFFSET_OUT_OF_RANGE would make a consumer reset its offset,
@@ -301,16 +296,20 @@ def read_partition(
                     f"Fetch v{ctx.version} needs down-conversion, but {partition.topic} has"
                     " message.downconversion.enable=false.",
                 )
-            limit, min_one = 0, False  # message_sets.py adds the records
-    epoch = requested.last_fetched_epoch if requested.last_fetched_epoch >= 0 else NO_EPOCH
+            # message_sets.py adds the records.
+            limit = 0
+            min_one = False
+    fetched_epoch = requested.last_fetched_epoch if requested.last_fetched_epoch >= 0 else NO_EPOCH
     inline_bytes = SEND_ABOVE - byte_count if byte_count < SEND_ABOVE else 0
+    are_descriptors_scarce = partition.log.pool.is_crowded
     if ctx.connection.memory.budget.responses.is_crowded:
         inline_bytes = 0
-        if partition.log.pool.is_crowded and byte_count:
-            limit = 0
-    elif partition.log.pool.is_crowded:
-        limit = inline_bytes = min(limit, max(0, MAX_IN_MEMORY_BYTES - byte_count))
-    result = partition.read(requested.fetch_offset, limit, isolation, min_one, epoch, inline_bytes)
+        if are_descriptors_scarce and byte_count:
+            limit = 0  # The response keeps only one file open.
+    elif are_descriptors_scarce:
+        limit = min(limit, max(0, MAX_IN_MEMORY_BYTES - byte_count))
+        inline_bytes = limit
+    result = partition.read(requested.fetch_offset, limit, isolation, min_one, fetched_epoch, inline_bytes)
     if isinstance(result.records, FileSlice):
         ctx.connection.sends_files = True
     return result
@@ -402,7 +401,7 @@ def error_row(ctx: Context, requested: SessionPartition, error: ApiError | OSErr
         aborted_transactions=[] if code in UNKNOWN_TOPIC_ERRORS else None,
         records=b"",
     )
-    if ctx.version >= 16 and code in LEADER_ERRORS:
+    if ctx.version >= FIRST_WITH_CURRENT_LEADER and code in LEADER_ERRORS:
         leader, epoch = current_leader(ctx, requested.topic, requested.index)
         row.current_leader = LeaderIdAndEpoch(leader_id=leader, leader_epoch=epoch)
     return row

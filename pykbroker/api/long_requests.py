@@ -119,9 +119,9 @@ def collect_chunks(message: object, parts: list[list[object]]) -> None:
         if len(value) > FREE_CHUNK_SIZE:
             parts += [value[at : at + FREE_CHUNK_SIZE] for at in range(0, len(value), FREE_CHUNK_SIZE)]
         else:
-            for each in value:
-                if hasattr(each, "__slots__"):
-                    collect_chunks(each, parts)
+            for element in value:
+                if hasattr(element, "__slots__"):
+                    collect_chunks(element, parts)
 
 
 async def maybe_await(response: Union[T, Awaitable[T]]) -> T:  # noqa: UP007 - see context.py

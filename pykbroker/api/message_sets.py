@@ -57,7 +57,8 @@ async def read_message_sets(
             fetch_pass.responses[-1] = (requested, error_row(ctx, requested, error))
             fetch_pass.respond_now = True
             continue
-        row.records, row.high_watermark = result.records, result.high_watermark
+        row.records = result.records
+        row.high_watermark = result.high_watermark
         fetch_pass.byte_count += len(result.records)
         fetch_pass.available_bytes = max(fetch_pass.available_bytes, fetch_pass.byte_count)
         if result.records and requested.fetch_offset < partition.log.segments.active.base_offset:

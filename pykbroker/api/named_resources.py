@@ -25,7 +25,9 @@ GROUP_LISTS = ("groups", "groups_names", "group_ids")  # lists of group IDs, or 
 IDENTITY_FIELDS = ("topic", "name", "topic_name", "topic_id", "group_id", "transactional_id")
 NO_ID = bytes(16)
 TOPIC_RESOURCE = 2
-GROUP_KEY_TYPE, TRANSACTION_KEY_TYPE = 0, 1  # FindCoordinator key types
+# FindCoordinator key types
+GROUP_KEY_TYPE = 0
+TRANSACTION_KEY_TYPE = 1
 CLUSTER_NAME = "kafka-cluster"  # the name of the cluster resource in ACLs
 
 RESOURCE_FIELDS = {

@@ -258,7 +258,8 @@ class TimedAwaitable:
             finally:
                 self._cost.suspend()
             try:
-                resume, value = steps.send, (yield trap)
+                value = yield trap
+                resume = steps.send
             except BaseException as error:  # such as a cancellation, which is forwarded to the coroutine
                 resume = steps.throw
                 value = error

@@ -57,11 +57,11 @@ async def submit_per_partition(
     coordinator = ctx.broker.sharing.coordinator
     turns = TimeSlice(ctx.broker.clock)
     topics = []
-    for each in request.topics:
+    for requested in request.topics:
         rows = []
-        for partition in each.partitions:
+        for partition in requested.partitions:
             await turns.yield_if_due()
-            key = ShareKey(request.group_id, bytes(each.topic_id), partition.partition)
+            key = ShareKey(request.group_id, bytes(requested.topic_id), partition.partition)
             try:
                 if not key.group_id or key.partition < 0:
                     raise ApiError(ErrorCode.INVALID_REQUEST)
@@ -69,7 +69,7 @@ async def submit_per_partition(
             except ApiError as error:
                 result = error_result(error.code)
             rows.append(row(partition.partition, result))
-        topics.append(topic(topic_id=each.topic_id, partitions=rows))
+        topics.append(topic(topic_id=requested.topic_id, partitions=rows))
     return topics
 
 

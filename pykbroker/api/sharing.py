@@ -79,17 +79,17 @@ async def acknowledge(
     for topic in topics:
         topic_id = bytes(topic.topic_id)
         name = image.topic_names.get(topic_id)
-        for each in topic.partitions:
-            partition = topic_id, each.partition_index
+        for entry in topic.partitions:
+            partition = topic_id, entry.partition_index
             if name is None:
                 codes[partition] = ErrorCode.UNKNOWN_TOPIC_ID
             elif (
-                rows := await parse_acknowledgements(each.acknowledgement_batches, max_type, turns)
+                rows := await parse_acknowledgements(entry.acknowledgement_batches, max_type, turns)
             ) is None:
                 codes[partition] = ErrorCode.INVALID_REQUEST
             elif may_read is not None and not may_read(name):
                 codes[partition] = ErrorCode.TOPIC_AUTHORIZATION_FAILED
-            elif image.partition(name, each.partition_index) is None:
+            elif image.partition(name, entry.partition_index) is None:
                 codes[partition] = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
             elif not rows:
                 codes[partition] = ErrorCode.NONE

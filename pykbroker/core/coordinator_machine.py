@@ -170,7 +170,9 @@ class Decision(Generic[Record]):
             part.timers = self.timers[at : at + max_size]
             yield part
         last: Decision[Record] = Decision()
-        last.replies, last.effects, last.log_messages = self.replies, self.effects, self.log_messages
+        last.replies = self.replies
+        last.effects = self.effects
+        last.log_messages = self.log_messages
         yield last
 
 

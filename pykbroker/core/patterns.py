@@ -28,9 +28,8 @@ from pykbroker.text.re2_compiler import (
 MAX_CACHE_BYTES = 4 * 1024 * 1024
 TRANSITION_BYTES = 400  # at most, without the instructions of its state
 INSTRUCTIONS_PER_YIELD = 500  # about 0.2 ms
-MAX_SORTED_INSTRUCTIONS = (
-    20_000  # Sorting cannot yield. An unsorted state is only found less often in the cache.
-)
+# Sorting cannot yield. An unsorted state is only found less often in the cache.
+MAX_SORTED_INSTRUCTIONS = 20_000
 NO_CHARACTER = ""  # before the start of the text, and after its end
 
 

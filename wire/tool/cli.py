@@ -211,7 +211,8 @@ def decode_stream(options: argparse.Namespace) -> int:
             )
         elif replies and not options.json:
             print(f"no response to #{number}\n")
-    for frame in replies.unmatched() if replies else ():
+    unmatched = replies.unmatched() if replies else ()
+    for frame in unmatched:
         code = 1
         text = (
             f"response at byte {frame.at}: correlation ID {frame.correlation_id} matches no pending request"

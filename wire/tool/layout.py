@@ -155,7 +155,9 @@ def default_text(field: Field) -> str:
     value = field.default
     if value is None:
         return "null"
-    return str(value).lower() if isinstance(value, bool) else repr(value) if value == "" else str(value)
+    if isinstance(value, bool):
+        return str(value).lower()
+    return repr(value) if value == "" else str(value)
 
 
 def _kind(message: Message) -> str:

@@ -88,7 +88,9 @@ def _expand_wrapper(node: TraceNode, value: TraceNode, budget: Budget) -> None:
     compressed = repair_lz4(value.value) if codec == Codec.LZ4 and magic == 0 else value.value
     data = bytes(decompress(codec, compressed, budget.bytes_left))
     budget.bytes_left -= len(data)
-    value.shape, value.type, value.data = "messages", f"{codec.name.lower()} messages", data
+    value.shape = "messages"
+    value.type = f"{codec.name.lower()} messages"
+    value.data = data
     value.note = f"{len(value.value)} bytes decompress to {len(data)}"
     pos = 0
     for begin, pos in message_bounds(data):

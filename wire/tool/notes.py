@@ -8,7 +8,9 @@ from wire.catalog import apis
 from wire.errors import ErrorCode
 from wire.tool.trace import TraceNode
 
-MIN_TIMESTAMP_MS, MAX_TIMESTAMP_MS = 10**11, 10**14  # Plausible record timestamps: the years 1973 to 5138.
+# Plausible record timestamps: the years 1973 to 5138.
+MIN_TIMESTAMP_MS = 10**11
+MAX_TIMESTAMP_MS = 10**14
 
 _ERRORS = {int(code): code.name for code in ErrorCode}
 _NUMBERS = {

@@ -100,7 +100,8 @@ class RecordsExpander:
         if header.codec != Codec.NONE:
             data = bytes(decompress(header.codec, payload, self.bytes_left))
             self.bytes_left -= len(data)
-            body.type, body.head = f"{header.codec.name.lower()} records", body.end
+            body.type = f"{header.codec.name.lower()} records"
+            body.head = body.end
             body.data = data
             base = 0
             body.note = f"{len(payload)} bytes decompress to {len(data)}"
@@ -192,7 +193,9 @@ class _RecordReader:
             return None
         data = self.data[self.pos : self.pos + length]
         self.pos += length
-        node.value, node.end, node.head = data, self.base + self.pos, self.base + self.pos
+        node.value = data
+        node.end = self.base + self.pos
+        node.head = self.base + self.pos
         return data
 
     def add(self, into: TraceNode, name: str, type_: str, end: int, value: int) -> None:

@@ -256,7 +256,12 @@ def type_name(codec: Any) -> str:
         return f"nullable {codec.subcon.group.name}"
     if isinstance(codec, Array):
         return f"{compact_prefix(codec)}[]{type_name(codec.subcon).removeprefix('compact ')}"
-    kind = "string" if isinstance(codec, String) else "records" if isinstance(codec, Records) else "bytes"
+    if isinstance(codec, String):
+        kind = "string"
+    elif isinstance(codec, Records):
+        kind = "records"
+    else:
+        kind = "bytes"
     return f"{compact_prefix(codec)}{kind}"
 
 

@@ -193,7 +193,8 @@ class Follower:
         if packet.zxid >> 32 != self.epoch:
             raise ProtocolError(f"it announced epoch {self.epoch}, but established epoch {packet.zxid >> 32}")
         effects = [*_verify_digest(packet), AdoptEpoch(self.epoch), _ack(packet.zxid)]
-        self.has_adopted_epoch, self._committed_zxid = True, self._last_zxid
+        self.has_adopted_epoch = True
+        self._committed_zxid = self._last_zxid
         for txn in self._uncommitted:
             effects += self._append(txn)
         self._uncommitted.clear()

@@ -145,9 +145,8 @@ def _has_position(own: PeerIdentity, peer: PeerIdentity, server_id: int) -> bool
     """Return whether a peer is the voter at a position for which the settings give only an address."""
     if own.recorded is None or peer.address == own.addresses[server_id - 1]:
         return True
-    if not own.is_member or len(own.recorded.voters) != len(
-        own.voters
-    ):  # The record may predate the settings.
+    # The record may predate the settings.
+    if not own.is_member or len(own.recorded.voters) != len(own.voters):
         return peer.address is None
     # The voter has moved, or the two nodes have different names for it.
     recorded = own.recorded.voters[server_id - 1]

@@ -222,7 +222,8 @@ class Leader:
         if packet.type != PacketType.ACK_EPOCH or packet.data is None or len(packet.data) != INT.size:
             raise ProtocolError(f"it sent a packet of type {packet.type} instead of ACK_EPOCH")
         (current_epoch,) = INT.unpack(packet.data)
-        learner.has_accepted_epoch, learner.last_zxid = True, packet.zxid
+        learner.has_accepted_epoch = True
+        learner.last_zxid = packet.zxid
         self.latest_learners[learner.server_id] = learner
         if self._has_adopted_epoch:
             return self._synchronize(learner)
@@ -235,9 +236,9 @@ class Leader:
             return []
         self._has_adopted_epoch = True
         effects: list[Effect] = [AdoptEpoch(self.epoch)]
-        for each in tuple(self.learners):
-            if each.has_accepted_epoch:
-                effects += self._synchronize(each)
+        for connected in tuple(self.learners):
+            if connected.has_accepted_epoch:
+                effects += self._synchronize(connected)
         return effects
 
     # -- synchronization
@@ -289,7 +290,8 @@ class Leader:
             pieces.append(pack(Packet(PacketType.PROPOSAL, zxid, raw)))
             if zxid <= self.committed_zxid:
                 pieces.append(pack(Packet(PacketType.COMMIT, zxid)))
-        learner.is_forwarding, learner.synced_zxid = True, self.committed_zxid
+        learner.is_forwarding = True
+        learner.synced_zxid = self.committed_zxid
         new_leader = Packet(PacketType.NEW_LEADER, self.epoch << 32)
         pieces.append(pack(new_leader.with_attribute(packets.DIGEST, f"{self._committed_digest:x}")))
         return Send(b"".join(pieces), learner)
@@ -368,8 +370,8 @@ class Leader:
             return admissions
         zxids = self._history.zxids
         commits = []
-        for each in zxids[bisect_right(zxids, self.committed_zxid) : bisect_right(zxids, zxid)]:
-            commits.append(pack(Packet(PacketType.COMMIT, each)))
+        for committed in zxids[bisect_right(zxids, self.committed_zxid) : bisect_right(zxids, zxid)]:
+            commits.append(pack(Packet(PacketType.COMMIT, committed)))
             self._committed_digest = self._uncommitted_digests.popleft()
         self.committed_zxid = zxid
         effects = [*self._forward(b"".join(commits)), Commit(zxid)]

@@ -25,9 +25,8 @@ class LearnerHandler:
         self.caught_up_at: float | None = None  # When it last had every committed transaction.
         self.acked_ping = 0
         self.pending_snapshot: tuple[int, Callable[[], bytes]] | None = None  # Sent once it is committed.
-        self.awaited_ack: tuple[int, float] | None = (
-            None  # A zxid that it has to acknowledge, and since when.
-        )
+        # A zxid that it has to acknowledge, and since when.
+        self.awaited_ack: tuple[int, float] | None = None
 
     @property
     def logged_zxid(self) -> int:

@@ -73,9 +73,8 @@ class PeerLink:
                 await run_blocking(lambda: produced.append(produce()))  # noqa: B023 - it is awaited here
                 self._unsent[0] = produced[0]
                 self._unsent_bytes += len(produced[0])
-                self._max_unsent_bytes += len(
-                    produced[0]
-                )  # A large snapshot does not mean that the peer is slow.
+                # A large snapshot does not mean that the peer is slow.
+                self._max_unsent_bytes += len(produced[0])
                 self.resume()
         if self._error is not None:
             raise self._error

@@ -130,7 +130,8 @@ class QuorumConnection(Connection):
             self._hold()
 
     def _resume_reading(self) -> None:
-        self._is_paused, self._has_frames = False, self.session_id != 0
+        self._is_paused = False
+        self._has_frames = self.session_id != 0
         self.transport.reschedule()
 
 

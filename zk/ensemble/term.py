@@ -378,9 +378,8 @@ class Term:
             (self._server if isinstance(self._server, FollowerServer) else database).append_and_apply(
                 effect.txn
             )
-            if (
-                not self._is_flushing
-            ):  # The term does not observe the database yet, so `applied` was not called.
+            if not self._is_flushing:
+                # The term does not observe the database yet, so `applied` was not called.
                 self._replica.cache(effect.txn.zxid, database.storage.last_txn)
         elif isinstance(effect, effects.Commit):
             self._replica.commit(effect.zxid)
@@ -423,9 +422,8 @@ class Term:
         elif isinstance(effect, effects.Pong) and isinstance(server, FollowerServer):
             active = packets.pack_sessions(server.active_sessions())
             self._send(pack(Packet(PacketType.PING, effect.ping_id, active)))
-            sessions.expired(
-                monotonic_ms(), 1_000
-            )  # This only prunes the expiry heap. The leader expires sessions.
+            # This only prunes the expiry heap. The leader expires sessions.
+            sessions.expired(monotonic_ms(), 1_000)
         elif isinstance(effect, effects.Revalidated) and isinstance(server, FollowerServer):
             server.complete_revalidation(effect.session_id, effect.is_valid)
 

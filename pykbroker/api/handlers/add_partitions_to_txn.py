@@ -113,9 +113,9 @@ def validate_transactions(
     ctx: Context, transactions: Iterable[AddPartitionsToTxnTransaction]
 ) -> list[ValidatedTransaction]:
     validated = []
-    for each in transactions:
-        partitions = topic_partitions(each.topics)
-        validated.append((each, partitions, partition_errors(ctx, partitions, from_client=False)))
+    for transaction in transactions:
+        partitions = topic_partitions(transaction.topics)
+        validated.append((transaction, partitions, partition_errors(ctx, partitions, from_client=False)))
     return validated
 
 
@@ -153,14 +153,15 @@ def partition_errors(ctx: Context, partitions: list[TopicPartition], from_client
     forbidden = {each for each in partitions if from_client and is_internal(each[0])}
     if not absent and not forbidden:
         return {}
-    return {
-        each: ErrorCode.TOPIC_AUTHORIZATION_FAILED
-        if each in forbidden
-        else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-        if each in absent
-        else ErrorCode.OPERATION_NOT_ATTEMPTED
-        for each in partitions
-    }
+    errors = {}
+    for partition in partitions:
+        if partition in forbidden:
+            errors[partition] = ErrorCode.TOPIC_AUTHORIZATION_FAILED
+        elif partition in absent:
+            errors[partition] = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        else:
+            errors[partition] = ErrorCode.OPERATION_NOT_ATTEMPTED
+    return errors
 
 
 def topic_results(

@@ -37,9 +37,9 @@ async def handle(ctx: Context, request: AlterClientQuotasRequest) -> AlterClient
     alterations = await ctx.maybe_offload(to_alterations, request)
     errors = []
     turns = TimeSlice(ctx.broker.clock)
-    for each in alterations:
+    for alteration in alterations:
         await turns.yield_if_due()
-        errors.append(await alter(ctx, each, request.validate_only))
+        errors.append(await alter(ctx, alteration, request.validate_only))
     return await ctx.maybe_offload(
         build_response, alterations, errors, ctx.broker.config.behavior.altered_entity_order
     )

@@ -37,10 +37,10 @@ StartOffsets = dict[bytes, dict[int, int]]
 def existing_offsets(image: ClusterImage, request: AlterShareGroupOffsetsRequest) -> StartOffsets:
     offsets: StartOffsets = {}
     for topic in request.topics:
-        for each in topic.partitions:
-            if image.partition(topic.topic_name, each.partition_index) is not None:
+        for partition in topic.partitions:
+            if image.partition(topic.topic_name, partition.partition_index) is not None:
                 topic_id = image.topics[topic.topic_name].topic_id
-                offsets.setdefault(topic_id, {})[each.partition_index] = each.start_offset
+                offsets.setdefault(topic_id, {})[partition.partition_index] = partition.start_offset
     return offsets
 
 
@@ -55,13 +55,13 @@ def build_response(
         topic_image = image.topics.get(topic.topic_name)
         topic_id = bytes(16) if topic_image is None else topic_image.topic_id
         rows = []
-        for each in topic.partitions:
-            code = errors.get((topic_id, each.partition_index), ErrorCode.NONE)
-            if each.partition_index not in offsets.get(topic_id, ()):
+        for partition in topic.partitions:
+            code = errors.get((topic_id, partition.partition_index), ErrorCode.NONE)
+            if partition.partition_index not in offsets.get(topic_id, ()):
                 code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
             rows.append(
                 AlterShareGroupOffsetsResponsePartition(
-                    partition_index=each.partition_index,
+                    partition_index=partition.partition_index,
                     error_code=code,
                     error_message=code.meaning if code else None,
                 )

@@ -27,7 +27,9 @@ from wire.messages.consumer_group_describe import (
     TopicPartitions,
 )
 
-CLASSIC, CONSUMER = 0, 1  # member types
+# member types
+CLASSIC = 0
+CONSUMER = 1
 
 Names = Mapping[bytes, str]
 
@@ -63,9 +65,9 @@ def group_row(
 
 
 def topics_of(description: ConsumerGroupDescription, names: Names) -> Iterator[str]:
-    for each in description.members:
-        yield from each.topics
-        for partitions in (each.assigned, each.target):
+    for member in description.members:
+        yield from member.topics
+        for partitions in (member.assigned, member.target):
             yield from (names[topic_id] for topic_id in partitions if topic_id in names)
 
 

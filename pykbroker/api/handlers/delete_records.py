@@ -64,10 +64,12 @@ async def wait_until_durable(
         try:
             await sync_log_start(ctx, partition, offset, deadline)
         except OSError as error:
-            row.low_watermark, row.error_code = -1, int(error_code_of(error))
+            row.low_watermark = -1
+            row.error_code = int(error_code_of(error))
     pending = [each for each in pending if not each[0].error_code]
     for row, partition, offset in pending:
-        row.low_watermark, row.error_code = -1, int(ErrorCode.REQUEST_TIMED_OUT)
+        row.low_watermark = -1
+        row.error_code = int(ErrorCode.REQUEST_TIMED_OUT)
         with trio.move_on_at(deadline):
             try:
                 row.low_watermark = await wait_low_watermark(

@@ -69,9 +69,9 @@ def _resolve(
     rejected = _validate(image, requested)
     names: dict[str, None] = {}
     ids: dict[str, bytes] = {}
-    for each in distinct(requested):
-        if each not in rejected:
-            name, topic_id = each
+    for topic_key in distinct(requested):
+        if topic_key not in rejected:
+            name, topic_id = topic_key
             if name is None:
                 name = image.topic_names[topic_id]
                 ids[name] = topic_id
@@ -94,8 +94,8 @@ def _validate(image: ClusterImage, requested: list[TopicRef]) -> dict[TopicRef, 
     rejected: dict[TopicRef, Rejection] = {}
     ref_by_name: dict[str, TopicRef] = {}
     duplicates = repeated(requested)
-    for each in distinct(requested):
-        name, topic_id = each
+    for topic_key in distinct(requested):
+        name, topic_id = topic_key
         resolved_name = image.topic_names.get(topic_id) if name is None else name
         if name is None and topic_id == ZERO_ID:
             error = _invalid("Neither topic name nor id were specified.")
@@ -106,14 +106,16 @@ def _validate(image: ClusterImage, requested: list[TopicRef]) -> dict[TopicRef, 
         elif resolved_name in ref_by_name:
             earlier = ref_by_name[resolved_name]
             error = _invalid("The provided topic name maps to an ID that was already supplied.")
-            rejected[each] = rejected[earlier] = Rejection((resolved_name, max(topic_id, earlier[1])), error)
+            rejected[topic_key] = rejected[earlier] = Rejection(
+                (resolved_name, max(topic_id, earlier[1])), error
+            )
             continue
         else:
-            ref_by_name[resolved_name] = each
-            if each not in duplicates:
+            ref_by_name[resolved_name] = topic_key
+            if topic_key not in duplicates:
                 continue
             error = _invalid(f"Duplicate topic {'name' if name is not None else 'id'}.")
-        rejected[each] = Rejection(each, error)
+        rejected[topic_key] = Rejection(topic_key, error)
     return rejected
 
 

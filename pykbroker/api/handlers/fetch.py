@@ -36,6 +36,8 @@ from pykbroker.api.context import Context, MaybeAwaitable
 from pykbroker.api.delayed_operations import DelayedOperation
 from pykbroker.api.fetch_reading import (
     FIRST_WITH_BATCHES,
+    FIRST_WITH_CURRENT_LEADER,
+    FIRST_WITH_TOPIC_IDS,
     UNKNOWN_TOPIC_ERRORS,
     FetchPass,
     error_row,
@@ -89,11 +91,17 @@ new_response = FetchResponse.cls
 def handle(ctx: Context, request: FetchRequest) -> MaybeAwaitable[FetchResponse]:
     if ctx.is_large:
         return handle_large(ctx, request)
-    return fetch(ctx, request, requested_partitions(request, ctx.version >= 13) if request.topics else {})
+    return fetch(
+        ctx,
+        request,
+        requested_partitions(request, ctx.version >= FIRST_WITH_TOPIC_IDS) if request.topics else {},
+    )
 
 
 async def handle_large(ctx: Context, request: FetchRequest) -> FetchResponse:
-    requested_by_key = await ctx.run_in_thread(requested_partitions, request, ctx.version >= 13)
+    requested_by_key = await ctx.run_in_thread(
+        requested_partitions, request, ctx.version >= FIRST_WITH_TOPIC_IDS
+    )
     return await maybe_await(fetch(ctx, request, requested_by_key))
 
 
@@ -106,12 +114,12 @@ def fetch(
         raise ApiError(
             ErrorCode.INVALID_REQUEST, f"Unknown isolation level {request.isolation_level}; expected 0 or 1."
         )
-    replica_id = request.replica_id if version < 15 else request.replica_state.replica_id
+    replica_id = request.replica_id if version < FIRST_WITH_BROKER_EPOCH else request.replica_state.replica_id
     is_follower = replica_id >= 0 and has_valid_broker_epoch(ctx, request)
     if ctx.quota_usage is not None:
         request = ctx.quota_usage.begin_fetch(request, is_follower)
     plan = broker.fetches.sessions.begin(
-        request, requested_by_key, version >= 13, is_follower, broker.clock.monotonic_ms()
+        request, requested_by_key, version >= FIRST_WITH_TOPIC_IDS, is_follower, broker.clock.monotonic_ms()
     )
     if plan.error:
         return FetchResponse(error_code=int(plan.error))
@@ -243,7 +251,7 @@ def error_response(ctx: Context, request: FetchRequest, error: ApiError) -> Fetc
                 for requested in topic.partitions
             ],
         )
-        for topic in (request.topics if per_partition or ctx.version < 13 else ())
+        for topic in (request.topics if per_partition or ctx.version < FIRST_WITH_TOPIC_IDS else ())
     ]
     return FetchResponse(error_code=0 if per_partition else code, responses=topics)
 
@@ -312,7 +320,8 @@ class DelayedFetch(WaitingFetch[FetchResponse]):
         del self._first_pass
         watched = {partition for partition, _ in fetch_pass.watched}
         watched.update(fetch_pass.skipped)
-        self.deadline = self._last_deadline = trio.current_time() + self.request.max_wait_ms / 1000
+        self._last_deadline = trio.current_time() + self.request.max_wait_ms / 1000
+        self.deadline = self._last_deadline
         self.watch_partitions(watched, self.isolation, on_resume)
         self._wait_again(fetch_pass)
         self.watch_connection()
@@ -359,13 +368,15 @@ def has_changed(fetch_pass: FetchPass) -> bool:
 
 
 def respond(ctx: Context, plan: FetchPlan, fetch_pass: FetchPass) -> FetchResponse:
-    return build_response(ctx, fetch_pass.respond_now, *finish_session(ctx, plan, fetch_pass))
+    error, session_id, responses = finish_session(ctx, plan, fetch_pass)
+    return build_response(ctx, fetch_pass.respond_now, error, session_id, responses)
 
 
 async def respond_offloaded(ctx: Context, plan: FetchPlan, fetch_pass: FetchPass) -> FetchResponse:
-    result = finish_session(ctx, plan, fetch_pass)
-    ctx.is_large = ctx.is_large or len(result[2]) > MAX_INLINE_PARTITIONS
-    return await ctx.maybe_offload(build_response, ctx, fetch_pass.respond_now, *result)
+    error, session_id, responses = finish_session(ctx, plan, fetch_pass)
+    if len(responses) > MAX_INLINE_PARTITIONS:
+        ctx.is_large = True
+    return await ctx.maybe_offload(build_response, ctx, fetch_pass.respond_now, error, session_id, responses)
 
 
 def finish_session(
@@ -378,7 +389,7 @@ def finish_session(
     if fetch_pass.throttled_bytes:
         broker.replicas.throttles.sending.record(fetch_pass.throttled_bytes, broker.clock.monotonic_ms())
     error, session_id, responses = broker.fetches.sessions.finish(
-        plan, fetch_pass.responses, ctx.version >= 13, broker.clock.monotonic_ms()
+        plan, fetch_pass.responses, ctx.version >= FIRST_WITH_TOPIC_IDS, broker.clock.monotonic_ms()
     )
     if plan.privileged and session_id == NO_SESSION:
         ctx.follower_progress = record_sent(responses)
@@ -389,7 +400,7 @@ def build_response(
     ctx: Context, respond_now: bool, error: ErrorCode, session_id: int, responses: PartitionResponses
 ) -> FetchResponse:
     response = response_of(error, session_id, by_topic(responses))
-    if ctx.version >= 16 and respond_now:
+    if ctx.version >= FIRST_WITH_CURRENT_LEADER and respond_now:
         leaders = {row.current_leader.leader_id for _, row in responses if row.error_code in LEADER_ERRORS}
         response.node_endpoints = node_endpoints(ctx, leaders, NodeEndpoint)
     return response

@@ -61,7 +61,9 @@ FIRST_VERSION = {
     EARLIEST_PENDING_UPLOAD: 11,
 }
 NO_VERSION = 1 << 15
-CONSUMER, DEBUGGING = -1, -2  # replica IDs
+# replica IDs
+CONSUMER = -1
+DEBUGGING = -2
 
 
 PendingSearches = list[tuple[ListOffsetsPartitionResponse, Partition, int]]

@@ -37,7 +37,8 @@ def build_response(
     if request.topics is not None:
         requested = distinct_partitions((topic.name, topic.partition_indexes) for topic in request.topics)
     topics = []
-    for name in image.topics if requested is None else dict.fromkeys(topic for topic, _ in requested):
+    names = image.topics if requested is None else dict.fromkeys(topic for topic, _ in requested)
+    for name in names:
         topic = image.topics.get(name)
         reassignments = [
             OngoingPartitionReassignment(

@@ -60,17 +60,17 @@ def filter_transactions(
     """Return an entry for each transaction that passes the filters. An empty or None filter matches everything."""
     matches = []
     for transactions in shards:
-        for each in transactions:
+        for transaction in transactions:
             yield
             if (
-                (not states or each.state.label in states)
-                and (not producers or each.producer.id in producers)
-                and (started_ms is None or each.started_ms in started_ms)
+                (not states or transaction.state.label in states)
+                and (not producers or transaction.producer.id in producers)
+                and (started_ms is None or transaction.started_ms in started_ms)
             ):
                 row = TransactionState(
-                    transactional_id=each.transactional_id,
-                    producer_id=each.producer.id,
-                    transaction_state=each.state.label,
+                    transactional_id=transaction.transactional_id,
+                    producer_id=transaction.producer.id,
+                    transaction_state=transaction.state.label,
                 )
                 matches.append(row)
     return matches

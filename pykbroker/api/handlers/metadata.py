@@ -115,9 +115,9 @@ def error_response(ctx: Context, request: MetadataRequest, error: ApiError) -> M
 def _distinct_topics(ctx: Context, requested: Iterable[MetadataRequestTopic]) -> Iterable[tuple[str, bytes]]:
     """Return the distinct (name, topic ID) pairs of the request. Raise INVALID_REQUEST for an invalid entry."""
     topics: dict[tuple[str, bytes], None] = {}
-    for each in requested:
-        name = each.name
-        topic_id = each.topic_id
+    for entry in requested:
+        name = entry.name
+        topic_id = entry.topic_id
         if ctx.version < 12:
             if name is None:
                 raise ApiError(
@@ -236,10 +236,10 @@ def _topic_row(
 ) -> MetadataResponseTopic:
     """Build a topic's entry. `reachable` are the brokers that have the client's listener."""
     partitions = []
-    for each in topic.partitions:
-        replicas = each.replicas
-        isr = each.isr
-        leader = each.leader
+    for partition in topic.partitions:
+        replicas = partition.replicas
+        isr = partition.isr
+        leader = partition.leader
         code = ErrorCode.NONE
         if leader not in reachable:
             missing_listener = has_listener_error and leader in image.brokers
@@ -253,12 +253,12 @@ def _topic_row(
         partitions.append(
             MetadataResponsePartition(
                 error_code=int(code),
-                partition_index=each.index,
+                partition_index=partition.index,
                 leader_id=leader,
-                leader_epoch=each.leader_epoch,
+                leader_epoch=partition.leader_epoch,
                 replica_nodes=replicas,
                 isr_nodes=isr,
-                offline_replicas=[broker for broker in each.replicas if broker not in image.brokers],
+                offline_replicas=[broker for broker in partition.replicas if broker not in image.brokers],
             )
         )
     return MetadataResponseTopic(

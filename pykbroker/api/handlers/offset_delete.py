@@ -41,9 +41,9 @@ KnownPartitions = dict[str, dict[int, None]]
 def existing_partitions(image: ClusterImage, request: OffsetDeleteRequest) -> KnownPartitions:
     partitions: KnownPartitions = {}
     for topic in request.topics:
-        for each in topic.partitions:
-            if image.partition(topic.name, each.partition_index) is not None:
-                partitions.setdefault(topic.name, {})[each.partition_index] = None
+        for partition in topic.partitions:
+            if image.partition(topic.name, partition.partition_index) is not None:
+                partitions.setdefault(topic.name, {})[partition.partition_index] = None
     return partitions
 
 

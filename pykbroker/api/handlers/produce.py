@@ -70,9 +70,8 @@ from wire.messages.produce import (
 )
 from wire.records.batch import ATTRIBUTES_OFFSET, CODEC_MASK, MAGIC_OFFSET, MAGIC_V2, BatchHeader, Codec
 
-ADMIN_CLIENT_ID = (
-    "__admin_client"  # the only client ID that may write to internal topics; Kafka's tools use it
-)
+# The only client ID that may write to internal topics. Kafka's tools use it.
+ADMIN_CLIENT_ID = "__admin_client"
 ACKS_ALL = -1
 VALID_ACKS = frozenset({ACKS_ALL, 0, 1})
 MAX_DELAYED_PARTITIONS = 50  # A change in any of them wakes a `DelayedProduce`.
@@ -92,9 +91,8 @@ ERRORS_WITHOUT_LOG_START = (
 )
 
 # The generated classes take positional arguments, which is faster.
-new_partition_response = (
-    PartitionProduceResponse.cls
-)  # index, error_code, base_offset, log_append_time_ms, log_start_offset
+# These are index, error_code, base_offset, log_append_time_ms and log_start_offset.
+new_partition_response = PartitionProduceResponse.cls
 new_topic_response = TopicProduceResponse.cls  # name, topic_id, partition_responses
 new_response = ProduceResponse.cls
 
@@ -193,7 +191,8 @@ class Appender:
         """Drive `append_batches` from its first suspension to its end."""
         with nullcontext() if self.verification is None else self.verification.guard(self.ctx) as recheck:
             while True:
-                checked = error = None
+                checked = None
+                error = None
                 if step is None:
                     await trio.lowlevel.checkpoint()
                 else:
@@ -204,7 +203,11 @@ class Appender:
                 if recheck is not None:
                     error = recheck() or error
                 try:
-                    step = steps.send(checked) if step is None or error is None else steps.throw(error)
+                    # After a step without a validation, no batch is in progress that could take the error.
+                    if step is not None and error is not None:
+                        step = steps.throw(error)
+                    else:
+                        step = steps.send(checked)
                 except StopIteration:
                     return
 
@@ -264,13 +267,15 @@ class Appender:
                 partition = ctx.broker.replicas.partition(topic.name, index)
             else:
                 partition = ctx.broker.replicas.partition_by_id(topic.topic_id, index)
-            if needs_checks := (
+            # A small, plain batch for an ordinary topic passes `check_batch`, and is quick to validate.
+            needs_checks = (
                 header is None
                 or header.attributes & SPECIAL_ATTRIBUTES
                 or len(records) > SMALL_BATCH_BYTES
                 or acks not in VALID_ACKS
                 or partition.is_internal
-            ):
+            )
+            if needs_checks:
                 check_batch(ctx, self.request, partition, records, header)
         except PARTITION_ERRORS as error:
             return self.reject(topic, index, error)
@@ -434,9 +439,10 @@ class DelayedProduce(DelayedOperation[ProduceResponse]):
         """Remove the committed batches from `pending`, and return whether the others need only their replicas."""
         pending = self.appender.pending
         try:
-            while pending and pending[0].partition.is_committed(
-                pending[0].end_offset, pending[0].truncations
-            ):
+            while pending:
+                oldest = pending[0]
+                if not oldest.partition.is_committed(oldest.end_offset, oldest.truncations):
+                    break
                 del pending[0]
         except ApiError:
             return False

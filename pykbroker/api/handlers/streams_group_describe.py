@@ -29,7 +29,10 @@ from pykbroker.core.groups.streams.topology import InternalTopic, Topology
 from pykbroker.errors import ApiError
 from wire.messages import streams_group_describe as wire
 
-NOT_REQUESTED, NOT_STORED, AVAILABLE = 0, 1, 3  # values of topology_description_status
+# values of topology_description_status
+NOT_REQUESTED = 0
+NOT_STORED = 1
+AVAILABLE = 3
 
 
 async def handle(

@@ -18,9 +18,8 @@ MAX_INT32 = 2**31 - 1
 # In an ensemble, the upper half of a zxid is the leader's epoch, so even the first zxid exceeds MAX_INT32.
 MAX_ZXID = 2**63 - 1
 MAX_EXCERPT_CHARS = 200  # of a znode's data in an error message
-LARGE_DATA_BYTES = (
-    10_000  # Parsing this much takes a millisecond, so callers use a worker thread where they can.
-)
+# Parsing this much takes a millisecond, so callers use a worker thread where they can.
+LARGE_DATA_BYTES = 10_000
 
 
 class MalformedZnode(ValueError):

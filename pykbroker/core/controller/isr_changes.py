@@ -64,10 +64,12 @@ def apply_isr_change(
         return current  # This is a retry after a lost response.
     if change.partition_epoch != current.partition_epoch:
         return ErrorCode.INVALID_UPDATE_VERSION
-    for each in change.isr:
-        if each not in current.isr and (
-            each not in active or change.broker_epochs.get(each, UNKNOWN) not in (UNKNOWN, active[each].epoch)
-        ):
+    joining = [replica for replica in change.isr if replica not in current.isr]
+    for replica in joining:
+        if replica not in active:
+            return ErrorCode.INELIGIBLE_REPLICA
+        has_restarted = change.broker_epochs.get(replica, UNKNOWN) not in (UNKNOWN, active[replica].epoch)
+        if has_restarted:
             return ErrorCode.INELIGIBLE_REPLICA
     changed = with_isr(current, change.isr, incarnations_of(active))
     if current.eligible and {*change.isr} == {*current.isr}:

@@ -91,16 +91,16 @@ def imbalanced_partitions(image: ClusterImage, percentage: int) -> list[tuple[st
     preferred_counts: dict[int, int] = {}
     misplaced: dict[int, list[tuple[str, int]]] = {}
     for topic in image.topics.values():
-        for each in topic.partitions:
-            preferred = each.replicas[0]
+        for partition in topic.partitions:
+            preferred = partition.replicas[0]
             preferred_counts[preferred] = preferred_counts.get(preferred, 0) + 1
             if (
-                each.leader not in (preferred, NO_LEADER)
-                and preferred in each.isr
-                and not each.adding
-                and not each.removing
+                partition.leader not in (preferred, NO_LEADER)
+                and preferred in partition.isr
+                and not partition.adding
+                and not partition.removing
             ):
-                misplaced.setdefault(preferred, []).append((topic.name, each.index))
+                misplaced.setdefault(preferred, []).append((topic.name, partition.index))
     return [
         key
         for broker, keys in misplaced.items()
@@ -116,7 +116,8 @@ def map_partitions(
 ) -> ClusterImage:
     """Apply `change` to every partition, or to those of `topics`. Return the same image if nothing changes."""
     changed: list[TopicImage] = []
-    for name in image.topics if topics is None else topics:
+    names = image.topics if topics is None else topics
+    for name in names:
         topic = image.topics[name]
         partitions = tuple(change(topic, each) for each in topic.partitions)
         if any(map(is_not, partitions, topic.partitions)):

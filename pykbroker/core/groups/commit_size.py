@@ -29,7 +29,8 @@ class CommitSize:
     def add(self, topic: str, metadata: str) -> None:
         shape = topic, metadata, self._count.bit_length()
         if shape != self._last:
-            self._last, self._last_size = shape, self._record_size(topic, metadata)
+            self._last_size = self._record_size(topic, metadata)
+            self._last = shape
         self.total += self._last_size
         self._count += 1
 

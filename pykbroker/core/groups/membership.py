@@ -37,7 +37,10 @@ from pykbroker.core.groups.rules import GroupTypeRules
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
-JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH = 0, -1, -2  # Special member epochs in a heartbeat.
+# Special member epochs in a heartbeat.
+JOIN_EPOCH = 0
+LEAVE_EPOCH = -1
+STATIC_LEAVE_EPOCH = -2
 # The kinds of timeout besides the session: for revoking an assignment, and for a classic member's JoinGroup and
 # SyncGroup.
 REVOCATION = "revocation"

@@ -174,9 +174,9 @@ class LeaderState:
 
     def _set_isr(self, isr: tuple[int, ...], partition_epoch: int) -> None:
         """Set the ISR. A removed member may be dead, so the high watermark waits for it only after it catches up again."""
-        for each in self.isr:
-            if each not in isr and each in self.followers:
-                self.followers[each].caught_up_ms = NEVER
+        for broker_id in self.isr:
+            if broker_id not in isr and broker_id in self.followers:
+                self.followers[broker_id].caught_up_ms = NEVER
         self.isr = isr
         self.partition_epoch = partition_epoch
 

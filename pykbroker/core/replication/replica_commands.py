@@ -62,12 +62,12 @@ def commands_for(broker_id: int, old: ClusterImage, new: ClusterImage) -> Replic
                 for each in topic.partitions
                 if broker_id in each.replicas
             ]
-    for each in new.deleted.values():
-        if each.topic_id not in old.deleted and each.topic_id not in old.topic_names:
+    for deleted in new.deleted.values():
+        if deleted.topic_id not in old.deleted and deleted.topic_id not in old.topic_names:
             stop += [
-                StopReplica(each.name, index, EPOCH_DURING_DELETE, True)
-                for index in each.holders.get(broker_id, ())
-                if not is_in_sync(broker_id, new.partition(each.name, index))
+                StopReplica(deleted.name, index, EPOCH_DURING_DELETE, True)
+                for index in deleted.holders.get(broker_id, ())
+                if not is_in_sync(broker_id, new.partition(deleted.name, index))
             ]
     for before, topic in changed:
         if topic is None:

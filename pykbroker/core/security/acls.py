@@ -79,17 +79,17 @@ def unpack_mask(mask: int) -> tuple[tuple[int, int], ...]:
 
 def with_entries(rules: AclRules, entries: Iterable[AclEntry]) -> AclRules:
     result = dict(rules)
-    for each in entries:
-        key = (each.principal, each.host)
-        result[key] = result.get(key, 0) | _bit(each)
+    for entry in entries:
+        key = (entry.principal, entry.host)
+        result[key] = result.get(key, 0) | _bit(entry)
     return result
 
 
 def without_entries(rules: AclRules, entries: Iterable[AclEntry]) -> AclRules:
     result = dict(rules)
-    for each in entries:
-        key = (each.principal, each.host)
-        remaining = result.pop(key, 0) & ~_bit(each)
+    for entry in entries:
+        key = (entry.principal, entry.host)
+        remaining = result.pop(key, 0) & ~_bit(entry)
         if remaining:
             result[key] = remaining
     return result

@@ -132,7 +132,9 @@ def _compile_rule(pattern: str, replacement: str, case: str) -> PrincipalMapper:
     def name_of(subject: str) -> str | None:
         # As in Java, `.*` also matches the empty string at the end.
         name = bounded.replace_all(subject, substitute)
-        return name if name is None or not case else name.lower() if case == "L" else name.upper()
+        if name is None or not case:
+            return name
+        return name.lower() if case == "L" else name.upper()
 
     return name_of
 

@@ -112,11 +112,11 @@ def new_token(
     Raises:
         ApiError: INVALID_PRINCIPAL_TYPE if a renewer is not a user.
     """
-    for each in renewers:
-        if each.principal_type != "User":
+    for renewer in renewers:
+        if renewer.principal_type != "User":
             raise ApiError(
                 ErrorCode.INVALID_PRINCIPAL_TYPE,
-                f"{each} cannot renew a token; specify renewers as User:NAME.",
+                f"{renewer} cannot renew a token; specify renewers as User:NAME.",
             )
     max_lifetime_ms = lifetimes.max_lifetime_ms
     max_ms = now_ms + (min(lifetime_ms, max_lifetime_ms) if lifetime_ms > 0 else max_lifetime_ms)

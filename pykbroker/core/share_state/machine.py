@@ -42,9 +42,8 @@ from pykbroker.core.share_state.records import (
 from wire.errors import ErrorCode
 
 PRUNE_TIMER = ("sweep",)
-PRUNE_SLACK_RECORDS = (
-    1_000  # The log is pruned when it has this many records more than two per share-partition.
-)
+# The log is pruned when it has this many records more than two per share-partition.
+PRUNE_SLACK_RECORDS = 1_000
 
 
 class ShareCoordinatorRules(NamedTuple):

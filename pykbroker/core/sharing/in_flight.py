@@ -75,8 +75,11 @@ class InFlightBatch:
     def split_at(self, offset: int) -> InFlightBatch:
         """End this batch before `offset`, and return the rest as a new batch."""
         rest = InFlightBatch(offset, self.last, self.state, self.deliveries)
-        rest.member_id, rest.lock_expiry_ms, rest.pending = self.member_id, self.lock_expiry_ms, self.pending
-        rest.size, rest.is_rejected = self.size, self.is_rejected
+        rest.member_id = self.member_id
+        rest.lock_expiry_ms = self.lock_expiry_ms
+        rest.pending = self.pending
+        rest.size = self.size
+        rest.is_rejected = self.is_rejected
         self.last = offset - 1
         return rest
 

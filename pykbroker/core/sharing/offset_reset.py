@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import re
 
-LATEST, EARLIEST = -1, -2  # The special timestamps of ListOffsets.
+# The special timestamps of ListOffsets.
+LATEST = -1
+EARLIEST = -2
 BY_DURATION = re.compile(
     r"by_duration:P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\.\d+)?)S)?)?", re.IGNORECASE
 )

@@ -63,10 +63,8 @@ class SharePartition:
         self.in_flight: list[InFlightBatch] = []
         for first, last, state, deliveries in combine_batches((), batches, start):
             self._extend(first)  # A gap was acquired under the previous leader, and is available again.
-            is_known = state in (
-                *TERMINAL_STATES,
-                ARCHIVING,
-            )  # Any other state would block the group forever.
+            # Any other state would block the group forever.
+            is_known = state in (*TERMINAL_STATES, ARCHIVING)
             self.in_flight.append(InFlightBatch(first, last, state if is_known else AVAILABLE, deliveries))
             self.end = last + 1
         self.has_unstored_progress = False

@@ -97,8 +97,8 @@ class MetricsDataReader:
 
     def _attributes(self, owner: Field, number: int) -> Attributes:
         parsed = []
-        for each in self._messages(owner.value, owner.end, number):
-            if (attribute := self._attribute(each)) is not None:
+        for message in self._messages(owner.value, owner.end, number):
+            if (attribute := self._attribute(message)) is not None:
                 parsed.append(attribute)
             if len(parsed) > MAX_ATTRIBUTES:
                 raise MalformedMetrics(f"a resource or data point has more than {MAX_ATTRIBUTES} attributes")
@@ -112,11 +112,11 @@ class MetricsDataReader:
             if field.number == 1 and field.wire_type == BYTES:
                 key = self._text(field)
             elif field.number == 2 and field.wire_type == BYTES:
-                for each in self._fields(field.value, field.end):
-                    if each.number == 1 and each.wire_type == BYTES:
-                        value = self._text(each)
-                    elif each.number in (2, 3) and each.wire_type == VARINT:
-                        value = str(each.value - (1 << 64 if each.value >> 63 else 0))
+                for value_field in self._fields(field.value, field.end):
+                    if value_field.number == 1 and value_field.wire_type == BYTES:
+                        value = self._text(value_field)
+                    elif value_field.number in (2, 3) and value_field.wire_type == VARINT:
+                        value = str(value_field.value - (1 << 64 if value_field.value >> 63 else 0))
         return None if value is None else (key, value)
 
     def _text(self, field: Field) -> str:

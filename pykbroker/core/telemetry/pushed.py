@@ -7,7 +7,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from pykbroker.core.telemetry.otlp import Attributes, DataPoint
 
 MAX_BYTES = 32 * 1024 * 1024  # The approximate limit for all clients. A typical value takes 300 bytes.
-CLIENT_OVERHEAD_BYTES, VALUE_OVERHEAD_BYTES = 1000, 100  # In addition to their strings.
+# In addition to their strings.
+CLIENT_OVERHEAD_BYTES = 1000
+VALUE_OVERHEAD_BYTES = 100
 EXPIRY_INTERVAL_MS = 1000
 
 

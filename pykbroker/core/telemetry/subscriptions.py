@@ -75,10 +75,10 @@ def subscription_for(client: Mapping[str, str], subscriptions: Iterable[Subscrip
     """Merge the subscriptions that match the client's attributes. Call it in a worker thread."""
     metrics: set[str] = set()
     interval_ms = DEFAULT_INTERVAL_MS
-    for each in subscriptions:
-        if matches(client, each.patterns):
-            metrics.update(each.metrics)
-            interval_ms = min(interval_ms, each.interval_ms)
+    for subscription in subscriptions:
+        if matches(client, subscription.patterns):
+            metrics.update(subscription.metrics)
+            interval_ms = min(interval_ms, subscription.interval_ms)
     return ClientSubscription((ALL,) if ALL in metrics else tuple(sorted(metrics)), interval_ms)
 
 

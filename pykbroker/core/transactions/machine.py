@@ -72,9 +72,8 @@ COMPLETION_DELAY_MS = 100  # Counted from the first completion that is not yet w
 READ_ONLY_COMMANDS = frozenset(
     {VerifyPartitions, DescribeTransaction, ListTransactions, ImageChanged, MarkersWritten}
 )
-RECORD_OVERHEAD_BYTES = (
-    250  # What the batch header and the prepare record add to an ongoing transaction's record.
-)
+# What the batch header and the prepare record add to an ongoing transaction's record.
+RECORD_OVERHEAD_BYTES = 250
 MAX_BYTES_PER_PARTITION = 260  # An upper bound for one partition, including its topic name.
 OVERDUE_GRACE_MS = 10_000  # For a loaded transaction that is long overdue.
 
@@ -461,9 +460,9 @@ class TransactionMachine:
 
     def _expire(self, ctx: TransactionContext, _command: Expire, _ticket: Ticket | None) -> None:
         self._is_expiry_scheduled = False
-        for each in self.transactions.values():
-            if each.state in IDLE and ctx.now_ms - each.updated_ms >= self.rules.expiration_ms:
-                ctx.out.records.append(TransactionTombstone(each.transactional_id))
+        for transaction in self.transactions.values():
+            if transaction.state in IDLE and ctx.now_ms - transaction.updated_ms >= self.rules.expiration_ms:
+                ctx.out.records.append(TransactionTombstone(transaction.transactional_id))
 
 
 def send_markers_effect(decided: Transaction) -> SendMarkers:
@@ -479,9 +478,8 @@ def send_markers_effect(decided: Transaction) -> SendMarkers:
 def timeout_timer(transaction: Transaction, now_ms: int) -> Timer:
     remaining_ms = transaction.started_ms + transaction.timeout_ms - now_ms
     if remaining_ms < -transaction.timeout_ms:
-        remaining_ms = (
-            OVERDUE_GRACE_MS  # The clock may have jumped forward, and the producer may be about to commit.
-        )
+        # The clock may have jumped forward, and the producer may be about to commit.
+        remaining_ms = OVERDUE_GRACE_MS
     remaining_ms = min(max(remaining_ms, 0), transaction.timeout_ms)
     command = TransactionTimedOut(transaction.transactional_id, transaction.producer, transaction.started_ms)
     return Timer(("timeout", transaction.transactional_id), remaining_ms, command)

@@ -27,7 +27,9 @@ from pykbroker.core.groups.records import GroupRecord, Record, StoredGroup, Stor
 from wire.errors import ErrorCode
 
 CONSUMER_PROTOCOL_TYPE = "consumer"
-JOIN, SYNC = "join", "sync"  # Timer kinds.
+# Timer kinds.
+JOIN = "join"
+SYNC = "sync"
 
 
 class ClassicMember:

@@ -103,7 +103,8 @@ def last_assignment(group: ClassicGroup, image: ClusterImage) -> dict[str, Assig
     """
     assigned: dict[str, Assignment] = {}
     taken: dict[bytes, frozenset[int]] = {}
-    for member in group.stored.members if group.stored is not None else ():
+    stored_members = () if group.stored is None else group.stored.members
+    for member in stored_members:
         if member.member_id not in group.members:
             continue
         assignment: dict[bytes, frozenset[int]] = {}

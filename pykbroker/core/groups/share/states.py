@@ -195,7 +195,8 @@ def start_deletion(
     names = dict(deleting)
     for topic_id in topic_ids:
         if topic_id in known:
-            to_delete[topic_id], names[topic_id] = known[topic_id].partitions, known[topic_id].topic
+            to_delete[topic_id] = known[topic_id].partitions
+            names[topic_id] = known[topic_id].topic
         elif (topic := draft.image.topic_by_id(topic_id)) is not None and topic_id in deleting:
             to_delete[topic_id] = range(len(topic.partitions))
     initializing, initialized = (

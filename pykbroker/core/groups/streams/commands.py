@@ -127,10 +127,11 @@ class StreamsGroupDescription(NamedTuple):
 
     def topics(self) -> Iterable[str]:
         """Yield every topic that the topology reads or writes."""
-        for each in () if self.topology is None else self.topology.subtopologies:
-            yield from each.input_topics()
-            yield from each.repartition_sinks
-            yield from (topic.name for topic in each.changelogs)
+        subtopologies = () if self.topology is None else self.topology.subtopologies
+        for subtopology in subtopologies:
+            yield from subtopology.input_topics()
+            yield from subtopology.repartition_sinks
+            yield from (topic.name for topic in subtopology.changelogs)
 
 
 # --- timer commands ---------------------------------------------------------------------------------------------------

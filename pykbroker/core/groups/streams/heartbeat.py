@@ -59,8 +59,9 @@ def check_request(command: StreamsHeartbeat) -> None:
         problem = "a joining member must provide the topology"
     if problem is not None:
         raise ApiError(ErrorCode.INVALID_REQUEST, problem)
-    for each in () if topology is None else topology.subtopologies:
-        for changelog in each.changelogs:
+    subtopologies = () if topology is None else topology.subtopologies
+    for subtopology in subtopologies:
+        for changelog in subtopology.changelogs:
             if changelog.partitions:
                 raise ApiError(
                     ErrorCode.STREAMS_INVALID_TOPOLOGY,

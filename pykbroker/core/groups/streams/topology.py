@@ -150,11 +150,11 @@ def configure_or_raise(topology: Topology, image: ClusterImage) -> ConfiguredTop
     sizes.derived.update(repartition_sizes(subtopologies, sizes))
     copartition(subtopologies, sizes)
     tasks: dict[str, int] = {}
-    for each in subtopologies:
-        tasks[each.id] = max(map(sizes.of, each.input_topics()), default=0)
-        if not tasks[each.id]:
-            raise invalid_topology(f"subtopology {each.id} has no source topics")
-        sizes.derived.update((topic.name, tasks[each.id]) for topic in each.changelogs)
+    for subtopology in subtopologies:
+        tasks[subtopology.id] = max(map(sizes.of, subtopology.input_topics()), default=0)
+        if not tasks[subtopology.id]:
+            raise invalid_topology(f"subtopology {subtopology.id} has no source topics")
+        sizes.derived.update((topic.name, tasks[subtopology.id]) for topic in subtopology.changelogs)
     topics = internal_topics(subtopologies, sizes.derived)
     missing = []
     for topic in topics.values():
@@ -186,8 +186,8 @@ def internal_topics(
 ) -> dict[str, InternalTopic]:
     """Return the internal topics by name, with their partition counts filled in."""
     topics = {}
-    for each in subtopologies:
-        for topic in each.internal_topics():
+    for subtopology in subtopologies:
+        for topic in subtopology.internal_topics():
             partitions = topic.partitions or decided[topic.name]
             if partitions < 1:
                 raise ApiError(
@@ -254,14 +254,14 @@ def copartition(subtopologies: Collection[Subtopology], sizes: PartitionCounts) 
     """Give the repartition topics of each copartition group the same partition count as its other topics."""
     flexible: set[str] = set()
     fixed: set[str] = set()
-    for each in subtopologies:
-        for topic in each.repartition_sources:
+    for subtopology in subtopologies:
+        for topic in subtopology.repartition_sources:
             (fixed if topic.partitions else flexible).add(topic.name)
     fixed_sizes = {sizes.of(name) for name in fixed}
-    for each in subtopologies:
-        repartition_sources = tuple(topic.name for topic in each.repartition_sources)
-        for group in each.copartition_groups:
-            names = copartitioned(each.sources, repartition_sources, group)
+    for subtopology in subtopologies:
+        repartition_sources = tuple(topic.name for topic in subtopology.repartition_sources)
+        for group in subtopology.copartition_groups:
+            names = copartitioned(subtopology.sources, repartition_sources, group)
             internal = {name: sizes.of(name) for name in names if name in fixed or name in flexible}
             external = {name: sizes.of(name) for name in names if name not in internal}
             if not names:

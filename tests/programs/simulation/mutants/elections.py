@@ -25,8 +25,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/core/controller/isr_changes.py",
-                "or change.broker_epochs.get(each, UNKNOWN) not in (UNKNOWN, active[each].epoch)",
-                "",
+                "if has_restarted:",
+                "if False:",
             ),
         ),
     ),

@@ -25,11 +25,11 @@ from wire.schema import Array, Group
 
 ORDERS = b"o" * 16
 NAMES = {ORDERS: "orders"}
-FILTERS = [
-    Filter(topic="orders"),
-    Filter(partition=0),
-    Filter(group="orders"),
-    Filter(transactional_id="orders"),
+FOREIGN_FILTERS = [
+    Filter(topic="other"),
+    Filter(topic="other", partition=0),
+    Filter(group="other"),
+    Filter(transactional_id="other"),
     Filter(client_id="x"),
 ]
 
@@ -50,13 +50,15 @@ def with_nulls(group: Group) -> Any:
 
 
 @pytest.mark.parametrize("api", APIS, ids=lambda api: api.name)
-def test_filters_accept_every_request(api: Api) -> None:
+def test_filters_match_what_any_request_names(api: Api) -> None:
     message, _ = api.messages()
     for body in (message(), with_nulls(message), sample_struct(message, ORDERS)):
         seen = request(body)
         assert "Any v0" in repr(seen)
-        for each in FILTERS:
-            assert each.matches(seen) in (True, False)
+        assert Filter(topic="orders").matches(seen) == ("orders" in seen.topics)
+        assert Filter(group="orders").matches(seen) == ("orders" in seen.groups)
+        assert Filter(transactional_id="orders").matches(seen) == ("orders" in seen.transactional_ids)
+        assert not any(each.matches(seen) for each in FOREIGN_FILTERS)
 
 
 def test_topics_are_found_by_name_id_and_config_resource() -> None:

@@ -106,6 +106,12 @@ BUGS = (
         apis=("Fetch",),
         symptom="A client with a stale leader epoch receives the leader's ID but not its endpoint.",
         blind=True,
-        edits=(Edit(FETCH, "if ctx.version >= 16 and respond_now:", "if ctx.version > 16 and respond_now:"),),
+        edits=(
+            Edit(
+                FETCH,
+                ">= FIRST_WITH_CURRENT_LEADER and respond_now:",
+                "> FIRST_WITH_CURRENT_LEADER and respond_now:",
+            ),
+        ),
     ),
 )
