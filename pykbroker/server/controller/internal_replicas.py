@@ -56,7 +56,7 @@ class InternalReplicas:
 
     async def run(self) -> None:
         """Check the topics after each change of the metadata, until cancelled."""
-        broker_count = 0
+        checked: tuple[int, list[str]] = (0, [])
         while True:
             image = self._metadata.image
             try:
@@ -69,11 +69,11 @@ class InternalReplicas:
             if self._metadata.image is not image:
                 continue
             # An operator who has just removed replicas needs no warning.
-            if len(image.brokers) != broker_count:
-                broker_count = len(image.brokers)
-                for name in REPLICATION_SETTINGS:
-                    if name in image.topics:
-                        self._warn_if_short(image.topics[name])
+            existing = [name for name in REPLICATION_SETTINGS if name in image.topics]
+            if (len(image.brokers), existing) != checked:
+                checked = len(image.brokers), existing
+                for name in existing:
+                    self._warn_if_short(image.topics[name])
             await self._metadata.wait_change()
 
     def _may_grow(self, topic: TopicImage) -> bool:
@@ -118,13 +118,16 @@ class InternalReplicas:
         if not 0 < actual < wanted <= len(image.brokers) or (topic.name, wanted) in self._warned:
             return
         self._warned.add((topic.name, wanted))
+        # A reassignment would end the automatic growth.
+        may_get_third = wanted < KAFKA_DEFAULT_REPLICAS and self._may_grow(topic)
         logger.warning(
             "%s has replication factor %d, but the cluster has %d brokers (%s applies only when the topic is"
-            " created). To add replicas, run `pykbroker reassign move %s --replicas %d --execute`",
+            " created). To add replicas, run `pykbroker reassign move %s --replicas %d --execute`%s",
             topic.name,
             actual,
             len(image.brokers),
             REPLICATION_SETTINGS[topic.name],
             topic.name,
             wanted,
+            ". If a third broker is about to start, wait for it first" if may_get_third else "",
         )

@@ -174,3 +174,20 @@ async def test_other_short_topics_only_get_the_warning(world: MemoryWorld, caplo
         assert replica_counts(cluster) == {1}
         assert caplog.text.count("reassign move __consumer_offsets --replicas 3 --execute") == 1
         nursery.cancel_scope.cancel()
+
+
+@in_world(delay_s=0.001, within_s=900)
+async def test_topic_from_a_broker_that_has_not_seen_the_third_gets_the_warning(world, caplog):
+    async with trio.open_nursery() as nursery:
+        cluster = await start_cluster(world, nursery, 1, topics=())
+        await cluster.start(1)
+        await trio.sleep(1)
+        cluster.block_link("zk", 1)
+        await cluster.start(2)
+        await trio.sleep(0.2)
+        with trio.move_on_after(0.5):
+            await cluster.request(1, "FindCoordinator", 3, key="g")
+        cluster.heal()
+        await cluster.wait_until(lambda: f"{OFFSETS_TOPIC} has replication factor 2" in caplog.text)
+        assert "--replicas 3 --execute`\n" in caplog.text
+        nursery.cancel_scope.cancel()
