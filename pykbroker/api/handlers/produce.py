@@ -209,6 +209,7 @@ class Appender:
                     else:
                         step = steps.send(checked)
                 except StopIteration:
+                    del error  # Its traceback refers to this frame, and that cycle would keep the records.
                     return
 
     def append_batches(self) -> AppendSteps:

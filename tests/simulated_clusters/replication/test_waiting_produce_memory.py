@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import random
 import tracemalloc
 
@@ -11,7 +12,7 @@ import trio
 from pykbroker.core.security.acls import DENY
 from pykbroker.server.net import connection, memory_budget
 from tests.support.world.acls import AUTHORIZER, WRITE, create_acls, topic_acl
-from tests.support.world.admin import create_topic_on
+from tests.support.world.admin import TOPIC, alter_config, create_topic_on
 from tests.support.world.client import topic_data
 from tests.support.world.cluster import NO_CRASH_DETECTION
 from tests.support.world.decorators import on_cluster
@@ -43,6 +44,7 @@ def frame_bytes():
         (3_000_000, Codec.GZIP, None),
         (500_000, Codec.NONE, "missing"),
         (500_000, Codec.NONE, "denied"),
+        (20_000, Codec.NONE, "compacted"),
     ],
 )
 @on_cluster(SETTINGS, within_s=300)
@@ -53,7 +55,11 @@ async def test_records_are_freed_once_they_are_in_the_log(cluster, size, codec, 
     await cluster.produce("t", b"first")
     value = random.Random(0).randbytes(size)
     data = [topic_data("t", build_batch([Record(0, cluster.record_time_ms(), None, value)], codec=codec))]
-    if other_topic:
+    if other_topic == "compacted":  # A worker thread rejects this batch, because it has no key.
+        await create_topic_on(cluster, other_topic, LEADER, FOLLOWER)
+        assert await alter_config(cluster, LEADER, TOPIC, other_topic, "cleanup.policy", "compact") == 0
+        data.append(topic_data(other_topic, build_batch([Record(0, 0, None, value * 5)], codec=Codec.GZIP)))
+    elif other_topic:
         data.append(topic_data(other_topic, build_batch([Record(0, 0, None, b"v")])))
     broker = cluster.brokers[LEADER]
     log = broker.replicas.partition("t", 0).log
@@ -65,6 +71,7 @@ async def test_records_are_freed_once_they_are_in_the_log(cluster, size, codec, 
         )
 
     cluster.pause(FOLLOWER)
+    gc.disable()  # Reference counts alone must free the buffer.
     tracemalloc.start()
     try:
         async with trio.open_nursery() as nursery:
@@ -76,5 +83,6 @@ async def test_records_are_freed_once_they_are_in_the_log(cluster, size, codec, 
             cluster.resume(FOLLOWER)
     finally:
         tracemalloc.stop()
+        gc.enable()
     assert responses[0].responses[0].partition_responses[0].error_code == ErrorCode.NONE
     assert await cluster.consume("t", 1) == [value]
