@@ -30,6 +30,7 @@ from pykbroker.api.handlers import fetch
 from pykbroker.api.long_requests import maybe_await
 from pykbroker.api.operations import is_from_follower
 from pykbroker.api.partitions import PARTITION_ERRORS
+from pykbroker.api.recovering_logs import is_unopened
 from pykbroker.core.fetch_sessions import FINAL_EPOCH, NO_SESSION, requested_partitions
 from pykbroker.server.net.connection import SEND_ABOVE
 from pykbroker.server.partitions.fetch_cache import Row, TableKey
@@ -170,6 +171,8 @@ class CachedFetch(fetch.WaitingFetch[ResponseBody]):
         index = requested.partition
         limit = requested.partition_max_bytes
         replicas = ctx.broker.replicas
+        if is_unopened(ctx, topic, index):
+            raise NeedsHandler
         try:
             partition = (
                 replicas.partition(topic, index)

@@ -13,6 +13,7 @@ from contextlib import suppress
 from pykbroker.api.bound_apis import LARGE_REQUEST_BYTES, BoundApi, Cache, Encoded, ResponseBody
 from pykbroker.api.context import Context
 from pykbroker.api.handlers.produce import Appender, SlowBatch
+from pykbroker.api.recovering_logs import is_unopened
 from pykbroker.log.batches.validate import header_of
 from wire.encoded_elements import element_of, with_encoded
 from wire.errors import WireError
@@ -70,10 +71,8 @@ class CachedProduces(Cache):
         appender = template.appender
         if body[end:] != template.tail or not (bound.allows is None or bound.allows(ctx, appender.request)):
             return None
-        if unopened := ctx.broker.replicas.logs.unopened:
-            name = topic.name or ctx.broker.metadata.image.topic_names.get(topic.topic_id)
-            if (name, data.index) in unopened:  # The log may need recovery (recovering_logs.py).
-                return None
+        if is_unopened(ctx, topic.name or topic.topic_id, data.index):
+            return None
         row = appender.append(topic, data.index, data.records, header_of(data.records))
         if isinstance(row, SlowBatch):
             return None

@@ -262,7 +262,7 @@ class Dispatcher:
         if api.name in CONTROLLER_APIS:
             bound.handle = partial(handle_on_controller, bound, bound.handle)
         if api.name in TIMEOUT_FIELDS:
-            bound.handle = partial(handle_after_recovery, bound.handle, TIMEOUT_FIELDS[api.name])
+            bound.handle = partial(handle_after_recovery, bound.handle, api.name)
         for wrapper in self._wrappers:
             bound.wrap(wrapper)
         self._bound[api.key, version] = bound

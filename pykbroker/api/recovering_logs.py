@@ -1,10 +1,13 @@
 """Let a client's request wait while a worker thread recovers one of its logs.
 
 A log is opened at its first use, and may turn out to need recovery then, for example if its index files are missing. So a
-request that names an unopened log opens it and waits before its handler runs. If the request's timeout passes first, the
-handler reports the retriable KAFKA_STORAGE_ERROR for that partition.
+request that names an unopened log opens it and waits before its handler runs. The wait ends after half of the request's
+timeout, so that the client gets the response before it gives up. The handler then reports the retriable
+KAFKA_STORAGE_ERROR for that partition.
 
-Requests of followers do not wait, because that would delay the replication of their other partitions.
+A wait also delays the request's other partitions, and the connection's later requests. A producer that times out on those
+would write duplicates. So the APIs that carry records wait only briefly, and only for a recovery that the request itself
+has started. Their clients retry the error. Requests of followers never wait.
 """
 
 from __future__ import annotations
@@ -32,20 +35,31 @@ TIMEOUT_FIELDS = {
     "DescribeProducers": None,
 }
 """The APIs that use logs, each with the request field that limits its wait."""
-DEFAULT_TIMEOUT_MS = 20_000  # less than the request timeout of clients
+DEFAULT_TIMEOUT_MS = 30_000  # the usual request timeout of clients
+RECORD_APIS = ("Produce", "Fetch", "ShareFetch")
+MAX_RECORD_WAIT_MS = 2_000
 
 
 def handle_after_recovery(
-    handle: Handler, timeout_field: str | None, ctx: Context, request: WireStruct
+    handle: Handler, api_name: str, ctx: Context, request: WireStruct
 ) -> MaybeAwaitable[WireStruct | None]:
-    """Call the handler once the request's logs are recovered, or its timeout has passed."""
+    """Call the handler once the request's logs are recovered, or the wait has ended."""
     unopened = ctx.broker.replicas.logs.unopened
     if not unopened or is_from_follower(request):
         return handle(ctx, request)
     # A large request is searched in steps instead.
     if not ctx.is_large and not any(key in unopened for key in partitions_of(ctx, request)):
         return handle(ctx, request)
-    return wait_and_handle(handle, timeout_field, ctx, request)
+    return wait_and_handle(handle, api_name, ctx, request)
+
+
+def is_unopened(ctx: Context, topic: str | bytes, index: int) -> bool:
+    """Return whether a cache must leave the request to the handler. `topic` is a name or an ID."""
+    unopened = ctx.broker.replicas.logs.unopened
+    if not unopened:
+        return False
+    name = topic if isinstance(topic, str) else ctx.broker.metadata.image.topic_names.get(topic)
+    return (name, index) in unopened
 
 
 def is_from_follower(request: Any) -> bool:
@@ -62,26 +76,40 @@ def partitions_of(ctx: Context, request: WireStruct) -> Iterator[TopicPartition]
 
 
 async def wait_and_handle(
-    handle: Handler, timeout_field: str | None, ctx: Context, request: WireStruct
+    handle: Handler, api_name: str, ctx: Context, request: WireStruct
 ) -> WireStruct | None:
+    began = trio.current_time()
+    timeout_field = TIMEOUT_FIELDS[api_name]
     timeout_ms = DEFAULT_TIMEOUT_MS if timeout_field is None else getattr(request, timeout_field)
-    deadline = trio.current_time() + timeout_ms / 1000
-    recovering = await run_cooperatively(ctx.broker.clock, open_logs(ctx, request))
+    wait_ms = timeout_ms / 2
+    carries_records = api_name in RECORD_APIS
+    if carries_records:
+        wait_ms = min(wait_ms, MAX_RECORD_WAIT_MS)
+
+    steps = open_logs(ctx, request, includes_earlier=not carries_records)
+    recovering = await run_cooperatively(ctx.broker.clock, steps)
     if recovering:
-        with trio.move_on_at(deadline):
+        with trio.move_on_at(began + wait_ms / 1000):
             await ctx.broker.replicas.logs.wait_recovered(recovering)
         if timeout_field is not None:  # The handler may wait only for the rest of the time.
-            remaining_ms = max(0, round((deadline - trio.current_time()) * 1000))
-            request = with_field(request, timeout_field, remaining_ms)
+            waited_ms = round((trio.current_time() - began) * 1000)
+            request = with_field(request, timeout_field, max(0, timeout_ms - waited_ms))
     return await maybe_await(handle(ctx, request))
 
 
-def open_logs(ctx: Context, request: WireStruct) -> Steps[list[TopicPartition]]:
-    """Open the request's unopened logs, and return those that are being recovered."""
+def open_logs(ctx: Context, request: WireStruct, includes_earlier: bool) -> Steps[list[TopicPartition]]:
+    """Open the request's unopened logs, and return those that need recovery.
+
+    Args:
+        includes_earlier: Also return the logs whose recovery had already started.
+    """
     replicas = ctx.broker.replicas
     recovering = []
     for key in partitions_of(ctx, request):
-        if key in replicas.logs.unopened:
+        if replicas.logs.is_recovering(key):
+            if includes_earlier:
+                recovering.append(key)
+        elif key in replicas.logs.unopened:
             with suppress(ApiError):  # The handler reports it.
                 replicas.partition(*key)
             if replicas.logs.is_recovering(key):

@@ -9,7 +9,7 @@ import trio
 
 from pykbroker.server.upkeep.log_recovery import LogRecovery
 from tests.support.world.broker import broker_client
-from tests.support.world.client import batch_of, connect, consume, create_topic, fetch, produce, send_batch
+from tests.support.world.client import batch_of, consume, create_topic, fetch, produce, send_batch, topic_data
 from tests.support.world.cluster import UNLIMITED_RETENTION
 from tests.support.world.decorators import in_world
 from wire.errors import ErrorCode
@@ -18,12 +18,12 @@ from wire.messages.describe_producers import TopicRequest
 from wire.messages.list_offsets import ListOffsetsPartition, ListOffsetsTopic
 from wire.messages.offset_for_leader_epoch import OffsetForLeaderPartition, OffsetForLeaderTopic
 
-RECOVERY_S = 5
+RECOVERY_S = 1
 
 
 @asynccontextmanager
-async def restarted_without_indexes(world, monkeypatch):
-    """Yield a client of a broker on which t-0 has one record, and takes `RECOVERY_S` to recover. t-1 is intact."""
+async def restarted_without_indexes(world, monkeypatch, recovery_s=RECOVERY_S):
+    """Yield a client of a broker on which t-0 has one record, and takes `recovery_s` to recover. t-1 is intact."""
     host = world.host("a")
     async with broker_client(host, UNLIMITED_RETENTION) as client:
         await create_topic(client, "t", 2)
@@ -35,7 +35,7 @@ async def restarted_without_indexes(world, monkeypatch):
     work = LogRecovery._work
 
     async def work_slowly(self):
-        await trio.sleep(RECOVERY_S)
+        await trio.sleep(recovery_s)
         await work(self)
 
     monkeypatch.setattr(LogRecovery, "_work", work_slowly)
@@ -102,18 +102,29 @@ async def test_first_request_waits_for_the_recovery(world, monkeypatch, send):
 
 
 @in_world(within_s=100)
-async def test_wait_ends_with_the_timeout_and_does_not_delay_other_partitions(world, monkeypatch):
-    async with restarted_without_indexes(world, monkeypatch) as client, await connect(world, "a") as other:
+async def test_long_recovery_delays_a_producer_only_once_and_briefly(world, monkeypatch):
+    """Otherwise the producer would time out, and write the records of the other partitions again."""
+    async with restarted_without_indexes(world, monkeypatch, recovery_s=60) as client:
         began = trio.current_time()
-        row = await send_batch(client, "t", batch_of(b"lost"), timeout_ms=1000)
-        assert (row.error_code, row.error_message) == (
-            ErrorCode.KAFKA_STORAGE_ERROR,
-            "the log of t-0 is being recovered",
-        )
-        assert (await send_batch(other, "t", batch_of(b"new"), 1)).error_code == ErrorCode.NONE
-        assert 1 <= trio.current_time() - began < 2
-        await produce(client, "t", b"new")
-        assert await consume(client, "t") == [b"old", b"new"]
+        data = [topic_data("t", batch_of(b"new"), index) for index in (0, 1)]
+        for _ in range(10):
+            response = await client.request("Produce", 9, acks=1, timeout_ms=30_000, topic_data=data)
+            recovering, intact = (topic.partition_responses[0] for topic in response.responses)
+            assert recovering.error_code == ErrorCode.KAFKA_STORAGE_ERROR
+            assert recovering.error_message == "the log of t-0 is being recovered"
+            assert intact.error_code == ErrorCode.NONE
+        assert (await read(client)).error_code == ErrorCode.KAFKA_STORAGE_ERROR
+        assert 2 <= trio.current_time() - began < 3
+
+
+@in_world(within_s=100)
+async def test_other_requests_wait_for_any_recovery_for_half_of_their_timeout(world, monkeypatch):
+    async with restarted_without_indexes(world, monkeypatch, recovery_s=20) as client:
+        began = trio.current_time()
+        assert (await delete_records(client)).error_code == ErrorCode.KAFKA_STORAGE_ERROR
+        assert 15 <= trio.current_time() - began < 16
+        assert (await list_offsets(client)).offset == 1
+        assert await consume(client, "t") == [b"old"]
 
 
 @in_world(within_s=100)
