@@ -99,7 +99,10 @@ def dumps(value: Json) -> str:
 
 
 def legacy_texts(text: str) -> list[str]:
-    """Return the text as commit 0354a9da stored it, if that differs. It also upper-cased after an escaped backslash."""
+    """Return the text as early builds of 0.1.0 stored it, if that differs.
+
+    They also upper-cased after an escaped backslash.
+    """
     legacy = re.sub(r"(?<=\\u00[01])[a-f]", lambda match: match[0].upper(), text)
     return [] if legacy == text else [legacy]
 

@@ -1,7 +1,7 @@
 """Reproduce the texts that other registries stored for an input, so that the input keeps its ID.
 
 Two registries store some inputs differently from this one: Confluent's, where its text loses part of the meaning, and
-pykbroker up to commit 0354a9da. A topic that either has written holds those texts. The functions here rewrite a syntax
+pykbroker in early builds of 0.1.0. A topic that either has written holds those texts. The functions here rewrite a syntax
 tree in place in the same way. Differences in layout need no rewriting, because the stored text is parsed and printed again
 before it is compared.
 """
@@ -76,7 +76,7 @@ def is_kept_by_confluent(option: OptionElement) -> bool:
 
 
 def rewrite_like_old_pykbroker(file: FileElement, *, from_descriptor: bool, is_normalized: bool) -> bool:
-    """Rewrite a file as commit 0354a9da stored it, and return whether that preserves its meaning."""
+    """Rewrite a file as early builds of 0.1.0 stored it, and return whether that preserves its meaning."""
     is_faithful = True
     file.imports = [
         ImportElement(path) if modifier == "weak" else ImportElement(path, modifier)
