@@ -134,7 +134,7 @@ def read_partitions(
     """Read the partitions in order and add them to `fetch_pass`. Once max_bytes is used up, the rest return only offsets."""
     remaining_bytes = max(0, min(request.max_bytes, ctx.broker.fetches.max_bytes) - fetch_pass.byte_count)
     responses = fetch_pass.responses
-    reads_from_followers = ctx.broker.replicas.rules.allows_follower_reads
+    reads_from_followers = ctx.broker.replicas.options.allows_follower_reads
     may_read = read_authorizer(ctx, isolation)
     is_follower = isolation == READ_ALL
     for requested in partitions:

@@ -814,8 +814,8 @@ class Log:
     def begin_flush(self) -> FlushJob | None:
         """Return a job that flushes the appended records, or None if there is nothing to do. `end_flush` must follow.
 
-        A job covers only a few segments, so the caller repeats until it gets None. After a failed
-        flush this always raises OSError (invariant 3).
+        A job covers only a few segments, so the caller repeats until it gets None. After a failed flush this always
+        raises OSError (invariant 3).
         """
         if self.failure is not None:
             raise self._offline_error(self.failure)

@@ -172,11 +172,9 @@ class Registration:
     async def _register(self, cluster_id: str, unclean_shutdown: bool) -> None:
         broker = self.description._replace(first_epoch=self._first_epoch, incarnation=self._incarnation)
         registered = await self._controller.start(cluster_id, broker, unclean_shutdown)
-        self.current, self.last_epoch, self._first_epoch = (
-            registered,
-            registered.epoch,
-            registered.running_since,
-        )
+        self.current = registered
+        self.last_epoch = registered.epoch
+        self._first_epoch = registered.running_since
         self._registered.set()
 
     async def renew_on_suspect_log(self, has_doubtful_log: trio.Event) -> None:

@@ -207,7 +207,7 @@ def validate_batch(
             delta + 1 != count
             or count <= 0
             or attributes not in PLAIN_ATTRIBUTES
-            or producer_id >= 0 > sequence
+            or (producer_id >= 0 and sequence < 0)
         ):
             _check_unusual_header(header)
     # A coordinator limits what it accepts, and must be able to complete it even if max.message.bytes was lowered since.
@@ -216,17 +216,15 @@ def validate_batch(
         _invalid(
             "the LZ4 frame has dependent blocks, which Java consumers cannot read; use independent blocks"
         )
-    if (
+    needs_records = (
         (rules.validates_deeply if from_client else rules.log_append_time)
         or attributes & BROKER_ONLY_BITS
         or (rules.codec is not None and codec != rules.codec)
         or timestamp - now_ms > rules.after_max_ms
-        or (
-            codec
-            and from_client
-            and not can_trust_compressed_header(base_ms, timestamp, now_ms, count, length)
-        )
-    ):
+    )
+    if not needs_records and codec and from_client:
+        needs_records = not can_trust_compressed_header(base_ms, timestamp, now_ms, count, length)
+    if needs_records:
         return _validate_deeply(view[:size], header, rules, now_ms, limit, check_cancelled)
     if from_client and not codec:
         try:
@@ -285,6 +283,7 @@ def can_trust_compressed_header(base_ms: int, max_ms: int, now_ms: int, count: i
 def _has_compressed_message(records: Buffer) -> bool:
     """Return whether a legacy message set contains a compressed message, whose real size is unknown."""
     with suppress(CorruptBatch, InvalidRecord):
+        # A message's attributes follow its magic byte.
         return any(records[begin + MAGIC_OFFSET + 1] & CODEC_MASK for begin, _ in message_bounds(records))
     return False
 
@@ -516,7 +515,7 @@ def _too_large_for_segment(size: int, rules: ValidationRules) -> NoReturn:
 def _reject_records(
     slices: RecordSlices, header: BatchHeader, needs_keys: bool, rules: ValidationRules, now_ms: int
 ) -> NoReturn:
-    """Raise BadRecords with the invalid records. A missing key hides a record's other defects.
+    """Raise RecordValidationError with the invalid records. A missing key hides a record's other defects.
 
     If any timestamp is invalid, the code for the whole batch is INVALID_TIMESTAMP.
     """

@@ -179,13 +179,13 @@ class CompactionJob:
                 self._count_io(len(data))
         self._remaining.extend(source for source in self._sources if source.base_offset < self.end_offset)
         return BatchFilter(
-            self._map.shards,
-            self.end_offset,
-            self._last_offsets,
-            self._epochs,
-            self._now_ms,
-            self._settings.delete_retention_ms,
-            self._all_in_sync,
+            shards=self._map.shards,
+            end_offset=self.end_offset,
+            last_offsets=self._last_offsets,
+            epochs=self._epochs,
+            now_ms=self._now_ms,
+            delete_retention_ms=self._settings.delete_retention_ms,
+            all_in_sync=self._all_in_sync,
         )
 
     def _fits(self, group: SegmentGroup, following: SealedSegment) -> bool:
@@ -205,10 +205,10 @@ class CompactionJob:
         """Return the length of the segment's prefix that stays unchanged if the segment is not merged with another."""
         position = 0
         for header, batch in self._batches(source):
-            is_void = self._transactions.on_batch(header)
+            is_discardable = self._transactions.on_batch(header)
             # an empty last batch is kept
             is_empty_last = not header.count and position + len(batch) == source.size
-            if not is_empty_last and self._filter(batch, header, is_void) is not batch:
+            if not is_empty_last and self._filter(batch, header, is_discardable) is not batch:
                 break  # the rest is examined during the copy
             position += len(batch)
         return position
@@ -235,7 +235,8 @@ class CompactionJob:
             while self._remaining and self._fits(_group_of(new, bases), self._remaining[0]):
                 following = self._remaining.popleft()
                 bases.append(following.base_offset)
-                dropped_last = self._copy(following, new) if following.size else dropped_last
+                if following.size:
+                    dropped_last = self._copy(following, new)
             if dropped_last is not None:
                 self._append(new, empty_batch(dropped_last), dropped_last)
             new.seal()
@@ -258,16 +259,12 @@ class CompactionJob:
         position = 0
         dropped_last = None
         for header, batch in self._batches(source):
-            is_void = self._transactions.on_batch(header)
-            kept = (
-                batch if position < unchanged_bytes and header.count else self._filter(batch, header, is_void)
-            )
+            is_discardable = self._transactions.on_batch(header)
+            is_known_to_stay = position < unchanged_bytes and header.count > 0
+            kept = batch if is_known_to_stay else self._filter(batch, header, is_discardable)
             position += len(batch)
-            if (
-                header.is_control
-                and not is_void
-                and (entry := self._transactions.aborted_transaction_of(header))
-            ):
+            is_needed_marker = header.is_control and not is_discardable
+            if is_needed_marker and (entry := self._transactions.aborted_transaction_of(header)):
                 new.aborted.append([entry])
             dropped_last = header if kept is None else None
             if kept is not None:
@@ -279,10 +276,10 @@ class CompactionJob:
         self.bytes_written += len(kept)
         self._count_io(len(kept))
 
-    def _filter(self, batch: memoryview, header: BatchHeader, is_void: bool) -> Buffer | None:
+    def _filter(self, batch: memoryview, header: BatchHeader, is_discardable: bool) -> Buffer | None:
         assert self._batch_filter is not None
         try:
-            return self._batch_filter.retain(batch, header, is_void)
+            return self._batch_filter.retain(batch, header, is_discardable)
         except (InvalidRecord, CorruptBatch) as error:
             raise _unreadable(header, error) from None
 
@@ -325,8 +322,9 @@ class CompactionJob:
         try:
             for position, header, batch in scan_batches(file, 0, source.size, verify=True):
                 # The checksum does not cover the base offset. A wrong one would corrupt the new index and `end_offset`.
-                # Only a failed marker legitimately reuses an offset (log_recovery.py).
-                if not (header.is_control and header.codec):
+                # Only a failed marker legitimately reuses an offset (recovery/failed_markers.py).
+                is_failed_marker = header.is_control and header.codec
+                if not is_failed_marker:
                     if not next_offset <= header.base_offset <= header.last_offset < source.next_base:
                         raise _unreadable(header, f"it is out of order in segment {source.base_offset}")
                     next_offset = header.next_offset

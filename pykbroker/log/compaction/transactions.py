@@ -44,11 +44,9 @@ class CleanedTransactions:
         if entries is None or not header.is_transactional:
             return None
         index = bisect_left(entries, header.base_offset, key=_marker_offset)
-        return (
-            entries[index]
-            if index < len(entries) and entries[index].first_offset <= header.base_offset
-            else None
-        )
+        if index < len(entries) and entries[index].first_offset <= header.base_offset:
+            return entries[index]
+        return None
 
     def on_batch(self, header: BatchHeader) -> bool:
         """Process the log's next batch. Return whether it is discardable: aborted, or a marker that is not needed."""

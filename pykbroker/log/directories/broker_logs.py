@@ -137,10 +137,11 @@ class BrokerLogs:
     @staticmethod
     def _stored(key: TopicPartition, directory: LogDir) -> StoredLog:
         checkpoints = directory.checkpoints
+        recovery_point = checkpoints.recovery_points.offsets.get(key, 0)
         return StoredLog(
             directory,
-            max(checkpoints.recovery_points.offsets.get(key, 0), 0) or None,
-            checkpoints.log_starts.offsets.get(key, 0),
+            recovery_point=recovery_point if recovery_point > 0 else None,
+            log_start_offset=checkpoints.log_starts.offsets.get(key, 0),
         )
 
     def end_recovery(self, job: RecoveryJob) -> None:
@@ -209,7 +210,8 @@ class BrokerLogs:
 
         A new log incarnation must be durable first, because only that then shows that they may lack records.
         """
-        copies, self._copies = self._copies or [], None
+        copies = self._copies or []
+        self._copies = None
         for key in copies:
             if key in self.logs:
                 _adopt(self.logs[key])
@@ -393,15 +395,16 @@ class BrokerLogs:
         """Return whether `path`, whatever its name, is the directory of a log that was never written to."""
         try:
             names = {name.removesuffix(".tmp") for name, _ in self.files.listdir(path)}
-            return names <= EMPTY_LOG_FILES and (
-                FIRST_SEGMENT not in names or not self.files.size(f"{path}/{FIRST_SEGMENT}")
-            )
+            if not names <= EMPTY_LOG_FILES:
+                return False
+            return FIRST_SEGMENT not in names or self.files.size(f"{path}/{FIRST_SEGMENT}") == 0
         except OSError:
             return False
 
     def topic_id(self, key: TopicPartition) -> bytes | None:
         """Return the topic ID of a deferred log, or None if its partition.metadata is missing or corrupt."""
-        return next((read_topic_id(self.files, log_path(each, key)) for each in self._locations(key)), None)
+        locations = self._locations(key)
+        return read_topic_id(self.files, log_path(locations[0], key)) if locations else None
 
     def _forget(self, key: TopicPartition) -> list[str]:
         """Stop tracking a log and close it. Return its path, or several if it has duplicates."""
@@ -468,9 +471,10 @@ class BrokerLogs:
         """Lower the log's entries in all checkpoints to at most `max_offset`."""
 
         def is_gone(other: TopicPartition) -> bool:
-            return other[0] == key[0] and not (
-                other in self.logs or other in self.deferred or other in self.offline
-            )
+            has_same_topic = other[0] == key[0]
+            if not has_same_topic:
+                return False
+            return other not in self.logs and other not in self.deferred and other not in self.offline
 
         for directory in self.dirs:
             for file in directory.checkpoints:

@@ -45,9 +45,9 @@ class LogDirUsage(NamedTuple):
 
 
 def snapshot_log_dirs(dirs: LogManager) -> list[LogDirSnapshot]:
-    resting = dict(dirs.deferred)
+    deferred = dict(dirs.deferred)
     moves = dict(dirs.moves)
-    return [LogDirSnapshot(directory, dict(directory.logs), resting, moves) for directory in dirs.dirs]
+    return [LogDirSnapshot(directory, dict(directory.logs), deferred, moves) for directory in dirs.dirs]
 
 
 def measure(

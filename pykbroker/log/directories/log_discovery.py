@@ -83,7 +83,8 @@ def find_logs(
                 continue
             topic = (names or {}).get(topic_id, key[0]) if marked else key[0]
             _add_log(logs, (topic, topic_id), key[1], path, f"{directory}/{topic}-{key[1]}", files)
-    ids = dict(logs.keys()) | {name: each for each, name in (names or {}).items()}
+    ids = dict(logs.keys())  # Each key is a topic's name and ID.
+    ids |= {topic: topic_id for topic_id, topic in (names or {}).items()}
     for (topic, index), path in without_id:
         _add_log(logs, (topic, ids.get(topic) or derive_topic_id(topic)), index, path, path, files)
     return logs
@@ -104,6 +105,7 @@ def _add_log(
 ) -> None:
     log = FoundLog(path, home, extent_of(files, path))
     other = logs.setdefault(topic, {}).setdefault(index, log)
+    # Of two logs with the same extent, the one that was not set aside wins.
     if (log.extent, path == home) > (other.extent, other.path == other.home):
         logs[topic][index] = log
 
@@ -149,10 +151,11 @@ def _last_batches(files: Files, path: str, stem: str) -> Iterator[tuple[int, int
     file = files.open(f"{path}/{name}", write=False)
     try:
         for start in (position, 0):  # fall back to the start if the index is corrupt
+            has_batches = False
             for header in _batches_from(file, start, size):
                 yield header.partition_leader_epoch, header.next_offset
-                position = -1
-            if position < 0:
+                has_batches = True
+            if has_batches:
                 return
     finally:
         file.close()
@@ -173,4 +176,4 @@ def _last_indexed(files: Files, path: str) -> int:
         index = OffsetIndex.decode(files.read(path))
     except FileNotFoundError:
         return 0
-    return index.positions[-1] if index else 0
+    return 0 if index is None else index.last_position

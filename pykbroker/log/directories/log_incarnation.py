@@ -134,8 +134,10 @@ def incarnation_continues(files: Files, directories: list[LogDir], died: bool) -
             last = _read_run_file(files, directory.path)
             identity = files.identity(directory.path)
             directory.is_original = last.get(IDENTITY_KEY, identity) == identity
-            is_same = directory.is_original and current_boot != "" and last.get("boot") == current_boot
-            continues = continues and UNSURE_KEY not in last and (is_same or not died)
+            is_same_boot = current_boot != "" and last.get("boot") == current_boot
+            has_all_writes = not died or (directory.is_original and is_same_boot)
+            if UNSURE_KEY in last or not has_all_writes:
+                continues = False
     return continues
 
 
@@ -163,9 +165,10 @@ def begin_run(
     """
     run = max(last.run, *(read_run(files, each.path) for each in directories)) + 1
     existing = [each.path for each in directories if not each.is_new]
-    incarnation = (
-        (read_incarnation(files, existing) or FIRST_INCARNATION) if existing and keeps_incarnation else run
-    )
+    if existing and keeps_incarnation:
+        incarnation = read_incarnation(files, existing) or FIRST_INCARNATION
+    else:
+        incarnation = run
     for directory in directories:
         fields = {
             "run": run,
@@ -207,8 +210,11 @@ def _logs_in(files: Files, directory: str) -> dict[TopicPartition, str]:
     """Return the path of each log. After an interrupted move, a future log on its own counts as the log (move_switch.py)."""
     logs: dict[TopicPartition, str] = {}
     for name, is_directory in files.listdir(directory):
-        key = parse_log_name(name.rpartition(".")[0] if name.endswith(FUTURE) else name)
-        if is_directory and key is not None and not (key in logs and name.endswith(FUTURE)):
+        is_future = name.endswith(FUTURE)
+        key = parse_log_name(name.rpartition(".")[0] if is_future else name)
+        if not is_directory or key is None:
+            continue
+        if not is_future or key not in logs:
             logs[key] = f"{directory}/{name}"
     return logs
 

@@ -326,7 +326,8 @@ class LogManager(BrokerLogs):
         clean: list[LogDir] = []
         for directory in self.dirs:
             failed = close_logs([*directory.logs.values()], run_all)
-            failures += {each.errno: _with_path(each, directory.path) for each in failed}.values()
+            by_errno = {failure.errno: _with_path(failure, directory.path) for failure in failed}
+            failures += by_errno.values()
             is_clean = not failed and not directory.is_missing and not self._needs_recovery(directory)
             if is_clean and self._loaded:
                 clean.append(directory)

@@ -125,16 +125,17 @@ def _read(files: Files, path: str) -> MetadataCopy:
         return MetadataCopy()
     checksums = first.split()[4:]  # earlier versions wrote no CRC
     count, *lines = rest.split(b"\n")
-    is_intact = (
-        checksums == [b"%d" % crc32(rest)] if checksums else count.isdigit() and len(lines) == int(count) + 1
-    )
+    if checksums:
+        is_intact = checksums == [b"%d" % crc32(rest)]
+    else:
+        # The last item of `lines` is the empty one after the final newline.
+        is_intact = count.isdigit() and len(lines) == int(count) + 1
     if not is_intact:
         return MetadataCopy()
     pairs = (line.partition(b" ") for line in lines[:-1])
     entries = {path.decode(errors="replace"): data for path, _, data in pairs}
     servers = entries.pop(CONNECT, b"").decode(errors="replace")
     numbers = entries.pop(COPY_VERSION, b"").split()
-    version = (
-        CopyVersion(*map(int, numbers)) if len(numbers) == 3 and all(map(bytes.isdigit, numbers)) else None
-    )
+    has_version = len(numbers) == 3 and all(number.isdigit() for number in numbers)
+    version = CopyVersion(*map(int, numbers)) if has_version else None
     return MetadataCopy(_count_of(first), entries, servers, version)

@@ -95,5 +95,7 @@ class LogMove:
         self._written = records, self.future_log.write_large_batches(records, self.future_log.log_end_offset)
 
     def append_large_batch(self, now_ms: int) -> None:
-        (records, file), self._written, self.large_batch = self._written, (b"", None), None
+        records, file = self._written
+        self._written = b"", None
+        self.large_batch = None
         self.future_log.append_as_follower(records, now_ms, file)

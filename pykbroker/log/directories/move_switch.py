@@ -41,9 +41,8 @@ def begin(dirs: LogManager, log: Log, destination: LogDir, unique: bytes, now_ms
     """Start a move. `unique` are 16 random bytes for the future log's name."""
     if not dirs.is_present(destination):
         raise OSError(errno.ENOENT, "the log directory was moved or unmounted", destination.path)
-    move = dirs.moves[log.topic, log.partition] = LogMove(
-        dirs.files, dirs.pool, log, destination, unique, now_ms
-    )
+    move = LogMove(dirs.files, dirs.pool, log, destination, unique, now_ms)
+    dirs.moves[log.topic, log.partition] = move
     return move
 
 
@@ -137,7 +136,8 @@ def resume(dirs: LogManager, name_of: Callable[[bytes], str | None]) -> dict[Top
             if match is None:
                 continue
             topic: str | None = match["topic"]
-            if len(name) == NAME_MAX:
+            may_be_shortened = len(name) == NAME_MAX
+            if may_be_shortened:
                 with start_errors(to.path):
                     topic_id = read_topic_id(dirs.files, path)
                 topic = None if topic_id is None else name_of(topic_id)

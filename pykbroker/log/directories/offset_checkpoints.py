@@ -82,7 +82,8 @@ class OffsetCheckpointFile:
         if self._next is None:
             return False
         self._files.rename(self.path + NEW_SUFFIX, self.path)
-        self.offsets, self._next = self._next, None
+        self.offsets = self._next
+        self._next = None
         return True
 
     def cap(
@@ -99,9 +100,8 @@ class OffsetCheckpointFile:
         if self._next is not None and self._next.get(key, 0) > max_offset:
             self._next = None
         if self.offsets.get(key, 0) > max_offset:
-            offsets = {each: offset for each, offset in self.offsets.items() if not is_gone(each)} | {
-                key: max_offset
-            }
+            offsets = {other: offset for other, offset in self.offsets.items() if not is_gone(other)}
+            offsets[key] = max_offset
             self._files.atomic_write(self.path, format_offsets(offsets), durable=durable or self._is_durable)
             self.offsets = offsets
 
@@ -137,4 +137,5 @@ class CheckpointJob:
             file.write(format_offsets(offsets))
 
     def end(self) -> None:
-        self.is_complete = all([file.end() for file, _ in self._content])  # noqa: C419 - every file is renamed
+        renamed = [file.end() for file, _ in self._content]
+        self.is_complete = all(renamed)

@@ -91,8 +91,8 @@ class RecoveryJob:
     def _open(self, pool: FilePool, pace: Callable[[int], None] | None) -> None:
         logs: list[Log] = []
         try:
-            for each in self.stored:
-                logs.append(self._open_one(each, pool, pace))
+            for stored in self.stored:
+                logs.append(self._open_one(stored, pool, pace))
         except BaseException:
             for log in logs:
                 log.abandon()

@@ -306,7 +306,7 @@ class LogRecovery:
             return False  # None of its offsets was flushed.
         if next_base <= loaded.recovery_point:
             return True
-        # The recovery point is inside the gap. Only compaction explains that, if the segment was not longer once.
+        # The recovery point is inside the gap. Compaction explains that, unless an end file shows a lost tail.
         return self._compacted and not loaded.ends.has_lost_tail(end_offset, next_base)
 
     def _is_contiguous(self, segment: LogSegment) -> bool:

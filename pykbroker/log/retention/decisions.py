@@ -84,16 +84,17 @@ def find_breaches(
             bases = tuple(segment.base_offset for segment in segments[first:deleted])
             result.append(RetentionBreach(bases, ends[deleted - 1], reason))
 
-    apply_rule(
-        lambda index: (
-            (index + 1 < len(segments) or not is_leader or is_disk_full) and ends[index] <= log_start_offset
-        ),
-        f"log start offset {log_start_offset} breach",
-    )
+    def is_below_log_start(index: int) -> bool:
+        is_active = index == len(segments) - 1
+        if is_active and is_leader and not is_disk_full:
+            return False
+        return ends[index] <= log_start_offset
+
+    apply_rule(is_below_log_start, f"log start offset {log_start_offset} breach")
     if not is_leader or "delete" not in settings.cleanup_policy:
         return result
     if settings.retention_bytes >= 0 and deleted < len(segments):
-        cumulative = list(accumulate(segment.size for segment in segments[deleted:]))  # cumulative sizes
+        cumulative = list(accumulate(segment.size for segment in segments[deleted:]))
         first = deleted
         excess = cumulative[-1] - settings.retention_bytes
         apply_rule(
@@ -159,10 +160,15 @@ def delete_committed_part(log: Log, high_watermark: int, now_ms: int) -> Retenti
     """If a leader's first segment has expired but is not all committed, raise the log start offset to the high watermark."""
     start = log.log_start_offset
     end = log.log_end_offset
-    breaches = (
-        find_breaches(log.segments, start, end, end, log.settings, now_ms)
-        if start < high_watermark < end
-        else []
+    if not start < high_watermark < end:
+        return None
+    breaches = find_breaches(
+        log.segments,
+        log_start_offset=start,
+        log_end_offset=end,
+        high_watermark=end,  # as if all records were committed
+        settings=log.settings,
+        now_ms=now_ms,
     )
     if not breaches or breaches[-1].next_offset <= high_watermark:
         return None
@@ -173,13 +179,17 @@ def delete_committed_part(log: Log, high_watermark: int, now_ms: int) -> Retenti
 def expired_quarantine(log: Log, now_ms: int) -> list[QuarantineFile]:
     """Return the quarantine files whose records retention would have deleted by now."""
     settings = log.settings
-    return [
-        each
-        for each in log.quarantine
-        if each.end_offset is not None and "delete" in settings.cleanup_policy
-        if 0 <= settings.retention_ms < now_ms - each.modified_ms
-        or (settings.retention_bytes >= 0 and each.end_offset <= log.log_start_offset)
-    ]
+    if "delete" not in settings.cleanup_policy:
+        return []
+    expired = []
+    for file in log.quarantine:
+        if file.end_offset is None:
+            continue  # Versions up to 1.2.0 recorded none, and their files stay.
+        breaches_time = 0 <= settings.retention_ms < now_ms - file.modified_ms
+        breaches_size = settings.retention_bytes >= 0 and file.end_offset <= log.log_start_offset
+        if breaches_time or breaches_size:
+            expired.append(file)
+    return expired
 
 
 def needs_timestamp_check(log: Log, now_ms: int) -> bool:

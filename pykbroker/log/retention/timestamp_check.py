@@ -6,9 +6,8 @@ would delete these records, however recent, together with old ones in the same s
 
 So a segment is scanned once before deletion if its timestamps have expired but its file was modified within
 retention.ms. If any batch has no timestamp, or a later one than the time index says, the segment's age counts from the
-modification time. Most segments need no scan, because
-their files are as old as their timestamps. Likewise, a segment is scanned before compaction if only its file is younger than
-min.compaction.lag.ms.
+modification time. Most segments need no scan, because their files are as old as their timestamps. Likewise, a segment
+is scanned before compaction if only its file is younger than min.compaction.lag.ms.
 """
 
 from __future__ import annotations

@@ -49,11 +49,9 @@ def common_end(own: EpochEnd, leader_end: EpochEnd) -> int:
 
     `leader_end` is the leader's response, and `own` is the follower's `end_offset` for the epoch in that response.
     """
-    return (
-        min(leader_end.end_offset, own.end_offset)
-        if own.epoch == leader_end.epoch
-        else max(own.end_offset, 0)
-    )
+    if own.epoch == leader_end.epoch:
+        return min(leader_end.end_offset, own.end_offset)
+    return max(own.end_offset, 0)
 
 
 class LeaderEpochCache:
@@ -97,7 +95,8 @@ class LeaderEpochCache:
 
     def prepend(self, starts: Mapping[int, int]) -> None:
         """Add the start offsets, by epoch, of the records before the first entry. The caller calls `save`."""
-        merged = sorted((dict(zip(self.epochs, self.starts, strict=True)) | dict(starts)).items())
+        known = dict(zip(self.epochs, self.starts, strict=True))
+        merged = sorted({**known, **starts}.items())
         self.epochs = [epoch for epoch, _ in merged]
         self.starts = [start for _, start in merged]
         self.latest = max(self.epochs, default=NO_EPOCH)
@@ -127,7 +126,8 @@ class LeaderEpochCache:
         """
         if epoch < 0 or (epoch == self.latest and offset >= self.starts[-1]):
             return
-        if {self.epoch_of(offset), self.epoch_of(last_offset)} - {epoch, NO_EPOCH}:
+        conflicting_epochs = {self.epoch_of(offset), self.epoch_of(last_offset)} - {epoch, NO_EPOCH}
+        if conflicting_epochs:
             kept = min(bisect_left(self.starts, offset), bisect_right(self.epochs, epoch))
             del self.epochs[kept:], self.starts[kept:]
             self.latest = self.epochs[-1] if kept else NO_EPOCH
@@ -198,7 +198,8 @@ class LeaderEpochCache:
                     self._trimmed.setdefault(epoch, start)
             del self.epochs[:slot], self.starts[:slot]
             self.starts[0] = start_offset
-        for epoch in [epoch for epoch, start in self._trimmed.items() if start < first_base_offset][:-1]:
+        earlier = [epoch for epoch, start in self._trimmed.items() if start < first_base_offset]
+        for epoch in earlier[:-1]:  # The last one has the offset before the first segment.
             del self._trimmed[epoch]
 
     def save(self) -> None:

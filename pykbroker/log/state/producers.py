@@ -178,7 +178,9 @@ class ProducerStateManager:
         entry = self.entries.get(producer_id)
         if entry is None:
             return
-        if producer_epoch < entry.epoch + (bumps_epoch and entry.txn_first_offset >= 0):
+        has_open_transaction = entry.txn_first_offset >= 0
+        min_epoch = entry.epoch + 1 if bumps_epoch and has_open_transaction else entry.epoch
+        if producer_epoch < min_epoch:
             raise ApiError(
                 ErrorCode.INVALID_PRODUCER_EPOCH,
                 f"the marker has epoch {producer_epoch}, but producer {producer_id} is at epoch {entry.epoch}",
@@ -203,7 +205,8 @@ class ProducerStateManager:
         sequence = header.base_sequence
         delta = header.last_offset_delta
         timestamp = header.max_timestamp
-        last = sequence + delta & 0x7FFF_FFFF if sequence >= 0 else NO_SEQUENCE
+        # This is `advance_sequence` without the cost of a call. Sequence numbers wrap around.
+        last = (sequence + delta) & 0x7FFF_FFFF if sequence >= 0 else NO_SEQUENCE
         appended = _new_tuple(BatchMetadata, (sequence, last, base_offset + delta, delta, timestamp))
         entry.batches = entry.batches[STILL_RETAINED] + (appended,)
         entry.last_timestamp = timestamp
@@ -249,7 +252,8 @@ class ProducerStateManager:
 
     def on_high_watermark(self, high_watermark: int) -> None:
         """Forget the transactions whose markers are below the high watermark. Call this regularly, or they accumulate."""
-        for first in [first for first, marker in self.unreplicated.items() if marker < high_watermark]:
+        replicated = [first for first, marker in self.unreplicated.items() if marker < high_watermark]
+        for first in replicated:
             del self.unreplicated[first]
 
     def _end_transaction(
@@ -350,10 +354,12 @@ class ProducerStateManager:
             if offset >= 0:
                 first = advance_sequence(sequence, -delta) if sequence >= 0 else NO_SEQUENCE
                 entry.batches = (BatchMetadata(first, sequence, offset, delta, timestamp),)
-        first_offsets = (
-            (entry.txn_first_offset, producer_id) for producer_id, entry in state.entries.items()
-        )
-        state.ongoing = dict(sorted(each for each in first_offsets if each[0] >= 0))
+        ongoing = [
+            (entry.txn_first_offset, producer_id)
+            for producer_id, entry in state.entries.items()
+            if entry.txn_first_offset >= 0
+        ]
+        state.ongoing = dict(sorted(ongoing))
         return state
 
 

@@ -56,9 +56,8 @@ class BrokerStore:
     is_shared: bool  # Other brokers can join, and one of them can be the controller.
     servers = ""  # `zookeeper.connect`, or empty for an embedded store
     hosts: Sequence[str] = ()  # those of `servers`
-    quorum: QuorumPlan | None = (
-        None  # Set if the settings describe a controller quorum, even one of a single voter.
-    )
+    # Set if the settings describe a controller quorum, even one of a single voter.
+    quorum: QuorumPlan | None = None
 
     @property
     def is_lost(self) -> bool:

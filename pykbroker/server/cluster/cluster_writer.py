@@ -100,7 +100,8 @@ class ClusterWriter:
             epoch_version: -1 if another broker is the controller. The writer then repairs nothing and rejects changes.
         """
         async with self._lock:
-            self.epoch_version, self._session = epoch_version, self.store.session_id
+            self.epoch_version = epoch_version
+            self._session = self.store.session_id
             while True:
                 try:
                     return await self._load(image, starting=True)

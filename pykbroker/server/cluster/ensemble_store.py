@@ -50,7 +50,9 @@ logger = get_logger(__name__)
 
 COPY_WRITES = "notes"  # the kind of change count: writes of the local metadata copy
 SHUTDOWN_WAIT_S = 3.0  # how long a broker that is shutting down waits for a server
-FIRST_WARNING_S, WARNING_INTERVAL_S = 6.0, 300.0  # for the warning that no server responds; each has 5 s
+# For the warning that no server responds. Each server has 5 s.
+FIRST_WARNING_S = 6.0
+WARNING_INTERVAL_S = 300.0
 EXTRA_SESSION_TIMEOUT_S = 5.0  # for a short-lived extra session
 MAX_CHROOTS = 1000  # searched for the cluster's metadata
 

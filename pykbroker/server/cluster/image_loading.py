@@ -329,14 +329,15 @@ async def state_creation_steps(
         try:
             existing = {*(await store.children(parent))[0]}
         except NoNode:
-            existing, steps = set(), [Create(parent)]
-        for each in partitions[topic]:
-            if each.index % PARTITIONS_PER_YIELD == PARTITIONS_PER_YIELD - 1:
+            existing = set()
+            steps = [Create(parent)]
+        for partition in partitions[topic]:
+            if partition.index % PARTITIONS_PER_YIELD == PARTITIONS_PER_YIELD - 1:
                 await trio.lowlevel.checkpoint()
-            if str(each.index) not in existing:
-                steps.append(Create(znodes.partition_path(topic, each.index)))
-            state = znodes.format_state(each, controller_epoch)
-            steps.append(Create(znodes.state_path(topic, each.index), state))
+            if str(partition.index) not in existing:
+                steps.append(Create(znodes.partition_path(topic, partition.index)))
+            state = znodes.format_state(partition, controller_epoch)
+            steps.append(Create(znodes.state_path(topic, partition.index), state))
         return steps
 
     return await map_concurrently([*partitions], creations)

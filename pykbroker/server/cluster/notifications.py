@@ -28,7 +28,9 @@ from zk.store import Store
 RETENTION_MS = 15 * 60 * 1000
 PURGE_BATCH_SIZE = 100
 PURGE_INTERVAL_MS = 60_000
-MANY, PAUSE_S_PER_NAME = 500, 5e-6  # A listing of many notifications is followed by a pause.
+# A listing of many notifications is followed by a pause.
+MANY = 500
+PAUSE_S_PER_NAME = 5e-6
 DIGITS = 10  # in the suffix of a sequential znode
 
 
@@ -56,7 +58,7 @@ class Notifications:
         while True:
             changed = OneShotWatch()
             names, _ = await self.store.children(self.directory, changed)
-            new_names = sorted(filter(self.is_notification, filter(seen.__lt__, names)))
+            new_names = sorted(name for name in names if name > seen and self.is_notification(name))
             await handle([f"{self.directory}/{name}" for name in new_names])
             seen = max([seen, *new_names])
             if len(names) > MANY:  # Otherwise a burst of changes would take quadratic time.

@@ -32,9 +32,8 @@ if TYPE_CHECKING:
 PROGRESS_PATH = "/brokers/witnesses"
 LOCK_PATH = "/brokers/recovery/lock"  # Exists while a broker reports (server/znode_recovery/newest_copy.py).
 TOPICS_DELETED = "topics-deleted"  # The znodes of all topics were deleted directly.
-QUORUM_RESTORED = (
-    "quorum-restored"  # The quorum has formed from backups, so the logs may be backups of any age too.
-)
+# The quorum has formed from backups, so the logs may be backups of any age too.
+QUORUM_RESTORED = "quorum-restored"
 
 
 class RecoveryProgress(NamedTuple):

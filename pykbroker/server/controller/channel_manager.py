@@ -150,7 +150,9 @@ class BrokerChannel:
         self.scope = trio.CancelScope()
         self._peer = peer
         self._sent_image = ClusterImage()
-        self._image_number, self._sent_number = 0, 0  # Images are numbered as they arrive.
+        # Images are numbered as they arrive.
+        self._image_number = 0
+        self._sent_number = 0
         self._image = ClusterImage()
         self._wakeup = trio.Event()
         self._progress = trio.Event()

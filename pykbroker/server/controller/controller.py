@@ -50,9 +50,8 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-FIRST_REBALANCE_DELAY_S = (
-    5.0  # Brokers that were down get this long to return before the first leader rebalance.
-)
+# Brokers that were down get this long to return before the first leader rebalance.
+FIRST_REBALANCE_DELAY_S = 5.0
 PROPAGATION_TIMEOUT_S = 5.0  # How long a response waits for the other brokers to learn of the change.
 
 

@@ -48,9 +48,8 @@ logger = get_logger(__name__)
 
 RETRY_S = 0.5
 WRITE_BATCH_SIZE = 100  # A transaction with this many partitions takes some tens of kilobytes.
-MAX_PARTITIONS_PER_NOTIFICATION = (
-    1000  # This many partitions take at most 300 KB, and a znode holds one megabyte.
-)
+# This many partitions take at most 300 KB, and a znode holds one megabyte.
+MAX_PARTITIONS_PER_NOTIFICATION = 1000
 
 
 class IsrShrink(NamedTuple):

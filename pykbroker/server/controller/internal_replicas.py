@@ -50,9 +50,8 @@ class InternalReplicas:
         self._state_machine = state_machine
         self._config = config
         self._unmarked: set[bytes] = set()  # The IDs of the topics that are known to lack the mark.
-        self._warned: set[tuple[str, int]] = (
-            set()
-        )  # The topics, each with the recommended replication factor.
+        # The topics, each with the recommended replication factor.
+        self._warned: set[tuple[str, int]] = set()
 
     async def run(self) -> None:
         """Check the topics after each change of the metadata, until cancelled."""

@@ -39,7 +39,9 @@ logger = get_logger(__name__)
 
 REPORT_WAIT_S = 10.0
 RESTART_WAIT_S = 30.0
-MIN_POLL_INTERVAL_S, MAX_POLL_INTERVAL_S = 0.5, 5.0  # A change of the metadata ends the interval early.
+# A change of the metadata ends the interval early.
+MIN_POLL_INTERVAL_S = 0.5
+MAX_POLL_INTERVAL_S = 5.0
 REQUEST_TIMEOUT_S = 5.0
 
 Partitions = Mapping[TopicPartition, PartitionImage]

@@ -295,11 +295,11 @@ class TopicAdmin:
         budget = MAX_NEW_PARTITIONS_PER_REQUEST
         try:
             async with self._writer.change_for_client() as image, AsyncExitStack() as logs:
-                for each in requests:
+                for request in requests:
                     if results and len(results) % RESULT_BATCH_SIZE == 0:
                         await trio.lowlevel.checkpoint()
                     try:
-                        topic, added = plan_partitions(image, each, budget, self._config().behavior)
+                        topic, added = plan_partitions(image, request, budget, self._config().behavior)
                         if not validate_only:
                             charge(len(added))
                             await self._create_logs(topic, added, logs)
@@ -379,7 +379,9 @@ class TopicAdmin:
 def topic_id_of(image: ClusterImage, name: str) -> bytes | None:
     """Return a topic's ID, None if the topic does not exist, or empty bytes if its znode cannot be parsed."""
     topic = image.topics.get(name)
-    return topic.topic_id if topic is not None else b"" if name in image.unreadable else None
+    if topic is not None:
+        return topic.topic_id
+    return b"" if name in image.unreadable else None
 
 
 def topic_batches(

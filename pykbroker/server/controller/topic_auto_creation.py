@@ -156,7 +156,11 @@ class TopicAutoCreation:
             self._logged_defaults.add(setting)
             logger.warning(
                 "%s work here, but %s would need %s brokers: set %s=%d there and here",
-                *(feature, config.release, definition.default, setting, brokers),
+                feature,
+                config.release,
+                definition.default,
+                setting,
+                brokers,
             )
 
     async def ensure_coordinators(self, topic: str) -> None:

@@ -175,11 +175,11 @@ class ZnodeRequests:
             after = image.with_topics(topics)._replace(unreadable=frozenset(unreadable))
             await self._writer.commit([await loaded.all_repairs(self._store)], after)
             await self._state_machine.elect_for_topics([each.name for each in topics])
-        for each in topics:
+        for topic in topics:
             logger.info(
                 "Loaded topic %s with %d partitions, which another program wrote to ZooKeeper",
-                each.name,
-                len(each.partitions),
+                topic.name,
+                len(topic.partitions),
             )
 
     async def _watch_deletions(self) -> None:

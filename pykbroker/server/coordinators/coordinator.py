@@ -104,9 +104,10 @@ class Coordinator(Generic[Command, Record]):
             # Like Kafka, keep the first partition count. Another count would move most keys to other partitions.
             self._partition_count = 0 if after is None else len(after.partitions)
         led = {}
-        for each in () if after is None else after.partitions:
-            if each.leader == self._broker_id:
-                led[each.index] = each.leader_epoch
+        if after is not None:
+            for partition in after.partitions:
+                if partition.leader == self._broker_id:
+                    led[partition.index] = partition.leader_epoch
         for index in [index for index in (*self._shards, *self._offline) if index not in led]:
             self.on_resignation(index)
         for index, epoch in led.items():

@@ -10,9 +10,8 @@ from wire.records.batch import HEADER_SIZE, TRANSACTIONAL_BIT, Codec
 from wire.records.markers import EndMarker, build_marker
 from wire.records.record import Record, build_batch, record_size
 
-MAX_RECORD_OVERHEAD = (
-    23  # Four varints of five bytes, the attributes, a timestamp delta of 0, and no headers.
-)
+# Four varints of five bytes, the attributes, a timestamp delta of 0, and no headers.
+MAX_RECORD_OVERHEAD = 23
 
 _new_tuple = tuple.__new__  # saves a function call compared with the NamedTuple constructor
 
@@ -44,12 +43,12 @@ def add_records(
 
 def build_batches(batches: Batches, now_ms: int, max_bytes: int, codec: Codec) -> Iterator[bytes]:
     """Yield the encoded batches. A run above `max_bytes` is split, which happens only with many tombstones."""
-    for each in batches:
-        if isinstance(each, Marker):
-            end = EndMarker(each.committed, each.coordinator_epoch)
-            yield build_marker(end, *each.producer, now_ms)
+    for batch in batches:
+        if isinstance(batch, Marker):
+            end = EndMarker(batch.committed, batch.coordinator_epoch)
+            yield build_marker(end, *batch.producer, now_ms)
             continue
-        producer, records = each
+        producer, records = batch
         for chunk in split_by_size(records, max_bytes):
             if producer is None:
                 yield build_batch(chunk, codec=codec)

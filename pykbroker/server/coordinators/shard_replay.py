@@ -163,7 +163,9 @@ class CompactingLoader(Generic[MachineRecord]):
     def _end_transaction(self, producer_id: int, committed: bool) -> None:
         """End a transaction. Its records do not replace later ones that are already committed."""
         pending = self._open_transactions.pop(producer_id, {})
-        for key, entry in pending.items() if committed else ():
+        if not committed:
+            return
+        for key, entry in pending.items():
             if self._last.get(key, entry)[0] <= entry[0]:
                 self._last.pop(key, None)
                 self._last[key] = entry

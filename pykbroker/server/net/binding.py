@@ -19,7 +19,8 @@ MAX_PRIVILEGED_PORT = 1023
 
 def bind(network: Network, address: ListenerAddress, config: BrokerConfig) -> ListeningSocket:
     """Listen on one address of `listeners`, or raise StartError."""
-    has_ipv6_listener = address.port != 0 and any(  # An IPv4 and an IPv6 listener may share a port (KIP-797).
+    # An IPv4 and an IPv6 listener may share a port (KIP-797).
+    has_ipv6_listener = address.port != 0 and any(
         each.port == address.port and ":" in each.host
         for each in parse_listeners("listeners", config.value("listeners") or str(address))
     )

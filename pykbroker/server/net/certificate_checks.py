@@ -84,11 +84,13 @@ def _describe(error: ssl.SSLError) -> str:
 
 
 def validity_problem(loaded: LoadedTls, now_s: int) -> str | None:
-    for own in loaded.chain[:1]:
-        if now_s > own.not_after_s:
-            return f"the certificate expired on {format_time(own.not_after_s)}"
-        if now_s < own.not_before_s:
-            return f"the certificate is not valid before {format_time(own.not_before_s)}"
+    if not loaded.chain:
+        return None
+    own = loaded.chain[0]
+    if now_s > own.not_after_s:
+        return f"the certificate expired on {format_time(own.not_after_s)}"
+    if now_s < own.not_before_s:
+        return f"the certificate is not valid before {format_time(own.not_before_s)}"
     return None
 
 
@@ -117,7 +119,9 @@ def handshake_error(
         connecting = client.wrap_bio(to_client, to_server, server_hostname=host)
         accepting = server.wrap_bio(to_server, to_client, server_side=True)
         for _ in range(MAX_ROUND_TRIPS):
-            if handshake_step(connecting) & handshake_step(accepting):
+            is_client_done = handshake_step(connecting)
+            is_server_done = handshake_step(accepting)
+            if is_client_done and is_server_done:
                 break
     except ssl.SSLError as error:
         return error

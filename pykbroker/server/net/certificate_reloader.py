@@ -31,9 +31,8 @@ logger = get_logger(__name__)
 CHECK_INTERVAL_S = 10.0
 DAY_S = 24 * 60 * 60
 WARNING_PERIOD_S = 30 * DAY_S
-WARNING_FRACTION = (
-    0.2  # of a short-lived certificate's validity; renewal tools act when a third of it is left
-)
+# Of a short-lived certificate's validity. Renewal tools act when a third of it is left.
+WARNING_FRACTION = 0.2
 
 
 class CertificateReloader:
@@ -47,12 +46,10 @@ class CertificateReloader:
         self._threads = threads
         self._reload_requested = trio.Event()
         self._reloaded = trio.Event()  # for the reload that has not begun yet
-        self._waiting: dict[
-            str, str
-        ] = {}  # the logged refusal of each listener whose new certificate is not valid yet
-        self._warn_again_at_s: dict[
-            str, tuple[object, int]
-        ] = {}  # by listener and role: the reason and the time
+        # The logged refusal of each listener whose new certificate is not valid yet.
+        self._waiting: dict[str, str] = {}
+        # The reason and the time, by listener and role.
+        self._warn_again_at_s: dict[str, tuple[object, int]] = {}
 
     def settings_changed(self) -> None:
         """Request a reload. Handshakes wait for it, so that a client that has seen the change gets the new certificate."""

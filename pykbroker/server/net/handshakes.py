@@ -124,11 +124,10 @@ class Handshakes:
         return False
 
     def _start(self, transport: Transport, spawn: Callable[..., None], first: bytes) -> None:
-        on_evict = partial(
-            self._give_up, transport
-        )  # It counts no longer, although its task has yet to close it.
+        # An evicted connection no longer counts, although its task has yet to close it.
+        on_evict = partial(self._give_up, transport)
         scope = self._pending.cancel_scope(
-            transport, on_evict, lambda: transport not in self._waiting_for_peer
+            transport, on_evict, is_busy=lambda: transport not in self._waiting_for_peer
         )
         spawn(self._run_handshake, transport, first, scope)
 

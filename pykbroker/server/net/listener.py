@@ -123,7 +123,8 @@ class Listener:
     async def run(self) -> None:
         """Accept connections until cancelled, and then close the socket and all connections."""
         async with trio.open_nursery() as nursery:
-            self._nursery, descriptor = nursery, self._sock.fileno()
+            self._nursery = nursery
+            descriptor = self._sock.fileno()
             try:
                 nursery.start_soon(close_idle, self.connections, self.limits.max_idle_ms, self._clock)
                 if self._handshakes is not None or self._sasl is not None:
@@ -145,6 +146,7 @@ class Listener:
         begin_ms = self._clock.monotonic_ms()
         if begin_ms < self._accepts_at_ms or self._next is not None:  # A task resumes accepting.
             return False
+        # A turn ends with the current millisecond, so that the open connections get theirs.
         while self._clock.monotonic_ms() == begin_ms:
             try:
                 transport = self._sock.accept_nowait()
@@ -178,11 +180,19 @@ class Listener:
     def _connection_count(self) -> int:
         return len(self.connections) + (0 if self._handshakes is None else len(self._handshakes.hosts))
 
+    def _connection_count_of(self, host: str) -> int:
+        count = sum(connection.peer_host == host for connection in self.connections)
+        if self._handshakes is not None:
+            count += sum(peer_host == host for peer_host in self._handshakes.hosts.values())
+        return count
+
     def _find_slot(self) -> bool:
         """Return False if a new connection has to wait, because all slots are taken and some may soon be free."""
         excess = self._connection_count + 1 - self.limits.max_connections
-        if not 0 < excess <= len(self._pending):
+        if excess <= 0:
             return True
+        if excess > len(self._pending):
+            return True  # Evictions cannot free enough slots, so `_admit` rejects the connection.
         return self._pending.evict_stalled("connection slot (max.connections)") and excess == 1
 
     async def _wait_for_slot(self, transport: Transport) -> None:
@@ -227,15 +237,23 @@ class Listener:
 
     def _open(self, accepted: Transport, transport: Transport, principal: Principal) -> None:
         """Serve requests on `transport`, which is `accepted` or the TLS layer over it."""
+        if self._sasl is None:
+            max_frame_bytes = self.limits.max_frame_bytes
+            limit_name = "socket.request.max.bytes"
+            budget = self._budget
+        else:
+            max_frame_bytes = MAX_SASL_FRAME_BYTES
+            limit_name = "the unauthenticated limit"
+            budget = self._unauthenticated_budget
         connection = Connection(
             transport,
-            self._sasl or self._service,
-            self._nursery.start_soon,
-            self.name,
-            self.limits.max_frame_bytes if self._sasl is None else MAX_SASL_FRAME_BYTES,
-            self._clock,
-            self._budget if self._sasl is None else self._unauthenticated_budget,
-            "socket.request.max.bytes" if self._sasl is None else "the unauthenticated limit",
+            service=self._sasl or self._service,
+            spawn=self._nursery.start_soon,
+            listener=self.name,
+            max_frame_bytes=max_frame_bytes,
+            clock=self._clock,
+            budget=budget,
+            limit_name=limit_name,
         )
         connection.principal = principal
         if self._host_name is not None:
@@ -270,23 +288,19 @@ class Listener:
         self._poller.remove(connection.transport.fileno())
         self._pending.remove(accepted)
         self.connections.pop(connection, None)
-        self._sasl_failure_count += connection.service is self._sasl
+        if connection.service is self._sasl:
+            self._sasl_failure_count += 1
 
     def _admit(self, host: str) -> bool:
         limits = self.limits
-        handshaking = [] if self._handshakes is None else self._handshakes.hosts.values()
         count = self._connection_count
         if count >= limits.max_connections:
             self._warn(f"rejected a connection from {host}: max.connections={limits.max_connections} reached")
             return False
         limit = limits.per_ip_overrides.get(host, limits.max_connections_per_ip)
-        if (
-            limit <= count
-            and limit
-            <= sum(c.peer_host == host for c in self.connections)
-            + sum(other == host for other in handshaking)
-            and not self._pending.evict_stalled("connection slot (max.connections.per.ip)", host)
-        ):
+        # Counting takes long, and is needed only if all hosts together reach the limit.
+        is_at_limit = count >= limit and self._connection_count_of(host) >= limit
+        if is_at_limit and not self._pending.evict_stalled("connection slot (max.connections.per.ip)", host):
             self._warn(f"rejected a connection from {host}: max.connections.per.ip={limit} reached")
             return False
         return True

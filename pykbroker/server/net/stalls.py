@@ -32,7 +32,8 @@ class StallTimeout:
     def record_close(self, now_ms: int) -> None:
         """Record that a stalled connection was closed. All closes within one timeout are one round."""
         if self._halved_ms is None or now_ms - self._halved_ms >= self._timeout_ms:
-            self._timeout_ms, self._halved_ms = max(MIN_STALL_MS, self._timeout_ms // 2), now_ms
+            self._timeout_ms = max(MIN_STALL_MS, self._timeout_ms // 2)
+            self._halved_ms = now_ms
 
 
 def has_overslept(slept_ms: int) -> bool:

@@ -21,7 +21,7 @@ from pykbroker.program_log import get_logger
 from pykbroker.server.net.certificate_checks import LoadedTls, find_regression
 from pykbroker.text.paths import parse_path
 from pykbroker.tls import keystores
-from pykbroker.tls.certificates import parse_certificate
+from pykbroker.tls.certificates import Certificate, parse_certificate
 from pykbroker.tls.cipher_suites import TLS_1_3_SUITES, set_cipher_suites
 from pykbroker.tls.keystores import Identity, KeystoreError
 from pykbroker.tls.same_subject import SameSubjectContext, is_mistaken_for_self_signed
@@ -142,9 +142,8 @@ class ListenerTls:
         """Read the stores and build the contexts, without using them yet. Raise ConfigError."""
         stores = read_stores(settings, self._files)
         server, client = self._contexts(settings, stores)
-        chain, trusted = (
-            list(filter(None, map(parse_certificate, each or ()))) for each in (stores.chain, stores.trusted)
-        )
+        chain = parse_certificates(stores.chain)
+        trusted = parse_certificates(stores.trusted or ())
         trial_client = None
         if client is not None:
             trial_client = client_context_from(settings, stores)
@@ -156,16 +155,17 @@ class ListenerTls:
     ) -> tuple[ssl.SSLContext, ssl.SSLContext | None]:
         """Build the server context, and the client context if this is the inter-broker listener."""
         client_auth = "none"
-        if not self._uses_sasl or settings.name("ssl.client.auth") != "ssl.client.auth":
+        has_listener_prefix = settings.name("ssl.client.auth") != "ssl.client.auth"
+        if not self._uses_sasl or has_listener_prefix:
             client_auth = settings.text("ssl.client.auth") or "none"
         server = server_context(settings, stores, CLIENT_AUTH[client_auth])
-        return server, client_context_from(settings, stores) if self._is_inter_broker else None
+        client = client_context_from(settings, stores) if self._is_inter_broker else None
+        return server, client
 
     def check_replacement(self, settings: ListenerSettings, new: LoadedTls) -> None:
         """Raise RefusedCertificates if `new` would break connections that work now."""
-        now_s = (
-            SystemClock().now_ms() // 1000
-        )  # This is OpenSSL's clock, even in a broker with a virtual one.
+        # This is OpenSSL's clock, even in a broker with a virtual one.
+        now_s = SystemClock().now_ms() // 1000
         verifies_host = settings.text("ssl.endpoint.identification.algorithm")
         host = self._host if verifies_host and not settings.boolean("ssl.allow.san.changes") else None
         problem = find_regression(self.loaded, new, host, now_s) or self._principal_problem(settings, new)
@@ -238,6 +238,11 @@ class ListenerTls:
         raise ssl.SSLError(ssl.SSLErrorNumber.SSL_ERROR_SSL, f"{reason}: {name}" if name else reason)
 
 
+def parse_certificates(encoded: Iterable[bytes]) -> list[Certificate]:
+    """Return the certificates that can be parsed."""
+    return [certificate for certificate in map(parse_certificate, encoded) if certificate is not None]
+
+
 def principal_mapper(settings: ListenerSettings) -> PrincipalMapper:
     name = "ssl.principal.mapping.rules"
     rules = settings.text(name) or "DEFAULT"
@@ -248,10 +253,13 @@ def principal_mapper(settings: ListenerSettings) -> PrincipalMapper:
 
 
 def own_principal(settings: ListenerSettings, loaded: LoadedTls) -> Principal | None:
+    if not loaded.chain:
+        return None
     with suppress(ValueError):
-        for own in loaded.chain[:1]:
-            if isinstance(name := principal_mapper(settings)(subject_of(own.der)), str):
-                return Principal("User", name)
+        map_subject = principal_mapper(settings)
+        name = map_subject(subject_of(loaded.chain[0].der))
+        if isinstance(name, str):
+            return Principal("User", name)
     return None
 
 
@@ -335,12 +343,15 @@ def set_versions(context: ssl.SSLContext, settings: TlsSettings) -> None:
     names = settings.listing(setting)
     if not names:
         return  # The ZooKeeper setting has no default, so OpenSSL's applies.
-    known = [each for each in VERSIONS if each in names]
-    consecutive = list(VERSIONS)[list(VERSIONS).index(known[0]) :][: len(known)] if known else []
-    if not known or len(known) != len(set(names)) or known != consecutive:
+    supported = list(VERSIONS)
+    known = [version for version in supported if version in names]
+    first = supported.index(known[0]) if known else 0
+    are_consecutive = known == supported[first : first + len(known)]
+    if len(known) != len(set(names)) or not are_consecutive:
         fix = f"give consecutive versions out of {', '.join(VERSIONS)}"
         raise ConfigError(settings.name(setting), ",".join(names), fix)
-    context.minimum_version, context.maximum_version = VERSIONS[known[0]], VERSIONS[known[-1]]
+    context.minimum_version = VERSIONS[known[0]]
+    context.maximum_version = VERSIONS[known[-1]]
 
 
 def set_ciphers(context: ssl.SSLContext, settings: TlsSettings) -> None:

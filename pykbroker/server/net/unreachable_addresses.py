@@ -32,11 +32,11 @@ def check_in_background(config: BrokerConfig) -> None:
 
 
 def warn_unreachable(advertised: Iterable[ListenerAddress], warn: Callable[[str], object]) -> None:
-    for each in advertised:
-        reason = unreachable_reason(each) if each.host else None
+    for listener in advertised:
+        reason = unreachable_reason(listener) if listener.host else None
         if reason is not None:
             warn(
-                f"The advertised address {str(each).partition('://')[2]} is unreachable from this machine: "
+                f"The advertised address {str(listener).partition('://')[2]} is unreachable from this machine: "
                 f"{reason}; set advertised.listeners"
             )
 
@@ -47,9 +47,8 @@ def unreachable_reason(advertised: ListenerAddress) -> str | None:
         *_, address = socket.getaddrinfo(advertised.host, advertised.port, type=socket.SOCK_STREAM)[0]
         if not ip_address(address[0]).is_loopback:
             return None
-        socket.create_connection(
-            (advertised.host, advertised.port), CONNECT_TIMEOUT_S
-        ).close()  # A port forwarder counts too.
+        # A port forwarder counts too.
+        socket.create_connection((advertised.host, advertised.port), CONNECT_TIMEOUT_S).close()
     except (OSError, UnicodeError) as error:
         return getattr(error, "strerror", None) or str(error)
     return None

@@ -35,7 +35,8 @@ class Checkpointer:
     async def write(self, high_watermarks: Callable[[], dict[TopicPartition, int]] | None = None) -> None:
         """Write the checkpoints that have changed. An error is only logged, because the next attempt may succeed."""
         async with self._lock:
-            if job := self._log_dirs.begin_checkpoint(high_watermarks and high_watermarks()):
+            current = None if high_watermarks is None else high_watermarks()
+            if job := self._log_dirs.begin_checkpoint(current):
                 await self._run(job, before=self._log_dirs.record_loss)
 
     async def sync_log_start(self, partition: Partition, offset: int) -> None:

@@ -79,9 +79,8 @@ class FailedLogDirs:
         # The directories whose recovery has to be reported. Kafka's controller stops offline replicas, so no partition
         # may be left here to show the failure.
         self._failed_dirs: set[str] = set()
-        self._reported_offline: set[tuple[str, int]] = (
-            set()
-        )  # The partitions that the controller considers offline.
+        # The partitions that the controller considers offline.
+        self._reported_offline: set[tuple[str, int]] = set()
         self._changed = trio.Event()
         self._probe_interval_s = MIN_PROBE_INTERVAL_S
         self._recovered_at = -MAX_PROBE_INTERVAL_S
@@ -92,36 +91,38 @@ class FailedLogDirs:
             self._changed.set()  # Other replicas have joined the ISR since the last notification.
         # Another program has briefly locked the file. The disk is fine.
         is_locked = isinstance(error, BlockingIOError)
-        if is_locked or partition.is_offline or partition.replicas == (self._broker_id,):
+        if is_locked or partition.is_offline or self._is_only_replica(partition):
             return
-        if not (self._full_dirs or self._recoverable()):  # This is the first failure of possibly many.
-            relapsed = trio.current_time() - self._recovered_at < RELAPSE_WINDOW_S
-            self._probe_interval_s = (
-                min(2 * self._probe_interval_s, MAX_PROBE_INTERVAL_S) if relapsed else MIN_PROBE_INTERVAL_S
-            )
+        is_first_failure = not (self._full_dirs or self._recoverable())
+        if is_first_failure:
+            has_relapsed = trio.current_time() - self._recovered_at < RELAPSE_WINDOW_S
+            if has_relapsed:
+                self._probe_interval_s = min(2 * self._probe_interval_s, MAX_PROBE_INTERVAL_S)
+            else:
+                self._probe_interval_s = MIN_PROBE_INTERVAL_S
         directory = directory_of(partition)
         self._failed_dirs.add(directory)
-        if error.errno in DISK_FULL_ERRNOS:
+        is_disk_full = error.errno in DISK_FULL_ERRNOS
+        if is_disk_full:
             self._full_dirs.add(directory)
             logger.error(
                 "Log directory %s rejects writes: other brokers take over its partitions where possible",
                 directory,
             )
-        for each in self._partitions():
-            if each is partition or (error.errno in DISK_FULL_ERRNOS and directory_of(each) == directory):
-                self._set_offline(each, True)
+        for hosted in self._partitions():
+            is_affected = hosted is partition or (is_disk_full and directory_of(hosted) == directory)
+            if is_affected:
+                self._set_offline(hosted, True)
         self._changed.set()
 
     def on_directory_missing(self, directory: str) -> None:
         """Take the replicas of a deleted, moved or unmounted directory offline, including those that get no writes."""
-        for each in self._partitions():
-            if (
-                not each.is_offline
-                and each.replicas != (self._broker_id,)
-                and directory_of(each) == directory
-            ):
+        for partition in self._partitions():
+            if partition.is_offline or self._is_only_replica(partition):
+                continue
+            if directory_of(partition) == directory:
                 self._failed_dirs.add(directory)
-                self._set_offline(each, True)
+                self._set_offline(partition, True)
                 self._changed.set()
 
     def request_notification(self) -> None:
@@ -130,8 +131,11 @@ class FailedLogDirs:
 
     def on_partition_opened(self, partition: Partition) -> None:
         """Take a newly opened partition offline if its directory is full."""
-        if directory_of(partition) in self._full_dirs and partition.replicas != (self._broker_id,):
+        if directory_of(partition) in self._full_dirs and not self._is_only_replica(partition):
             self._set_offline(partition, True)
+
+    def _is_only_replica(self, partition: Partition) -> bool:
+        return partition.replicas == (self._broker_id,)
 
     def _set_offline(self, partition: Partition, is_offline: bool) -> None:
         partition.is_offline = is_offline
@@ -221,11 +225,11 @@ class FailedLogDirs:
             if directory in self._full_dirs:
                 self._full_dirs.discard(directory)
                 logger.warning("Log directory %s accepts writes again", directory)
-            for each in readable:
-                if each.log.failure is None:
-                    self._set_offline(each, False)
+            for partition in readable:
+                if partition.log.failure is None:
+                    self._set_offline(partition, False)
                 else:
-                    self._reopen(each)
+                    self._reopen(partition)
         return has_recovered
 
     async def _is_readable(self, partition: Partition) -> bool:

@@ -37,10 +37,11 @@ class FetchCache:
             return
         table = self.tables.get(key) or self.tables.setdefault(key, {})
         if table.setdefault(entry, row) is not row:
-            return
+            return  # The entry already has a row.
         self.size += OVERHEAD_BYTES + size
         if (cached := self._by_log.get(log)) is None:
-            self._by_log[log], log.on_invalidated = [(key, entry)], self._evict
+            self._by_log[log] = [(key, entry)]
+            log.on_invalidated = self._evict
         else:
             cached.append((key, entry))
             if len(cached) > MAX_ROWS_PER_LOG:

@@ -24,14 +24,17 @@ def apply_leader_and_isr(partition: Partition, image: PartitionImage) -> None:
     elif not _keeps_leading(partition, image.leader_epoch):
         partition.epoch_start_offset = partition.log_end_offset
     partition.set_role(Role.LEADER if image.leader == partition.broker_id else Role.FOLLOWER)
-    partition.leader, partition.leader_epoch = image.leader, image.leader_epoch
-    partition.isr, partition.replicas = image.isr, image.replicas
+    partition.leader = image.leader
+    partition.leader_epoch = image.leader_epoch
+    partition.isr = image.isr
+    partition.replicas = image.replicas
     partition.update_min_isr()
     if partition.is_leader and is_new_epoch:
         partition.assign_epoch()
     _update_followers(partition, image, is_new_epoch)
     has_advanced = partition.advance_high_watermark()
-    was_in_doubt, partition.in_doubt = partition.in_doubt, False
+    was_in_doubt = partition.in_doubt
+    partition.in_doubt = False
     if is_new_epoch or has_advanced or was_in_doubt:
         partition.waiters.wake_all()
     else:
@@ -63,16 +66,16 @@ def _update_followers(partition: Partition, image: PartitionImage, is_new_epoch:
         partition.followers = None
     elif partition.followers is None or is_new_epoch:
         partition.followers = LeaderState(
-            partition.broker_id,
-            image.replicas,
-            image.isr,
-            image.partition_epoch,
-            partition.log.log_end_offset,
-            partition.clock.monotonic_ms(),
-            partition.min_isr,
-            partition.rules.lag_ms,
-            image.eligible,
-            partition.log_start_offset,
+            broker_id=partition.broker_id,
+            replicas=image.replicas,
+            isr=image.isr,
+            partition_epoch=image.partition_epoch,
+            epoch_start=partition.log.log_end_offset,
+            now_ms=partition.clock.monotonic_ms(),
+            min_isr=partition.min_isr,
+            lag_ms=partition.options.lag_ms,
+            eligible=image.eligible,
+            first_log_start=partition.log_start_offset,
         )
     else:
         partition.followers.update(image.replicas, image.isr, image.partition_epoch, image.eligible)

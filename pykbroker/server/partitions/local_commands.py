@@ -44,8 +44,9 @@ class LocalCommands:
 
     def put_in_doubt(self) -> None:
         """Put every leader that has followers in doubt, because the broker's registration is gone (roles.py)."""
-        for each in self._replicas:
-            each.in_doubt |= each.followers is not None
+        for partition in self._replicas:
+            if partition.followers is not None:
+                partition.in_doubt = True
 
     def resign_all(self) -> None:
         """Stop leading before metadata recovery, which chooses leaders by their log ends, so the logs must not grow."""
@@ -65,8 +66,8 @@ class LocalCommands:
         for name, config in changes.configs.items():
             if self._replicas.settings.has_topic(name):
                 self._replicas.settings.configure(name, config)
-        for each in changes.host:
-            self._replicas.apply_metadata(each.topic, each.partition)
+        for command in changes.host:
+            self._replicas.apply_metadata(command.topic, command.partition)
 
 
 def without_leaderships_of(image: ClusterImage, broker_id: int) -> ClusterImage:

@@ -78,7 +78,7 @@ class Partition:
         "epoch_start_offset", "_uncommitted_bytes",
         "settings", "flush_messages", "is_leader_throttled", "is_follower_throttled",
         "min_isr", "is_under_min_isr", "_logged_isr",
-        "waiters", "faults", "flusher", "broker_id", "clock", "_threads", "rules", "_rejected_batches",
+        "waiters", "faults", "flusher", "broker_id", "clock", "_threads", "options", "_rejected_batches",
     )  # fmt: skip
 
     def __init__(
@@ -91,7 +91,7 @@ class Partition:
         broker_id: int,
         clock: Clock,
         threads: Threads,
-        rules: ReplicaOptions,
+        options: ReplicaOptions,
     ) -> None:
         self.topic = topic
         self.topic_id = topic_id
@@ -111,26 +111,26 @@ class Partition:
         self.followers: LeaderState | None = None  # Set for a LEADER or SUSPENDED replica that has followers.
         self.high_watermark = log.log_start_offset
         self.epoch_start_offset = 0  # The log end offset at which this replica last became the leader.
-        self._uncommitted_bytes = (
-            UNKNOWN_BYTES  # At least the size of the batches from the high watermark on.
-        )
+        # At least the size of the batches from the high watermark on.
+        self._uncommitted_bytes = UNKNOWN_BYTES
 
         # `update_settings` derives these from the topic's settings.
         self.settings = settings
         self.flush_messages = 0  # 0 means that no number of records forces a flush.
-        self.is_leader_throttled = self.is_follower_throttled = False
+        self.is_leader_throttled = False
+        self.is_follower_throttled = False
         self.min_isr = 1
         self.is_under_min_isr = False  # The ISR is smaller than min.insync.replicas.
         self._logged_isr: tuple[int, ...] | None = None  # The last ISR that was logged as too small.
 
         self.waiters = PartitionWaiters()
         self.faults = DiskFaults(topic, index)
-        self.flusher = LogFlusher(self.waiters, self.faults, clock, threads, rules.flush_permits)
+        self.flusher = LogFlusher(self.waiters, self.faults, clock, threads, options.flush_permits)
         self.broker_id = broker_id
         self.clock = clock
         self._threads = threads
-        self.rules = rules
-        self._rejected_batches = rules.rejected_batches
+        self.options = options
+        self._rejected_batches = options.rejected_batches
         self.update_settings(settings)
 
     def __str__(self) -> str:
@@ -159,7 +159,8 @@ class Partition:
     def replace_log(self, log: Log) -> None:
         """Switch to an identical log in another log directory."""
         self.log.invalidate_reads()
-        log.version, self.log = self.log.version, log
+        log.version = self.log.version
+        self.log = log
         if self.is_leader:
             self.assign_epoch()
 
@@ -201,7 +202,8 @@ class Partition:
         self.waiters.wake_all()
 
     def set_role(self, role: Role) -> None:
-        self.role, self.is_leader = role, role is Role.LEADER
+        self.role = role
+        self.is_leader = role is Role.LEADER
         self._uncommitted_bytes = UNKNOWN_BYTES
         self.log.invalidate_reads()
 
@@ -223,16 +225,15 @@ class Partition:
             raise self._not_leader_error()
 
     def _not_leader_error(self) -> ApiError:
-        return ApiError(
-            ErrorCode.NOT_LEADER_OR_FOLLOWER,
-            f"{self} is being deleted or shut down"
-            if self.closed
-            else f"the leader of {self} is broker {self.leader}",
-        )
+        if self.closed:
+            message = f"{self} is being deleted or shut down"
+        else:
+            message = f"the leader of {self} is broker {self.leader}"
+        return ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER, message)
 
     def is_leadership_in_doubt(self) -> bool:
         """Return whether this leader is in doubt, or would be if its process had not just been paused."""
-        return self.followers is not None and (self.in_doubt or self.rules.session_may_have_expired())
+        return self.followers is not None and (self.in_doubt or self.options.session_may_have_expired())
 
     def may_be_deposed(self) -> bool:
         """Return whether this leader is in doubt and an electable follower has stopped fetching.
@@ -241,7 +242,9 @@ class Partition:
         """
         if self.followers is None or not self.is_leadership_in_doubt():
             return False
-        return self.followers.has_silent_follower(self.clock.monotonic_ms() - self.rules.follower_timeout_ms)
+        return self.followers.has_silent_follower(
+            self.clock.monotonic_ms() - self.options.follower_timeout_ms
+        )
 
     # The size of the ISR.
 
@@ -257,20 +260,22 @@ class Partition:
 
     @property
     def _required_isr(self) -> int:
-        return self.min_isr if self.rules.caps_min_isr else self.settings.min_insync_replicas
+        return self.min_isr if self.options.caps_min_isr else self.settings.min_insync_replicas
 
     def check_min_insync_replicas(self, quiet: bool = False) -> None:
         """Raise NOT_ENOUGH_REPLICAS if the ISR is smaller than `min.insync.replicas`, and log that unless `quiet`."""
         if not self.is_under_min_isr:
             return
-        if (
-            not quiet and self._logged_isr != self.isr
-        ):  # Producers may retry without ever reporting the error.
+        # Producers may retry without ever reporting the error.
+        if not quiet and self._logged_isr != self.isr:
             self._logged_isr = self.isr
             logger.warning(
                 "Rejecting acks=all writes to %s (NOT_ENOUGH_REPLICAS): the ISR is %s of replicas %s, and"
                 " min.insync.replicas is %d",
-                *(self, list(self.isr), list(self.replicas), self._required_isr),
+                self,
+                list(self.isr),
+                list(self.replicas),
+                self._required_isr,
             )
         raise ApiError(
             ErrorCode.NOT_ENOUGH_REPLICAS,
@@ -287,9 +292,11 @@ class Partition:
     def set_high_watermark(self, offset: int) -> None:
         """Set the high watermark, clamped to the log. Every change goes through here (invariant 1)."""
         log = self.log
-        start = log.log_start_offset
-        end = log.log_end_offset
-        self.high_watermark = end if offset > end else start if offset < start else offset
+        if offset > log.log_end_offset:
+            offset = log.log_end_offset
+        elif offset < log.log_start_offset:
+            offset = log.log_start_offset
+        self.high_watermark = offset
         log.invalidate_reads()
 
     def advance_high_watermark(self) -> bool:
@@ -300,13 +307,11 @@ class Partition:
         limit = self.log.recovery_point if self.needs_flush else self.log.log_end_offset
         followers = self.followers
         if followers is not None:
-            end, limit = limit, followers.high_watermark(before, limit, self.clock.monotonic_ms())
-            if (
-                followers.eligible
-                and not followers.has_proposed_release
-                and followers.needs_release(limit, end)
-            ):
-                self.rules.check_isr(self.topic, self.index)
+            leader_limit = limit
+            limit = followers.high_watermark(before, leader_limit, self.clock.monotonic_ms())
+            may_release = followers.eligible and not followers.has_proposed_release
+            if may_release and followers.needs_release(limit, leader_limit):
+                self.options.check_isr(self.topic, self.index)
         if limit > before or not self.log.log_start_offset <= before <= self.log.log_end_offset:
             self.set_high_watermark(max(before, limit))
         return self.high_watermark != before
@@ -331,7 +336,7 @@ class Partition:
         # The end of a transaction makes its earlier batches readable too.
         for waiter in tuple(read_committed):
             waiter.appended(UNKNOWN_BYTES if self.log.producers.unreplicated else byte_count)
-        if self.rules.allows_follower_reads:
+        if self.options.allows_follower_reads:
             for waiter in tuple(read_all):
                 waiter.wake()
 
@@ -377,7 +382,7 @@ class Partition:
 
     def delays_acks(self) -> bool:
         """Return whether `acks=1` has to wait for more than the append."""
-        if self.followers is not None and self.rules.session_may_have_expired():
+        if self.followers is not None and self.options.session_may_have_expired():
             self.in_doubt = True  # After a pause of the whole process, no task has noticed the expiry yet.
         return self.in_doubt or (self.flush_messages > 0 and self.needs_flush)
 
@@ -642,12 +647,18 @@ class Partition:
             if diverging is not None:
                 return PartitionRead(b"", high_watermark, high_watermark, log.log_start_offset, diverging)
         stable = self.last_stable_offset
-        upto = (high_watermark, stable, log.log_end_offset)[isolation]
+        if isolation == READ_UNCOMMITTED:
+            upto = high_watermark
+        elif isolation == READ_COMMITTED:
+            upto = stable
+        else:
+            upto = log.log_end_offset
         if max_bytes <= 0 and not min_one:
             upto = offset  # Only check that the offset is in range.
         try:
             records = log.read_or_slice(offset, max_bytes, upto, min_one, max_in_memory)
-            if records and not len(records) % HEADER_SIZE and isolation != READ_ALL:
+            # An empty batch is only a header, so the size rules out most reads.
+            if records and len(records) % HEADER_SIZE == 0 and isolation != READ_ALL:
                 records = skip_empty_batches(log, records, max_bytes, upto, min_one, max_in_memory)
             aborted = (
                 aborted_in(log, offset, upto, records) if isolation == READ_COMMITTED and records else ()

@@ -53,9 +53,9 @@ def read_error_code(error: ApiError | OSError) -> ErrorCode:
     """
     if isinstance(error, ApiError):
         return error.code
-    return (
-        ErrorCode.CORRUPT_MESSAGE if isinstance(error, CorruptSegmentError) else ErrorCode.KAFKA_STORAGE_ERROR
-    )
+    if isinstance(error, CorruptSegmentError):
+        return ErrorCode.CORRUPT_MESSAGE
+    return ErrorCode.KAFKA_STORAGE_ERROR
 
 
 def diverging_epoch(log: Log, offset: int, last_fetched_epoch: int) -> EpochEnd | None:
@@ -101,7 +101,7 @@ def aborted_in(log: Log, offset: int, upto: int, records: bytes | FileSlice) -> 
     else:
         for _, header in iterate_batches(records):
             upto = header.next_offset
-    return [each for each in aborted if each[1] < upto]
+    return [(producer_id, first_offset) for producer_id, first_offset in aborted if first_offset < upto]
 
 
 def skip_empty_batches(

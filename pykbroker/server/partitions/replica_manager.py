@@ -100,7 +100,8 @@ class ReplicaManager:
         self._broker_id = broker_id
         self._image = image
         self._new_partition = new_partition
-        self._keeps_resigned = self._keeps_suspended = False
+        self._keeps_resigned = False
+        self._keeps_suspended = False
         # The high watermarks of stopped replicas whose logs remain, as in a controlled shutdown.
         self._stopped: WeakKeyDictionary[Log, int] = WeakKeyDictionary()
         self._controller_epoch = 0  # The epoch of the latest commands.
@@ -117,12 +118,12 @@ class ReplicaManager:
         self.has_replicated_log = trio.Event()
         self.has_full_disk = trio.Event()  # Set when a write fails for lack of space. Upkeep replaces it.
         self._logged_failures = RepetitionCounter(clock.monotonic_ms)
-        self.rules = ReplicaOptions(
-            config.integer("replica.lag.time.max.ms"),
-            config.text("replica.selector.class") == RACK_AWARE,
-            RejectedBatches(),
-            session_may_have_expired,
-            FOLLOWER_TIMEOUT_MARGIN_MS + 2 * config.integer("replica.fetch.wait.max.ms"),
+        self.options = ReplicaOptions(
+            lag_ms=config.integer("replica.lag.time.max.ms"),
+            allows_follower_reads=config.text("replica.selector.class") == RACK_AWARE,
+            rejected_batches=RejectedBatches(),
+            session_may_have_expired=session_may_have_expired,
+            follower_timeout_ms=FOLLOWER_TIMEOUT_MARGIN_MS + 2 * config.integer("replica.fetch.wait.max.ms"),
             flush_permits=trio.Semaphore(log_dirs.pool.max_flushes),
             check_isr=lambda topic, index: self.check_isr(self._topics[topic][index]),
             caps_min_isr=config.behavior.caps_min_isr,
@@ -167,9 +168,8 @@ class ReplicaManager:
 
     def open_deferred(self) -> Iterator[None]:
         """Open the deferred logs, and yield after each."""
-        for topic, index in [
-            (topic, index) for topic, commands in self._deferred.items() for index in commands
-        ]:
+        keys = [(topic, index) for topic, commands in self._deferred.items() for index in commands]
+        for topic, index in keys:
             if (command := self._pop_deferred(topic, index)) is not None:
                 self._open(command)
                 yield
@@ -230,7 +230,8 @@ class ReplicaManager:
         """Return the latest leader epoch that a local replica was given, or -1 if there is no such replica."""
         hosted = self._topics.get(topic, {}).get(index)
         if hosted is not None:
-            return hosted.leader_epoch - hosted.in_doubt  # A replica in doubt accepts the same epoch again.
+            # A replica in doubt accepts the same epoch again.
+            return hosted.leader_epoch - 1 if hosted.in_doubt else hosted.leader_epoch
         deferred = self._deferred.get(topic, {}).get(index)
         return -1 if deferred is None else deferred.partition.leader_epoch
 
@@ -355,7 +356,7 @@ class ReplicaManager:
             self._broker_id,
             self._clock,
             self._threads,
-            self.rules,
+            self.options,
         )
         if self.logs.report_if_suspect(log, is_replicated=len(image.replicas) > 1):
             image = without_own_leadership(image, self._broker_id)
@@ -446,7 +447,8 @@ class ReplicaManager:
             except ApiError as error:
                 cause = cast(OSError, error.__cause__)
                 self.on_disk_error(cause)
-                if (self._broker_id,) in local_isrs.values():
+                has_no_other_leader = (self._broker_id,) in local_isrs.values()
+                if has_no_other_leader:
                     if self._logged_failures.count(cause.errno):  # Clients retry many times a second.
                         logger.error("Cannot create topic %s: %s", topic.name, error.message)
                     raise
@@ -508,7 +510,8 @@ class ReplicaManager:
         partition = self._remove(command.topic, command.index)
         # An earlier command may have stopped the replica and kept its log.
         stopped = self._log_dirs.get(command.topic, command.index)
-        if command.deletes and (partition, failed, deferred, stopped) != (None, None, None, None):
+        is_known = any(state is not None for state in (partition, failed, deferred, stopped))
+        if command.deletes and is_known:
             self.logs.delete(command.topic, command.index)
         is_hosted = command.topic in self._topics or command.topic in self._deferred
         if not is_hosted and not any(topic == command.topic for topic, _ in self._failed):

@@ -12,9 +12,8 @@ from pykbroker.core.replication.rejected_batches import RejectedBatches
 
 class ReplicaOptions(NamedTuple):
     lag_ms: int  # replica.lag.time.max.ms
-    allows_follower_reads: (
-        bool  # Consumers may fetch from followers, which then need each new high watermark at once.
-    )
+    # Consumers may fetch from followers, which then need each new high watermark at once.
+    allows_follower_reads: bool
     rejected_batches: RejectedBatches
     session_may_have_expired: Callable[[], bool]  # Whether this broker's ZooKeeper session may have expired.
     follower_timeout_ms: int  # A live follower fetches more often than this.

@@ -37,7 +37,7 @@ class PartitionWaiters:
             await lot.park()
         finally:
             if lot is not self.parked:
-                lot.unpark()
+                lot.unpark()  # `unpark` has detached this lot, and each of its tasks wakes the next.
 
     def unpark(self) -> None:
         """Wake all parked tasks: some of them now, and each of those wakes one more.
@@ -45,7 +45,8 @@ class PartitionWaiters:
         Thousands may be parked, and Trio runs all ready tasks before it polls the sockets again.
         """
         if self.parked:
-            lot, self.parked = self.parked, None
+            lot = self.parked
+            self.parked = None
             lot.unpark(count=UNPARK_BATCH_SIZE)
 
     def wake_fetches(self) -> None:
@@ -165,8 +166,9 @@ class FetchWaiter:
         return True
 
     def _end_turn(self, state: int) -> None:
-        before, self._state = self._state, state
-        if before == RUNNING:
+        was_running = self._state == RUNNING
+        self._state = state
+        if was_running:
             self._wakeup_queue.release()
 
     def has_closed_partition(self) -> bool:
@@ -191,7 +193,8 @@ class FetchWaiter:
             self.close()
             return
         self._end_turn(SUSPENDED)
-        self.on_resume, self._spare_wakeups = None, len(self._partitions)
+        self.on_resume = None
+        self._spare_wakeups = len(self._partitions)
 
     def reuse(
         self, partitions: Collection[HasWaiters], isolation: int, on_resume: Callable[[], None] | None

@@ -39,7 +39,9 @@ from wire.messages.update_metadata import (
 API_VERSIONS = PeerRequest(ApiVersionsRequest, ApiVersionsResponse, 0)
 LEADER_DURING_DELETE = -2  # the leader of a partition that is being deleted (LeaderAndIsr.LeaderDuringDelete)
 SECURITY_PROTOCOLS = {"PLAINTEXT": 0, "SSL": 1, "SASL_PLAINTEXT": 2, "SASL_SSL": 3}
-UNKNOWN, FULL = 0, 2  # the UpdateMetadata types
+# The types of UpdateMetadata.
+UNKNOWN = 0
+FULL = 2
 LEADER_AND_ISR = PeerRequest(LeaderAndIsrRequest, LeaderAndIsrResponse, 7)
 UPDATE_METADATA = PeerRequest(UpdateMetadataRequest, UpdateMetadataResponse, 8)
 STOP_REPLICA = PeerRequest(StopReplicaRequest, StopReplicaResponse, 4)

@@ -43,7 +43,8 @@ class GssapiClient:
         result = raw.init_sec_context(
             self._target, self._credentials, self._context, KERBEROS, FLAGS, input_token=token
         )
-        self._context, self._is_established = result.context, not result.more_steps
+        self._context = result.context
+        self._is_established = not result.more_steps
         return bytes(result.token or b"")
 
     def initial_response(self) -> bytes:

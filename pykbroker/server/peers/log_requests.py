@@ -32,7 +32,9 @@ LIST_OFFSETS = PeerRequest(ListOffsetsRequest, ListOffsetsResponse, 8)
 OFFSET_FOR_LEADER_EPOCH = PeerRequest(OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, 4)
 CONSUMER_REPLICA_ID = -1  # the replica ID that gets the high watermark
 DEBUGGING_REPLICA_ID = -2  # the replica ID that followers respond to as well
-LATEST_TIMESTAMP, EARLIEST_TIMESTAMP = -1, -2  # the timestamps that request the end and the start of the log
+# The timestamps that request the end and the start of the log.
+LATEST_TIMESTAMP = -1
+EARLIEST_TIMESTAMP = -2
 
 
 async def log_ends(

@@ -147,7 +147,8 @@ def read_token(document: bytes, now_ms: int, is_response: bool) -> tuple[str, in
         token = decode_text(document).strip()
         if is_response:
             answer = json.loads(token)
-            token, lifetime_s = answer["access_token"], answer.get("expires_in")
+            token = answer["access_token"]
+            lifetime_s = answer.get("expires_in")
         claims = parse_jwt(token).claims
         expires_s = time_claim(claims, "exp")
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError, InvalidToken):

@@ -72,7 +72,9 @@ SCAN_INTERVAL_MS = 100
 # Appending this much takes a millisecond. The fetcher's task appends the rest.
 MAX_INLINE_BYTES = 1024 * 1024
 FOREVER = float("inf")
-STALL_LOG_DELAY_MS, STALL_LOG_INTERVAL_MS = 10_000, 600_000  # When to log that a partition makes no progress.
+# When to log that a partition makes no progress.
+STALL_LOG_DELAY_MS = 10_000
+STALL_LOG_INTERVAL_MS = 600_000
 
 
 class LeaderEndpoint(Protocol):

@@ -40,20 +40,24 @@ class FollowerLogStarts:
         """Run until cancelled. After a failure, the fetcher calls `sync_soon` again."""
         while True:
             await self._has_unsynced.wait()
-            partitions, self._unsynced, self._has_unsynced = self._unsynced, {}, trio.Event()
+            partitions = self._unsynced
+            self._unsynced = {}
+            self._has_unsynced = trio.Event()
             try:
-                for each in partitions:
-                    if each.log.failure is None:
-                        await self._replicas.checkpointer.sync_log_start(each, each.log_start_offset)
+                for partition in partitions:
+                    if partition.log.failure is None:
+                        await self._replicas.checkpointer.sync_log_start(
+                            partition, partition.log_start_offset
+                        )
             except OSError:
                 await trio.sleep(RETRY_S)
 
     async def request_from_leaders(self, partitions: Iterable[Partition]) -> None:
         """Raise the log start offsets of these followers to those of their leaders, as far as they respond."""
         by_leader: dict[int, list[Partition]] = {}
-        for each in partitions:
-            if each.leader not in (-1, self._broker_id):
-                by_leader.setdefault(each.leader, []).append(each)
+        for partition in partitions:
+            if partition.leader not in (-1, self._broker_id):
+                by_leader.setdefault(partition.leader, []).append(partition)
         with trio.move_on_after(REQUEST_TIMEOUT_S):
             async with trio.open_nursery() as nursery:
                 for leader, followers in by_leader.items():
@@ -67,12 +71,11 @@ class FollowerLogStarts:
             )
         except OSError:
             return
-        for each in partitions:
-            key = each.topic, each.index
-            if (
-                key in starts
-                and not each.closed
-                and (each.leader, each.leader_epoch) == (leader, epochs[key])
-            ):
+        for partition in partitions:
+            key = partition.topic, partition.index
+            if key not in starts or partition.closed:
+                continue
+            has_same_leader = partition.leader == leader and partition.leader_epoch == epochs[key]
+            if has_same_leader:
                 with suppress(OSError):  # Retention deletes the remaining segments, and reports the error.
-                    each.adopt_log_start(starts[key])
+                    partition.adopt_log_start(starts[key])

@@ -138,7 +138,7 @@ class Replication:
         self.caught_up = self._isr_manager.schedule_check
         self._handover_znode: str | None = None  # The znode of the last request for other leaders.
         self._leadership_monitor = LeadershipMonitor(
-            broker.store, lambda: list(replicas), broker.world.clock, replicas.rules.follower_timeout_ms
+            broker.store, lambda: list(replicas), broker.world.clock, replicas.options.follower_timeout_ms
         )
 
     async def run(self) -> None:

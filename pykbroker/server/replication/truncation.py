@@ -86,7 +86,12 @@ async def truncate_committed(partition: Partition, offset: int, is_followed: Cal
         logger.info(
             "Truncated %s from offset %d to %d: the log diverges from the leader (epoch %d). These records were not"
             " committed, unless the leader won an unclean election. Quarantine files in %s: %s",
-            *(partition, end, offset, partition.leader_epoch, log.path, quarantine.describe_files()),
+            partition,
+            end,
+            offset,
+            partition.leader_epoch,
+            log.path,
+            quarantine.describe_files(),
         )
         return
     logger.error(

@@ -170,7 +170,8 @@ class SecureControllerListener(trio.abc.Listener[trio.abc.Stream]):
                     peer = await authenticate(
                         stream, self._sasl, world.threads, authorize, world.clock.now_ms
                     )
-                    principal, session = peer.principal, self._extend_session(host, peer)
+                    principal = peer.principal
+                    session = self._extend_session(host, peer)
                 guarded.check = partial(self._recheck, host, principal, session)
                 await self._sender.send(stream)
                 to_close = None

@@ -159,7 +159,9 @@ class GssapiServer:
         if names_other_user(authorization_id, ticket):
             logger.warning(
                 "Ignoring the authorization ID %r of %r: the client is authenticated as %r",
-                *(shorten(authorization_id, 100), ticket.principal, f"User:{ticket.user}"),
+                shorten(authorization_id, 100),
+                ticket.principal,
+                f"User:{ticket.user}",
             )
         return SaslSuccess(Principal("User", ticket.user), response=None)
 

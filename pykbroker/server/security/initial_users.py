@@ -28,7 +28,9 @@ logger = get_logger(__name__)
 
 SETTING = "pykbroker.create.users"
 SALT_BYTES = 17
-MAX_ATTEMPTS, RETRY_S = 10, 0.1  # For conflicts with another broker.
+# For conflicts with another broker.
+MAX_ATTEMPTS = 10
+RETRY_S = 0.1
 
 
 def parse_users(text: str) -> Mapping[str, str]:

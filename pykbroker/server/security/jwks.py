@@ -58,7 +58,9 @@ def parse_keys(document: bytes) -> tuple[VerificationKey, ...]:
     except (ValueError, KeyError, TypeError, RecursionError):
         raise ValueError('not a JSON Web Key Set; expected JSON of the form {"keys": [...]}') from None
     keys = []
-    for row in rows[:MAX_KEYS] if isinstance(rows, list) else ():
+    if not isinstance(rows, list):
+        rows = []
+    for row in rows[:MAX_KEYS]:
         try:
             key = _parse_key(row)
         except Exception as error:  # The libraries raise many types of exception for a malformed key.
@@ -155,7 +157,8 @@ class JwksCache:
                         self._location,
                         failures,
                     )
-                failures, delay_ms = 0, self._policy.interval_ms
+                failures = 0
+                delay_ms = self._policy.interval_ms
             self._refresh_requested = trio.Event()
             loaded, self._loaded = self._loaded, trio.Event()
             loaded.set()

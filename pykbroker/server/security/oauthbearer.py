@@ -89,7 +89,8 @@ def parse_message(data: bytes) -> ClientMessage:
     if pairs and not pairs.endswith(SEPARATOR):
         raise SaslAuthenticationError("an OAUTHBEARER extension is not terminated")
     extensions: dict[str, str] = {}
-    for pair in pairs[:-1].split(SEPARATOR) if pairs else ():
+    # Each pair ends with a separator, so the last item is empty.
+    for pair in pairs.split(SEPARATOR)[:-1]:
         extension = EXTENSION.fullmatch(pair)
         if extension is None or extension[1] in extensions:
             raise SaslAuthenticationError("an OAUTHBEARER extension is malformed or duplicated")

@@ -203,7 +203,9 @@ def entity_name(entity: Mapping[str, str | None], entity_type: str) -> EntityNam
     if entity_type not in entity:
         return ALL
     name = entity[entity_type]
-    return DEFAULT if name is None else shorten_client_id(name) if entity_type == CLIENT_ID else name
+    if name is None:
+        return DEFAULT
+    return shorten_client_id(name) if entity_type == CLIENT_ID else name
 
 
 def shorten_client_id(client_id: str) -> str:

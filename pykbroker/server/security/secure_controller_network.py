@@ -56,18 +56,18 @@ class SecureControllerNetwork(ControllerNetwork):
         self._sasl: dict[str, EnabledMechanisms] = {}
         outgoing, protocol = plan.outgoing
         connects = "zookeeper.connect" in plan.settings
-        for each in plan.listeners:
-            uses_sasl = each.protocol.startswith("SASL_")
-            if each.protocol.endswith("SSL"):
-                settings = ListenerSettings(config, each.name)
-                is_outgoing = connects and each.name == outgoing
-                host = (
-                    plan.voters[plan.server_id - 1].host if plan.server_id and each.name == outgoing else None
-                )
-                self.tls[each.name] = ListenerTls(settings, DiskFiles(), uses_sasl, is_outgoing, host)
+        for listener in plan.listeners:
+            uses_sasl = listener.protocol.startswith("SASL_")
+            if listener.protocol.endswith("SSL"):
+                settings = ListenerSettings(config, listener.name)
+                is_outgoing = connects and listener.name == outgoing
+                host = None
+                if plan.server_id and listener.name == outgoing:
+                    host = plan.voters[plan.server_id - 1].host
+                self.tls[listener.name] = ListenerTls(settings, DiskFiles(), uses_sasl, is_outgoing, host)
             if uses_sasl:
-                self._sasl[each.name] = EnabledMechanisms(
-                    each.name, lambda: config, self._access.accounts, world, accepts_own_user=True
+                self._sasl[listener.name] = EnabledMechanisms(
+                    listener.name, lambda: config, self._access.accounts, world, accepts_own_user=True
                 )
         self._client_tls: Callable[[], ssl.SSLContext] | None = None
         if connects and protocol.endswith("SSL"):

@@ -78,9 +78,9 @@ async def _truncate_state(
 
 
 def truncate_batches(batches: Iterable[StateBatch], offset: int) -> Iterable[StateBatch]:
-    for each in batches:
-        if each.first < offset:
-            yield each._replace(last=min(each.last, offset - 1))
+    for batch in batches:
+        if batch.first < offset:
+            yield batch._replace(last=min(batch.last, offset - 1))
 
 
 def _log_loss(key: ShareKey, partition: Partition, first: int, end: int) -> None:

@@ -500,7 +500,9 @@ class SharePartitionManager:
     def postpone_timers(self, seconds: float) -> None:
         """Extend all acquisition locks, so that they do not expire when a test advances the clock."""
         for opened in self._open.values():
-            for run in () if opened.shared is None else opened.shared.in_flight:
+            if opened.shared is None:
+                continue
+            for run in opened.shared.in_flight:
                 run.lock_expiry_ms += round(seconds * 1000)
         self._timers.postpone(seconds, lambda _: True)
 

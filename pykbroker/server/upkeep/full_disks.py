@@ -192,6 +192,9 @@ class FullDisks:
             logger.warning(
                 "Cannot free %.1f MB of deleted records of %s: copying the rest of their segment needs %d bytes, and the"
                 " reserve has %d. Delete the records before offset %d to free the whole segment",
-                *(deleted / MB, partition, shrink.size, reserve.available),
+                deleted / MB,
+                partition,
+                shrink.size,
+                reserve.available,
                 segments[1].base_offset if len(segments) > 1 else partition.log_end_offset,
             )

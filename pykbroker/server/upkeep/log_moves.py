@@ -96,9 +96,8 @@ class LogMoves:
         try:
             await self._threads.run(move.sync_topic_id)
             await self._copy(move)
-            await (
-                self._replicas.checkpointer.sync_log_starts()
-            )  # The destination's checkpoint now has this log's.
+            # This writes the log's start offset to the destination's checkpoint too.
+            await self._replicas.checkpointer.sync_log_starts()
             while self._is_still_requested(partition, move):
                 # If there is nothing left to copy or flush, neither call yields, so no append can precede the switch.
                 if await self._step(move) == 0 and not await self._flush_if_required(partition, move):

@@ -42,9 +42,8 @@ class LogRecovery:
         self._clock = clock
         self._threads = threads
         self._limiter = trio.CapacityLimiter(threads_per_dir * len(log_dirs.dirs))
-        self._done = self._scanned = (
-            0  # the completed jobs of the current round, and the bytes that they have read
-        )
+        # The completed jobs of the current round, and the bytes that they have read.
+        self._done = self._scanned = 0
 
     async def run(self) -> None:
         """Run until cancelled."""

@@ -48,9 +48,9 @@ class MissingLogDirs:
         # The identities of each directory, by path. They are read now, because a long recovery may precede the first
         # check.
         self._identities: dict[str, set[str]] = {}
-        for each in log_dirs.dirs:
+        for directory in log_dirs.dirs:
             with suppress(OSError):
-                self._identities[each.path] = identities_at(log_dirs.files, each.path)
+                self._identities[directory.path] = identities_at(log_dirs.files, directory.path)
 
     async def run(self) -> None:
         """Run until cancelled."""

@@ -37,9 +37,8 @@ from zk.disk_reserve import OUT_OF_SPACE, DiskReserve
 
 logger = get_logger(__name__)
 
-ROLL_BYTES = (
-    256 * 1024
-)  # for a new segment and a producer snapshot; XFS needs many free blocks to create a file
+# For a new segment and a producer snapshot. XFS needs many free blocks to create a file.
+ROLL_BYTES = 256 * 1024
 
 
 class Retention:
@@ -120,13 +119,18 @@ class Retention:
             for breach in deleted:
                 logger.info(
                     "Deleting segments %s of %s due to %s; the log start offset is now %d",
-                    *(", ".join(map(str, breach.bases)), partition, breach.reason, log.log_start_offset),
+                    ", ".join(map(str, breach.bases)),
+                    partition,
+                    breach.reason,
+                    log.log_start_offset,
                 )
             is_stuck = partition.is_leader and partition.is_under_min_isr and not deleted
             if is_stuck and (part := delete_committed_part(log, partition.high_watermark, now_ms)):
                 logger.info(
                     "Deleting the committed records of %s due to %s; the log start offset is now %d",
-                    *(partition, part.reason, log.log_start_offset),
+                    partition,
+                    part.reason,
+                    log.log_start_offset,
                 )
         except OSError as error:
             if self._failures.count(error.errno):
@@ -157,8 +161,8 @@ class Retention:
 
     def _delete_quarantine(self, partition: Partition, now_ms: int) -> None:
         log = partition.log
-        for each in expired_quarantine(log, now_ms):
-            path = f"{log.path}/{each.name}"
+        for file in expired_quarantine(log, now_ms):
+            path = f"{log.path}/{file.name}"
             with suppress(FileNotFoundError):  # An operator has removed it.
                 self._files.rename(path, path + DELETED_SUFFIX)
                 log.files_to_delete.append(path + DELETED_SUFFIX)

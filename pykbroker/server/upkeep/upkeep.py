@@ -36,7 +36,9 @@ NEW_LOG_CHECKPOINT_DELAY_S = 5.0  # from the creation of a log to the checkpoint
 PURGE_RETRY_S = 60.0  # after deleted logs could not be removed
 CONCURRENT_FLUSHES = 16
 FLUSH_RETRY_MS = 1_000  # after a failed flush that consumers are waiting for
-MIN_REOPEN_BACKOFF_MS, MAX_REOPEN_BACKOFF_MS = 5_000, 300_000  # the backoff for reopening offline logs
+# The backoff for reopening offline logs.
+MIN_REOPEN_BACKOFF_MS = 5_000
+MAX_REOPEN_BACKOFF_MS = 300_000
 
 
 class Upkeep:

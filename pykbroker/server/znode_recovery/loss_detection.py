@@ -44,7 +44,8 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-WRITE_DELAY_S, MAX_PAUSE_S = 1.0, 60.0  # the delay after a change, and the maximum pause between two writes
+WRITE_DELAY_S = 1.0  # after a change
+MAX_PAUSE_S = 60.0  # between two writes
 # The pause depends on the copy's size, not on the duration of the last write, which may have been slow only once.
 BYTES_PER_S = 20_000
 LATEST_ZXID = (1 << 63) - 1
@@ -278,9 +279,10 @@ class MetadataRecovery:
             lambda: find_logs(files, paths, include_strays=move_into_place is not None, names=names)
         )
         is_shared = self._store.is_shared
-        for (topic, _), logs in found.items() if is_shared else ():
-            for index, log in logs.items():
-                self._log_dirs.protect((topic, index), log.extent.end_offset)
+        if is_shared:
+            for (topic, _), logs in found.items():
+                for index, log in logs.items():
+                    self._log_dirs.protect((topic, index), log.extent.end_offset)
         ends_of = None
         if is_shared and self._connect is not None:
             from pykbroker.server.znode_recovery import remote_log_ends  # noqa: PLC0415

@@ -94,12 +94,12 @@ class LogReporter(BrokerLogs):
         unaware_log_ends: dict[int, Mapping[TopicPartition, int]] = {}
         if start_zxid and self.fetch_log_ends is not None:
             partitions = [(topic, index) for (topic, _), logs in self.found.items() for index in logs]
-            for each in live - progress.brokers:
-                ends = await self.fetch_log_ends(each, partitions)
+            for broker_id in live - progress.brokers:
+                ends = await self.fetch_log_ends(broker_id, partitions)
                 if ends is None:
-                    live -= {each}
+                    live -= {broker_id}
                 else:
-                    unaware_log_ends[each] = ends
+                    unaware_log_ends[broker_id] = ends
         controller_epoch = await self._raise_controller_epoch(start_zxid)
         reporter = self
         is_newest = True

@@ -170,7 +170,8 @@ class TopicRecovery:
             stored = None
             version = None
         else:
-            stored, version = znodes.parse_topic(name, data), stat.version
+            stored = znodes.parse_topic(name, data)
+            version = stat.version
         if (
             stored is not None
             and stat.czxid < self._context.start_zxid

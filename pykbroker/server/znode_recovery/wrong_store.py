@@ -14,9 +14,8 @@ from pykbroker.errors import ExitCode, StartError
 from pykbroker.log.directories.metadata_copy import TRANSACTIONS, MetadataCopy
 from zk.client import parse_connect
 
-MIN_EPHEMERAL_PORT = (
-    32768  # Linux and Docker assign ephemeral ports from here up. Other systems start higher.
-)
+# Linux and Docker assign ephemeral ports from here up. Other systems start higher.
+MIN_EPHEMERAL_PORT = 32768
 
 
 def check_same_store(copy: MetadataCopy, servers: str, is_quorum: bool = False) -> None:
@@ -37,10 +36,8 @@ def check_same_store(copy: MetadataCopy, servers: str, is_quorum: bool = False) 
     precondition = ""
     if is_quorum:
         current = f"the controller quorum at {servers}"
-        guide, precondition = (
-            "`pykbroker manual migration#from-zookeeper-to-a-quorum`",
-            "start the voters with process.roles=controller and ",
-        )
+        guide = "`pykbroker manual migration#from-zookeeper-to-a-quorum`"
+        precondition = "start the voters with process.roles=controller and "
         if not copy.servers:
             fix = (
                 "start this node as a voter with its former --data-dir, or log.dirs and metadata.log.dir,"

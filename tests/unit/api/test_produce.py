@@ -416,7 +416,7 @@ def test_batch_header_is_parsed_once(broker: StorageBroker, codec: Codec) -> Non
     """This also holds while rejected batches are tracked, which needs the header too."""
     broker.set_topics(topic("t", 2, {"min.insync.replicas": "2"}, replicas=(0, 1), isr=(0,)))
     produce(broker, ("t", 1, idempotent_batch(0)))
-    assert broker.replicas.rules.rejected_batches.entries
+    assert broker.replicas.options.rejected_batches.entries
     requested = request(
         ("t", 0, batch(b"v", codec=codec, producer_id=9, producer_epoch=0, base_sequence=0)), acks=1
     )

@@ -46,4 +46,4 @@ async def test_producer_waits_for_a_flush_exactly_if_too_many_records_are_unflus
     assert partition.high_watermark == 80
     assert max(waits) >= FLUSH_S
     assert not partition.flusher.is_flushing
-    assert partition.rules.flush_permits.value == broker.log_dirs.pool.max_flushes
+    assert partition.options.flush_permits.value == broker.log_dirs.pool.max_flushes

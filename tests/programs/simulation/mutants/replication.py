@@ -32,8 +32,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/server/partitions/partition.py",
-                "upto = (high_watermark, stable, log.log_end_offset)[isolation]",
-                "upto = (log.log_end_offset, stable, log.log_end_offset)[isolation]",
+                "upto = high_watermark\n",
+                "upto = log.log_end_offset\n",
             ),
         ),
     ),
@@ -59,10 +59,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/log/state/epochs.py",
-                "min(leader_end.end_offset, own.end_offset)\n"
-                "        if own.epoch == leader_end.epoch\n"
-                "        else max(own.end_offset, 0)",
-                "leader_end.end_offset",
+                "min(leader_end.end_offset, own.end_offset)\n    return max(own.end_offset, 0)",
+                "leader_end.end_offset\n    return leader_end.end_offset",
             ),
         ),
     ),

@@ -27,8 +27,8 @@ BUGS = (
         edits=(
             Edit(
                 "pykbroker/log/directories/broker_logs.py",
-                "or None,\n            checkpoints.log_starts.offsets.get(key, 0),",
-                "or None,\n            0,",
+                "log_start_offset=checkpoints.log_starts.offsets.get(key, 0),",
+                "log_start_offset=0,",
             ),
         ),
     ),

@@ -162,8 +162,8 @@ BUGS = (
         edits=(
             Edit(
                 "pykbroker/server/partitions/partition.py",
-                "        upto = (high_watermark, stable, log.log_end_offset)[isolation]\n",
-                "        upto = (high_watermark, high_watermark, log.log_end_offset)[isolation]\n",
+                "            upto = stable\n",
+                "            upto = high_watermark\n",
             ),
         ),
     ),

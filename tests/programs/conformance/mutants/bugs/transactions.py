@@ -80,8 +80,8 @@ BUGS = (
         edits=(
             Edit(
                 READING,
-                "(high_watermark, stable, log.log_end_offset)[isolation]",
-                "(high_watermark, high_watermark, log.log_end_offset)[isolation]",
+                "upto = stable\n",
+                "upto = high_watermark\n",
             ),
         ),
     ),
