@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Mapping
+from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import urlsplit
 
@@ -27,16 +27,12 @@ from pykbroker.program_log import BROKER_THREAD_PREFIX, get_logger
 from pykbroker.testing import closed_ports
 from pykbroker.testing.arguments import check_names, stringify_settings, warn_of_unknown
 from pykbroker.testing.client_isolation.connected_clients import ConnectedClients
+from pykbroker.testing.client_isolation.harness import Harness
 from pykbroker.testing.client_isolation.isolation import Isolation
 from pykbroker.testing.client_isolation.reset_report import ResetReport, deleted_names, describe_removal
 from pykbroker.testing.client_isolation.running_consumers import Outcome, RunningConsumers
 from pykbroker.testing.client_isolation.stale_clients import StaleClients
-from pykbroker.testing.client_isolation.wider_fixtures import (
-    Snapshot,
-    WiderFixture,
-    WiderFixtures,
-    take_snapshot,
-)
+from pykbroker.testing.client_isolation.wider_fixtures import WiderFixtures
 from pykbroker.testing.clock import TestClock, VirtualClock
 from pykbroker.testing.data import contents
 from pykbroker.testing.data.broker_lookup import Node, Router
@@ -164,9 +160,18 @@ class Broker(DataApi):
         self._fixtures = WiderFixtures()
         self._consumers = RunningConsumers(self._connected, self._fixtures)
         self._report = ResetReport()
-        self._deleted: set[str] = (
-            set()
-        )  # What was deleted since the last reset, if a fixture may have made it.
+        self._harness = Harness(
+            self,
+            node=lambda: self._node,
+            address=lambda: self._address,
+            renew=self._restart_and_clear,
+            isolation=self._isolation,
+            fixtures=self._fixtures,
+            consumers=self._consumers,
+            report=self._report,
+        )
+        # What was deleted since the last reset, if a fixture may have created it.
+        self._deleted: set[str] = set()
         self._registry: Registry | None = None
         self._registry_url = ""
         self._race_hits: deque[RaceHit] = deque(maxlen=MAX_RACE_HITS)
@@ -234,9 +239,8 @@ class Broker(DataApi):
             self._deleted.update(deleted_names(old, new))
 
     def _other_races(self) -> list[RaceInjector]:
-        others = (
-            self._node.others() if hasattr(self, "_node") else ()
-        )  # A client can come before the constructor ends.
+        # A client can come before the constructor ends.
+        others = self._node.others() if hasattr(self, "_node") else ()
         return [
             each.server.races for each in others if each.supervisor.is_up and each.server.races is not None
         ]
@@ -392,7 +396,7 @@ class Broker(DataApi):
         self._fixtures.declare(topics, groups)
 
     def _clear(self) -> tuple[Outcome, dict[str, str]]:
-        self._end_faults()
+        self.end_faults()
         topics = self.topics
         result = self._node.run(self._reset, topics)
         self._forget_clients(topics)
@@ -422,39 +426,23 @@ class Broker(DataApi):
         )
         return outcome, dict(removed)
 
-    def _reset_between_tests(self) -> None:
-        """Renew the broker, and note for warnings and reports what that has kept and removed."""
+    def _restart_and_clear(self) -> tuple[Outcome, dict[str, str]]:
         self._restart_if_stopped()
-        outcome, removed = self._clear()
-        fixtures, report = self._fixtures, self._report
-        report.add_consumers(outcome.consumers, fixtures)
-        if not fixtures.may_have_clients:
-            report.forget_removed()
-            return
-        report.add_removed(removed, fixtures.test)
-        for name in outcome.fenced:
-            report.add_line(
-                f"the producer {name} was fenced, because the previous test left its transaction open"
-            )
+        return self._clear()
 
-    def _announce_test(self, name: str) -> None:
-        if name != self._fixtures.test:
-            self._fixtures.test = name
-            self._report.begin_test()
+    @property
+    def harness(self) -> Harness:
+        """The interface for the pytest plugin and `KafkaMixin`.
 
-    def _begin_fixture(self, name: str, *, uses_broker: bool = False) -> WiderFixture:
-        """Begin to record what a fixture with a wider scope sets up."""
-        fixture = WiderFixture(name, self._snapshot(), uses_broker=uses_broker)
-        self._fixtures.active.append(fixture)
-        return fixture
+        :meta private:
+        """
+        return self._harness
 
-    def _end_setups(self) -> None:
-        """End the recording of setup code whose end no hook sees, such as `setUpClass`."""
-        for fixture in self._fixtures.active:
-            fixture.after = fixture.after or self._snapshot()
+    def copy_after_fork(self) -> Broker:
+        """Return a new broker with the same settings and fixtures, for a forked process, in which this one does not run.
 
-    def _copy_after_fork(self) -> Broker:
-        """Return a new broker with the same settings and fixtures, for a forked process, in which this one does not run."""
+        :meta private:
+        """
         security = self._security
         settings = {name: value for name, value in self._settings.items() if name != "listeners"}
         copy = Broker(
@@ -465,10 +453,11 @@ class Broker(DataApi):
             copy.open_schema_registry()
         return copy
 
-    def _snapshot(self) -> Snapshot:
-        return self._node.run(take_snapshot, self.has_schema_registry)
+    def end_faults(self) -> None:
+        """Remove all faults, and start the broker again if it was killed.
 
-    def _end_faults(self) -> None:
+        :meta private:
+        """
         self.faults.clear()
         if self._registry is not None:
             self._registry.reset()
@@ -482,29 +471,6 @@ class Broker(DataApi):
         self.requests.clear()
         self.faults._checks.clear()
         self._isolation.on_clear()
-
-    @contextmanager
-    def _testing(self, name: str, *, owns_clients: bool = True) -> Iterator[None]:
-        """Reset the broker for a test, and watch for the clients of earlier tests until the block ends."""
-        self._announce_test(name)
-        self._isolation.begin_test(name, self.has_clients).owns_clients = owns_clients
-        try:
-            self._reset_between_tests()
-            for line in self._fixtures.describe_deleted_records():
-                self._report.add_line(line)
-            yield
-        finally:
-            self._isolation.end_test()
-
-    def _hand_over(self) -> None:
-        """Give the broker to the test. Fixtures may have used it since the reset."""
-        if self._node.supervisor.is_up:
-            self._consumers.add_fixture_topics(self._server)
-        self._isolation.own_new_clients()
-
-    def _issue_warnings(self, location: tuple[str, int] | None) -> None:
-        self._report.issue_warnings(location)
-        self._isolation.issue_warnings(location)
 
     def renew(self) -> None:
         """Call `clear`, or start the broker again at the same address if it was stopped."""

@@ -36,19 +36,18 @@ class KafkaMixin(Base):
     def setUpClass(cls) -> None:
         cls.kafka_broker = Broker(cls.kafka_settings)
         cls.addClassCleanup(cls.kafka_broker.stop)
-        cls.kafka_broker._begin_fixture(f"the class setup of {cls.__name__}")
+        cls.kafka_broker.harness.begin_fixture(f"the class setup of {cls.__name__}")
         super().setUpClass()
 
     def setUp(self) -> None:
         """Clear the broker. If you override `setUp` or `setUpClass`, call the inherited method."""
         if not hasattr(self, "kafka_broker"):
             raise TypeError(f"setUpClass of {type(self).__name__} must call super().setUpClass()")
-        if (
-            self.kafka_broker._isolation.current is None
-        ):  # Otherwise the pytest plugin has done it, before a fixture.
-            self.kafka_broker._end_setups()
-            self.enterContext(self.kafka_broker._testing(self.id()))
-        self.kafka_broker._hand_over()
-        self.addCleanup(self.kafka_broker._issue_warnings, None)
-        self.addCleanup(self.kafka_broker._warn_of_mistakes)
+        harness = self.kafka_broker.harness
+        if not harness.is_testing:  # Otherwise the pytest plugin has reset the broker, before a fixture.
+            harness.end_setups()
+            self.enterContext(harness.testing(self.id()))
+        harness.hand_over()
+        self.addCleanup(harness.issue_warnings, None)
+        self.addCleanup(self.kafka_broker.warn_of_mistakes)
         super().setUp()

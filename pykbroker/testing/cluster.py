@@ -268,7 +268,7 @@ class Cluster(DataApi):
         self.faults.clear()
         brokers = [each for each in self.brokers if not each._loop.has_ended]
         for each in sorted(brokers, key=lambda each: not each.is_running):  # A restart needs healthy peers.
-            each._end_faults()
+            each.end_faults()
         router, topics = self._router, self.topics
         for node in router.retry(partial(router.leaders, TRANSACTION_STATE_TOPIC)):
             node.run(contents.abort_transactions)

@@ -57,7 +57,7 @@ class DataApi:
     ) -> None:
         try:
             if error is None:
-                self._warn_of_mistakes()
+                self.warn_of_mistakes()
         finally:
             self.stop()
 
@@ -69,13 +69,20 @@ class DataApi:
     ) -> None:
         self.__exit__(kind, error, trace)
 
-    def _find_mistakes(self) -> list[tuple[str, tuple[str, int]]]:
-        """Run the checks that wait for the end of a test. Return each mistake with its file and line."""
+    def find_mistakes(self) -> list[tuple[str, tuple[str, int]]]:
+        """Run the checks that wait for the end of a test. Return each mistake with its file and line.
+
+        :meta private:
+        """
         injectors = dict.fromkeys((self.faults, *(node.faults for node in self._router.targets())))
         return [mistake for each in injectors for mistake in each._checks.run()]
 
-    def _warn_of_mistakes(self) -> None:
-        for message, location in self._find_mistakes():
+    def warn_of_mistakes(self) -> None:
+        """Issue a warning for each result of `find_mistakes`.
+
+        :meta private:
+        """
+        for message, location in self.find_mistakes():
             warn(message, location)
 
     # --- topics

@@ -172,7 +172,7 @@ def kafka_session_broker(request: pytest.FixtureRequest) -> Iterator[Broker]:
         lambda: plugin_session.start(config, partial(new_broker, settings_of(config)))
     )
     yield broker
-    broker._warn_of_mistakes()
+    broker.warn_of_mistakes()
     plugin_session.release(broker)
 
 
@@ -197,8 +197,8 @@ def kafka_broker(request: pytest.FixtureRequest) -> Iterator[Broker]:
                 "kafka_broker needs a Broker, but the project has overridden kafka_session_broker",
                 pytrace=False,
             )
-        if shared._loop.is_forked:
-            with shared._copy_after_fork() as broker, broker._testing(request.node.nodeid):
+        if shared.harness.is_forked:
+            with shared.copy_after_fork() as broker, broker.harness.testing(request.node.nodeid):
                 yield broker
         else:
             from pykbroker.testing.plugin_resets import RESETS  # noqa: PLC0415

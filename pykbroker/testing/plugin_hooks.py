@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from pykbroker.testing.plugin_resets import RESETS, SESSION_FIXTURE, is_broker, snapshot_of
+from pykbroker.testing.plugin_resets import RESETS, SESSION_FIXTURE, is_broker
 
 if TYPE_CHECKING:
     from pykbroker.testing.broker import Broker
@@ -48,7 +48,9 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
 
     try:
         reports = [partial(warn, *each) for each in mistakes_of(item)]
-        reports += [partial(each._issue_warnings, location_of(item)) for each in reporting_brokers(item)]
+        reports += [
+            partial(each.harness.issue_warnings, location_of(item)) for each in reporting_brokers(item)
+        ]
     except Exception as error:
         reports = [partial(warn, f"pykbroker cannot check this test for mistakes: {error!r}", may_fail=False)]
     failures = []
@@ -74,7 +76,7 @@ def location_of(item: pytest.Item) -> tuple[str, int]:
 
 def mistakes_of(item: pytest.Item, has_failed: bool = False) -> list[tuple[str, tuple[str, int]]]:
     """Return the likely mistakes of a test, each with its file and line."""
-    found = [mistake for each in fixtures_of(item) for mistake in each._find_mistakes()]
+    found = [mistake for each in fixtures_of(item) for mistake in each.find_mistakes()]
     if not isinstance(item, pytest.Function) or not fixtures_of(item):
         return found
     ours = fixtures_of(item)
@@ -116,13 +118,13 @@ def explain_two_brokers(
     own: Any = item.funcargs[name] if name in names else shared
     if own is shared or not is_broker(shared):
         return None
-    knows_address = any(each._isolation.is_address_known for each in getattr(own, "brokers", [own]))
+    knows_address = any(each.harness.is_address_known for each in getattr(own, "brokers", [own]))
     has_produced = produce_count(shared) != item.stash.get(PRODUCE_COUNT, produce_count(shared))
     if not has_produced and (knows_address or not has_failed):
         return None
     if name == "kafka_cluster":
         cause = "kafka_cluster has its own brokers"
-    elif shared._loop.is_forked:
+    elif shared.harness.is_forked:
         cause = "a forked test gets its own kafka_broker"
     else:
         cause = "@pytest.mark.kafka gives it its own kafka_broker"
@@ -166,10 +168,13 @@ def report_sections(item: pytest.Item, failure: str) -> list[tuple[str, str]]:
     brokers, sections = brokers_of(item), []
     notes = [message for message, _ in mistakes_of(item, has_failed=True)]
     for broker in reporting_brokers(item):
-        notes += broker._isolation.current.notes if broker._isolation.current else ()
+        notes += broker.harness.notes
         used = {topic for each in requests_of(item, broker) for topic in each.topics}
-        used |= {*broker._server.metadata.image.topics, *TOPIC_NAME.findall("\n".join([failure, *notes]))}
-        notes += broker._report.lines(used)
+        used |= {
+            *broker.harness.server.metadata.image.topics,
+            *TOPIC_NAME.findall("\n".join([failure, *notes])),
+        }
+        notes += broker.harness.report_lines(used)
     notes += explain_auto_creation(item)
     if notes:
         sections.append(("Kafka warnings", "\n".join(notes)))
@@ -187,15 +192,15 @@ def explain_auto_creation(item: pytest.Item) -> list[str]:
     created = {
         topic
         for broker in brokers
-        if broker._server.config.boolean("auto.create.topics.enable")
-        and not broker._server.config.behavior.auto_creation_error
+        if broker.harness.server.config.boolean("auto.create.topics.enable")
+        and not broker.harness.server.config.behavior.auto_creation_error
         for each in requests_of(item, broker)
-        for topic in each._missing_topics
-        if topic and (not each.errors or topic in broker._server.metadata.image.topics)
+        for topic in each.missing_topics
+        if topic and (not each.errors or topic in broker.harness.server.metadata.image.topics)
     }
     if created:
         created -= {topic for each in requests if each.api in RECORD_APIS for topic in each.topics}
-        snapshots = filter(None, map(snapshot_of, brokers))
+        snapshots = filter(None, (broker.harness.try_snapshot() for broker in brokers))
         created -= {topic for each in snapshots for topic, end in each.written.items() if end}
     if not created:
         return []
@@ -231,7 +236,7 @@ def session_broker_of(item: pytest.Item) -> Broker | None:
     if shared is None or test is None:
         return None
     is_known = resets.exported or SESSION_FIXTURE in getattr(item, "fixturenames", ())
-    return shared if is_known or shared in test.reset_brokers or shared._report.has_lines else None
+    return shared if is_known or shared in test.reset_brokers or shared.harness.has_report else None
 
 
 def reporting_brokers(item: pytest.Item) -> list[Broker]:

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Generator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeGuard
@@ -25,7 +25,8 @@ if TYPE_CHECKING:
     from pykbroker.testing.broker import Broker
     from pykbroker.testing.client_isolation.wider_fixtures import Snapshot, WiderFixture
 
-FIXTURE, SESSION_FIXTURE = "kafka_broker", "kafka_session_broker"
+FIXTURE = "kafka_broker"
+SESSION_FIXTURE = "kafka_session_broker"
 RESETS: pytest.StashKey[Resets] = pytest.StashKey()
 
 LATE_RESET = (
@@ -47,10 +48,10 @@ def uses_our_fixture(item: pytest.Item) -> bool:
     definitions = getattr(getattr(item, "_fixtureinfo", None), "name2fixturedefs", {})
     if FIXTURE not in getattr(item, "fixturenames", ()) or item.get_closest_marker("kafka"):
         return False
-    for each in reversed(definitions.get(FIXTURE, ())):
-        if getattr(each.func, "__module__", None) == "pykbroker.testing.plugin":
+    for definition in reversed(definitions.get(FIXTURE, ())):
+        if getattr(definition.func, "__module__", None) == "pykbroker.testing.plugin":
             return True
-        if FIXTURE not in each.argnames:
+        if FIXTURE not in definition.argnames:
             break
     return False
 
@@ -81,27 +82,22 @@ class WiderSetup:
     """The setup of one fixture with a wider scope, which the session broker records."""
 
     def __init__(self, name: str, request: pytest.FixtureRequest) -> None:
-        self._name, self._request = name, request
+        self._name = name
+        self._request = request
         self._recording: tuple[Broker, WiderFixture] | None = None
 
     def begin(self, broker: Broker, uses_broker: bool) -> None:
-        with suppress(Exception):  # A test has left the broker down, or this process is forked.
-            fixture = broker._begin_fixture(f"the fixture {self._name}", uses_broker=uses_broker)
-            self._request.addfinalizer(partial(broker._fixtures.active.remove, fixture))
+        fixture = broker.harness.try_begin_fixture(f"the fixture {self._name}", uses_broker=uses_broker)
+        if fixture is not None:
+            self._request.addfinalizer(partial(broker.harness.remove_fixture, fixture))
             self._recording = broker, fixture
 
     def end(self) -> Snapshot | None:
         if self._recording is None:
             return None
         broker, fixture = self._recording
-        fixture.after = snapshot_of(broker) or fixture.before
+        fixture.after = broker.harness.try_snapshot() or fixture.before
         return fixture.after
-
-
-def snapshot_of(broker: Broker) -> Snapshot | None:
-    with suppress(Exception):  # The broker is down, or this process is forked.
-        return broker._snapshot()
-    return None
 
 
 class Resets:
@@ -124,8 +120,7 @@ class Resets:
     def pytest_runtest_setup(self, item: pytest.Item) -> Generator[None, None, None]:
         __tracebackhide__ = True
         if self.test is None and self.exported is not None:  # The collection has ended.
-            with suppress(Exception):
-                self.exported._end_setups()
+            self.exported.harness.try_end_setups()
         test = self._begin_test(item)
         yield
         self._begin_function_scope(test)
@@ -135,7 +130,7 @@ class Resets:
     def _begin_test(self, item: pytest.Item) -> CurrentTest:
         self.test = CurrentTest(item, self._always_resets or uses_our_fixture(item))
         if self.broker is not None:
-            self.broker._announce_test(item.nodeid)
+            self.broker.harness.announce_test(item.nodeid)
             self.test.first_request = self.broker.requests.next_number
         return self.test
 
@@ -169,11 +164,12 @@ class Resets:
 
     def _adopt(self, broker: Broker, request: pytest.FixtureRequest) -> None:
         """Begin to watch a session broker that has just started, possibly from a project's own fixture."""
-        self.broker, self._has_leftovers = broker, False
+        self.broker = broker
+        self._has_leftovers = False
         request.addfinalizer(partial(self._forget, broker))
         if (test := self.test) is not None:
             test.first_request = 0
-            broker._announce_test(test.item.nodeid)
+            broker.harness.announce_test(test.item.nodeid)
             if test.is_in_function_scope:
                 self._prepare(test, broker)
         for outer in self._setups:  # They have requested the broker with `getfixturevalue`.
@@ -184,16 +180,17 @@ class Resets:
             self.broker = self.exported
 
     def _reset_for_wider_fixture(self) -> None:
-        test, broker = self.test, self.broker
+        test = self.test
+        broker = self.broker
         if test is None or test.reset_brokers:
             return
-        is_due, test.has_wider_setup = test.resets and not test.has_wider_setup, True
+        is_due = test.resets and not test.has_wider_setup
+        test.has_wider_setup = True
         if broker is None or not (is_due or self._has_leftovers):
             return
         self._has_leftovers = False
-        if is_due or self._leftovers is None or self._leftovers == snapshot_of(broker):
-            with suppress(Exception):  # The test's own reset reports it.
-                broker._reset_between_tests()
+        if is_due or self._leftovers is None or self._leftovers == broker.harness.try_snapshot():
+            broker.harness.try_reset()  # The test's own reset reports a failure.
 
     def _begin_function_scope(self, test: CurrentTest) -> None:
         if not test.is_in_function_scope:
@@ -205,15 +202,15 @@ class Resets:
                 self._prepare(test, self.broker)
 
     def _prepare(self, test: CurrentTest, broker: Broker) -> None:
-        if broker._loop.is_forked:
+        if broker.harness.is_forked:
             if self._always_resets and not uses_our_fixture(test.item) and self._depends_on_broker(test.item):
-                broker._report.add_line(FORKED, FORKED, may_fail=True)
+                broker.harness.add_warning(FORKED)
         elif test.resets:
             self._try_reset(test, broker)
         else:
             is_first = self._has_leftovers and self._leftovers is None
             if is_first or "request" in getattr(test.item, "fixturenames", ()):
-                test.before = snapshot_of(broker)
+                test.before = broker.harness.try_snapshot()
             if is_first:
                 self._leftovers = test.before
 
@@ -224,10 +221,12 @@ class Resets:
         """Reset the broker of a `KafkaMixin` now, because its `setUp` runs only after the test's fixtures."""
         mixin = getattr(sys.modules.get("pykbroker.testing.case"), "KafkaMixin", ())
         owner = getattr(test.item, "cls", None)
-        if owner and issubclass(owner, mixin) and is_broker(broker := getattr(owner, FIXTURE, None)):
-            with suppress(Exception):  # The class setup has left the broker down, which `setUp` reports.
-                broker._end_setups()
-                self._try_reset(test, broker)
+        if not (owner and issubclass(owner, mixin)):
+            return
+        broker = getattr(owner, FIXTURE, None)
+        # If the class setup has left the broker down, `setUp` reports that.
+        if is_broker(broker) and broker.harness.try_end_setups():
+            self._try_reset(test, broker)
 
     def _try_reset(self, test: CurrentTest, broker: Broker) -> None:
         """Reset a broker, and keep an error for later. pytest would blame the fixture that it is about to set up."""
@@ -239,12 +238,13 @@ class Resets:
 
     def _reset(self, test: CurrentTest, broker: Broker) -> None:
         stack = ExitStack()
-        stack.enter_context(broker._testing(test.item.nodeid, owns_clients=False))
+        stack.enter_context(broker.harness.testing(test.item.nodeid, owns_clients=False))
         test.reset_brokers.append(broker)
         stack.callback(test.reset_brokers.remove, broker)
         test.item.addfinalizer(stack.close)
         if broker is self.broker:
-            self._has_leftovers, self._leftovers = True, None
+            self._has_leftovers = True
+            self._leftovers = None
 
     def hand_over(self, item: pytest.Item, broker: Broker) -> None:
         """Let `kafka_broker` give the session broker to a test, after a late reset if it has had none."""
@@ -254,10 +254,11 @@ class Resets:
             raise test.error
         if broker not in test.reset_brokers:
             has_lost = (
-                broker is self.broker and test.before is not None and test.before != snapshot_of(broker)
+                broker is self.broker
+                and test.before is not None
+                and test.before != broker.harness.try_snapshot()
             )
             self.broker = broker
             self._reset(test, broker)
-            assert broker._isolation.current is not None
-            broker._isolation.current.add_note(LATE_RESET, warns=has_lost, may_fail=False)
-        broker._hand_over()
+            broker.harness.add_note(LATE_RESET, warns=has_lost)
+        broker.harness.hand_over()

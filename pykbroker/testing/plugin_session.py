@@ -53,11 +53,11 @@ def stop_if_unused(broker: Broker) -> None:
 
 def release(broker: Broker) -> None:
     """Remove the last test's faults when the fixture ends, or raise the exception that has stopped the broker."""
-    if broker._loop.has_ended:
+    if broker.harness.has_stopped:
         broker.stop()
         return
     with suppress(StartError):
-        broker._end_faults()
+        broker.end_faults()
     _released.append(broker)
 
 
@@ -74,7 +74,7 @@ def export(config: pytest.Config, names: Sequence[str], create: Callable[[], Bro
             broker = start(config, create)
         except StartError as error:
             raise pytest.UsageError(f"kafka_export: cannot start a broker: {error}") from None
-    broker._begin_fixture("the code that runs during collection")
+    broker.harness.begin_fixture("the code that runs during collection")
     patch = pytest.MonkeyPatch()
     config.add_cleanup(patch.undo)
     for name in names:
@@ -88,11 +88,11 @@ def report_export(config: pytest.Config) -> None:
     broker, names, found = config.stash[EXPORT]
     replaced = [
         KafkaTestWarning(
-            f"kafka_export set {name} to {broker._address}, but conftest.py or a plugin changed it to"
+            f"kafka_export set {name} to {broker.harness.address}, but conftest.py or a plugin changed it to"
             f" {os.environ.get(name)}; remove that assignment"
         )
         for name in names
-        if os.environ.get(name) != broker._address
+        if os.environ.get(name) != broker.harness.address
     ]
     for warning in (*found, *replaced):
         if config.getini("kafka_strict"):

@@ -140,7 +140,15 @@ class Request:
         self.errors: tuple[str, ...] = ()
         self.size = size
         self._names = names
-        self._missing_topics: Sequence[str] = ()  # Those that a Metadata request would auto-create.
+        self._missing_topics: Sequence[str] = ()
+
+    @property
+    def missing_topics(self) -> Sequence[str]:
+        """The topics that a Metadata request would auto-create.
+
+        :meta private:
+        """
+        return self._missing_topics
 
     @property
     def body(self) -> Any:

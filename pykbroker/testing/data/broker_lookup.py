@@ -87,6 +87,14 @@ class Node:
     def server(self) -> Server:
         return self.supervisor.server
 
+    @property
+    def is_forked(self) -> bool:
+        return self._loop.is_forked
+
+    @property
+    def has_stopped(self) -> bool:
+        return self._loop.has_ended
+
     def run(self, work: Callable[..., Awaitable[T]], *arguments: Any, timeout: float | None = None) -> T:
         """Return `await work(server, *arguments)`, or raise BrokerDownError."""
         __tracebackhide__ = True
@@ -100,7 +108,7 @@ class Node:
         return [
             each
             for each in known
-            if each is not self and each._cluster == self._cluster and not each._loop.has_ended
+            if each is not self and each._cluster == self._cluster and not each.has_stopped
         ]
 
 

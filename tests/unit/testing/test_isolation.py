@@ -39,12 +39,12 @@ def outcome(broker: Broker) -> tuple[list[bytes], str]:
 def test_leaked_records_are_discarded_and_the_producer_keeps_working(
     broker: Broker, is_idempotent: bool
 ) -> None:
-    with broker._testing("test_first"):
+    with broker.harness.testing("test_first"):
         producer = Producer(
             broker.client_settings() | {"client.id": "shop", "enable.idempotence": is_idempotent}
         )
         send(producer, "flushed", earlier_ms := now_ms(broker))
-    with broker._testing("test_second"):
+    with broker.harness.testing("test_second"):
         send(producer, "leaked", earlier_ms)
         send(producer, "new", now_ms(broker))
         values, warnings = outcome(broker)
@@ -55,9 +55,9 @@ def test_leaked_records_are_discarded_and_the_producer_keeps_working(
 
 def test_shared_application_keeps_its_records_and_only_late_ones_are_reported(broker: Broker) -> None:
     producer = Producer(broker.client_settings())
-    with broker._testing("test_first"):
+    with broker.harness.testing("test_first"):
         send(producer, "flushed", earlier_ms := now_ms(broker))
-    with broker._testing("test_second"):
+    with broker.harness.testing("test_second"):
         send(producer, "new", now_ms(broker))
         assert outcome(broker) == ([b"new"], "")
         send(producer, "late", earlier_ms)
@@ -68,22 +68,22 @@ def test_shared_application_keeps_its_records_and_only_late_ones_are_reported(br
 
 @pytest.mark.parametrize("had_address", [False, True])
 def test_new_connection_keeps_its_backdated_records(broker: Broker, had_address: bool) -> None:
-    with broker._testing("test_first"):
+    with broker.harness.testing("test_first"):
         if had_address:
             broker.client_settings()
         earlier_ms = now_ms(broker)
-    with broker._testing("test_second"):
+    with broker.harness.testing("test_second"):
         send(Producer(broker.client_settings()), "backdated", earlier_ms)
         values, warnings = outcome(broker)
     assert (values, "test_first" in warnings) == ([b"backdated"], had_address)
 
 
 def test_reused_producer_keeps_its_backdated_records(broker: Broker) -> None:
-    with broker._testing("test_first"):
+    with broker.harness.testing("test_first"):
         reused, backdating = Producer(broker.client_settings()), Producer(broker.client_settings())
         send(reused, "flushed", earlier_ms := now_ms(broker))
         send(backdating, "flushed", 1)
-    with broker._testing("test_second"):
+    with broker.harness.testing("test_second"):
         send(reused, "new", now_ms(broker))
         send(reused, "reused", earlier_ms)
         send(backdating, "backdating", earlier_ms)

@@ -48,7 +48,7 @@ def test_correct_test_has_no_mistakes(kafka_broker: Broker) -> None:
     send(kafka_broker)
     with kafka_broker.faults.disk_full(), pytest.raises((OSError, ApiError)):
         kafka_broker.produce("orders", "x")
-    assert kafka_broker._find_mistakes() == []
+    assert kafka_broker.find_mistakes() == []
 
 
 def test_filterable_fields_are_known_for_every_api() -> None:
@@ -62,7 +62,7 @@ def test_wait_for_an_empty_topic_and_a_missing_group_is_a_mistake(
     kafka_broker: Broker, kafka_topic: str
 ) -> None:
     kafka_broker.wait_consumed(kafka_topic, "typo")
-    [(message, _)] = kafka_broker._find_mistakes()
+    [(message, _)] = kafka_broker.find_mistakes()
     assert "there is no such group" in message
 
 
@@ -77,14 +77,14 @@ def test_wait_consumed_names_the_cause(kafka_broker: Broker, reset: str, cause: 
             kafka_broker.wait_consumed("orders", "billing", timeout=0)
         consumer.commit(offsets=[TopicPartition("orders", 0, 1)], asynchronous=False)
     kafka_broker.wait_consumed("orders", "billing")
-    assert len(kafka_broker._find_mistakes()) == (reset == "latest")
+    assert len(kafka_broker.find_mistakes()) == (reset == "latest")
 
 
 def test_refused_connection_is_an_effect(kafka_broker: Broker) -> None:
     address = "127.0.0.1", kafka_broker.listeners[0].port
     with kafka_broker.faults.refuse_connections(), socket.create_connection(address, 60) as connection:
         assert connection.recv(1) == b""
-    assert kafka_broker._find_mistakes() == []
+    assert kafka_broker.find_mistakes() == []
 
 
 @pytest.mark.kafka
