@@ -52,15 +52,13 @@ from wire.framing import check_length
 logger = get_logger(__name__)
 
 RECEIVE_BYTES = 64 * 1024  # per read; larger reads were no faster
-GROW_FACTOR = 4  # a frame's buffer may be this many times the received size,
-GROW_BYTES = 1024 * 1024  # up to this size; then it doubles,
-MAX_GROWTH_BYTES = (
-    4 * 1024 * 1024
-)  # but by no more than this, because new memory takes a millisecond per megabyte
-SEND_ABOVE = (
-    256 * 1024
-)  # more pending response bytes than this are sent before the next request is processed,
-PIECE_BYTES = 128 * 1024  # in pieces of this size, which is about what the kernel accepts at once
+# A frame's buffer may be GROW_FACTOR times the received size, up to GROW_BYTES. Then it doubles, but by no more than
+# MAX_GROWTH_BYTES, because new memory takes a millisecond per megabyte.
+GROW_FACTOR = 4
+GROW_BYTES = 1024 * 1024
+MAX_GROWTH_BYTES = 4 * 1024 * 1024
+SEND_ABOVE = 256 * 1024  # More pending response bytes are sent before the next request is processed.
+PIECE_BYTES = 128 * 1024  # Those are sent in pieces, each about what the kernel accepts at once.
 SENDFILE_BYTES = 1024 * 1024  # a piece of a file can be larger, because it is not copied
 LENGTH_BYTES = 4
 HEAD_BYTES = LENGTH_BYTES + 2  # The API key decides which pool a frame is charged to.
@@ -207,9 +205,8 @@ class Connection:
         self._kept_bytes: int | None = None  # set by `release_buffer` for the waiting request
         self._readable = False
         self._on_end: Callable[[], None] | None = None
-        self._unprocessed: tuple[Buffer, int, int] | None = (
-            None  # received data, and the start and end of what is left
-        )
+        # Received data, and the start and end of what is left.
+        self._unprocessed: tuple[Buffer, int, int] | None = None
         self._frame: bytearray | None = None  # an incomplete frame,
         self._frame_received = 0  # and how many of its bytes have arrived
         self._partial_head = b""  # the start of a frame that has fewer than HEAD_BYTES so far
@@ -363,7 +360,8 @@ class Connection:
                 has_more = True
                 break
             if self._unprocessed is not None:
-                (data, at, size), self._unprocessed = self._unprocessed, None
+                data, at, size = self._unprocessed
+                self._unprocessed = None
                 self._process(data, at, size, deadline_ms)
             elif self._frame is not None:
                 self._receive_frame(self._frame)
@@ -399,7 +397,8 @@ class Connection:
         if len(data) < limit and not self.ended:
             self._readable = False  # edge-triggered: data after a short read causes a new event
         if self._partial_head:
-            data, self._partial_head = self._partial_head + data, b""
+            data = self._partial_head + data
+            self._partial_head = b""
         return data
 
     def _receive_frame(self, frame: bytearray) -> None:
@@ -436,7 +435,8 @@ class Connection:
             while True:
                 start = at + LENGTH_BYTES
                 if start > size:
-                    self._partial_head, at = bytes(data[at:]), size
+                    self._partial_head = bytes(data[at:])
+                    at = size
                     break
                 (length,) = unpack_length(data, at)
                 end = start + length
@@ -514,8 +514,11 @@ class Connection:
             frame = await waiting
             if self.pause is not None:
                 self.release_request()
-                pause, self.pause = self.pause, None
-                self._waiting_buffer = self._on_end = self.on_expire = None
+                pause = self.pause
+                self.pause = None
+                self._waiting_buffer = None
+                self._on_end = None
+                self.on_expire = None
                 self.reply(frame)
                 frame = None
                 await pause(self)
@@ -535,8 +538,11 @@ class Connection:
             self._waiting_buffer = None
         if self.memory.request_pool is not None:
             self.memory.release_request()
-        self.waiting = self._is_processing = False
-        self._on_end = self.on_expire = self._kept_bytes = None
+        self.waiting = False
+        self._is_processing = False
+        self._on_end = None
+        self.on_expire = None
+        self._kept_bytes = None
         self.reply(frame)
 
     def reply(self, frame: ResponseFrame | None) -> None:
@@ -554,7 +560,8 @@ class Connection:
         if self.closed or not self._outgoing_bytes:
             return
         try:
-            has_more = not self._send() or self._outgoing_bytes or self._readable
+            is_blocked = not self._send()
+            has_more = is_blocked or self._outgoing_bytes or self._readable
             if not (has_more or self.memory.response_bytes):
                 return  # the usual case
         except OSError as error:
@@ -613,8 +620,6 @@ def never_defer(call: object) -> bool:
 
 def frame_buffer_size(received: int, size: int) -> int:
     """Return the buffer size for an incomplete frame of `size` bytes. It is always more than `received`."""
-    return min(
-        size,
-        max(2 * received, FREE_BYTES, min(GROW_FACTOR * received, GROW_BYTES)),
-        received + MAX_GROWTH_BYTES,
-    )
+    multiplied = min(GROW_FACTOR * received, GROW_BYTES)
+    wanted = max(FREE_BYTES, multiplied, 2 * received)
+    return min(wanted, received + MAX_GROWTH_BYTES, size)

@@ -100,7 +100,7 @@ class MemoryBudget:
         if len(buffer) < MIN_SPARE_BYTES or len(buffer) + sum(map(len, self._spare)) > MAX_SPARE_BYTES:
             return
         try:
-            buffer.append(buffer.pop())
+            buffer.append(buffer.pop())  # A bytearray cannot be resized while it has a view.
         except BufferError:
             return
         self._spare.append(buffer)
@@ -161,7 +161,8 @@ class MemoryAccount:
         return not self.is_queued
 
     def release_request(self) -> None:
-        pool, self.request_pool = self.request_pool, None
+        pool = self.request_pool
+        self.request_pool = None
         if pool is not None:
             self._progress_ms = self._now_ms()
             pool.hold(self, 0)
@@ -202,24 +203,29 @@ class MemoryAccount:
         held = self.response_bytes + (self.request_pool.held_by(self) if self.request_pool else 0)
         if held:
             now_ms = self._now_ms()
-            since_ms = max(
-                self._progress_ms, now_ms - STALL_MS
-            )  # A long pause is forgiven as soon as a short one.
+            # A long pause is forgiven as soon as a short one.
+            since_ms = max(self._progress_ms, now_ms - STALL_MS)
             self._progress_ms = min(now_ms, since_ms + SLOWEST_TRANSFER_MS * count / held)
 
     def release_all(self) -> None:
         """Release everything, and stop waiting."""
-        pool, self.request_pool, self.response_bytes, self.is_queued = self.request_pool, None, 0, False
+        pool = self.request_pool
+        self.request_pool = None
+        self.response_bytes = 0
+        self.is_queued = False
         self.budget.responses.forget(self)
         if pool is not None:
             pool.forget(self)
 
     def resume(self) -> None:
-        self.is_queued, self._progress_ms = False, self._now_ms()
+        self.is_queued = False
+        self._progress_ms = self._now_ms()
         self._owner.reschedule()
 
     def stalled_ms(self, now_ms: int) -> float:
-        return now_ms - self._progress_ms if not self.is_queued and self._owner.is_waiting_for_peer else 0
+        if self.is_queued or not self._owner.is_waiting_for_peer:
+            return 0
+        return now_ms - self._progress_ms
 
     def evict(self, reason: str) -> None:
         self._owner.evict(reason)

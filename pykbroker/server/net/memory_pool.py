@@ -208,9 +208,8 @@ class MemoryPool:
             return
         now_ms = self._now_ms()
         waited_ms = now_ms - next(iter(self._waiters.values())).since_ms
-        if waited_ms >= LOGGED_WAIT_MS and (
-            self._logged_ms is None or now_ms - self._logged_ms >= LOG_INTERVAL_MS
-        ):
+        has_logged_recently = self._logged_ms is not None and now_ms - self._logged_ms < LOG_INTERVAL_MS
+        if waited_ms >= LOGGED_WAIT_MS and not has_logged_recently:
             self._logged_ms = now_ms
             logger.warning(
                 "%d connections have waited up to %d ms for memory, because %d bytes are in use for %s",

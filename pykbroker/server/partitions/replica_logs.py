@@ -178,12 +178,10 @@ class ReplicaLogs:
         for index in indexes:
             try:
                 self._log_dirs.create(topic, index, topic_id, settings, self._clock.now_ms())
+            except RecoveryNeeded:
+                # A log with this name exists, and the replica will adopt it.
+                self.has_queued_recovery.set()
             except OSError as error:
-                if isinstance(
-                    error, RecoveryNeeded
-                ):  # A log with this name exists, and the replica will adopt it.
-                    self.has_queued_recovery.set()
-                    continue
                 raise ApiError(
                     ErrorCode.KAFKA_STORAGE_ERROR,
                     f"The log of {topic}-{index} cannot be created: {error.strerror}. Fix the disk and try again.",
