@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import socket
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 
@@ -26,12 +27,15 @@ from pykbroker_conformance.frame import known_failures, plugin, time_limits  # n
 from pykbroker_conformance.frame.broker_info import Account, BrokerInfo, read_credentials  # noqa: E402
 from pykbroker_conformance.frame.cases import NotObservable  # noqa: E402
 from pykbroker_conformance.frame.check_results import case_of  # noqa: E402
+from pykbroker_conformance.frame.cleanup import clean_up  # noqa: E402
 from pykbroker_conformance.frame.connector import connector_from_settings  # noqa: E402
-from pykbroker_conformance.frame.housekeeping import clean_up, ensure_scram_users, protect_foreign_resources  # noqa: E402
+from pykbroker_conformance.frame.housekeeping import ensure_scram_users, protect_foreign_resources  # noqa: E402
 from pykbroker_conformance.frame.names import unique_name  # noqa: E402
-from pykbroker_conformance.frame.needs import Brokers  # noqa: E402
+from pykbroker_conformance.frame.needs import Alone, Brokers  # noqa: E402
 from pykbroker_conformance.frame.plugin import BROKER_INFO  # noqa: E402
+from pykbroker_conformance.frame.report.rerun import rerun_options  # noqa: E402
 from pykbroker_conformance.frame.report.results import CANNOT_RESTART  # noqa: E402
+from pykbroker_conformance.frame.turns import turn  # noqa: E402
 from pykbroker_conformance.frame.unmatched_failures import UnmatchedFailures  # noqa: E402
 from pykbroker_conformance.frame.watchdog import Watchdog  # noqa: E402
 from pykbroker_conformance.harness.cluster import Cluster, PykbrokerCluster  # noqa: E402
@@ -274,6 +278,7 @@ def running_broker_info(request: pytest.FixtureRequest, running_broker: Broker) 
     config = request.config
     broker_info = config.stash[BROKER_INFO] = _describe_broker(config, running_broker)
     broker_info.describe()
+    broker_info.description["options"] = rerun_options(config.getoption)
     if config.getoption("--allow-cluster-changes"):
         broker_info.description["allows_cluster_changes"] = True
     elif isinstance(running_broker, ExternalBroker):
@@ -336,6 +341,16 @@ def own_broker(broker: Broker) -> BrokerProcess:
 
 
 @pytest.fixture
+def new_broker_info(
+    own_broker: BrokerProcess, pytestconfig: pytest.Config, tmp_path: Path
+) -> Iterator[BrokerInfo]:
+    """Start another broker like `own_broker`, without any data."""
+    with closing(_make_broker(pytestconfig, tmp_path)) as new_broker:
+        new_broker.start()
+        yield BrokerInfo(new_broker.bootstrap, given_line=pytestconfig.getoption("--line"), is_exclusive=True)
+
+
+@pytest.fixture
 def own_cluster(broker: Broker, broker_info: BrokerInfo) -> Cluster:
     """Return the cluster if the suite started it. A test that kills a broker must restart it."""
     if isinstance(broker, Cluster):
@@ -384,6 +399,19 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         known_failures.mark(items, load_known_failures(value or str(HERE / "known_failures.txt")))
         if config.getoption("--emulate"):
             known_failures.mark(items, load_known_failures(str(HERE / "known_failures_emulated.txt")))
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
+    """Let the workers take turns, if they share a broker whose defaults a case may change."""
+    config = item.config
+    shares_broker = hasattr(config, "workerinput") and config.getoption("--bootstrap")
+    if not shares_broker or not config.getoption("--allow-cluster-changes"):
+        return (yield)
+    case = case_of(item)
+    is_alone = case is not None and any(isinstance(need, Alone) for need in case.needs)
+    with turn(Path(config.getoption("basetemp")).parent, is_alone):
+        return (yield)
 
 
 @pytest.hookimpl(wrapper=True)

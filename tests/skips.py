@@ -74,6 +74,8 @@ class SkipCheck:
         self._unlisted: dict[str, str] = {}
 
     def pytest_runtest_logreport(self, report: pytest.TestReport | pytest.CollectReport) -> None:
+        if api := getattr(report, "check", {}).get("undeclared"):
+            self._unlisted[report.nodeid] = f"users' runs skip it, because its {api} needs ClusterChanges()"
         if report.skipped and not hasattr(report, "wasxfail"):
             exception, _, reason = report.longrepr[2].partition(": ")
             if runs_elsewhere(report.nodeid, reason):

@@ -24,7 +24,9 @@ from pykbroker_conformance.frame.kafka import EARLIEST, LATEST, Kafka, fetch_req
 from pykbroker_conformance.frame.messages import all_requests, frame, make, message_of, response_of
 from pykbroker_conformance.frame.needs import (
     AUTHORIZER,
+    Alone,
     Brokers,
+    ClusterChanges,
     Credentials,
     Exclusive,
     Feature,
@@ -40,10 +42,10 @@ from pykbroker_conformance.frame.security import AuthenticationFailed, LoginRefu
 
 __all__ = [
     "AUTHORIZER", "EARLIEST", "GROUP", "LATEST", "SHARE", "TRANSACTION",
-    "Account", "AuthenticationFailed", "BrokerInfo", "Brokers", "Case", "Check", "Closed", "Codec", "Connection",
-    "Credentials", "Exclusive", "Feature", "InvalidResponse", "Kafka", "Kerberos", "Listener", "LoginRefused", "Need",
-    "NoAnswer", "NoResponse", "NotObservable", "NotServed", "NotSupported", "OtherLine", "Record", "Setting", "Subject",
-    "Topic", "Unset", "WrongAnswer",
+    "Account", "Alone", "AuthenticationFailed", "BrokerInfo", "Brokers", "Case", "Check", "Closed", "ClusterChanges",
+    "Codec", "Connection", "Credentials", "Exclusive", "Feature", "InvalidResponse", "Kafka", "Kerberos", "Listener",
+    "LoginRefused", "Need", "NoAnswer", "NoResponse", "NotObservable", "NotServed", "NotSupported", "OtherLine", "Record",
+    "Setting", "Subject", "Topic", "Unset", "WrongAnswer",
     "all_requests", "api_name", "batch", "batches_in", "case", "eventually", "fetch_request", "frame", "make", "message_of",
     "now_ms", "produce_request", "records_in", "response_of",
 ]  # fmt: skip

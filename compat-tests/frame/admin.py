@@ -54,7 +54,9 @@ def create(kafka: Kafka, *topics: Any, validate_only: bool = False, timeout_ms: 
     request = CreateTopicsRequest(topics=list(topics), timeout_ms=timeout_ms, validate_only=validate_only)
     timeout_s = max(timeout_ms, 10_000) / 1000 + 5  # The broker's own timeout must come first.
     rows: list[Any] = kafka.request(request, timeout_s=timeout_s).topics
-    kafka.broker_info.topics += [row.name for row in rows if row.error_code == 0 and not validate_only]
+    for row in rows:
+        if row.error_code == 0 and not validate_only:
+            kafka.broker_info.register_topic(row.name, bytes(row.topic_id))
     return rows
 
 

@@ -13,6 +13,7 @@ from pykbroker.client.settings import ClientSettings
 from pykbroker.text.json_text import parse_json
 from pykbroker_conformance.frame.connection import Connection, Connector, InvalidResponse
 from pykbroker_conformance.frame.exchanges import Trace
+from pykbroker_conformance.frame.report.rerun import without_secrets
 from pykbroker_conformance.harness.rawwire import parse_address
 from wire.former_keywords import former_keywords
 from wire.messages.api_versions import ApiVersionsRequest
@@ -49,6 +50,8 @@ class BrokerInfo:
         foreign_identifiers: The topics, topic IDs, groups and transactional IDs that existed before the run.
         assigns_topic_ids: False if the run's first topic got the ID zero, and None before that topic exists.
         is_exclusive: The suite started the broker for this process, which runs one check at a time.
+        topic_ids: The last ID that Metadata returned for each topic of the run.
+        deleted_topic_ids: The former IDs of topics that were created again. A broker may still return one for a moment.
     """
 
     bootstrap: str
@@ -69,6 +72,8 @@ class BrokerInfo:
     assigns_topic_ids: bool | None = None
     client_settings: ClientSettings | None = None
     is_exclusive: bool = False
+    topic_ids: dict[str, bytes] = field(default_factory=dict)
+    deleted_topic_ids: set[bytes] = field(default_factory=set)
 
     @property
     def address(self) -> tuple[str, int]:
@@ -213,9 +218,16 @@ class BrokerInfo:
             "name": self.name,
             "version": self.broker_version,
             "bootstrap": self.bootstrap,
-            "started_by": self.started_by,
+            "started_by": self.started_by and without_secrets(self.started_by),
             "listeners": self.listeners,
         }
+
+    def register_topic(self, name: str, topic_id: bytes) -> None:
+        """Record a topic that CreateTopics has created. `topic_id` is zero if the response has none."""
+        self.topics.append(name)
+        former_id = self.topic_ids.pop(name, topic_id)
+        if any(former_id) and former_id != topic_id:
+            self.deleted_topic_ids.add(former_id)
 
     def setting(self, name: str) -> str | None:
         return self.settings.get(name)

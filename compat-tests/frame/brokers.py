@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Mapping
-from functools import cached_property, partial
+from functools import cached_property
 from typing import Any, NamedTuple, Self, TypeVar
 
 from pykbroker_conformance.frame.broker_info import BrokerInfo
-from pykbroker_conformance.frame.cases import Check, api_name
+from pykbroker_conformance.frame.cases import Check, api_name, check_needs
 from pykbroker_conformance.frame.connection import Connection
 from pykbroker_conformance.frame.exchanges import Trace
-from pykbroker_conformance.frame.foreign_changes import check_request
+from pykbroker_conformance.frame.foreign_changes import check_request, is_cluster_change
 from pykbroker_conformance.frame.messages import message_of
+from pykbroker_conformance.frame.needs import Need
 from pykbroker_conformance.frame.polling import DEFAULT_TIMEOUT_S
 from pykbroker_conformance.frame.polling import eventually as eventually
 from pykbroker_conformance.frame.routing import (
@@ -76,6 +77,11 @@ class Brokers:
         self._common_coordinators: dict[
             int, int
         ] = {}  # Coordinator type -> coordinator of all the case's keys.
+
+    def require(self, *needs: Need) -> None:
+        """Skip the check unless these needs are met. Use it for needs that only some checks of a case have."""
+        check_needs(self.broker_info, needs)
+        self.trace.needs += needs
 
     # --- requests
 
@@ -173,14 +179,24 @@ class Brokers:
     def _open(self, address: tuple[str, int], timeout_s: float = DEFAULT_TIMEOUT_S) -> Connection:
         tls = tls_context(self._login.protocol, self.broker_info.ca_file) if self._login else None
         connector = None if self._login else self.broker_info.connector
-        guard = partial(check_request, self.broker_info)
         connection = Connection(
-            address, self.trace, self.version, tls=tls, connector=connector, timeout_s=timeout_s, guard=guard
+            address,
+            self.trace,
+            self.version,
+            tls=tls,
+            connector=connector,
+            timeout_s=timeout_s,
+            guard=self._guard,
         )
         self._opened.append(connection)
         if self._login is not None:
             authenticate(connection, self._login)
         return connection
+
+    def _guard(self, request: Any) -> None:
+        if is_cluster_change(request):
+            self.trace.cluster_change = api_name(message_of(request))
+        check_request(self.broker_info, request)
 
     def tls_context(self) -> ssl.SSLContext | None:
         return tls_context("SSL", self.broker_info.ca_file)

@@ -8,7 +8,7 @@ check runs.
 from __future__ import annotations
 
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -145,12 +145,17 @@ class Check(NamedTuple):
                 raise NotObservable(
                     "no valid Metadata response has topic IDs other than zero", _use_item_location=True
                 )
-        for need in case.needs:
-            if not need.served(broker_info):
-                raise NotSupported(f"the broker does not advertise {need}", _use_item_location=True)
-            if (lack := need.lack(broker_info)) is not None:
-                raise NotObservable(lack, _use_item_location=True)
+        check_needs(broker_info, case.needs)
         return Check(case, api, version)
+
+
+def check_needs(broker_info: BrokerInfo, needs: Iterable[Need]) -> None:
+    """Raise NotSupported or NotObservable for the first need that the broker does not meet."""
+    for need in needs:
+        if not need.served(broker_info):
+            raise NotSupported(f"the broker does not advertise {need}", _use_item_location=True)
+        if (lack := need.lack(broker_info)) is not None:
+            raise NotObservable(lack, _use_item_location=True)
 
 
 def api_name(message: Message) -> str:

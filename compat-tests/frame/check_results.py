@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import inspect
 import re
 from pathlib import Path
@@ -11,16 +12,23 @@ import pytest
 
 from pykbroker_conformance.frame.cases import Case, api_name
 from pykbroker_conformance.frame.connection import Closed, InvalidResponse, NoResponse
+from pykbroker_conformance.frame.exchanges import Exchange
 from pykbroker_conformance.frame.former_differences import FORMER_NAMES
+from pykbroker_conformance.frame.histories import Mismatch
 from pykbroker_conformance.frame.kafka import Kafka
+from pykbroker_conformance.frame.messages import error_codes
+from pykbroker_conformance.frame.needs import ClusterChanges, Exclusive
 from pykbroker_conformance.frame.polling import NeverTrue
-from pykbroker_conformance.frame.report.diagnosis import diagnose
-from pykbroker_conformance.frame.report.findings import request_name, shorten_reason
+from pykbroker_conformance.frame.report.diagnosis import DATA_APIS, Context, diagnose, differences_of
+from pykbroker_conformance.frame.report.findings import shorten_reason
+from pykbroker_conformance.frame.report.origin import Location, definition_of, origin_of
+from pykbroker_conformance.frame.report.rerun import HIDDEN
 from pykbroker_conformance.frame.report.results import (
     CLIENT_FAILS,
     COSMETIC,
     DATA_LOSS,
     FAIL,
+    HISTORY_HEADING,
     KNOWN,
     NOT_OBSERVABLE,
     NOW_PASSES,
@@ -28,11 +36,12 @@ from pykbroker_conformance.frame.report.results import (
     Result,
 )
 from pykbroker_conformance.frame.report.source_text import statement_at
+from pykbroker_conformance.frame.reuse import reused_case
 from pykbroker_conformance.frame.setup_steps import StepKeepsFailing, failed_step
+from wire.errors import ErrorCode
 
 ROOT = Path(__file__).parents[1]
 MAX_MESSAGE_CHARS = 4000  # A failure message can contain a whole response.
-RESPONSE_ERROR = re.compile(r"\berror_code: -?[1-9]\d* (\w+)")
 NO_EVIDENCE = NoResponse, Closed, InvalidResponse, OSError, pytest.fail.Exception
 """Failures that say nothing about the stored data. The last one is the time limit of a check."""
 
@@ -52,6 +61,7 @@ def result_of(
     case = case_of(item)
     verdict = PASS
     reason = ""
+    culprit = None
     if report.failed:
         verdict, reason = FAIL, _failure_text(call, report)
     elif getattr(report, "wasxfail", None):
@@ -78,37 +88,95 @@ def result_of(
         found = funcargs.get("check") or planned
         if found is not None and found.api is not None:
             result.api, result.key, result.version = api_name(found.api), found.api.key, found.version
-        if verdict in (FAIL, KNOWN) and isinstance(kafka := funcargs.get("kafka"), Kafka):
-            result.exchanges = kafka.trace.shown(result.key)
+        kafka = funcargs.get("kafka")
+        if isinstance(kafka, Kafka) and not _may_change_cluster(item, [*case.needs, *kafka.trace.needs]):
+            result.undeclared = kafka.trace.cluster_change
+        if verdict in (FAIL, KNOWN) and isinstance(kafka, Kafka):
+            passwords = [account.password for account in kafka.broker_info.accounts.values()]
+            if call.excinfo is not None:
+                culprit = _culprit(call.excinfo, operands, list(kafka.trace.exchanges), result.api)
+            result.exchanges = kafka.trace.shown(result.key, passwords, culprit)
+            result.reason = _without_passwords(result.reason, passwords)
+            if report.failed and result.reason != reason:
+                report.longrepr = result.reason  # For the JUnit report.
             if report.failed:
                 report.sections.append(("last exchange", _last_exchange(result)))
     if verdict == FAIL and call.excinfo is not None:
-        _add_diagnosis(result, call.excinfo, operands)
+        _add_diagnosis(result, call.excinfo, operands, culprit)
         has_evidence = not (result.step or call.excinfo.errisinstance(NO_EVIDENCE))
         if case is not None and case.guards_data and has_evidence:
             result.severity = DATA_LOSS
-        if result.severity == DATA_LOSS and _is_fetch_rejected(result):
+        if result.severity == DATA_LOSS and culprit is not None and _explains_missing_data(culprit):
             result.severity = CLIENT_FAILS
     elif verdict == FAIL:
         result.title, result.severity = NOW_PASSES, COSMETIC
     return result
 
 
+def controls_brokers(item: pytest.Item) -> bool:
+    return not {"own_broker", "own_cluster"}.isdisjoint(getattr(item, "fixturenames", ()))
+
+
+def _may_change_cluster(item: pytest.Item, needs: list[object]) -> bool:
+    return controls_brokers(item) or any(isinstance(need, ClusterChanges | Exclusive) for need in needs)
+
+
+def _stack(error: pytest.ExceptionInfo[BaseException]) -> list[Location]:
+    frames = [each for each in error.traceback if ROOT in Path(each.path).parents] or error.traceback
+    return [Location(Path(frame.path), frame.lineno + 1) for frame in frames]
+
+
+def _culprit(
+    error: pytest.ExceptionInfo[BaseException],
+    operands: Operands | None,
+    exchanges: list[Exchange],
+    api: str | None,
+) -> Exchange | None:
+    """Return the exchange that went wrong, which need be neither the last one nor that of `api`, which the case tests."""
+    if isinstance(error.value, Mismatch):
+        candidates = [exchange for exchange in exchanges if exchange.api == error.value.api]
+    elif error.errisinstance(NO_EVIDENCE):
+        candidates = [exchange for exchange in exchanges if exchange.note == str(error.value)] or exchanges
+    else:
+        candidates = [exchange for exchange in exchanges if omission(exchange)]
+    if candidates:
+        return candidates[-1]
+    stack = _stack(error)
+    differences = differences_of(error.value, statement_at(*stack[-1]), operands)
+    is_left_side = differences and differences[0].operator not in ("in", "not in")
+    found = origin_of(differences[0].source if is_left_side else None, stack, exchanges)
+    tested = [exchange for exchange in exchanges if exchange.api == api]
+    return found or next(reversed(tested or exchanges), None)
+
+
 def _add_diagnosis(
-    result: Result, error: pytest.ExceptionInfo[BaseException], operands: Operands | None
+    result: Result,
+    error: pytest.ExceptionInfo[BaseException],
+    operands: Operands | None,
+    culprit: Exchange | None,
 ) -> None:
     """Set the title and the severity, and the setup step if one failed in a request that the check does not test."""
-    api = request_name(result.exchanges[-1]) if result.exchanges else ""
-    frames = [each for each in error.traceback if ROOT in Path(each.path).parents] or error.traceback
-    statement = statement_at(Path(frames[-1].path), frames[-1].lineno + 1)
-    text, result.severity = diagnose(error.value, statement, operands, api)
-    response = result.exchanges[-1]["response"] if result.exchanges else ""
-    if isinstance(error.value, NeverTrue) and not text and (code := RESPONSE_ERROR.search(response)):
-        text = f"the error stays {code[1]}"
-    text = text or shorten_reason(result.reason)
-    # A value that the last response does not have comes from an earlier one, which is usually the API under test.
-    is_earlier = " is " in text and not text.startswith("the ") and f"{text.split()[0]}:" not in response
-    result.title = f"{(is_earlier and result.api) or api or result.api or result.feature}: {text}"
+    api = result.culprit = culprit.api if culprit else ""
+    location = _stack(error)[-1]
+
+    def definitions(name: str) -> ast.expr | None:
+        found = definition_of(name, location)
+        return found.value if found and found.is_whole else None
+
+    response = culprit and culprit.response
+    context = Context(definitions, response)
+    text, result.severity = diagnose(error.value, statement_at(*location), operands, api, context)
+    codes = error_codes(response) if response else set()
+    if codes and result.severity == DATA_LOSS and api in DATA_APIS:
+        result.severity = CLIENT_FAILS  # The broker rejected the write.
+    if error.errisinstance(pytest.fail.Exception) and culprit and culprit.api and culprit.received is None:
+        text = "timed out waiting for a response"
+    if isinstance(error.value, NeverTrue) and not text and codes:
+        text = f"the error stays {ErrorCode(min(codes)).name}"
+    text = (culprit and omission(culprit)) or text or shorten_reason(result.reason).partition("\n")[0]
+    result.title = f"{api or result.api or result.feature}: {text.removesuffix(HISTORY_HEADING)}"
+    if (reused := reused_case(error.value)) is not None:
+        result.expected += f" {inspect.cleandoc(reused.__doc__ or '')} ({reused.__name__})"
     if result.ended:
         result.severity = CLIENT_FAILS
     elif result.kind == "hostile" and result.severity != DATA_LOSS:
@@ -123,12 +191,36 @@ def _add_diagnosis(
         result.title = f"The suite cannot {step}. {result.title}"
 
 
-def _is_fetch_rejected(result: Result) -> bool:
-    """Return whether the last request was a Fetch whose error, and not the log, explains that records are missing."""
-    if not result.exchanges or request_name(result.exchanges[-1]) != "Fetch":
+def omission(exchange: Exchange) -> str:
+    """Describe a response to a full Fetch that lacks every requested partition, or return "".
+
+    It fails many cases in different ways, none of which names the cause.
+    """
+    request = exchange.request
+    response = exchange.response
+    if exchange.api != "Fetch" or response is None:
+        return ""
+    if response.error_code or response.throttle_time_ms or request.session_epoch > 0:
+        return ""
+    has_requested = any(topic.partitions for topic in request.topics)
+    if not has_requested or any(topic.partitions for topic in response.responses):
+        return ""
+    condition = " with max_wait_ms=0" if request.max_wait_ms == 0 else ""
+    return f"the response to a request{condition} has none of the requested partitions"
+
+
+def _explains_missing_data(culprit: Exchange) -> bool:
+    """Return whether a failed read, and not what the broker stores, explains that data is missing."""
+    if culprit.api not in ("Fetch", "ListOffsets", "OffsetFetch") or culprit.response is None:
         return False
-    code = RESPONSE_ERROR.search(result.exchanges[-1]["response"])
-    return code is not None and code[1] != "OFFSET_OUT_OF_RANGE"
+    return bool(omission(culprit) or error_codes(culprit.response) - {ErrorCode.OFFSET_OUT_OF_RANGE})
+
+
+def _without_passwords(message: str, passwords: list[str]) -> str:
+    """Hide the passwords in pytest's message, which shows the arguments of calls as Python literals."""
+    for password in filter(None, passwords):
+        message = re.sub(rf"""(['"]|\\x00){re.escape(password)}(?=['"])""", rf"\1{HIDDEN}", message)
+    return message
 
 
 def _kind(item: pytest.Item) -> str:

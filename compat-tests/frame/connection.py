@@ -148,6 +148,7 @@ class Connection:
         assert self._waiting, "no request is outstanding"
         sent = self._waiting[0]
         exchange = sent.exchange
+        exchange.note_callers()
         version = sent.version if as_version is None else as_version
         try:
             data = self.receive_frame(timeout_s=timeout_s)

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import inspect
 import time
 from collections import deque
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from wire.errors import ErrorCode
@@ -17,6 +19,7 @@ MAX_HEX_DUMP_BYTES = 768
 MAX_KEPT_BYTES = 4096  # Limit for the one exchange that a report shows in full.
 MAX_FORMATTED_BYTES = 1 << 20  # Larger messages are not formatted field by field.
 LINES, COLUMNS = 150, 300  # Limits for a formatted message.
+SECRET_FIELDS = {"auth_bytes", "hmac", "salted_password"}
 
 
 @dataclass
@@ -32,11 +35,37 @@ class Exchange:
     response: Any = None
     answered_at_s: float | None = None
     note: str = ""  # What was wrong with the response.
+    callers: list[tuple[str, int]] = field(
+        default_factory=list
+    )  # The file and line of each call that led to it.
+
+    def note_callers(self) -> None:
+        frame = inspect.currentframe()
+        while frame is not None and frame.f_code.co_name != "pytest_pyfunc_call":
+            self.callers.append((frame.f_code.co_filename, frame.f_lineno))
+            frame = frame.f_back
+
+    @property
+    def api(self) -> str:
+        """The name of the request's API, or "" for raw bytes."""
+        return "" if self.request is None else str(self.request._group.name.removesuffix("Request"))
 
     @property
     def key(self) -> int:
         """The API key in the sent bytes."""
         return int.from_bytes(self.sent[4:6], "big", signed=True)
+
+    def without_secrets(self, passwords: Iterable[str]) -> Exchange:
+        """Return a copy whose bytes have asterisks instead of credentials."""
+        secrets = [*_secrets_in(self.request), *_secrets_in(self.response)]
+        if self.request is None:  # After SaslHandshake v0, the SASL messages are raw bytes.
+            secrets += [password.encode() for password in passwords]
+        sent = self.sent
+        received = self.received
+        for secret in filter(None, secrets):
+            sent = sent.replace(secret, b"*" * len(secret))
+            received = received and received.replace(secret, b"*" * len(secret))
+        return replace(self, sent=sent, received=received)
 
     def full_hex(self) -> dict[str, str]:
         """Return both messages in hex, with "" for one that is too large."""
@@ -65,23 +94,52 @@ class Trace:
 
     started_s: float = field(default_factory=time.monotonic)
     exchanges: deque[Exchange] = field(default_factory=lambda: deque(maxlen=MAX_TRACED))
+    needs: tuple[object, ...] = ()  # Those that the case declared while it ran.
+    cluster_change: str = ""  # The API of a request that could change more than the run's own resources.
 
     def now_s(self) -> float:
         return time.monotonic() - self.started_s
 
     def add(self, exchange: Exchange) -> Exchange:
+        exchange.note_callers()
         self.exchanges.append(exchange)
         return exchange
 
-    def shown(self, about: int | None = None) -> list[dict[str, Any]]:
-        """Return the last exchanges for the report, with the full bytes of the last one whose API key is `about`."""
+    def shown(
+        self, about: int | None = None, passwords: Iterable[str] = (), culprit: Exchange | None = None
+    ) -> list[dict[str, Any]]:
+        """Return the last exchanges for the report, one of them with its full bytes.
+
+        That is `culprit`, or else the last one whose API key is `about`.
+        """
         last = list(self.exchanges)[-MAX_REPORTED:]
-        entries = [exchange.shown() for exchange in last]
-        matching = [index for index, exchange in enumerate(last) if about is None or exchange.key == about]
-        if last:
-            index = matching[-1] if matching else -1
-            entries[index] |= last[index].full_hex()
+        if culprit is None:
+            matching = [exchange for exchange in last if about is None or exchange.key == about]
+            culprit = next(reversed(matching or last), None)
+        elif not any(exchange is culprit for exchange in last):
+            last[0] = culprit
+        entries = []
+        for exchange in last:
+            public = exchange.without_secrets(passwords)
+            entries.append(public.shown() | (public.full_hex() if exchange is culprit else {}))
         return entries
+
+
+def structs_in(value: Any) -> Iterator[WireStruct]:
+    """Yield a message and the structures in it, at any depth."""
+    if isinstance(value, WireStruct):
+        yield value
+        for declared in value._group.fields:
+            yield from structs_in(getattr(value, declared.name))
+    elif isinstance(value, list | tuple):
+        for item in value:
+            yield from structs_in(item)
+
+
+def _secrets_in(message: Any) -> Iterator[bytes]:
+    for struct in structs_in(message):
+        for name in SECRET_FIELDS:
+            yield bytes(getattr(struct, name, None) or b"")
 
 
 def hex_dump(data: bytes) -> str:
@@ -146,6 +204,8 @@ def _scalar(name: str, value: Any) -> str:
         return error_name(value)
     if isinstance(value, bytes | bytearray | memoryview):
         data = bytes(value)
+        if name in SECRET_FIELDS:
+            return f"{len(data)} bytes, not shown"
         if len(data) == 16 and name.endswith("id"):
             return data.hex()
         batches = _batches(data) if name == "records" else ""

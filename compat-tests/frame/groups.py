@@ -184,8 +184,17 @@ def lasting_group(kafka: Kafka) -> str:
     """Return a new group with a committed offset, which keeps it from being deleted while it is empty."""
     group = kafka.group()
     version = min(LAST_COMMIT_BY_NAME, kafka.broker_info.version(OffsetCommitRequest))
-    commit(kafka, group, Topic("__consumer_offsets", bytes(16), 1), version=version)
+    commit(kafka, group, anchor_topic(kafka), version=version)
     return group
+
+
+def anchor_topic(kafka: Kafka) -> Topic:
+    """Return the topic for which `lasting_group` commits. All cases of a process share it."""
+    shared = kafka.broker_info.shared
+    if "anchor topic" not in shared:
+        shared["anchor topic"] = kafka.topic()
+    topic: Topic = shared["anchor topic"]
+    return topic
 
 
 def assignments_of(members: list[Member]) -> dict[str, bytes]:

@@ -1,24 +1,23 @@
-"""Setup before a run, and cleanup after it."""
+"""Setup before a run, and lists of what exists on the broker."""
 
 from __future__ import annotations
 
 import hashlib
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import closing, suppress
+from typing import Any
 
 from pykbroker_conformance.frame.broker_info import LAST_BY_TOPIC_NAME, Account, BrokerInfo
 from pykbroker_conformance.frame.brokers import eventually
-from pykbroker_conformance.frame.foreign_changes import is_foreign
+from pykbroker_conformance.frame.groups import fetched
 from pykbroker_conformance.frame.kafka import NO_ID, Kafka
-from pykbroker_conformance.frame.names import is_own
 from pykbroker_conformance.frame.security import HASHES
+from wire.errors import WireError
 from wire.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
     ScramCredentialUpsertion,
 )
-from wire.messages.delete_groups import DeleteGroupsRequest
-from wire.messages.delete_topics import DeleteTopicsRequest, DeleteTopicState
 from wire.messages.describe_user_scram_credentials import DescribeUserScramCredentialsRequest
 from wire.messages.list_groups import ListGroupsRequest
 from wire.messages.list_transactions import ListTransactionsRequest
@@ -93,15 +92,27 @@ def detect_topic_ids(broker_info: BrokerInfo, api: Message) -> None:
 def protect_foreign_resources(broker_info: BrokerInfo) -> None:
     """Record what exists on the broker, and keep the cases from changing it (foreign_changes.py)."""
     with closing(Kafka(broker_info)) as kafka:
-        found = {*_topics(kafka), *_groups(kafka), *_transactional_ids(kafka)}
+        found = {*listed_topics(kafka), *listed_groups(kafka)}
+        found |= {state.transactional_id for state in listed_transactions(kafka)}
+        if "" in found and not has_offsets(kafka, ""):
+            found.remove("")  # Cases commit offsets for this ID, so an earlier run may have left it.
     broker_info.foreign_identifiers = frozenset(found - {NO_ID})
     broker_info.allows_cluster_changes = False
+
+
+def has_offsets(kafka: Kafka, group: str) -> bool:
+    """Return whether a group has an offset for an existing topic, or the broker does not say."""
+    with suppress(AssertionError, WireError):
+        code, topics = fetched(kafka, group, None)
+        names = {topic.name or bytes(topic.topic_id) for topic in topics}
+        return bool(code) or not names.isdisjoint(listed_topics(kafka))
+    return True
 
 
 # A broker that cannot list its resources is tested all the same. The cases then rely on their unique names alone.
 
 
-def _topics(kafka: Kafka) -> Iterator[str | bytes]:
+def listed_topics(kafka: Kafka) -> Iterator[str | bytes]:
     """Yield the name and the ID of each topic."""
     version = kafka.broker_info.metadata_version
     with suppress(AssertionError):
@@ -110,33 +121,13 @@ def _topics(kafka: Kafka) -> Iterator[str | bytes]:
             yield from (topic.name or "", bytes(topic.topic_id))
 
 
-def _groups(kafka: Kafka) -> Iterator[str]:
+def listed_groups(kafka: Kafka) -> Iterator[str]:
     for node in kafka.nodes if kafka.announces(ListGroupsRequest) else ():
         with suppress(AssertionError):
             yield from (each.group_id for each in kafka.request(ListGroupsRequest(), to=node).groups)
 
 
-def _transactional_ids(kafka: Kafka) -> Iterator[str]:
+def listed_transactions(kafka: Kafka) -> Iterator[Any]:
     for node in kafka.nodes if kafka.announces(ListTransactionsRequest) else ():
         with suppress(AssertionError):
-            states = kafka.request(ListTransactionsRequest(), to=node).transaction_states
-            yield from (each.transactional_id for each in states)
-
-
-def clean_up(broker_info: BrokerInfo) -> None:
-    """Delete the topics and groups that this process created, ignoring error codes and a broker that has exited."""
-    with closing(Kafka(broker_info)) as kafka, suppress(ConnectionRefusedError):
-        if kafka.announces(DeleteGroupsRequest):
-            for group in _created(broker_info, broker_info.groups, _groups(kafka)):
-                kafka.request(DeleteGroupsRequest(groups_names=[group]))
-        names = _created(broker_info, broker_info.topics, _topics(kafka))
-        if names and kafka.announces(DeleteTopicsRequest):
-            states = [DeleteTopicState(name=name) for name in names]
-            kafka.request(
-                DeleteTopicsRequest(topics=states, topic_names=names, timeout_ms=30_000), timeout_s=60
-            )
-
-
-def _created(broker_info: BrokerInfo, registered: Iterable[str], listed: Iterable[str | bytes]) -> list[str]:
-    own = {each for each in listed if isinstance(each, str) and is_own(each)}
-    return sorted(own | {each for each in registered if not is_foreign(broker_info, each)})
+            yield from kafka.request(ListTransactionsRequest(), to=node).transaction_states

@@ -87,7 +87,7 @@ class Kafka(Brokers):
         assert created.error_code == 0, (
             f"CreateTopics of {name}: {ErrorCode(created.error_code)!r} {created.error_message}"
         )
-        self.broker_info.topics.append(name)
+        self.broker_info.register_topic(name, bytes(created.topic_id))
         return self.wait_for_leaders(name, partitions)
 
     def _home_assignments(self, partitions: int, replicas: int) -> list[Any]:
@@ -109,6 +109,8 @@ class Kafka(Brokers):
                 if len(rows) != 1:
                     raise ValueError(f"Metadata returned {len(rows)} topics instead of 1")
                 (row,) = rows
+                if bytes(row.topic_id) in self.broker_info.deleted_topic_ids:
+                    raise AssertionError("Metadata returns the ID of the deleted topic for the new one")
                 good = row.error_code == 0 and len(row.partitions) >= partitions
                 return (
                     row
@@ -118,6 +120,7 @@ class Kafka(Brokers):
 
             row = eventually(ready_topic)
             topic_id = row.topic_id
+        self.broker_info.topic_ids[name] = bytes(topic_id)
         if self.broker_info.assigns_topic_ids is None:
             self.broker_info.assigns_topic_ids = topic_id != NO_ID
         for index in range(partitions):

@@ -8,6 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from pykbroker_conformance.frame.turns import can_take_turns
 from wire.former_keywords import former_keywords
 
 if TYPE_CHECKING:
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
 
 
 TOO_FEW_BROKERS = "too few brokers"
+NO_CLUSTER_CHANGES = "the case could change more than its own resources (--allow-cluster-changes)"
 SET_SOURCES = (2, 3, 4)  # The values of ConfigSource for dynamic and static broker settings.
 
 
@@ -81,6 +83,24 @@ class Exclusive(Need):
         if broker_info.is_exclusive:
             return None
         return "the case would disturb other clients of a broker that the suite did not start (--start)"
+
+
+class ClusterChanges(Need):
+    """Permission to send requests that could change the whole cluster or an internal topic (foreign_changes.py)."""
+
+    @former_keywords(subject="broker_info")
+    def lack(self, broker_info: BrokerInfo) -> str | None:
+        return None if broker_info.allows_cluster_changes else NO_CLUSTER_CHANGES
+
+
+class Alone(ClusterChanges):
+    """Permission for cluster changes, and no other check at the same time (turns.py). Other clients may use the broker."""
+
+    @former_keywords(subject="broker_info")
+    def lack(self, broker_info: BrokerInfo) -> str | None:
+        if broker_info.is_exclusive or can_take_turns():
+            return super().lack(broker_info)
+        return "the case cannot run beside other checks (--workers 1)"
 
 
 @dataclass(frozen=True)

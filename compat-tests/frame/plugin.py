@@ -17,10 +17,11 @@ import pytest
 from pykbroker_conformance.former_cases import former_id
 from pykbroker_conformance.frame import known_failures
 from pykbroker_conformance.frame.broker_info import BrokerInfo
-from pykbroker_conformance.frame.cases import Check
-from pykbroker_conformance.frame.check_results import ROOT, Operands, case_of, result_of
+from pykbroker_conformance.frame.cases import Case, Check
+from pykbroker_conformance.frame.check_results import ROOT, Operands, case_of, controls_brokers, result_of
 from pykbroker_conformance.frame.housekeeping import detect_topic_ids
 from pykbroker_conformance.frame.kafka import Kafka
+from pykbroker_conformance.frame.needs import Feature
 from pykbroker_conformance.frame.report.results import (
     BLOCKED,
     SKIP_REASONS,
@@ -88,10 +89,18 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         metafunc.parametrize("check", checks, indirect=True, ids=[check.id for check in checks])
 
 
+def _runs_on_any_broker(item: pytest.Item, case: Case) -> bool:
+    """Return whether a fast case declares no need for a setting, an option or control of the broker."""
+    has_needs = any(not isinstance(need, Feature) for need in case.needs)
+    return not (has_needs or case.slow or controls_brokers(item))
+
+
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Let `-k` match a case's profile, and the former names of the case and its file."""
+    """Let `-k` match a case's profile, `needs_nothing`, and the former names of the case and its file."""
     if (case := case_of(item)) is not None and case.profile:
         item.extra_keyword_matches.add(f"profile_{case.profile}")
+    if case is not None and _runs_on_any_broker(item, case):
+        item.extra_keyword_matches.add("needs_nothing")
     if (former := former_id(item.nodeid)) != item.nodeid:
         file, _, name = former.partition("::")
         item.extra_keyword_matches.update((Path(file).name, name))

@@ -53,6 +53,36 @@ KRAFT = {
 }
 ZOOKEEPER = {**COMMON, "broker.id": "0", "zookeeper.session.timeout.ms": "2000"}
 
+# The values in the config/server.properties that Kafka ships, without addresses and paths.
+STOCK = {
+    "num.network.threads": "3",
+    "num.io.threads": "8",
+    "socket.send.buffer.bytes": "102400",
+    "socket.receive.buffer.bytes": "102400",
+    "socket.request.max.bytes": "104857600",
+    "num.partitions": "1",
+    "offsets.topic.replication.factor": "1",
+    "transaction.state.log.replication.factor": "1",
+    "transaction.state.log.min.isr": "1",
+    "log.retention.hours": "168",
+    "log.retention.check.interval.ms": "300000",
+}
+STOCK_KRAFT = {**STOCK, "num.recovery.threads.per.data.dir": "2", "log.segment.bytes": "1073741824"}
+STOCK_ZOOKEEPER = {
+    **STOCK,
+    "num.recovery.threads.per.data.dir": "1",
+    "zookeeper.connection.timeout.ms": "18000",
+    "group.initial.rebalance.delay.ms": "0",
+}
+
+
+def stock_settings(has_zookeeper: bool) -> dict[str, str]:
+    """Return the overrides that replace the settings for tests with those of Kafka's own server.properties."""
+    if has_zookeeper:
+        return dict.fromkeys([*COMMON, "zookeeper.session.timeout.ms"], "") | STOCK_ZOOKEEPER
+    removed = [*COMMON, "broker.session.timeout.ms", "broker.heartbeat.interval.ms"]
+    return dict.fromkeys(removed, "") | STOCK_KRAFT
+
 
 def jars(artifact: str) -> Path:
     """Return the directory with the jars of `poms/<artifact>.xml`, downloading them if needed, or raise Unavailable."""

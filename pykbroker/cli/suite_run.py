@@ -24,7 +24,7 @@ from pykbroker.client.errors import ADDRESS_HINT, CommandError
 from pykbroker.client.librdkafka import CONSUMER_PROTOCOL_SINCE, is_at_least, upgrade_hint
 from pykbroker.errors import ExitCode
 from pykbroker.installation.install_commands import install_command
-from pykbroker.processes.programs import quote_argument, split_command
+from pykbroker.processes.programs import split_command
 from pykbroker.text.addresses import format_address, parse_host_port
 from pykbroker.text.files import read_text
 from pykbroker.text.words import parse_list
@@ -57,12 +57,9 @@ def run(plan: SuitePlan) -> int:
     if plan.start is not None:
         from pykbroker_conformance.harness.command_broker import broker_name  # noqa: PLC0415
 
-        name, broker = broker_name(split_command(plan.start)), f"--start {quote_argument(plan.start)}"
-        broker += f" --nodes {plan.nodes}" if plan.nodes else ""
+        name = broker_name(split_command(plan.start))
     else:
-        name = broker_address(plan)
-        plan.address, broker = name, quote_argument(name)
-        broker += " --allow-cluster-changes" if plan.allow_cluster_changes else ""
+        name = plan.address = broker_address(plan)
     with TemporaryDirectory() as folder:
         files = {kind: path or os.path.join(folder, kind) for kind, path in plan.reports.items()}
         printed = [files[kind] for kind, path in plan.reports.items() if not path]
@@ -73,9 +70,13 @@ def run(plan: SuitePlan) -> int:
         elif results is not None:
             from pykbroker_conformance.frame.report.verdict import terminal_summary  # noqa: PLC0415
 
-            print_lines(terminal_summary(results, name, MAX_PRINTED_FINDINGS, broker))
+            print_lines(terminal_summary(results, name, MAX_PRINTED_FINDINGS))
     for warning in results.warnings if results else ():
         click.echo(f"pykbroker: warning: {warning}", err=True)
+    if code == 0 and results is not None and not results.has_run_a_check:
+        raise CommandError(
+            "no check ran, because each one lacks a feature, a setting or an option", USAGE_ERROR
+        )
     return code
 
 
@@ -204,18 +205,21 @@ class SuiteWatcher:
 
     def __init__(self, progress: Progress) -> None:
         self._progress = progress
+        self._failed: set[str] = set()
         self.results: Results | None = None
 
     def pytest_configure(self, config: pytest.Config) -> None:
         self._config = config
 
-    def pytest_runtest_logreport(self) -> None:
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if self.results is None:
             reporter: Any = self._config.pluginmanager.get_plugin("conformance-reporter")
             self.results = reporter.results
         assert self.results is not None
-        finished, failed = len(self.results.checks), len(self.results.failures())
-        self._progress.update(f"{finished} of {self.results.collected} checks, {failed} failed")
+        if report.failed or hasattr(report, "wasxfail"):
+            self._failed.add(report.nodeid)
+        finished = len(self.results.checks)
+        self._progress.update(f"{finished} of {self.results.collected} checks, {len(self._failed)} failed")
 
 
 def run_pytest(command_line: list[str]) -> tuple[Results | None, int]:

@@ -93,7 +93,7 @@ def test_failed_request_is_not_data_loss(tmp_path: Path, error: str, severity: s
         (
             "assert committed_values(kafka, topic) == [b'a']",
             ("==", [], [b"a"]),
-            "`committed_values(kafka, topic)` is [] instead of [b'a']",
+            "the list of committed record values is [] instead of [b'a']",
             "data loss",
         ),
         (
@@ -105,7 +105,7 @@ def test_failed_request_is_not_data_loss(tmp_path: Path, error: str, severity: s
         (
             "assert len(batches_in(row.records)) == 1",
             ("==", 4, 1),
-            "`len(batches_in(row.records))` is 4 instead of 1",
+            "the number of batches is 4 instead of 1",
             "client fails",
         ),
         ("assert row.error_message", ("==", 1, 2), "error_message is missing", "cosmetic"),
@@ -126,7 +126,7 @@ def test_python_error_is_explained() -> None:
     error = ValueError("not enough values to unpack (expected 1, got 0)")
     assert (
         diagnose(error, "(row,) = response.topics", None, "Metadata").text
-        == "the response lacks an expected entry"
+        == "the number of topics is 0 instead of 1"
     )
 
 

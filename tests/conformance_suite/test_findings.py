@@ -6,7 +6,9 @@ import shlex
 from pathlib import Path
 from typing import Any
 
-from pykbroker_conformance.frame import all_requests, api_name
+import pytest
+
+from pykbroker_conformance.frame import BrokerInfo, all_requests, api_name
 from pykbroker_conformance.frame.exchanges import COLUMNS, LINES, MAX_KEPT_BYTES, Exchange, Trace
 from pykbroker_conformance.frame.messages import frame
 from pykbroker_conformance.frame.report.findings import problems, shorten_reason
@@ -54,12 +56,26 @@ def test_summary_lists_areas() -> None:
         check("records/b.py::test_y", "pass"),
         check("records/b.py::test_z", "not served"),
         check("records/b.py::test_z", "other line", 1),
+        check("tools/c.py::test_x", "pass"),
+        check("tools/c.py::test_y", "other line"),
     )
     assert verdict(found, "kafka:9092") == [
-        "kafka:9092 matches Apache Kafka in 2 of 3 checks; 1 failed, in 1 case.",
-        "Failing areas: groups (1 of 2). Passing areas: records.",
-        "Skipped: 1 check for APIs or features that the broker does not advertise; 1 check for another Kafka version.",
+        "kafka:9092 matches Apache Kafka in 3 of 4 checks; 1 failed, in 1 case.",
+        "Failing areas: groups (1 of 2). Passing areas: tools. No failure, but not all checks ran: records.",
+        "Skipped: 1 check for APIs or features that the broker does not advertise; 2 checks for another Kafka version.",
     ]
+
+
+def test_each_area_shows_what_did_not_run_and_why() -> None:
+    reason = "no SSL listener is given (--listener)"
+    found = results(
+        check("groups/a.py::test_x", "pass"),
+        *(check("groups/a.py::test_y", "not observable", version, reason=reason) for version in range(3)),
+        check("groups/a.py::test_z", "blocked", reason="the suite cannot create a topic"),
+    )
+    rows = [line.split(maxsplit=4) for line in terminal_summary(found, "kafka:9092", 10).splitlines()]
+    assert ["groups", "1", "0", "4", f"{reason} (3)"] in rows
+    assert "<li>1: the suite cannot create a topic</li>" in page(found)
 
 
 def test_problems_sort_by_impact_with_known_failures_last() -> None:
@@ -73,7 +89,7 @@ def test_problems_sort_by_impact_with_known_failures_last() -> None:
     assert names == ["produce", "fetch", "quotas", "known"]
 
 
-def test_problems_sort_by_severity_first() -> None:
+def test_problems_of_one_case_sort_by_severity() -> None:
     found = results(
         check("groups/a.py::test_wording", api="Metadata", severity="cosmetic"),
         check("groups/a.py::test_rejected", api="Produce", severity="client fails"),
@@ -98,7 +114,6 @@ def test_cases_that_fail_for_one_reason_are_one_problem() -> None:
 
 
 def test_unexpected_error_code_is_one_problem() -> None:
-    """Cases that fail in the same other field may have different causes, so they stay separate."""
     unexpected = "ListGroups: the error is COORDINATOR_LOAD_IN_PROGRESS instead of NONE"
     other = "ListGroups: groups is [] instead of ['orders']"
     found = problems(
@@ -111,6 +126,55 @@ def test_unexpected_error_code_is_one_problem() -> None:
         (unexpected, 3),
         (other, 1),
     ]
+
+
+def test_problems_group_by_the_request_that_went_wrong() -> None:
+    """The cause of the most cases comes first, even before a possible loss of data."""
+    found = problems(
+        results(
+            check(
+                "a/a.py::test_lost",
+                api="Fetch",
+                title="Fetch: records is [] instead of [1]",
+                severity="data loss",
+            ),
+            check("a/a.py::test_1", api="Produce", title="ListOffsets: offset is 0 instead of 3"),
+            check("a/a.py::test_2", api="EndTxn", title="ListOffsets: offset is 1 instead of 2"),
+        )
+    )
+    assert [(problem.title, len(problem.findings)) for problem in found] == [
+        ("ListOffsets: offset is wrong", 2),
+        ("Fetch: records is [] instead of [1]", 1),
+    ]
+
+
+def test_page_omits_no_failed_case() -> None:
+    alike = [
+        check(f"a/a.py::test_alike_{number}", title="Fetch: offset is 0 instead of 1")
+        for number in range(300)
+    ]
+    others = [
+        check(f"a/a.py::test_other_{number}", title=f"Fetch: symptom {number}") for number in range(300)
+    ]
+    text = page(results(*alike, *others))
+    assert [each.id for each in (*alike, *others) if each.id.removeprefix(FOLDER + "/") not in text] == []
+
+
+@pytest.mark.parametrize(
+    ("command", "expected"),
+    [
+        ("b --set ssl.key.password=s3 --port {port}", "b --set ssl.key.password=HIDDEN --port {port}"),
+        ("env KAFKA_SSL_KEY_PASSWORD='s 3' b", "env KAFKA_SSL_KEY_PASSWORD=HIDDEN b"),
+        ("b --admin-password s3 -v", "b --admin-password HIDDEN -v"),
+        (
+            """b --set 'x.sasl.jaas.config=Module required user_a="s3";' -v""",
+            "b --set 'x.sasl.jaas.config=HIDDEN' -v",
+        ),
+        ("b --password-file users.txt", "b --password-file users.txt"),
+    ],
+)
+def test_start_command_is_reported_without_secrets(command: str, expected: str) -> None:
+    assert BrokerInfo("kafka:9092", started_by=command).description["started_by"] == expected
 
 
 def test_summary_gives_most_common_skip_reason() -> None:

@@ -23,7 +23,7 @@ from pykbroker_conformance.frame import (
     groups,
     make,
 )
-from pykbroker_conformance.frame.acls import EVERY_ACL, acl
+from pykbroker_conformance.frame.acls import EVERY_ACL, MATCH, acl
 from pykbroker_conformance.frame.admin import BROKER, GROUP_CONFIG, SET, TOPIC, alter, describe
 from pykbroker_conformance.frame.foreign_changes import CLUSTER_APIS, IS_TOO_BROAD, check_request
 from pykbroker_conformance.frame.housekeeping import protect_foreign_resources, upsertion
@@ -95,7 +95,10 @@ def state_of(broker: Broker, kafka: Kafka) -> dict[str, Any]:
         "topics": {
             name: (topic, broker.records(name, uncommitted=True)) for name, topic in broker.topics.items()
         },
-        "groups": {name: group for name, group in broker.groups.items() if name in TOPICS},
+        "groups": dict(broker.groups),
+        "configurations": send_request(
+            kafka, "ListConfigResources", resource_types=[16, 32]
+        ).config_resources,
         "transaction": send_request(
             kafka, "DescribeTransactions", transactional_ids=["payments"]
         ).transaction_states,
@@ -152,6 +155,9 @@ def test_guard_blocks_changes_of_foreign_resources(kafka: Kafka) -> None:
 
     assert is_blocked("ElectLeaders", topic_partitions=None)
     assert is_blocked("DeleteTopics", topics=[{"name": None, "topic_id": foreign_id}])
+    assert is_blocked(
+        "DeleteAcls", filters=[EVERY_ACL | {"resource_name_filter": own, "pattern_type_filter": MATCH}]
+    )
     assert is_blocked("InitProducerId", transactional_id="payments")
     assert is_blocked("IncrementalAlterConfigs", resources=[{"resource_type": BROKER, "resource_name": ""}])
     for name, expected in [

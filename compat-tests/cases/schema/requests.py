@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from pykbroker_conformance.frame import Kafka, Topic, all_requests, api_name, batch, make
-from pykbroker_conformance.frame.foreign_changes import check_request
+from pykbroker_conformance.frame import ClusterChanges, Kafka, Topic, all_requests, api_name, batch, make
+from pykbroker_conformance.frame.foreign_changes import CLUSTER_APIS, check_request
 from wire.schema import Message
 
 NOBODY = 9999  # an unused broker ID
@@ -355,6 +355,8 @@ def scene(kafka: Kafka) -> Scene:
 
 def well_formed(kafka: Kafka, api: Message) -> Any:
     """Return a request to which every broker that supports the API must respond."""
+    if api_name(api) in CLUSTER_APIS:
+        kafka.require(ClusterChanges())
     request = make(api, BUILDERS[api_name(api)](scene(kafka)))
     check_request(kafka.broker_info, request)  # Some cases send it as raw bytes.
     return request

@@ -10,7 +10,8 @@ from typing import Any
 
 from pykbroker_conformance.cases.schema.requests import APIS, BUILDERS, scene
 from pykbroker_conformance.cases.schema.test_responses import check_response
-from pykbroker_conformance.frame import Kafka, api_name, case, make
+from pykbroker_conformance.frame import ClusterChanges, Kafka, api_name, case, make
+from pykbroker_conformance.frame.foreign_changes import CLUSTER_APIS
 from wire.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
 from wire.messages.describe_delegation_token import DescribeDelegationTokenRequest
 from wire.messages.describe_log_dirs import DescribeLogDirsRequest
@@ -31,6 +32,8 @@ WITH_ARRAYS = tuple(
 
 def emptied(kafka: Kafka, api: Message, **changed: Any) -> Any:
     """Return the well-formed request with all top-level arrays empty, and then apply `changed`."""
+    if api_name(api) in CLUSTER_APIS:
+        kafka.require(ClusterChanges())
     values = BUILDERS[api_name(api)](scene(kafka))
     empty = {name: [] if isinstance(value, list) else value for name, value in values.items()}
     return make(api, {**empty, **changed})
@@ -79,7 +82,12 @@ def test_null_list_selects_everything(kafka: Kafka, api: Message, version: int) 
     check_response(kafka.request(emptied(kafka, api, **nulls), version))
 
 
-@case(ElectLeadersRequest, feature="null arrays", why="KIP-460; ReplicationControlManager.electLeaders")
+@case(
+    ElectLeadersRequest,
+    feature="null arrays",
+    why="KIP-460; ReplicationControlManager.electLeaders",
+    needs=(ClusterChanges(),),
+)
 def test_election_of_all(kafka: Kafka, version: int) -> None:
     """ElectLeaders with null topic_partitions, which selects all partitions, succeeds."""
     response = kafka.request(emptied(kafka, ElectLeadersRequest, topic_partitions=None), version)

@@ -13,12 +13,15 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from pykbroker_conformance.frame.report.results import CLIENT_FAILS, COSMETIC, DATA_LOSS
+from pykbroker_conformance.frame.report.subjects import Definitions, field_with, subject_of
 from pykbroker_conformance.harness.process import StartFailed
 from wire.errors import ErrorCode
 
 MAX_VALUE_CHARS = 70
 NO_VALUE = -1
 ERROR_CODE = re.compile(r"<ErrorCode\.(\w+): -?\d+>")
+UNIQUE_MARK = re.compile(r"-\d+-[0-9a-f]{6}-")  # In the names of names.py.
+UNPACKED = re.compile(r"\(expected (\d+)(?:, got (\d+))?\)")
 RELATIONS = {
     "==": "instead of", "is": "instead of", "in": "but must be in", "!=": "but must not be", "is not": "but must not be",
     "not in": "but must not be in", "<": "but must be below", "<=": "but must be at most", ">": "but must be above",
@@ -36,6 +39,14 @@ FENCING_ERRORS = {
     ErrorCode.STALE_MEMBER_EPOCH, ErrorCode.FENCED_INSTANCE_ID, ErrorCode.NOT_LEADER_OR_FOLLOWER,
     ErrorCode.NOT_ENOUGH_REPLICAS,
 }  # fmt: skip
+
+CONDITIONS = {
+    "closes": "the broker did not close the connection",
+    "wait_closed": "the broker did not close the connection",
+    "silent": "the broker responded or closed the connection, but must wait",
+    "is_seen": "the setting has no effect",
+}
+"""What it means if one of these helpers returns False."""
 
 MISSING_ENTRY = "the response lacks an expected entry"
 EXCEPTIONS = (
@@ -61,6 +72,16 @@ class Comparison(NamedTuple):
     expected: Any
 
 
+class Context(NamedTuple):
+    """The assignments of the failed statement's variables, and the response that was wrong."""
+
+    definitions: Definitions = lambda name: None
+    response: Any = None
+
+
+NO_CONTEXT = Context()
+
+
 class Diagnosis(NamedTuple):
     """`text` completes "API: ...". It is empty if the failure's own message says it best."""
 
@@ -69,38 +90,72 @@ class Diagnosis(NamedTuple):
 
 
 def diagnose(
-    error: BaseException, statement: str, operands: tuple[str, Any, Any] | None, api: str
+    error: BaseException,
+    statement: str,
+    operands: tuple[str, Any, Any] | None,
+    api: str,
+    context: Context = NO_CONTEXT,
 ) -> Diagnosis:
     """Diagnose a failure.
 
     Args:
         statement: The innermost statement of the suite that raised `error`.
         operands: The operator and the values of the last comparison that failed in an assertion.
-        api: The API of the last request.
+        api: The API of the response that was wrong.
     """
+    definitions = context.definitions
     test = _asserted(statement) if isinstance(error, AssertionError) else None
-    if (polled := getattr(error, "comparison", None)) is not None:
-        test, operands = polled[0], ("==", *polled[1:])
-    if isinstance(test, ast.Compare) and len(test.ops) == 1 and operands is not None:
-        found = [_describe(each, api) for each in _differences(Comparison(test.left, *operands))]
+    if differences := differences_of(error, statement, operands):
+        found = [_describe(each, api, context) for each in differences]
         severity = next(
             each for each in (DATA_LOSS, CLIENT_FAILS, COSMETIC) if each in {d.severity for d in found}
         )
         return Diagnosis("; ".join(each.text for each in found[:2]), severity)
     if test is not None:
         source = ast.unparse(test)
-        text = (
-            f"{test.attr} is missing" if isinstance(test, ast.Attribute) else f"`{_shorten(source)}` is false"
-        )
-        return Diagnosis(text, _severity_of(source))
+        return Diagnosis(_describe_condition(test, definitions), _severity_of(source))
     for kind, words, meaning in EXCEPTIONS:
         if isinstance(error, kind) and words in str(error):
+            if isinstance(error, ValueError) and (text := _describe_count(error, statement, definitions)):
+                return Diagnosis(text, _severity_of(statement) if meaning == MISSING_ENTRY else CLIENT_FAILS)
             return Diagnosis(meaning, _severity_of(statement) if meaning == MISSING_ENTRY else CLIENT_FAILS)
     if isinstance(error, AssertionError):
-        return Diagnosis(
-            "", _severity_of(str(error)) if polled is None and "`" in str(error) else CLIENT_FAILS
-        )
+        return Diagnosis("", _severity_of(str(error)) if "`" in str(error) else CLIENT_FAILS)
     return Diagnosis("the case cannot interpret the response")
+
+
+def differences_of(
+    error: BaseException, statement: str, operands: tuple[str, Any, Any] | None
+) -> list[Comparison]:
+    """Return the parts of a failed comparison that differ, or nothing for another failure."""
+    test = _asserted(statement) if isinstance(error, AssertionError) else None
+    if (polled := getattr(error, "comparison", None)) is not None:
+        test = polled[0]
+        operands = ("==", *polled[1:])
+    if isinstance(test, ast.Compare) and len(test.ops) == 1 and operands is not None:
+        return list(_differences(Comparison(test.left, *operands)))
+    return []
+
+
+def _describe_condition(test: ast.expr, definitions: Definitions) -> str:
+    called = test.func if isinstance(test, ast.Call) else None
+    if called and (meaning := CONDITIONS.get(ast.unparse(called).rpartition(".")[2])):
+        return meaning
+    is_negated = isinstance(test, ast.UnaryOp) and isinstance(test.op, ast.Not)
+    subject = subject_of(test.operand if is_negated else test, definitions)  # type: ignore[attr-defined]
+    if subject is None:
+        return f"`{_shorten(ast.unparse(test))}` is false"
+    return f"{subject} is set, but must be empty" if is_negated else f"{subject} is missing"
+
+
+def _describe_count(error: ValueError, statement: str, definitions: Definitions) -> str | None:
+    """Describe an assignment such as `(row,) = response.topics` that got another number of entries."""
+    counts = UNPACKED.search(str(error))
+    with suppress(SyntaxError, IndexError):
+        node = ast.parse(statement).body[0]
+        if counts and isinstance(node, ast.Assign) and (subject := subject_of(node.value, definitions)):
+            return f"the number of {subject} is {counts[2] or 'higher'} instead of {counts[1]}"
+    return None
 
 
 def _asserted(statement: str) -> ast.expr | None:
@@ -128,15 +183,18 @@ def _differences(whole: Comparison) -> Iterator[Comparison]:
         yield from _differences(each)
 
 
-def _describe(found: Comparison, api: str) -> Diagnosis:
+def _describe(found: Comparison, api: str, context: Context) -> Diagnosis:
     source, relation = ast.unparse(found.source), RELATIONS.get(found.operator, found.operator)
     wanted = [*found.expected] if isinstance(found.expected, tuple | list | set) else [found.expected]
-    is_code = source.endswith("error_code") or any(isinstance(each, ErrorCode) for each in wanted)
+    subject = subject_of(found.source, context.definitions) or field_with(found.actual, context.response)
+    is_code = (subject or source).endswith("error_code") or any(
+        isinstance(each, ErrorCode) for each in wanted
+    )
     if is_code and all(isinstance(each, int) for each in (found.actual, *wanted)):
         text = f"the error is {_error_name(found.actual)} {relation} {', '.join(map(_error_name, wanted))}"
         return Diagnosis(text, _severity_of_code(found.actual, wanted, api))
-    name = found.source.attr if isinstance(found.source, ast.Attribute) else f"`{_shorten(source)}`"
-    text = f"{name} is {_shorten(repr(found.actual))} {relation} {_shorten(repr(found.expected))}"
+    name = subject or f"`{_shorten(source)}`"
+    text = f"{name} is {_format(found.actual)} {relation} {_format(found.expected)}"
     if found.expected == NO_VALUE and "committed_offset" not in source:
         return Diagnosis(text, COSMETIC)  # Clients ignore a field that Kafka leaves unset.
     if found.expected is None and found.actual == []:
@@ -164,6 +222,11 @@ def _severity_of_code(actual: int, wanted: list[int], api: str) -> str:
 
 def _error_name(code: int) -> str:
     return known.name if (known := ErrorCode(code)) == code else str(code)
+
+
+def _format(value: Any) -> str:
+    is_id = isinstance(value, bytes) and len(value) == 16 and not value.isalnum()
+    return value.hex() if is_id else _shorten(UNIQUE_MARK.sub("-", repr(value)))
 
 
 def _shorten(text: str) -> str:

@@ -1,6 +1,7 @@
 """The grouping of failed checks for reports.
 
-A finding is a case that failed in one or more versions. A problem is a group of findings with the same symptom.
+A finding is a case that failed in one or more versions. A problem is a group of findings in which the same request
+went wrong in the same way, whatever their cases test.
 """
 
 from __future__ import annotations
@@ -15,7 +16,9 @@ from pykbroker.processes.programs import quote_argument
 from pykbroker_conformance.frame.report.impact import describe_impact, rank
 from pykbroker_conformance.frame.report.results import (
     CLIENT_FAILS,
+    DATA_LOSS,
     FAIL,
+    HISTORY_HEADING,
     KNOWN,
     NO_TOPIC,
     PASS,
@@ -28,7 +31,10 @@ RAN = PASS, FAIL, KNOWN
 SERVER_ERROR = "error_code: -1 UNKNOWN_SERVER_ERROR"
 EXCEPTION_PREFIX = re.compile(r"(\w+\.)*[A-Z]\w+: ")  # The exception type before a message.
 PYTHON_ERROR = re.compile(r"(Value|Index|Key|Type|Attribute)Error\b|StopIteration")
-UNEXPECTED_ERROR = re.compile(r": the error is \w+ instead of NONE$")
+WRONG_ERROR = re.compile(
+    r"(?P<api>\w+): the error is (?P<actual>\w+) (instead of|but must be in) (?P<expected>\w+)"
+)
+WRONG_FIELD = re.compile(r"(?P<api>\w+): (?!the response)(?P<field>[\w\[\]. ',]+?) (is|has) ")
 ERROR_CODE = re.compile(r"<ErrorCode\.(\w+): (-?\d+)>")
 
 
@@ -69,6 +75,8 @@ class Finding:
     @property
     def found(self) -> str:
         example = self.example
+        if HISTORY_HEADING in example.reason:
+            return EXCEPTION_PREFIX.sub("", example.reason, count=1)
         reason = shorten_reason(example.reason)
         is_python_error = example.title and PYTHON_ERROR.match(example.reason)
         return example.ended or (
@@ -99,7 +107,8 @@ class Problem:
     @property
     def title(self) -> str:
         example = self.findings[0].example
-        if common := self.symptom or symptom(example) or example.title:
+        titles = {finding.example.title for finding in self.findings}
+        if common := fatal_symptom(example) or (example.title if len(titles) == 1 else self.symptom):
             return common
         return (
             f"{example.api}: {example.feature}" if example.api and example.feature else self.findings[0].where
@@ -107,13 +116,14 @@ class Problem:
 
 
 def problems(results: Results) -> list[Problem]:
-    """Return the problems: by severity, then those with several cases, then by impact. Known failures come last."""
+    """Return the problems: those that explain the most cases first, then by severity and impact. Known ones come last."""
     common: dict[str, list[Finding]] = {}
     for finding in findings(results):
         common.setdefault(symptom(finding.example) or finding.case, []).append(finding)
     found = [Problem(group, key if len(group) > 1 else "") for key, group in common.items()]
     return sorted(
-        found, key=lambda each: (each.findings[0].is_known, SEVERITIES.index(each.severity), not each.symptom)
+        found,
+        key=lambda each: (each.findings[0].is_known, -len(each.findings), SEVERITIES.index(each.severity)),
     )
 
 
@@ -140,7 +150,22 @@ def findings(results: Results) -> list[Finding]:
 
 
 def symptom(check: Result) -> str:
-    """Describe the failure if it is of a kind that usually has one cause and fails many cases, or return ""."""
+    """Name the request that went wrong and how, without the values of one case, or return ""."""
+    if fatal := fatal_symptom(check):
+        return fatal
+    if wrong := WRONG_ERROR.match(check.title):
+        if wrong["actual"] == "NONE":
+            consequence = ", which can lose or duplicate data" if check.severity == DATA_LOSS else ""
+            return f"{wrong['api']}: it accepts requests that Kafka rejects{consequence}"
+        expected = "NONE" if wrong["expected"] == "NONE" else "another error"
+        return f"{wrong['api']}: the error is {wrong['actual']} instead of {expected}"
+    if wrong := WRONG_FIELD.match(check.title):
+        return f"{wrong['api']}: {wrong['field']} is wrong"
+    return check.title
+
+
+def fatal_symptom(check: Result) -> str:
+    """Describe a failure that leaves the case without a usable response, or return ""."""
     if check.ended:
         return "The broker crashes or hangs."
     if check.step:
@@ -154,8 +179,6 @@ def symptom(check: Result) -> str:
             return f"The {name} response does not match its schema."
         if SERVER_ERROR in exchange["response"]:
             return f"{name} returns UNKNOWN_SERVER_ERROR."
-    if UNEXPECTED_ERROR.search(check.title):
-        return check.title
     return f"{NO_TOPIC.capitalize()}." if NO_TOPIC in check.reason else ""
 
 

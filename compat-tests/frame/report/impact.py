@@ -118,14 +118,15 @@ def describe_impact(check: Result) -> str:
         return SCENARIO
     if TOOLS in check.id:
         return f"Affects users of {check.feature}."
-    index = IMPACT_RANKS.get(check.api or "")
+    api = check.culprit or check.api or ""
+    index = IMPACT_RANKS.get(api)
     if index is None:
         return ""
-    return f"{SCHEMA if check.kind == 'schema' else ''} {check.api} is sent by {USERS[index].senders}".strip()
+    return f"{SCHEMA if check.kind == 'schema' else ''} {api} is sent by {USERS[index].senders}".strip()
 
 
 def rank(check: Result) -> tuple[int, int]:
     """Return a sort key for impact: client scenarios, tools, schema, behavior and hostile input, each by API."""
     kinds = {"client": 0, "schema": 2, "hostile": 4}
     kind = 1 if TOOLS in check.id else kinds.get(check.kind, 3)
-    return kind, IMPACT_RANKS.get(check.api or "", len(USERS))
+    return kind, IMPACT_RANKS.get(check.culprit or check.api or "", len(USERS))

@@ -9,8 +9,9 @@ from pathlib import Path
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
-from pykbroker.processes.programs import quote_argument
-from pykbroker_conformance.frame.report.findings import by_area, problems
+from pykbroker_conformance.frame.report.areas import areas
+from pykbroker_conformance.frame.report.findings import problems
+from pykbroker_conformance.frame.report.rerun import broker_arguments
 from pykbroker_conformance.frame.report.results import (
     FAIL,
     KNOWN,
@@ -33,7 +34,7 @@ from pykbroker_conformance.frame.report.wire_text import (
 
 MAX_PROBLEMS = 60  # Further problems are listed without their requests.
 MAX_EXCHANGES = 5
-MAX_LIST_ITEMS = 200
+MAX_INDEX_ITEMS = 200
 
 # A cell takes the color of the first of these verdicts that it contains.
 COLOUR_ORDER = FAIL, KNOWN, PASS, NOT_OBSERVABLE, *SKIP_REASONS
@@ -93,18 +94,12 @@ def page(results: Results) -> str:
     address = results.broker.get("bootstrap") or "HOST:PORT"
     name = results.broker.get("name") or "foreign"
     name = address if name == "foreign" else name
-    command = results.broker.get("started_by")
-    broker = f"--start {quote_argument(command)}" if command else quote_argument(address)
-    if command and (count := results.broker.get("brokers", 1)) > 1:
-        broker += f" --nodes {count}"
-    elif results.broker.get("allows_cluster_changes"):
-        broker += " --allow-cluster-changes"
     return environment.get_template("page.html.jinja").render(
         results=results,
         name=name,
-        broker=broker,
+        broker=broker_arguments(results.broker),
         verdict=verdict(results, name),
-        areas={area: cell(found) for area, found in by_area(results).items()},
+        areas=areas(results),
         index={
             each: [
                 (n, p) for n, p in enumerate(found, 1) if p.severity == each and not p.findings[0].is_known
@@ -114,8 +109,8 @@ def page(results: Results) -> str:
         problems=found[:MAX_PROBLEMS],
         further=found[MAX_PROBLEMS:],
         exchange_of=exchange_of,
+        max_index_items=MAX_INDEX_ITEMS,
         max_exchanges=MAX_EXCHANGES,
-        max_list_items=MAX_LIST_ITEMS,
         versions=range(last + 1),
         apis=[row(name, found, last) for name, found in apis],
         others=_others([check for check in checks if check.api is None]),

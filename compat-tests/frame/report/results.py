@@ -40,6 +40,7 @@ SKIP_REASONS = {
 VERDICTS = PASS, FAIL, KNOWN, *SKIP_REASONS  # In column order.
 
 NOW_PASSES = "A known failure passes: remove it from the file, or start its reason with `flaky:`"
+HISTORY_HEADING = ", after this history:"
 NO_TOPIC = "cannot create the topic for the check"
 CANNOT_RESTART = "the suite cannot restart a broker given with --bootstrap"
 
@@ -72,6 +73,8 @@ class Result:
     duration_s: float = 0.0
     exchanges: list[dict[str, Any]] = field(default_factory=list)
     difference: str | None = None  # The row of docs/differences.md that the case also accepts.
+    culprit: str = ""  # The API whose response was wrong. It can differ from `api`, which the case tests.
+    undeclared: str = ""  # The API of a request for which the case should have declared ClusterChanges().
 
     def as_dict(self) -> dict[str, Any]:
         return vars(self).copy()
@@ -95,9 +98,11 @@ class Results:
             self.checks[result.id] = result
             return
         duration_s = known.duration_s + result.duration_s
+        undeclared = known.undeclared or result.undeclared
         if known.verdict == PASS or result.verdict == FAIL:
             known = self.checks[result.id] = result
         known.duration_s = duration_s
+        known.undeclared = undeclared
 
     def counts(self, of: list[Result] | None = None) -> dict[str, int]:
         """Count the verdicts of the given results, by default of all."""
@@ -112,6 +117,10 @@ class Results:
             groups.setdefault(key, []).append(result)
         for (_, name), results in sorted(groups.items()):
             yield name, results
+
+    @property
+    def has_run_a_check(self) -> bool:
+        return any(result.verdict not in SKIP_REASONS for result in self.checks.values())
 
     def failures(self) -> list[Result]:
         return [result for result in self.checks.values() if result.verdict in (FAIL, KNOWN)]

@@ -14,9 +14,13 @@ def parse_file(file: Path) -> ast.Module:
 
 def statement_at(file: Path, line: int) -> str:
     """Return the statement at this line, joined into one line. pytest's own lookup scans all modules and is slow."""
-    lines, spans = _statements(file)
-    first, last = max((span for span in spans if span[0] <= line <= span[1]), default=(line, line))
-    return " ".join(" ".join(lines[first - 1 : last]).split())
+    first, last = span_at(file, line)
+    return " ".join(" ".join(_statements(file)[0][first - 1 : last]).split())
+
+
+def span_at(file: Path, line: int) -> tuple[int, int]:
+    """Return the first and the last line of the simple statement at this line."""
+    return max((span for span in _statements(file)[1] if span[0] <= line <= span[1]), default=(line, line))
 
 
 @cache

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pykbroker_conformance.frame import Kafka, Setting, Topic, case, eventually
+from pykbroker_conformance.frame import ClusterChanges, Kafka, Setting, Topic, case, eventually
 from pykbroker_conformance.frame.admin import (
     APPEND,
     BROKER,
@@ -362,10 +362,17 @@ def test_replace_of_unknown_topic(kafka: Kafka) -> None:
 @case(AlterConfigsRequest, versions="latest", feature="replace configs", why="ConfigAdminManager.preprocess")
 def test_replace_of_unknown_kind(kafka: Kafka, kind: int) -> None:
     """AlterConfigs returns INVALID_REQUEST for an unknown resource type and for BROKER_LOGGER, which is incremental only."""
+    if kind == BROKER_LOGGER:
+        kafka.require(ClusterChanges())
     assert replace(kafka, kind, str(min(kafka.nodes)), ("a", "1")).error_code == ErrorCode.INVALID_REQUEST
 
 
-@case(AlterConfigsRequest, feature="replace configs", why="DynamicBrokerConfig.validate")
+@case(
+    AlterConfigsRequest,
+    feature="replace configs",
+    why="DynamicBrokerConfig.validate",
+    needs=(ClusterChanges(),),
+)
 def test_replace_read_only(kafka: Kafka) -> None:
     """Altering a read-only broker config returns INVALID_REQUEST."""
     row = replace(kafka, BROKER, str(min(kafka.nodes)), ("broker.id", "5"))

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from pykbroker_conformance.frame import Kafka, case, eventually, make
+from pykbroker_conformance.frame import ClusterChanges, Kafka, case, eventually, make
 from pykbroker_conformance.frame.admin import (
     APPEND,
     BROKER,
@@ -69,7 +69,7 @@ def sources(kafka: Kafka, key: str) -> list[tuple[str, int]]:
     return [(each.value, each.source) for each in found.synonyms]
 
 
-@case(IncrementalAlterConfigsRequest, feature=FEATURE, why=WHY, also=ALSO)
+@case(IncrementalAlterConfigsRequest, feature=FEATURE, why=WHY, also=ALSO, needs=(ClusterChanges(),))
 def test_one_broker(kafka: Kafka, version: int) -> None:
     """A per-broker config overrides the default without a restart, and DELETE removes the override."""
     key = ("log.index.interval.bytes", "log.segment.delete.delay.ms")[version]
@@ -80,7 +80,7 @@ def test_one_broker(kafka: Kafka, version: int) -> None:
     eventually(lambda: sources(kafka, key) == before)
 
 
-@case(IncrementalAlterConfigsRequest, feature=FEATURE, why=WHY, also=ALSO)
+@case(IncrementalAlterConfigsRequest, feature=FEATURE, why=WHY, also=ALSO, needs=(ClusterChanges(),))
 def test_all_brokers(kafka: Kafka, version: int) -> None:
     """An empty broker name sets the cluster-wide default, which is described with source DYNAMIC_DEFAULT_BROKER_CONFIG."""
     key = ("log.cleaner.delete.retention.ms", "log.cleaner.max.compaction.lag.ms")[version]
@@ -93,7 +93,14 @@ def test_all_brokers(kafka: Kafka, version: int) -> None:
     eventually(lambda: sources(kafka, key) == before)
 
 
-@case(IncrementalAlterConfigsRequest, versions="latest", feature=FEATURE, why=WHY, also=ALSO)
+@case(
+    IncrementalAlterConfigsRequest,
+    versions="latest",
+    feature=FEATURE,
+    why=WHY,
+    also=ALSO,
+    needs=(ClusterChanges(),),
+)
 def test_one_over_all(kafka: Kafka) -> None:
     """A per-broker config takes precedence over the cluster-wide default."""
     key = "background.threads"
@@ -104,7 +111,14 @@ def test_one_over_all(kafka: Kafka) -> None:
     eventually(lambda: sources(kafka, key) == before)
 
 
-@case(IncrementalAlterConfigsRequest, versions="latest", feature=FEATURE, why=WHY, also=ALSO)
+@case(
+    IncrementalAlterConfigsRequest,
+    versions="latest",
+    feature=FEATURE,
+    why=WHY,
+    also=ALSO,
+    needs=(ClusterChanges(),),
+)
 def test_topics_follow(kafka: Kafka) -> None:
     """A topic inherits a dynamic broker config as the default of the corresponding topic config."""
     key, topic = "log.message.timestamp.before.max.ms", kafka.topic()
@@ -121,7 +135,14 @@ def test_topics_follow(kafka: Kafka) -> None:
         assert (found.synonyms[0].name, found.synonyms[0].source) == (key, DYNAMIC_BROKER)
 
 
-@case(IncrementalAlterConfigsRequest, versions="latest", feature=FEATURE, why=WHY, also=ALSO)
+@case(
+    IncrementalAlterConfigsRequest,
+    versions="latest",
+    feature=FEATURE,
+    why=WHY,
+    also=ALSO,
+    needs=(ClusterChanges(),),
+)
 def test_validate_only(kafka: Kafka) -> None:
     """With validate_only, a change to a broker config succeeds but is not applied."""
     before = sources(kafka, "num.network.threads")
@@ -134,7 +155,13 @@ def test_validate_only(kafka: Kafka) -> None:
     "key", ["broker.id", "log.retention.hours", "offsets.topic.num.partitions", "log.dirs"]
 )
 @pytest.mark.parametrize("scope", ["one", "all"])
-@case(IncrementalAlterConfigsRequest, versions="latest", feature=FEATURE, why="DynamicBrokerConfig.validate")
+@case(
+    IncrementalAlterConfigsRequest,
+    versions="latest",
+    feature=FEATURE,
+    why="DynamicBrokerConfig.validate",
+    needs=(ClusterChanges(),),
+)
 def test_read_only(kafka: Kafka, key: str, scope: str) -> None:
     """Altering a read-only broker config returns INVALID_REQUEST with an error message."""
     row = alter(kafka, BROKER, node(kafka) if scope == "one" else "", (key, SET, "5"))
@@ -142,7 +169,13 @@ def test_read_only(kafka: Kafka, key: str, scope: str) -> None:
     assert row.error_message
 
 
-@case(IncrementalAlterConfigsRequest, versions="latest", feature=FEATURE, why="DynamicBrokerConfig.validate")
+@case(
+    IncrementalAlterConfigsRequest,
+    versions="latest",
+    feature=FEATURE,
+    why="DynamicBrokerConfig.validate",
+    needs=(ClusterChanges(),),
+)
 def test_one_broker_alone(kafka: Kafka) -> None:
     """Setting `listeners` as a cluster-wide default returns INVALID_REQUEST, because it is a per-broker config."""
     row = alter(kafka, BROKER, "", ("listeners", SET, "PLAINTEXT://127.0.0.1:1"))
@@ -150,7 +183,13 @@ def test_one_broker_alone(kafka: Kafka) -> None:
 
 
 @pytest.mark.parametrize("value", ["x", "-1", "", "1.5"])
-@case(IncrementalAlterConfigsRequest, versions="latest", feature=FEATURE, why="DynamicBrokerConfig.validate")
+@case(
+    IncrementalAlterConfigsRequest,
+    versions="latest",
+    feature=FEATURE,
+    why="DynamicBrokerConfig.validate",
+    needs=(ClusterChanges(),),
+)
 def test_invalid_value(kafka: Kafka, value: str) -> None:
     """An invalid value for a broker config returns INVALID_REQUEST, not INVALID_CONFIG as for a topic."""
     row = alter(kafka, BROKER, node(kafka), ("log.cleaner.threads", SET, value))
@@ -158,14 +197,27 @@ def test_invalid_value(kafka: Kafka, value: str) -> None:
 
 
 @pytest.mark.parametrize("operation", [APPEND, SUBTRACT], ids=["append", "subtract"])
-@case(IncrementalAlterConfigsRequest, versions="latest", feature=FEATURE, why="ConfigurationControlManager")
+@case(
+    IncrementalAlterConfigsRequest,
+    versions="latest",
+    feature=FEATURE,
+    why="ConfigurationControlManager",
+    needs=(ClusterChanges(),),
+)
 def test_list_operation_on_a_number(kafka: Kafka, operation: int) -> None:
     """APPEND and SUBTRACT return INVALID_CONFIG for a broker config that is not a list."""
     row = alter(kafka, BROKER, node(kafka), ("log.cleaner.threads", operation, "1"))
     assert row.error_code == ErrorCode.INVALID_CONFIG
 
 
-@case(IncrementalAlterConfigsRequest, versions="latest", feature=FEATURE, why=WHY, also=ALSO)
+@case(
+    IncrementalAlterConfigsRequest,
+    versions="latest",
+    feature=FEATURE,
+    why=WHY,
+    also=ALSO,
+    needs=(ClusterChanges(),),
+)
 def test_unknown_setting(kafka: Kafka) -> None:
     """The broker stores an unknown config for use by plugins, and describes it as sensitive with a null value."""
     key = kafka.name("my.plugin")
@@ -182,6 +234,7 @@ def test_unknown_setting(kafka: Kafka) -> None:
     versions="latest",
     feature=FEATURE,
     why="ConfigAdminManager.validateResourceNameIsCurrentNodeId",
+    needs=(ClusterChanges(),),
 )
 def test_another_broker(kafka: Kafka, api: Any, name: str) -> None:
     """A broker resource whose name is not the receiving broker's ID returns INVALID_REQUEST."""
@@ -195,7 +248,14 @@ def test_another_broker(kafka: Kafka, api: Any, name: str) -> None:
 
 
 # The reference broker needs Log4j for this case.
-@case(IncrementalAlterConfigsRequest, feature="broker loggers", why="KIP-412", also=ALSO, line="4.x")
+@case(
+    IncrementalAlterConfigsRequest,
+    feature="broker loggers",
+    why="KIP-412",
+    also=ALSO,
+    line="4.x",
+    needs=(ClusterChanges(),),
+)
 def test_logger_level(kafka: Kafka) -> None:
     """Setting the root logger to its current level succeeds."""
     level = entry(kafka, BROKER_LOGGER, node(kafka), "root").value
@@ -219,6 +279,7 @@ def test_logger_level(kafka: Kafka) -> None:
     feature="broker loggers",
     why="RuntimeLoggerManager.validateLogLevelConfigs",
     line="4.x",  # needs Log4j
+    needs=(ClusterChanges(),),
 )
 def test_logger_refused(kafka: Kafka, logger: str, operation: int, value: str | None, code: int) -> None:
     """An unknown level or logger returns INVALID_CONFIG. Deleting the root logger's level returns INVALID_REQUEST."""
@@ -226,7 +287,13 @@ def test_logger_refused(kafka: Kafka, logger: str, operation: int, value: str | 
 
 
 @pytest.mark.parametrize("operation", [APPEND, SUBTRACT], ids=["append", "subtract"])
-@case(IncrementalAlterConfigsRequest, versions="latest", feature="broker loggers", why="RuntimeLoggerManager")
+@case(
+    IncrementalAlterConfigsRequest,
+    versions="latest",
+    feature="broker loggers",
+    why="RuntimeLoggerManager",
+    needs=(ClusterChanges(),),
+)
 def test_list_operation_on_a_logger(kafka: Kafka, operation: int) -> None:
     """APPEND and SUBTRACT return INVALID_REQUEST for a logger."""
     row = alter(kafka, BROKER_LOGGER, node(kafka), ("root", operation, "INFO"))

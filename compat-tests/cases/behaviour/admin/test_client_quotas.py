@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pykbroker_conformance.frame import Kafka, case, eventually, make
+from pykbroker_conformance.frame import ClusterChanges, Kafka, case, eventually, make
 from wire.errors import ErrorCode
 from wire.messages.alter_client_quotas import AlterClientQuotasRequest
 from wire.messages.describe_client_quotas import DescribeClientQuotasRequest
@@ -215,7 +215,7 @@ def test_quotas_of_users_and_clients(kafka: Kafka, key: str, kinds: tuple[str, .
     assert tried(kafka, [(kind, kafka.name("x")) for kind in kinds], (key, 10.0)) == 0
 
 
-@case(AlterClientQuotasRequest, feature=FEATURE, why="KIP-612")
+@case(AlterClientQuotasRequest, feature=FEATURE, why="KIP-612", needs=(ClusterChanges(),))
 def test_quota_of_an_address(kafka: Kafka) -> None:
     """An IP address and the default IP entity accept a connection_creation_rate quota."""
     assert tried(kafka, [("ip", "192.0.2.7")], (CONNECTIONS, 10.0)) == 0
@@ -243,6 +243,9 @@ def test_quota_of_an_address(kafka: Kafka) -> None:
 @case(AlterClientQuotasRequest, versions="latest", feature=FEATURE, why=WHY)
 def test_bad_entity_or_key(kafka: Kafka, entity: Entity, key: str) -> None:
     """An invalid entity, or a quota key that does not apply to the entity, returns INVALID_REQUEST."""
+    if all(name != "x" for _, name in entity):
+        kafka.require(ClusterChanges())
+    entity = [(kind, kafka.name("entity") if name == "x" else name) for kind, name in entity]
     assert tried(kafka, entity, (key, 10.0)) == ErrorCode.INVALID_REQUEST
 
 

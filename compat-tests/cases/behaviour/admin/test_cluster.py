@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pykbroker_conformance.frame import Feature, Kafka, case, eventually, make
+from pykbroker_conformance.frame import ClusterChanges, Feature, Kafka, case, eventually, make
 from pykbroker_conformance.frame.admin import (
     BROKER,
     CLIENT_METRICS,
@@ -187,7 +187,13 @@ def update(kafka: Kafka, *rows: tuple[str, int, int], validate_only: bool = True
     [("no.such.feature", 1, 1), ("", 1, 1), ("metadata.version", 999, 1), ("group.version", -1, 1), ("group.version", 0, 1)],
     ids=str,
 )  # fmt: skip
-@case(UpdateFeaturesRequest, feature=FEATURES, why="KIP-584, KIP-778; FeatureControlManager", line="4.x")
+@case(
+    UpdateFeaturesRequest,
+    feature=FEATURES,
+    why="KIP-584, KIP-778; FeatureControlManager",
+    line="4.x",
+    needs=(ClusterChanges(),),
+)
 def test_feature_refused(kafka: Kafka, row: tuple[str, int, int]) -> None:
     """An unknown feature, an unsupported level, or a downgrade requested as an upgrade returns INVALID_UPDATE_VERSION."""
     response = update(kafka, row, validate_only=False)
@@ -196,14 +202,25 @@ def test_feature_refused(kafka: Kafka, row: tuple[str, int, int]) -> None:
 
 
 @case(
-    UpdateFeaturesRequest, versions="1+", feature=FEATURES, why="KIP-778; FeatureControlManager", line="4.x"
+    UpdateFeaturesRequest,
+    versions="1+",
+    feature=FEATURES,
+    why="KIP-778; FeatureControlManager",
+    line="4.x",
+    needs=(ClusterChanges(),),
 )
 def test_unknown_upgrade_type(kafka: Kafka) -> None:
     """An unknown upgrade type returns INVALID_UPDATE_VERSION."""
     assert update(kafka, ("group.version", 1, 0)).error_code == ErrorCode.INVALID_UPDATE_VERSION
 
 
-@case(UpdateFeaturesRequest, feature=FEATURES, why="FeatureControlManager.updateFeatures", line="4.x")
+@case(
+    UpdateFeaturesRequest,
+    feature=FEATURES,
+    why="FeatureControlManager.updateFeatures",
+    line="4.x",
+    needs=(ClusterChanges(),),
+)
 def test_one_bad_feature(kafka: Kafka) -> None:
     """One invalid update fails the entire request with INVALID_UPDATE_VERSION and no per-feature results."""
     response = update(kafka, ("no.such.feature", 1, 1), ("group.version", 1, 1))
@@ -217,7 +234,7 @@ def test_one_bad_feature(kafka: Kafka) -> None:
     feature=FEATURES,
     why="KIP-778",
     line="4.x",
-    needs=(Feature("metadata.version"),),
+    needs=(Feature("metadata.version"), ClusterChanges()),
 )
 def test_same_level(kafka: Kafka) -> None:
     """Updating a feature to its current level succeeds."""
@@ -225,7 +242,7 @@ def test_same_level(kafka: Kafka) -> None:
     assert update(kafka, ("metadata.version", level, 1)).error_code == 0
 
 
-@case(UpdateFeaturesRequest, feature=FEATURES, why="KIP-584")
+@case(UpdateFeaturesRequest, feature=FEATURES, why="KIP-584", needs=(ClusterChanges(),))
 def test_no_features(kafka: Kafka) -> None:
     """A request with no feature updates succeeds with no results."""
     response = update(kafka)
@@ -236,7 +253,12 @@ def test_no_features(kafka: Kafka) -> None:
 
 
 @pytest.mark.parametrize("broker", [4242, -1, 2**31 - 1])
-@case(UnregisterBrokerRequest, feature=CLUSTER, why="KIP-631; ClusterControlManager.unregisterBroker")
+@case(
+    UnregisterBrokerRequest,
+    feature=CLUSTER,
+    why="KIP-631; ClusterControlManager.unregisterBroker",
+    needs=(ClusterChanges(),),
+)
 def test_unregister_unknown_broker(kafka: Kafka, broker: int) -> None:
     """Unregistering an unknown broker returns BROKER_ID_NOT_REGISTERED with an error message."""
     response = kafka.request(UnregisterBrokerRequest(broker_id=broker))
@@ -249,7 +271,10 @@ def test_unregister_unknown_broker(kafka: Kafka, broker: int) -> None:
 
 @pytest.mark.parametrize("controller", [4242, -1, 2**31 - 1])
 @case(
-    UnregisterControllerRequest, feature=CLUSTER, why="KIP-1312; ClusterControlManager.unregisterController"
+    UnregisterControllerRequest,
+    feature=CLUSTER,
+    why="KIP-1312; ClusterControlManager.unregisterController",
+    needs=(ClusterChanges(),),
 )
 def test_unregister_unknown_controller(kafka: Kafka, controller: int) -> None:
     """Unregistering an unknown controller returns CONTROLLER_ID_NOT_REGISTERED with an error message."""
@@ -263,6 +288,7 @@ def test_unregister_unknown_controller(kafka: Kafka, controller: int) -> None:
     feature=CLUSTER,
     why="KIP-1312; QuorumController.unregisterController",
     also=(DescribeQuorumRequest,),
+    needs=(ClusterChanges(),),
 )
 def test_active_controller_cannot_be_unregistered(kafka: Kafka) -> None:
     """Unregistering the active controller returns INVALID_REQUEST, and the controller stays active."""
@@ -365,6 +391,7 @@ def test_quorum_names_its_partition(kafka: Kafka) -> None:
     versions="0-1",
     feature="features",
     why="KIP-584; KafkaController.processFeatureUpdates",
+    needs=(ClusterChanges(),),
 )
 def test_failed_update_names_its_feature(kafka: Kafka) -> None:
     """Before v2, a rejected update fails the whole request, or has a result with the feature's name."""

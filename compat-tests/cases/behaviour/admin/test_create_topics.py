@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pykbroker_conformance.frame import Brokers, Kafka, case, eventually
+from pykbroker_conformance.frame import Brokers, ClusterChanges, Kafka, case, eventually
 from pykbroker_conformance.frame.admin import (
     TOPIC,
     TOPIC_CONFIG,
@@ -189,6 +189,7 @@ def test_none(kafka: Kafka) -> None:
     versions="latest",
     feature="create topics",
     why="KIP-595; KafkaApis.handleCreateTopicsRequest",
+    needs=(ClusterChanges(),),
 )
 def test_metadata_log(kafka: Kafka) -> None:
     """Creating __cluster_metadata returns INVALID_REQUEST."""

@@ -99,7 +99,8 @@ def test_topic_source(kafka: Kafka) -> None:
     topic = kafka.topic(retention_ms=1234)
     own, default = (entry(kafka, TOPIC, topic.name, key) for key in ("retention.ms", "segment.ms"))
     assert (own.value, own.config_source, own.read_only) == ("1234", TOPIC_CONFIG, False)
-    assert (default.value, default.config_source, default.read_only) == ("604800000", DEFAULT, False)
+    assert (default.value, default.read_only) == ("604800000", False)
+    assert default.config_source == entry(kafka, BROKER, str(kafka.home), "log.roll.ms").config_source
 
 
 @case(DescribeConfigsRequest, versions="1+", feature=FEATURE, why="KIP-226")
@@ -113,8 +114,11 @@ def test_topic_synonyms(kafka: Kafka) -> None:
     """Synonyms are listed in order of precedence: the topic override, then the corresponding broker config."""
     topic = kafka.topic(max_message_bytes=5000, file_delete_delay_ms=1)
     found = entry(kafka, TOPIC, topic.name, "max.message.bytes", synonyms=True)
+    inherited = entry(kafka, BROKER, str(kafka.home), "message.max.bytes")
+    configured = [(inherited.name, inherited.value, inherited.config_source)]
     assert [(each.name, each.value, each.source) for each in found.synonyms] == [
         ("max.message.bytes", "5000", TOPIC_CONFIG),
+        *(configured if inherited.config_source != DEFAULT else []),
         ("message.max.bytes", "1048588", DEFAULT),
     ]
 
@@ -124,7 +128,9 @@ def test_synonym_of_a_default(kafka: Kafka) -> None:
     """A topic config without an override has the broker config as its synonym, unless that broker config is null."""
     topic = kafka.topic()
     found = entry(kafka, TOPIC, topic.name, "segment.bytes", synonyms=True)
-    assert [(each.name, each.source) for each in found.synonyms] == [("log.segment.bytes", DEFAULT)]
+    inherited = entry(kafka, BROKER, str(kafka.home), "log.segment.bytes")
+    expected = [("log.segment.bytes", source) for source in sorted({inherited.config_source, DEFAULT})]
+    assert [(each.name, each.source) for each in found.synonyms] == expected
     assert list(entry(kafka, TOPIC, topic.name, "segment.jitter.ms", synonyms=True).synonyms) == []
 
 
@@ -168,10 +174,10 @@ def test_broker(kafka: Kafka) -> None:
 @case(DescribeConfigsRequest, versions="1+", feature=FEATURE, why="KIP-226")
 def test_broker_source(kafka: Kafka) -> None:
     """An unset broker config has source DEFAULT_CONFIG, and is read-only unless it can be altered dynamically."""
-    fixed = entry(kafka, BROKER, node(kafka), "log.retention.hours")
-    changeable = entry(kafka, BROKER, node(kafka), "message.max.bytes")
-    assert (fixed.config_source, fixed.read_only) == (DEFAULT, True)
-    assert (changeable.config_source, changeable.read_only) == (DEFAULT, False)
+    for name, is_read_only in ("log.retention.hours", True), ("message.max.bytes", False):
+        found = entry(kafka, BROKER, node(kafka), name, synonyms=True)
+        configured = [each.source for each in found.synonyms if each.source != DEFAULT]
+        assert (found.config_source, found.read_only) == (min(configured, default=DEFAULT), is_read_only)
 
 
 @case(

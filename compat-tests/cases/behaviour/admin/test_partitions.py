@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pykbroker_conformance.frame import Brokers, Kafka, Topic, case, eventually, make
+from pykbroker_conformance.frame import Brokers, ClusterChanges, Kafka, Topic, case, eventually, make
 from pykbroker_conformance.frame.admin import topic_row
 from wire.errors import ErrorCode
 from wire.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
@@ -72,7 +72,13 @@ def test_unknown_partitions(kafka: Kafka) -> None:
 
 
 @pytest.mark.parametrize("kind", [PREFERRED, UNCLEAN], ids=["preferred", "unclean"])
-@case(ElectLeadersRequest, versions="1+", feature=ELECT, why="KIP-183; KafkaAdminClient.electLeaders")
+@case(
+    ElectLeadersRequest,
+    versions="1+",
+    feature=ELECT,
+    why="KIP-183; KafkaAdminClient.electLeaders",
+    needs=(ClusterChanges(),),
+)
 def test_all_partitions(kafka: Kafka, kind: int) -> None:
     """Null topic_partitions selects all partitions, and the response omits those that need no election."""
     topic = kafka.topic()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pykbroker_conformance.frame import Kafka, Record, Topic, case, now_ms
+from pykbroker_conformance.frame import ClusterChanges, Kafka, Record, Topic, case, now_ms
 from pykbroker_conformance.frame.kafka import EARLIEST, LATEST
 from pykbroker_conformance.frame.partitions import deletion_of, part, parts, unknown_topic
 from wire.errors import ErrorCode
@@ -120,6 +120,7 @@ def test_compact_and_delete_policy_is_accepted(kafka: Kafka) -> None:
     DeleteRecordsRequest,
     feature=FEATURE,
     why="KafkaApis.handleDeleteRecordsRequest; ReplicaManager.deleteRecordsOnLocalLog",
+    needs=(ClusterChanges(),),
 )
 def test_internal_topics_refuse(kafka: Kafka) -> None:
     """An internal topic returns INVALID_TOPIC_EXCEPTION."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pykbroker_conformance.frame import Kafka, batch, case, produce_request
+from pykbroker_conformance.frame import ClusterChanges, Kafka, batch, case, produce_request
 from pykbroker_conformance.frame.partitions import deletion_of, part, parts, produce_to, unknown_topic
 from wire.errors import ErrorCode
 from wire.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
@@ -301,6 +301,7 @@ def test_a_topic_named_twice(kafka: Kafka) -> None:
     versions="3+",
     feature="internal topics",
     why="ReplicaManager.appendToLocalLog; Topic.isInternal",
+    needs=(ClusterChanges(),),
 )
 def test_the_offsets_topic(kafka: Kafka) -> None:
     """Producing to __consumer_offsets returns INVALID_TOPIC_EXCEPTION."""
@@ -314,6 +315,7 @@ def test_the_offsets_topic(kafka: Kafka) -> None:
     feature="internal topics",
     why="ReplicaManager.appendToLocalLog; Topic.isInternal",
     also=(AddPartitionsToTxnRequest,),
+    needs=(ClusterChanges(),),
 )
 def test_the_transactions_topic(kafka: Kafka) -> None:
     """Producing to __transaction_state returns INVALID_TOPIC_EXCEPTION."""

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pykbroker_conformance.frame import AUTHORIZER, Closed, Kafka, case, eventually
+from pykbroker_conformance.frame import AUTHORIZER, Closed, ClusterChanges, Kafka, case, eventually
 from pykbroker_conformance.frame.acls import (
     ALLOW,
     ANY,
@@ -223,7 +223,7 @@ def test_principals(kafka: Kafka, principal: str) -> None:
     [(TOPICS, "", LITERAL), (CLUSTER, "another", LITERAL), (CLUSTER, THE_CLUSTER[:5], PREFIXED)],
     ids=str,
 )
-@creating(versions="1+", why="AclApis.handleCreateAcls")
+@creating(versions="1+", why="AclApis.handleCreateAcls", needs=(*NEEDS, ClusterChanges()))
 def test_invalid_resource(kafka: Kafka, kind: int, name: str, pattern: int) -> None:
     """An empty resource name, or a cluster resource that is not named kafka-cluster, returns INVALID_REQUEST."""
     row = acl(f"User:{kafka.name('user')}", READ, kind, name, pattern=pattern)
@@ -276,7 +276,7 @@ def test_create_from_a_filter(kafka: Kafka, field: str, value: int) -> None:
     assert codes[0] == codes[1] != 0
 
 
-@creating(versions="1+", why=WHY, also=APIS)
+@creating(versions="1+", why=WHY, also=APIS, needs=(*NEEDS, ClusterChanges()))
 def test_errors_are_per_entry(kafka: Kafka) -> None:
     """An invalid ACL does not affect the other ACLs in the request, and the results are in request order."""
     principal = f"User:{kafka.name('user')}"

@@ -14,6 +14,7 @@ import pytest
 
 from pykbroker_conformance.frame import (
     AUTHORIZER,
+    ClusterChanges,
     Credentials,
     Exclusive,
     Feature,
@@ -162,11 +163,20 @@ def codes(response: Any) -> set[int]:
 
 
 @pytest.fixture
-def names(kafka: Kafka) -> Iterator[Names]:
+def names(kafka: Kafka, api: Message) -> Iterator[Names]:
     """Yield resources that alice is not authorized to access."""
     made = Names(kafka.topic(), kafka.name("group"), kafka.name("txn"), kafka.home)
     resources = [(TOPICS, made.topic.name), (GROUPS, made.group), (TRANSACTIONS, made.transactional_id)]
-    with closed(kafka, *resources, (CLUSTER, THE_CLUSTER)):
+    allowed_by_cluster = (
+        CreateTopicsRequest,
+        DeleteTopicsRequest,
+        DescribeLogDirsRequest,
+        OffsetForLeaderEpochRequest,
+    )
+    if api in BY_CLUSTER or api in allowed_by_cluster:
+        kafka.require(ClusterChanges())
+        resources.append((CLUSTER, THE_CLUSTER))
+    with closed(kafka, *resources):
         yield made
 
 

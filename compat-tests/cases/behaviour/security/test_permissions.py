@@ -6,7 +6,15 @@ from typing import Any
 
 import pytest
 
-from pykbroker_conformance.frame import AUTHORIZER, Credentials, Kafka, Listener, case, eventually
+from pykbroker_conformance.frame import (
+    AUTHORIZER,
+    ClusterChanges,
+    Credentials,
+    Kafka,
+    Listener,
+    case,
+    eventually,
+)
 from pykbroker_conformance.frame.acls import (
     ALL,
     ALLOW,
@@ -198,7 +206,7 @@ def test_configs_of_an_unauthorized_unknown_topic(kafka: Kafka, alice: Kafka) ->
     feature=FEATURE,
     why="KIP-516; ControllerApis.deleteTopics",
     also=APIS,
-    needs=NEEDS,
+    needs=(*NEEDS, ClusterChanges()),
 )
 def test_delete_by_id(kafka: Kafka, alice: Kafka) -> None:
     """An unauthorized delete by topic ID returns TOPIC_AUTHORIZATION_FAILED, and reveals the name only with DESCRIBE."""
@@ -218,7 +226,7 @@ def test_delete_by_id(kafka: Kafka, alice: Kafka) -> None:
     feature=FEATURE,
     why="ControllerApis.deleteTopics",
     also=APIS,
-    needs=NEEDS,
+    needs=(*NEEDS, ClusterChanges()),
     line="4.x",
 )
 def test_delete_a_missing_topic(kafka: Kafka, alice: Kafka) -> None:
@@ -234,7 +242,13 @@ def test_delete_a_missing_topic(kafka: Kafka, alice: Kafka) -> None:
         }
 
 
-@case(CreateTopicsRequest, feature=FEATURE, why="KIP-11; ControllerApis.createTopics", also=APIS, needs=NEEDS)
+@case(
+    CreateTopicsRequest,
+    feature=FEATURE,
+    why="KIP-11; ControllerApis.createTopics",
+    also=APIS,
+    needs=(*NEEDS, ClusterChanges()),
+)
 def test_create_by_prefix(kafka: Kafka, alice: Kafka) -> None:
     """A prefixed CREATE ACL allows creating matching topics without CREATE on the cluster."""
     prefix = kafka.name("mine")
@@ -275,7 +289,7 @@ def commit(kafka: Kafka, group: str, *names: str) -> Any:
     feature=FEATURE,
     why="KafkaApis.handleListGroupsRequest",
     also=(*APIS, OffsetCommitRequest),
-    needs=NEEDS,
+    needs=(*NEEDS, ClusterChanges()),
 )
 def test_list_groups(kafka: Kafka, alice: Kafka) -> None:
     """Without DESCRIBE on the cluster, ListGroups omits the groups that the principal cannot describe."""

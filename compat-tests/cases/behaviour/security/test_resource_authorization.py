@@ -8,6 +8,7 @@ from typing import Any
 from pykbroker_conformance.cases.schema.requests import BUILDERS, Scene
 from pykbroker_conformance.frame import (
     AUTHORIZER,
+    ClusterChanges,
     Credentials,
     Exclusive,
     Kafka,
@@ -136,6 +137,7 @@ def test_restricted_topic(kafka: Kafka, api: Message) -> None:
     WriteShareGroupStateRequest,
     DeleteShareGroupStateRequest,
     ReadShareGroupStateSummaryRequest,
+    needs=(*NEEDS, ClusterChanges()),
 )
 def test_request_of_a_broker(kafka: Kafka, api: Message, version: int) -> None:
     """A client without permission on the cluster gets CLUSTER_AUTHORIZATION_FAILED for the requests that brokers send."""

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pykbroker_conformance.frame import Kafka, case, eventually
+from pykbroker_conformance.frame import ClusterChanges, Kafka, case, eventually
 from wire.errors import ErrorCode
 from wire.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
@@ -131,7 +131,7 @@ def test_unknown_mechanism(kafka: Kafka, make: Any, mechanism: int) -> None:
 
 
 @pytest.mark.parametrize("make", [upsertion, deletion], ids=["upsert", "delete"])
-@case(AlterUserScramCredentialsRequest, feature=FEATURE, why=WHY)
+@case(AlterUserScramCredentialsRequest, feature=FEATURE, why=WHY, needs=(ClusterChanges(),))
 def test_no_name(kafka: Kafka, make: Any) -> None:
     """An empty user name returns UNACCEPTABLE_CREDENTIAL."""
     assert alter(kafka, make("")) == {"": ErrorCode.UNACCEPTABLE_CREDENTIAL}
@@ -221,7 +221,7 @@ def test_describe_all(kafka: Kafka, users: list[Any] | None) -> None:
         assert credentials(rows[user]) == {(SHA_512, 4096)}
 
 
-@case(AlterUserScramCredentialsRequest, feature=FEATURE, why=WHY, also=ALSO)
+@case(AlterUserScramCredentialsRequest, feature=FEATURE, why=WHY, also=ALSO, needs=(ClusterChanges(),))
 def test_invalid_change_is_reported_before_a_repetition(kafka: Kafka) -> None:
     """A user with an invalid change and further changes gets the error of the invalid one, not DUPLICATE_RESOURCE."""
     user = kafka.name("user")

@@ -80,7 +80,9 @@ def test_the_lag_of_a_group(kafka: Kafka) -> None:
     node = kafka.coordinator(group)
     assert group in [row.group_id for row in exporter.request(ListGroupsRequest(), to=node).groups]
     assert (described(exporter, group).error_code, described(exporter, group).group_state) == (0, "Empty")
-    assert end(exporter, topic) - committed(exporter, group, topic).committed_offset == 2
+    log_end = end(exporter, topic)
+    assert log_end == 3
+    assert committed(exporter, group, topic).committed_offset == 1
     assert end(exporter, topic, EARLIEST) == 0
 
 

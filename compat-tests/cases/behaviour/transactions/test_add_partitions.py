@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pykbroker_conformance.frame import Kafka, case
+from pykbroker_conformance.frame import ClusterChanges, Kafka, case
 from pykbroker_conformance.frame.transactions import TRANSACTION_APIS, added, idempotent, transactional
 from wire.errors import ErrorCode
 from wire.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
@@ -149,7 +149,14 @@ def test_no_partitions(kafka: Kafka) -> None:
     assert (row.transaction_state, list(row.topics)) == ("Ongoing", [])
 
 
-@case(AddPartitionsToTxnRequest, versions="0-3", feature="transactions", why=HANDLER, also=TRANSACTION_APIS)
+@case(
+    AddPartitionsToTxnRequest,
+    versions="0-3",
+    feature="transactions",
+    why=HANDLER,
+    also=TRANSACTION_APIS,
+    needs=(ClusterChanges(),),
+)
 def test_internal_topics(kafka: Kafka) -> None:
     """A client that adds a partition of an internal topic gets TOPIC_AUTHORIZATION_FAILED."""
     producer = transactional(kafka)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pykbroker_conformance.frame import TRANSACTION, Kafka, Topic, case, eventually
+from pykbroker_conformance.frame import TRANSACTION, ClusterChanges, Kafka, Topic, case, eventually
 from pykbroker_conformance.frame.transactions import TRANSACTION_APIS, init, transactional
 from wire.errors import ErrorCode
 from wire.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
@@ -84,6 +84,7 @@ def test_the_state_topic(kafka: Kafka) -> None:
     feature="transactions",
     why="ReplicaManager: internalTopicsAllowed",
     also=TRANSACTION_APIS,
+    needs=(ClusterChanges(),),
 )
 def test_clients_do_not_write_to_the_state_topic(kafka: Kafka) -> None:
     """Producing to __transaction_state returns INVALID_TOPIC_EXCEPTION."""
@@ -98,6 +99,7 @@ def test_clients_do_not_write_to_the_state_topic(kafka: Kafka) -> None:
     feature="transactions",
     why="ReplicationControlManager; Topic.isInternal",
     also=SERVED,
+    needs=(ClusterChanges(),),
 )
 def test_clients_cannot_create_the_state_topic(kafka: Kafka) -> None:
     """Once the broker has created __transaction_state, CreateTopics for it returns TOPIC_ALREADY_EXISTS."""

@@ -1,0 +1,125 @@
+"""The removal of what a run has created on a broker that the suite did not start.
+
+Each process removes its own resources. Error codes are ignored, and a step ends at the first request without a valid
+response, because the cases have already reported such a broker.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import closing, suppress
+from typing import Any
+
+from pykbroker_conformance.frame.admin import CLIENT_METRICS, GROUP_CONFIG, replace
+from pykbroker_conformance.frame.broker_info import BrokerInfo
+from pykbroker_conformance.frame.cases import NotObservable
+from pykbroker_conformance.frame.foreign_changes import is_foreign
+from pykbroker_conformance.frame.housekeeping import (
+    has_offsets,
+    listed_groups,
+    listed_topics,
+    listed_transactions,
+)
+from pykbroker_conformance.frame.kafka import Kafka
+from pykbroker_conformance.frame.names import is_own
+from pykbroker_conformance.frame.polling import eventually
+from pykbroker_conformance.frame.transactions import init
+from wire.errors import ErrorCode
+from wire.messages.consumer_group_describe import ConsumerGroupDescribeRequest
+from wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
+from wire.messages.delete_groups import DeleteGroupsRequest
+from wire.messages.delete_topics import DeleteTopicsRequest, DeleteTopicState
+from wire.messages.describe_groups import DescribeGroupsRequest
+from wire.messages.leave_group import LeaveGroupRequest, MemberIdentity
+from wire.messages.list_config_resources import ListConfigResourcesRequest
+from wire.messages.share_group_describe import ShareGroupDescribeRequest
+from wire.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
+from wire.messages.streams_group_describe import StreamsGroupDescribeRequest
+from wire.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest
+
+LEAVE_EPOCH = -1
+HEARTBEAT_PROTOCOLS = (
+    (ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest),
+    (ShareGroupDescribeRequest, ShareGroupHeartbeatRequest),
+    (StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest),
+)
+
+
+def clean_up(broker_info: BrokerInfo) -> None:
+    """Abort the transactions of this process, and delete its groups, configurations and topics."""
+    for step in (
+        _abort_transactions,
+        _delete_groups,
+        _delete_configurations,
+        _delete_topics,
+        _delete_unnamed_group,
+    ):
+        with closing(Kafka(broker_info)) as kafka, suppress(AssertionError, OSError, NotObservable):
+            step(kafka)
+
+
+def _abort_transactions(kafka: Kafka) -> None:
+    """Fence each producer with an open transaction, whose pending offsets would keep a group alive."""
+    for state in listed_transactions(kafka):
+        if is_own(state.transactional_id) and state.transaction_state == "Ongoing":
+            init(kafka, state.transactional_id)
+
+
+def _delete_groups(kafka: Kafka) -> None:
+    if not kafka.announces(DeleteGroupsRequest):
+        return
+    for group in _created(kafka, kafka.broker_info.groups, listed_groups(kafka)):
+        request = DeleteGroupsRequest(groups_names=[group])
+        codes = [result.error_code for result in kafka.request(request).results]
+        if ErrorCode.NON_EMPTY_GROUP in codes:
+            for leave_request in _leave_requests(kafka, group):
+                kafka.request(leave_request)
+            kafka.request(request)
+
+
+def _leave_requests(kafka: Kafka, group: str) -> Iterator[Any]:
+    """Yield a request that removes each member. Only the protocol of the group describes any."""
+    for member in _members(kafka, DescribeGroupsRequest(groups=[group])):
+        identity = MemberIdentity(member_id=member.member_id, group_instance_id=member.group_instance_id)
+        yield LeaveGroupRequest(group_id=group, member_id=member.member_id, members=[identity])
+    for describe_api, heartbeat_api in HEARTBEAT_PROTOCOLS:
+        for member in _members(kafka, describe_api(group_ids=[group])):
+            yield heartbeat_api(group_id=group, member_id=member.member_id, member_epoch=LEAVE_EPOCH)
+
+
+def _members(kafka: Kafka, describe_request: Any) -> list[Any]:
+    if not kafka.announces(describe_request._group):
+        return []
+    return [member for row in kafka.request(describe_request).groups for member in row.members]
+
+
+def _delete_configurations(kafka: Kafka) -> None:
+    """Delete the settings of groups, which outlive their group, and the subscriptions to client metrics."""
+    if not kafka.announces(ListConfigResourcesRequest, 1):
+        return
+    request = ListConfigResourcesRequest(resource_types=[GROUP_CONFIG, CLIENT_METRICS])
+    for resource in kafka.request(request).config_resources:
+        if is_own(resource.resource_name):
+            replace(kafka, resource.resource_type, resource.resource_name)
+
+
+def _delete_topics(kafka: Kafka) -> None:
+    names = _created(kafka, kafka.broker_info.topics, listed_topics(kafka))
+    if names and kafka.announces(DeleteTopicsRequest):
+        states = [DeleteTopicState(name=name) for name in names]
+        kafka.request(DeleteTopicsRequest(topics=states, topic_names=names, timeout_ms=30_000), timeout_s=60)
+
+
+def _delete_unnamed_group(kafka: Kafka) -> None:
+    """Delete the group with the empty ID, which all processes share, once none of them has offsets in it."""
+    if is_foreign(kafka.broker_info, ""):
+        return
+    if kafka.announces(DeleteGroupsRequest) and "" in listed_groups(kafka):
+        # A broker may list the deleted topics for a moment. A timeout ends this step.
+        eventually(lambda: not has_offsets(kafka, ""), every_s=0.2)
+        kafka.request(DeleteGroupsRequest(groups_names=[""]))
+
+
+def _created(kafka: Kafka, registered: Iterable[str], listed: Iterable[str | bytes]) -> list[str]:
+    own = {name for name in listed if isinstance(name, str) and is_own(name)}
+    return sorted(own | {name for name in registered if not is_foreign(kafka.broker_info, name)})
