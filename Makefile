@@ -145,6 +145,14 @@ compat-reference: $(VENV)/.test ## Run the conformance suite against Apache Kafk
 compat-construct: $(VENV)/.test ## Run the conformance suite against pykbroker with pykbroker.codec=construct
 	@$(COMPAT) -q --construct $(ARGS)
 
+# For example: make compat-installed ARGS="cluster kafka-4.4.0 --times 2"
+compat-installed: $(VENV)/.test ## Run the wheel's `pykbroker conformance HOST:PORT` against brokers with stock settings
+	@ls dist/*.whl >/dev/null 2>&1 || $(MAKE) dist
+	rm -rf build/conformance
+	$(PYTHON) -m venv build/conformance
+	build/conformance/bin/pip install --quiet --disable-pip-version-check "$$(ls dist/*.whl)[conformance]"
+	@$(BIN)/python -m tests.programs.conformance.as_documented --pykbroker build/conformance/bin/pykbroker $(ARGS)
+
 # For the whole suite: make compat ARGS="--nodes 3"
 CASES := compat-tests/cases/behaviour
 compat-cluster: $(VENV)/.test ## Run the cases that depend on the number of brokers against three

@@ -1,0 +1,88 @@
+"""The command without options, against a broker that the suite did not start."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from pykbroker.testing import Broker
+from pykbroker_conformance.frame import BrokerInfo, Kafka, consumer_groups, groups, share_groups
+from pykbroker_conformance.frame.admin import GROUP_CONFIG, create_one, override
+from pykbroker_conformance.frame.cleanup import clean_up
+from pykbroker_conformance.frame.polling import eventually
+from pykbroker_conformance.frame.transactions import transactional
+from tests import skips
+from tests.programs.conformance import as_documented
+from tests.support.paths import ROOT
+from wire.messages.delete_topics import DeleteTopicsRequest
+
+UNDECLARED_CASE = '''
+from pykbroker_conformance.frame import ClusterChanges, case
+from wire.messages.elect_leaders import ElectLeadersRequest
+
+@case(ElectLeadersRequest, versions="latest", feature="elections", why="KIP-460", needs=NEEDS)
+def test_all_partitions(kafka):
+    """It elects the preferred leaders."""
+    kafka.request(ElectLeadersRequest(topic_partitions=None))
+'''
+
+
+def test_classic_groups_run_without_an_option(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    selection = ["groups/test_heartbeat.py", "-k", "generation or empty_group", "--workers=1"]
+    assert as_documented.main(["--times=2", f"--reports={tmp_path}", "--", *selection]) == 0
+    assert capfd.readouterr().out.count("Passing areas: groups.") == 2
+
+
+@pytest.mark.parametrize(("needs", "code"), [("()", 1), ("(ClusterChanges(),)", 0)])
+def test_undeclared_cluster_change_fails_ci(tmp_path: Path, needs: str, code: int) -> None:
+    file = tmp_path / "test_election.py"
+    file.write_text(UNDECLARED_CASE.replace("NEEDS", needs))
+    command = [
+        sys.executable,
+        "-m",
+        "pytest",
+        "-p",
+        "pykbroker_conformance.conftest",
+        "-p",
+        "conftest",
+        "-q",
+        str(file),
+    ]
+    environ = os.environ | {skips.VARIABLE: "1"}
+    done = subprocess.run(command, cwd=ROOT, env=environ, capture_output=True, text=True)
+    assert done.returncode == code, done.stdout
+    assert ("its ElectLeaders needs ClusterChanges()" in done.stdout) == bool(code)
+
+
+def test_cleanup_removes_groups_with_members_and_their_settings() -> None:
+    with Broker() as broker, closing(Kafka(BrokerInfo(broker.bootstrap_servers))) as kafka:
+        topic = kafka.topic()
+        groups.stable(kafka, 2)
+        consumer_groups.joined(kafka, topic)
+        share_groups.sharing(kafka, topic)
+        override(kafka, GROUP_CONFIG, kafka.name("group"), {"consumer.session.timeout.ms": 50_000})
+        transactional(kafka).write(topic, b"open")
+        assert groups.commit(kafka, "", topic) == 0
+        kinds = {resource.split()[0] for resource in as_documented.resources(broker.bootstrap_servers)}
+        assert kinds == {"topic", "group", "open", "configuration"}
+        clean_up(kafka.broker_info)
+        assert as_documented.leftovers(broker.bootstrap_servers, timeout_s=15) == []
+
+
+def test_wait_for_leaders_ignores_the_id_of_a_deleted_topic(monkeypatch: pytest.MonkeyPatch) -> None:
+    with Broker() as broker, closing(Kafka(BrokerInfo(broker.bootstrap_servers))) as kafka:
+        old = kafka.topic()
+        stale = [exchange.response for exchange in kafka.trace.exchanges if exchange.api == "Metadata"][-1:]
+        kafka.request(DeleteTopicsRequest(topic_names=[old.name], timeout_ms=10_000), 5)
+        eventually(lambda: create_one(kafka, old.name).error_code == 0)
+        current = kafka._metadata
+        monkeypatch.setattr(
+            kafka, "_metadata", lambda *args, **kwargs: stale.pop() if stale else current(*args, **kwargs)
+        )
+        assert kafka.wait_for_leaders(old.name, 1).id != old.id
+        assert stale == []
