@@ -33,6 +33,7 @@ from pykbroker_conformance.reference import observable
 
 REQUESTS = {api_name(each): each for each in all_requests()}
 TOPICS = ("orders", "x", "topic", "unknown")  # Cases use some of these as names that do not exist.
+DAY_MS = 86_400_000  # The foreign transaction must outlast the suite on a busy machine.
 DEFAULTS = {"log.cleaner.delete.retention.ms": "604800000", "background.threads": "9"}
 OVERRIDES = {"log.index.interval.bytes": "8192", "num.network.threads": "4"}
 
@@ -44,9 +45,8 @@ def send_request(kafka: Kafka, api: str, **fields: Any) -> Any:
 @pytest.fixture
 def broker() -> Iterator[Broker]:
     authorizer = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
-    with Broker(
-        observable.settings("time", "size", "validation") | authorizer | {"super.users": "User:ANONYMOUS"}
-    ) as made:
+    settings = {"super.users": "User:ANONYMOUS", "transaction.max.timeout.ms": str(DAY_MS)}
+    with Broker(observable.settings("time", "size", "validation") | authorizer | settings) as made:
         yield made
 
 
@@ -60,7 +60,7 @@ def kafka(broker: Broker) -> Iterator[Kafka]:
             kafka.wait_coordinator(name)
             groups.commit(kafka, name, topic)
         kafka.coordinator("payments", TRANSACTION)
-        transactional(kafka, "payments", timeout_ms=900_000).write(topic, b"pending")
+        transactional(kafka, "payments", timeout_ms=DAY_MS).write(topic, b"pending")
         alter(kafka, BROKER, "", *((key, SET, value) for key, value in DEFAULTS.items()))
         alter(kafka, BROKER, "0", *((key, SET, value) for key, value in OVERRIDES.items()))
         alter(kafka, GROUP_CONFIG, "orders", ("consumer.session.timeout.ms", SET, "50000"))
