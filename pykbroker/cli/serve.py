@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import os
 from collections.abc import Callable
+from contextlib import ExitStack
 
 from pykbroker import program_log
 from pykbroker.assembly import process
@@ -13,9 +14,11 @@ from pykbroker.cli.options import options
 from pykbroker.cli.server_options import ServeOptions, with_emulation
 from pykbroker.config import loading
 from pykbroker.config.broker import BrokerConfig
+from pykbroker.config.data_directory import ignored_by_git, reject_cluster_directory
 from pykbroker.config.image_variables import is_running_in_container
 from pykbroker.config.listeners import advertised_listeners, broker_listeners
-from pykbroker.config.paths import DataPaths
+from pykbroker.config.paths import DEFAULT_DATA_DIR, DataPaths, from_data_dir
+from pykbroker.machine.files import DiskFiles
 from pykbroker.processes import service
 from pykbroker.program_log import get_logger
 
@@ -42,8 +45,19 @@ def run_serve(options: ServeOptions) -> int:
     settings.notes.log(program_log.get_logger("pykbroker.settings"))
     log_loopback_hint(settings.config.is_set("listeners"))
     service.drop_root([*settings.paths.log_dirs, settings.paths.store_dir], settings.paths.parents)
-    with loading.report_origin(settings.origins):
+    with loading.report_origin(settings.origins), ExitStack() as stack:
+        if settings.paths == from_data_dir(options.data_dir or DEFAULT_DATA_DIR):
+            data_dir = os.path.dirname(settings.paths.store_dir)
+            if is_standalone(settings.config, options):
+                reject_cluster_directory(DiskFiles(), data_dir)
+            stack.enter_context(ignored_by_git(DiskFiles(), data_dir))
         return run_node(settings.config, settings.paths, options)
+
+
+def is_standalone(config: BrokerConfig, options: ServeOptions) -> bool:
+    """Return whether the node shares its metadata with no other node."""
+    is_member = any(map(config.is_set, ("zookeeper.connect", *QUORUM_SETTINGS)))
+    return not is_member and options.zookeeper_listen is None
 
 
 def run_node(config: BrokerConfig, paths: DataPaths, options: ServeOptions) -> int:

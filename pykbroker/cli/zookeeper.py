@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import ssl
 import sys
+from contextlib import ExitStack
 from functools import partial
 
 from pykbroker import program_log
@@ -16,8 +17,11 @@ from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import option
 from pykbroker.cli.server_options import READY_FD
 from pykbroker.cli.store_process import SNAPSHOT_EVERY, run_until_stopped
+from pykbroker.config.data_directory import ignored_by_git
+from pykbroker.config.paths import DEFAULT_DATA_DIR
 from pykbroker.config.zookeeper_plan import ZooKeeperOptions, ZooKeeperPlan, plan_zookeeper
 from pykbroker.errors import ConfigError
+from pykbroker.machine.files import DiskFiles
 from pykbroker.machine.world import real_world
 from pykbroker.processes.ready_notification import (
     SWITCH_INTERVAL_S,
@@ -61,7 +65,12 @@ def zookeeper(
     plan = plan_zookeeper(
         config, os.environ, ZooKeeperOptions(listen, data_dir, tick_ms, max_connections_per_ip)
     )
-    return run(plan, server_tls(tls_certificate, tls_client_ca), ready_fd)
+    tls = server_tls(tls_certificate, tls_client_ca)
+    with ExitStack() as stack:
+        default = os.path.abspath(DEFAULT_DATA_DIR)
+        if os.path.abspath(plan.data_dir) == os.path.join(default, "zk"):
+            stack.enter_context(ignored_by_git(DiskFiles(), default))
+        return run(plan, tls, ready_fd)
 
 
 def run(plan: ZooKeeperPlan, tls: ssl.SSLContext | None, ready_fd: int | None) -> int:

@@ -22,6 +22,7 @@ from pykbroker.cli.cluster.kill_one import kill_on_demand
 from pykbroker.cli.cluster.member import ClusterPlan, ClusterProcess, LineReader
 from pykbroker.cli.cluster.view import POLL_INTERVAL_S, ClusterView
 from pykbroker.cli.registry_process import arguments_for
+from pykbroker.config.data_directory import ignored_by_git, reject_broker_directory
 from pykbroker.config.listeners import broker_listeners
 from pykbroker.config.loading import NamedOptions, load, parse_listen_option
 from pykbroker.config.metadata_exposure import EXPOSED, is_security_configured
@@ -51,6 +52,7 @@ def run(plan: ClusterPlan, main: Callable[[list[str]], int]) -> int:
     if plan.schema_registry is not None:
         require_registry_credentials(plan)
     world = real_world()
+    reject_broker_directory(world.files, plan.data_dir, plan.brokers)
     # A machine may have only IPv4 or only IPv6.
     loopback = "[::1]" if ":" in parse_listen_option(plan.listen).host else "127.0.0.1"
     port = bind_option(world.network, "--listen", f"{loopback}:0")
@@ -63,7 +65,9 @@ def run(plan: ClusterPlan, main: Callable[[list[str]], int]) -> int:
         lambda listen: ["zookeeper", f"--listen={listen}", *arguments],
     )
     brokers = broker_processes(plan, metadata_server.listen, world.files)
-    with block_stop_signals():  # Until `serve` handles them, a signal would skip the orderly shutdown.
+    # Until `serve` handles them, a signal would skip the orderly shutdown.
+    with block_stop_signals(), ignored_by_git(world.files, plan.data_dir):
+        create_broker_directories(plan, world.files)
         try:
             if (fork := get_fork()) is not None:
                 for member in (metadata_server, *brokers):
@@ -73,6 +77,14 @@ def run(plan: ClusterPlan, main: Callable[[list[str]], int]) -> int:
             for member in (*brokers, metadata_server):
                 if member.process is not None:
                     member.process.kill()  # in case `serve` could not stop it
+
+
+def create_broker_directories(plan: ClusterPlan, files: Files) -> None:
+    """Keep the brokers from writing a .gitignore each, with which Git would track the metadata without the logs."""
+    with suppress(OSError):  # The broker reports the error.
+        for number in range(plan.brokers):
+            if files.mkdir(f"{plan.data_dir}/{number}"):
+                files.sync_directory(plan.data_dir)
 
 
 def require_registry_credentials(plan: ClusterPlan) -> None:

@@ -10,12 +10,14 @@ from contextlib import ExitStack
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.config.broker import BrokerConfig, base_setting
+from pykbroker.config.data_directory import ignored_by_git, reject_cluster_directory
 from pykbroker.config.image_variables import CONTAINER_DEFAULT, ENTRY_POINT
 from pykbroker.config.kraft_quorum import SERVERS, VOTERS, plan_quorum_role
 from pykbroker.config.listeners import broker_listeners
 from pykbroker.config.loading import load
 from pykbroker.config.paths import from_data_dir
 from pykbroker.errors import ConfigError
+from pykbroker.machine.files import DiskFiles
 from pykbroker.processes.ready_notification import print_status, report_ready
 from pykbroker.processes.service import drop_root
 from pykbroker.processes.this_process import exit_code_queue, raise_open_files_limit
@@ -141,12 +143,18 @@ def run(plan: DevPlan, open_console: Callable[[Broker, BrokerPool | None], str])
     """
     raise_open_files_limit()
     settings = settings_of(plan)
+    data_dir = None
     if plan.data_dir is None:
         drop_root()
     else:
         paths = from_data_dir(plan.data_dir)
         drop_root([*paths.log_dirs, paths.store_dir], paths.parents)
+        (data_dir,) = paths.parents
     with exit_code_queue() as exit_codes, ExitStack() as stack:
+        if data_dir is not None:
+            if "zookeeper.connect" not in settings:
+                reject_cluster_directory(DiskFiles(), data_dir)
+            stack.enter_context(ignored_by_git(DiskFiles(), data_dir))
         port = DEFAULT_PORT if plan.port is None else plan.port
         security = Security() if plan.kerberos is None else kerberos_security(plan.kerberos, settings)
         users = security.users if security.uses_kerberos else None
