@@ -17,6 +17,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import chain, islice
 from typing import Any
 
 from pykbroker.cli.record_files.csv_rows import Header, Table, cells_of
@@ -27,6 +28,7 @@ from pykbroker.text.words import match_name
 from wire.records.json_lines import FIELDS
 
 MAX_NAMES_CHARS = 300
+INDEX_COLUMN = "index"
 Documents = Iterator[tuple[int, dict[str, Any]]]
 """Records in the format of an export, each with its line number."""
 
@@ -52,6 +54,7 @@ def record_documents(table: Table) -> Documents:
 
 def table_documents(table: Table, key_column: str | None) -> Documents:
     """Yield a record for each row, with the row as a JSON object. Raise ValueError, which names the line."""
+    table = with_named_index(table)
     key = None if key_column is None else match_name(key_column, table.names)
     if key_column is not None and not key:
         names = shorten(", ".join(filter(None, table.names)), MAX_NAMES_CHARS)
@@ -59,6 +62,17 @@ def table_documents(table: Table, key_column: str | None) -> Documents:
             f"line {table.header_line}: --key-column {key_column} is not among the columns {names}"
         )
     return documents(table, partial(table_document, key))
+
+
+def with_named_index(table: Table) -> Table:
+    """Name a first column that has values but no name, as pandas writes its index. It may hold data, such as dates."""
+    if table.names[0] or INDEX_COLUMN in table.names:
+        return table
+    first_rows = [*islice(table.rows, 1)]
+    table = table._replace(rows=chain(first_rows, table.rows))
+    if not any(row.cells[0].strip() for row in first_rows):
+        return table
+    return table._replace(names=[INDEX_COLUMN, *table.names[1:]])
 
 
 def documents(table: Table, convert: Callable[[dict[str, str]], dict[str, Any]]) -> Documents:

@@ -15,6 +15,7 @@ from pykbroker.text.words import strip_quotes
 
 SEPARATORS = ",;\t|"
 SEPARATOR_LINE = re.compile(r'"?sep=(.)"?[,;\t]*\s*', re.IGNORECASE)
+QUOTED_TEXT = re.compile(r'"[^"]*"')
 SAMPLE_LINES = 30
 MAX_TITLES = 5
 
@@ -63,13 +64,16 @@ def read_table(
     if header is None:
         return None
     separator, skipped = header
-    has_spaces = (
-        f"{separator} " in sample[skipped]
-    )  # Then a space after a separator is not part of the field.
+    has_spaces = has_spaces_after_separators(sample[skipped], separator)
     rows = read_rows(chain(sample[skipped:], source), first_line + skipped, separator, has_spaces)
     names = [strip_quotes(each) for each in next(rows).cells]
     has_title = any(any(cells_of(each, separator)) for each in sample[:skipped])
     return Table(names, first_line + skipped, has_title, checked(rows, len(names)))
+
+
+def has_spaces_after_separators(header: str, separator: str) -> bool:
+    """Return whether a header has a space after a separator. Such spaces are then not part of any field."""
+    return f"{separator} " in QUOTED_TEXT.sub('""', header)
 
 
 def read_rows(lines: Iterable[str], first_line: int, separator: str, has_spaces: bool) -> Iterator[Row]:
@@ -103,6 +107,15 @@ def find_table_header(lines: Sequence[str], separators: str) -> Header | None:
     """Find a header with any names. Raise ValueError if two separators fit, or if the first line may be a title."""
     headers = [Header(each, count_title_lines(lines, each)) for each in separators]
     headers = [each for each in headers if each.title_lines < len(lines)]
+    untitled = [Header(each, 0) for each in separators]
+    if headers and all(regular_width(lines, each) == 1 for each in untitled):
+        return untitled[0]
+    # Scoring splits single lines, also those within a quoted cell. So it decides only what parsing leaves open.
+    if regular := [each for each in dict.fromkeys(untitled + headers) if regular_width(lines, each) > 1]:
+        first_line = min(each.title_lines for each in regular)
+        headers = [each for each in regular if each.title_lines == first_line]
+        if len(headers) == 1:
+            return headers[0]
     scores = {each: score(lines, each) for each in headers}
     best = [each for each in headers if scores[each] == max(scores.values())]
     if not best:
@@ -119,6 +132,29 @@ def find_table_header(lines: Sequence[str], separators: str) -> Header | None:
             " and otherwise put text that contains the separator in double quotes"
         )
     return best[0]
+
+
+def regular_width(lines: Sequence[str], header: Header) -> int:
+    """Return the number of columns if the lines are valid CSV with a complete header and equally wide rows, or else 0."""
+    lines = lines[header.title_lines :]
+    if not lines:
+        return 0
+    has_spaces = has_spaces_after_separators(lines[0], header.separator)
+    reader = csv.reader(lines, delimiter=header.separator, strict=True, skipinitialspace=has_spaces)
+    rows: list[list[str]] = []
+    try:
+        rows.extend(reader)
+    except csv.Error:
+        # The last line may be within a quoted cell, because the file continues.
+        if reader.line_num < len(lines):
+            return 0
+    if not rows:
+        return 0
+    names = [each.strip() for each in rows[0]]
+    # pandas does not name its first column.
+    is_complete = any(names) and all(names[1:])
+    is_regular = all(len(row) == len(names) for row in rows if any(row))
+    return len(names) if is_complete and is_regular else 0
 
 
 def score(lines: Sequence[str], header: Header) -> tuple[int, int]:

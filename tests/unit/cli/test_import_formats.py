@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import csv
+import io
 import json
+import random
 from datetime import UTC, date, datetime
 from pathlib import Path
 from typing import Any
@@ -121,6 +124,10 @@ def test_lines_above_a_csv_header_are_skipped(import_file, text, header_line, op
     [
         ('id;price\n007;"1,5"\n\n;\n8;\n', [{"id": "007", "price": "1,5"}, {"id": "8", "price": ""}]),
         ('city\nÉvora\n"a,\nb"\n', [{"city": "Évora"}, {"city": "a,\nb"}]),
+        (",city\n0,Oslo\n", [{"index": "0", "city": "Oslo"}]),
+        (",city\n,Oslo\n", [{"city": "Oslo"}]),
+        ('note\n"a\n\nb, c\nd, e"\n', [{"note": "a\n\nb, c\nd, e"}]),
+        ('Title\n\nid;note\n1;"a\n\nb,c\nd,e\nf,g"\n', [{"id": "1", "note": "a\n\nb,c\nd,e\nf,g"}]),
         ("id,note\n\n1,a\n", [{"id": "1", "note": "a"}]),
         ("[id]\tname, first\n1\ta\n", [{"[id]": "1", "name, first": "a"}]),
     ],
@@ -135,7 +142,7 @@ def test_plain_table_becomes_json_objects(import_file, text, rows):
     [
         ("a,b\n1,2\n", "line 1: --key-column id is not among the columns a, b"),
         ("id,a,a\n1,2,3\n", "line 1: two columns have the name 'a'"),
-        (",id\n0,1\n", "line 2: column 1 has a value, but no name in line 1"),
+        ("id,,a\n0,1,2\n", "line 2: column 2 has a value, but no name in line 1"),
         ("id;a,b\n1;2,3\n", "the separator could be ',' or ';'"),
         ("id\nSmith, J\nDoe, A\n", "if it is a title, add an empty line"),
         ("Exported\nMarch\nid;a\n1;2\n", "if it is a title, add an empty line"),
@@ -147,6 +154,32 @@ def test_plain_table_becomes_json_objects(import_file, text, rows):
 def test_unclear_table_is_rejected_with_the_reason(import_file, text, expected):
     stderr, records = import_file(text.encode(), "r.csv", "--key-column", "id")
     assert (expected in stderr, records) == (True, []), stderr
+
+
+def test_generated_tables_survive_a_round_trip_through_the_csv_module() -> None:
+    pieces = ["word", "é", "7", " ", ",", ", ", ";", "\t", "|", '"', "\n", "\n\n", "a, b, c\n" * 20]
+    for seed in range(500):
+        rng = random.Random(seed)
+        names = rng.sample(["id", "city", "unit price", "note", "value"], rng.randint(2, 5))
+        rows = []
+        for number in range(rng.randint(1, 12)):
+            row = {name: "".join(rng.choices(pieces, k=rng.randint(0, 6))) for name in names}
+            row[rng.choice(names)] += str(number)  # An import skips empty rows.
+            rows.append(row)
+        text = io.StringIO()
+        writer = csv.DictWriter(
+            text,
+            names,
+            delimiter=rng.choice(",;\t|"),
+            quoting=rng.choice([csv.QUOTE_MINIMAL, csv.QUOTE_ALL]),
+            lineterminator=rng.choice(["\n", "\r\n"]),
+        )
+        writer.writeheader()
+        writer.writerows(rows)
+        file = io.BufferedReader(io.BytesIO(text.getvalue().encode()))
+        chunks = read_records_file(file, "-", "orders", CsvOptions(is_table=True))
+        values = [record.value for chunk in chunks for record in chunk.decode()]
+        assert [json.loads(value or "") for value in values] == rows, seed
 
 
 def test_spaces_after_csv_separators_are_ignored(import_file: Any) -> None:
