@@ -90,7 +90,7 @@ def selects_kraft(given: Mapping[str, str]) -> bool:
 
 
 def emulated_release(given: Mapping[str, str]) -> Release:
-    """Return the release that these settings ask for. A patch version is ignored.
+    """Return the release that these settings ask for, by Kafka's or Confluent's version. A patch version is ignored.
 
     Raises:
         ConfigError: The release was not recorded.
@@ -98,11 +98,24 @@ def emulated_release(given: Mapping[str, str]) -> Release:
     text = given[SETTING].strip()
     match = re.fullmatch(r"(\d+\.\d+)(\.\d+)?", text)
     known = recordings()
-    if match is None or match[1] not in known:
-        fix = f"not a Kafka release that can be emulated; give one of {', '.join(known)}"
+    version = "" if match is None else kafka_version(match[1])
+    if version not in known:
+        fix = (
+            f"not a Kafka release that can be emulated; give one of {', '.join(known)},"
+            " or the version of a Confluent Platform that contains it"
+        )
         raise ConfigError(SETTING, text, fix)
-    is_kraft = "zookeeper" not in known[match[1]] or selects_kraft(given)
-    return load_release(match[1], "kraft" if is_kraft else "zookeeper")
+    is_kraft = "zookeeper" not in known[version] or selects_kraft(given)
+    return load_release(version, "kraft" if is_kraft else "zookeeper")
+
+
+def kafka_version(version: str) -> str:
+    """Return the Kafka release in a version of Confluent Platform, such as 3.6 for 7.6. Return any other unchanged."""
+    if version == "6.2":
+        return "2.8"
+    major, _, minor = version.partition(".")
+    kafka_major = {"7": "3", "8": "4"}.get(major, major)
+    return f"{kafka_major}.{minor}"
 
 
 @cache

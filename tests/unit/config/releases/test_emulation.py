@@ -226,6 +226,9 @@ def test_quorum_apis_need_permission_on_the_cluster() -> None:
         ({"pykbroker.emulate": " 3.6.1 ", **KRAFT}, "Kafka 3.6 in KRaft mode"),
         ({"pykbroker.emulate": "3.3", "controller.quorum.voters": "1@a:9093"}, "Kafka 3.3 in KRaft mode"),
         ({"pykbroker.emulate": "4.0", "zookeeper.connect": "a:2181"}, "Kafka 4.0 in KRaft mode"),
+        ({"pykbroker.emulate": "6.2.1"}, "Kafka 2.8 in ZooKeeper mode"),
+        ({"pykbroker.emulate": "7.6.0"}, "Kafka 3.6 in ZooKeeper mode"),
+        ({"pykbroker.emulate": "8.1"}, "Kafka 4.1 in KRaft mode"),
         ({"pykbroker.emulate": ""}, "None"),
     ],
 )
@@ -233,7 +236,7 @@ def test_settings_choose_the_release_and_its_mode(given: dict[str, str], expecte
     assert str(BrokerConfig(given).release) == expected
 
 
-@pytest.mark.parametrize("version", ["2.7", "4", "latest", "3.9-zookeeper", "../3.9"])
+@pytest.mark.parametrize("version", ["2.7", "6.1.0", "4", "latest", "3.9-zookeeper", "../3.9"])
 def test_unknown_release_fails_with_the_known_ones(version: str) -> None:
     with pytest.raises(ConfigError, match=r"give one of 2\.8, 3\.0, .* 4\.4"):
         BrokerConfig({"pykbroker.emulate": version})
