@@ -17,6 +17,9 @@ kind: PodDisruptionBudget
 metadata: {name: pykbroker, namespace: kafka}
 spec:
   maxUnavailable: 1
+  # A pod that is not ready can be evicted while the other two are ready. Do not use AlwaysAllow: no pod is ready while
+  # one registered broker is unreachable, and drains could then evict all three.
+  unhealthyPodEvictionPolicy: IfHealthyBudget
   selector:
     matchLabels: {app: pykbroker}
 ---
@@ -85,8 +88,10 @@ spec:
           readinessProbe:
             httpGet: {path: /in-sync, port: metrics}
             periodSeconds: 5
-            timeoutSeconds: 5
-            failureThreshold: 1
+            # /in-sync waits up to 5 s for the quorum leader, and then up to 5 s for the brokers.
+            timeoutSeconds: 12
+            # A single probe can fail while topics are being created.
+            failureThreshold: 2
             successThreshold: 8
           resources:
             requests: {cpu: "1", memory: 1Gi}

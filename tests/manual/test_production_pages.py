@@ -26,6 +26,7 @@ from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartit
 from pykbroker.config.kraft_quorum import plan_quorum_role
 from pykbroker.config.listeners import advertised_listeners
 from pykbroker.config.loading import load
+from pykbroker.server.cluster import quorum_status
 from pykbroker.tls.dev_certificates import create_certificates
 from tests.support.processes.doc_examples import DOCS, blocks, check_output
 from tests.support.processes.procedures import numbered_steps
@@ -295,3 +296,17 @@ def test_each_pod_is_its_own_voter_and_advertises_its_name(tmp_path: Path, index
     assert plan.voters[index].host == host
     assert [each.host for each in advertised_listeners(settings.config) or ()] == [host]
     assert settings.notes.warnings == ()
+
+
+def test_readiness_probe_outlasts_its_check_and_tolerates_one_failure() -> None:
+    _, budget, stateful_set = yaml.safe_load_all((DEPLOY / "kubernetes.yaml").read_text())
+    (container,) = stateful_set["spec"]["template"]["spec"]["containers"]
+    probe = container["readinessProbe"]
+    # /in-sync waits first for the quorum leader, and then for the brokers.
+    assert probe["timeoutSeconds"] > 2 * quorum_status.TIMEOUT_S
+    assert probe["failureThreshold"] > 1
+    # A pod that cannot reach a restarted one must stop being ready before that one becomes ready.
+    until_unready_s = probe["periodSeconds"] + probe["failureThreshold"] * probe["timeoutSeconds"]
+    until_ready_s = (probe["successThreshold"] - 1) * probe["periodSeconds"]
+    assert until_unready_s < until_ready_s
+    assert budget["spec"]["unhealthyPodEvictionPolicy"] == "IfHealthyBudget"
