@@ -53,6 +53,7 @@ SYNONYMS = {
     "show": "describe",
     "start": "serve",
     "write": "produce",
+    "zookeeper-server-start": "zookeeper --config FILE",
 }
 """Maps command names of other tools to the command to suggest."""
 
@@ -214,7 +215,8 @@ class CommandGroup(WithExamples, click.Group):
         return super().resolve_command(ctx, args)
 
     def suggest_command(self, ctx: click.Context, args: Sequence[str]) -> str | None:
-        name, known = args[0], self.list_commands(ctx)
+        name = args[0].removesuffix(".sh")
+        known = self.list_commands(ctx)
         other = self.get_command(ctx, args[1]) if len(args) > 1 else None
         if isinstance(other, CommandGroup) and other.get_command(ctx, name) is not None:
             return f"{other.name} {name}"  # as in `pykbroker list topics`

@@ -118,12 +118,20 @@ def run(plan: RunPlan) -> int:
         report_ready(plan.ready_fd, stack.bootstrap_servers)
         outcome = _run_command(plan.command, os.environ | variables)
         was_rejected = any(broker.has_rejected_clients for broker in stack.brokers.values())
-    warning = (
-        f"no client sent a request to {stack.bootstrap_servers}, so the command may have used another broker; "
-        "read KAFKA_BOOTSTRAP_SERVERS in your tests, or give them the address with --export NAME or --port"
-    )
+    warning = _explain_no_client(stack.bootstrap_servers, outcome.status)
     was_used = stack.activity.has_clients or was_rejected or (control and control.pool.has_started_any)
     return _conclude(outcome, stack, None if was_used else warning)
+
+
+def _explain_no_client(address: str, status: int) -> str:
+    fix = "read KAFKA_BOOTSTRAP_SERVERS in your tests, or give them the address with --export NAME or --port"
+    if status:
+        # It may have crashed at startup, for a reason that has nothing to do with Kafka.
+        return (
+            f"the command failed before any client sent a request to {address};"
+            f" if its error is about connecting to Kafka, {fix}"
+        )
+    return f"no client sent a request to {address}, so the command may have used another broker; {fix}"
 
 
 def _run_with_docker(plan: RunPlan) -> int:

@@ -182,7 +182,7 @@ class _Planner(ImageSystem):
         self._cluster_id: str | None = None
 
     def on_unsupported(self, error: Unsupported, streams: Streams) -> int:
-        self.problems.append(str(error))
+        self.problems.append(f"{error} (in the script {error.script})" if error.script else str(error))
         return 0
 
     def on_unknown_output(self, error: Unsupported) -> None:

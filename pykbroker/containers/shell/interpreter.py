@@ -162,6 +162,8 @@ class Shell:
         try:
             self.status = self._dispatch(command, streams)
         except Unsupported as error:
+            if error.script is None:
+                error.script = self.find_script(self.arguments[0])
             if self._defers_errors:
                 raise
             self.status = self.system.on_unsupported(error, streams)

@@ -21,7 +21,13 @@ MAX_TEXT = 16 << 20
 
 
 class Unsupported(Exception):
-    """A command is outside the subset, or its effect cannot be known. The message says which and why."""
+    """A command is outside the subset, or its effect cannot be known. The message says which and why.
+
+    Attributes:
+        script: The path of the script file that was running, if any.
+    """
+
+    script: str | None = None
 
 
 class UnknownValue(Unsupported):

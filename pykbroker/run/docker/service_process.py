@@ -56,7 +56,9 @@ class ServiceProcess(Process):
             service, command, files = interpreted
             if command.unsupported is not None and (command.starts_server or service.ports):
                 raise StartError(
-                    f"{service.name}: its command is not supported: {command.unsupported}", ExitCode.CONFIG
+                    f"{service.name}: its command is not supported: {command.unsupported}; remove that step, and give any"
+                    " settings that it makes as environment variables (`pykbroker manual container-scripts`)",
+                    ExitCode.CONFIG,
                 )
             if not command.starts_server:
                 return self._run_helper(command)

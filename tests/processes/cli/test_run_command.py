@@ -47,7 +47,8 @@ def started(*arguments: str) -> Iterator[subprocess.Popen[str]]:
 def test_command_gets_stdio_and_decides_the_exit_status(tmp_path: Path) -> None:
     done = run(program="import sys; print(input().upper()); sys.exit(7)", input="in\n", cwd=tmp_path)
     assert (done.returncode, done.stdout) == (7, "IN\n")
-    assert done.stderr.startswith("pykbroker: warning: no client sent a request to 127.0.0.1:")
+    assert done.stderr.startswith("pykbroker: warning: the command failed before any client sent a request")
+    assert "another broker" not in done.stderr
     assert list(tmp_path.iterdir()) == []
 
 
@@ -236,7 +237,7 @@ def test_client_without_credentials_counts_as_a_client() -> None:
         program=f"{DEFINE_PYKBROKER} pykbroker('topic', 'list')",
     )
     assert done.returncode == 0
-    assert "no client sent a request" not in done.stderr
+    assert "client sent a request" not in done.stderr
 
 
 @posix_only

@@ -183,3 +183,9 @@ def test_redpanda_entry_point_waits_for_its_configuration() -> None:
 )
 def test_commands_with_unknown_effects_are_unsupported(script: str, reason: str) -> None:
     assert reason in (interpreted(f"{script}; {START}")[0].unsupported or "")
+
+
+def test_unsupported_command_is_reported_with_its_script() -> None:
+    write = "echo 'sed -i s/a/b/ /etc/kafka/server.properties' > /tmp/edit.sh"
+    command, *_ = interpreted(f"{write}; bash /tmp/edit.sh; {START}")
+    assert (command.unsupported or "").endswith("effect of `sed` (in the script /tmp/edit.sh)")
