@@ -237,7 +237,8 @@ def kafka_topic(kafka_broker: Broker, request: pytest.FixtureRequest) -> str:
 
 def settings_of(config: pytest.Config) -> dict[str, str]:
     """Return the broker settings that pytest.ini or pyproject.toml gives to all fixtures."""
-    version = config.getini("kafka_emulate")
+    # TOML needs the quotes, and an ini file keeps them.
+    version = config.getini("kafka_emulate").strip("\"'")
     has_races = config.getini("kafka_races") or any(  # Before conftest.py, only the second has the options.
         getattr(each, "kafka_races", False) for each in (config.option, config.known_args_namespace)
     )

@@ -31,6 +31,14 @@ SECTION_TITLE = "Kafka requests"
 RECORD_APIS = ("Produce", "Fetch", "ShareFetch")
 TOPIC_NAME = re.compile(r"[\w.-]+")
 PRODUCE_COUNT: pytest.StashKey[int] = pytest.StashKey()  # That of the shared broker before the test.
+HAS_MARKER_WARNING: pytest.StashKey[bool] = pytest.StashKey()
+ANYIO_HINT = """\
+anyio also runs this test on Trio, which pykbroker installs. If your code needs asyncio, define anyio_backend in conftest.py:
+
+    @pytest.fixture(scope="session")
+    def anyio_backend():
+        return "asyncio"
+"""
 
 
 @pytest.hookimpl(wrapper=True, trylast=True)
@@ -92,11 +100,8 @@ def mistakes_of(item: pytest.Item, has_failed: bool = False) -> list[tuple[str, 
         )
         found.append((message, location_of(item)))
     is_session_only = "kafka_session_broker" in names and not names & {"kafka_broker", "kafka_cluster"}
-    if is_session_only and item.get_closest_marker("kafka"):
-        message = (
-            "@pytest.mark.kafka does not affect kafka_session_broker; use kafka_broker or kafka_settings"
-        )
-        found.append((message, location_of(item)))
+    if is_session_only and (reason := explain_unused_marker(item, has_failed)):
+        found.append((reason, location_of(item)))
     exported = item.config.stash[RESETS].exported
     shared = item.funcargs[SESSION_FIXTURE] if SESSION_FIXTURE in names else exported
     if exported is not None and shared is not exported:
@@ -108,6 +113,22 @@ def mistakes_of(item: pytest.Item, has_failed: bool = False) -> list[tuple[str, 
     if SESSION_FIXTURE not in requested and (reason := explain_two_brokers(item, shared, names, has_failed)):
         found.append((reason, location_of(item)))
     return found
+
+
+def explain_unused_marker(item: pytest.Item, has_failed: bool) -> str | None:
+    """Return a warning if a test that uses only the session broker has the `kafka` marker."""
+    markers = [*item.iter_markers("kafka")]
+    if not markers:
+        return None
+    problem = "@pytest.mark.kafka does not affect kafka_session_broker"
+    if any(marker.kwargs for marker in markers):
+        return f"{problem}; use kafka_broker or kafka_settings"
+    # Without arguments, it is probably the project's own marker, which all of its Kafka tests have.
+    if not has_failed:
+        if HAS_MARKER_WARNING in item.config.stash:
+            return None
+        item.config.stash[HAS_MARKER_WARNING] = True
+    return f"{problem}, but gives a test with kafka_broker its own broker; if it is your project's own marker, rename it"
 
 
 def explain_two_brokers(
@@ -158,10 +179,21 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
     report = yield
     if report.failed:
         try:
+            if runs_on_trio_by_default(item):
+                report.sections.append(("pykbroker and anyio", ANYIO_HINT))
             report.sections += report_sections(item, report.longreprtext)
         except Exception as error:
             report.sections.append((SECTION_TITLE, f"pykbroker cannot report them: {error!r}"))
     return report
+
+
+def runs_on_trio_by_default(item: pytest.Item) -> bool:
+    """Return whether anyio's own fixture, which takes every installed backend, has chosen Trio for a test."""
+    definitions = getattr(getattr(item, "_fixtureinfo", None), "name2fixturedefs", {}).get("anyio_backend")
+    if not definitions or getattr(definitions[-1].func, "__module__", None) != "anyio.pytest_plugin":
+        return False
+    backend = getattr(item, "funcargs", {}).get("anyio_backend")
+    return bool(backend == "trio")
 
 
 def report_sections(item: pytest.Item, failure: str) -> list[tuple[str, str]]:
@@ -207,7 +239,7 @@ def explain_auto_creation(item: pytest.Item) -> list[str]:
     names = f"topic{'s' * (len(created) > 1)} {', '.join(sorted(created))[:MAX_LINE_CHARS]}"
     return [
         f"a Metadata request auto-created the {names}, which this test never used. pykbroker returns such a topic at"
-        " once, whereas Kafka first reports it as missing. Set kafka_emulate = 4.4 in pytest's configuration to get"
+        ' once, whereas Kafka first reports it as missing. Set kafka_emulate = "4.4" in pytest\'s configuration to get'
         " Kafka's response, or set auto.create.topics.enable=false"
     ]
 

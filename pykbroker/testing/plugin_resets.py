@@ -208,6 +208,7 @@ class Resets:
         elif test.resets:
             self._try_reset(test, broker)
         else:
+            broker.harness.skip_reset()
             is_first = self._has_leftovers and self._leftovers is None
             if is_first or "request" in getattr(test.item, "fixturenames", ()):
                 test.before = broker.harness.try_snapshot()

@@ -60,3 +60,16 @@ def test_broken_reset_is_found(scope, kind, thread, function, finding):
     assert done.returncode == 0, done.stderr
     intact, broken = done.stdout.splitlines()
     assert (intact, finding in broken) == ("[]", True)
+
+
+def test_silent_loss_in_a_test_without_a_reset_is_found():
+    code = Code("orders", ADDRESS, (Action("produce", "orders", 1, False),))
+    tests = (
+        Case(Code("test_reset", BROKER, ()), 0, FUNCTION, ("orders", BROKER), False),
+        Case(Code("test_reader", ADDRESS, ()), 0, FUNCTION, ("orders", ADDRESS), False),
+    )
+    suite = Suite(
+        (Fixture(code, "session", False, (ADDRESS,)),), tests, (), always_resets=False, exports=False
+    )
+    done = python("-c", PROGRAM.format(suite=suite, function="broker.ResetReport.add_lost"))
+    assert done.stdout.splitlines() == ["[]", "['a silent loss in a test without a reset']"], done.stderr

@@ -68,6 +68,8 @@ class Harness:
         self._fixtures = fixtures
         self._consumers = consumers
         self._report = report
+        # Whether a wider fixture or a test without a reset has run since the last reset.
+        self._may_have_lasting_data = False
 
     # The state of the broker
 
@@ -112,6 +114,7 @@ class Harness:
         """Begin to record what a fixture sets up. Resets keep that until `remove_fixture` is called."""
         fixture = WiderFixture(name, self._snapshot(), uses_broker=uses_broker)
         self._fixtures.active.append(fixture)
+        self._may_have_lasting_data = True
         return fixture
 
     def try_begin_fixture(self, name: str, *, uses_broker: bool) -> WiderFixture | None:
@@ -142,6 +145,11 @@ class Harness:
             self._fixtures.test = name
             self._report.begin_test()
 
+    def skip_reset(self) -> None:
+        """Record that the announced test uses the broker as it is."""
+        self._may_have_lasting_data = True
+        self._report.skip_reset()
+
     @contextmanager
     def testing(self, name: str, *, owns_clients: bool = True) -> Iterator[None]:
         """Reset the broker for a test, and watch for the clients of earlier tests until the block ends."""
@@ -169,7 +177,11 @@ class Harness:
 
     def _reset(self) -> None:
         """Renew the broker, and record for warnings and reports what that has kept and removed."""
+        before = self.try_snapshot() if self._may_have_lasting_data else None
+        self._may_have_lasting_data = False
         outcome, removed = self._renew()
+        if before is not None and (after := self.try_snapshot()) is not None:
+            self._report.add_lost(before, after, self._fixtures.test)
         self._report.add_consumers(outcome.consumers, self._fixtures)
         if not self._fixtures.may_have_clients:
             self._report.forget_removed()

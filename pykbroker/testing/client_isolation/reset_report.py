@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from pykbroker.core.cluster.topics import is_internal
 from pykbroker.errors import shorten
-from pykbroker.testing.client_isolation.wider_fixtures import WiderFixture, WiderFixtures
+from pykbroker.testing.client_isolation.wider_fixtures import Snapshot, WiderFixture, WiderFixtures
 from pykbroker.testing.mistakes import warn
 
 if TYPE_CHECKING:
@@ -23,6 +23,8 @@ MAX_REMEMBERED = 1000
 MAX_LINES = 20
 MAX_NAMES = 20
 MAX_NAME_CHARS = 250
+NO_FIXTURE = "no active fixture had made by the end of its setup"
+DELETED_BY_TEST = "nothing, because a test has deleted it"
 
 
 class ResetReport:
@@ -33,9 +35,30 @@ class ResetReport:
         self._warnings: list[tuple[str, bool]] = []
         self._warned: set[Hashable] = set()
         self._removed: dict[str, str] = {}  # The line about each topic or other object, by its name.
+        self._deleted_by_tests: set[str] = set()  # The names in `_removed` that no reset has changed.
+        self._lost: dict[str, str] = {}  # The line about each topic that a test without a reset may miss.
+        self._is_without_reset = False
 
     def begin_test(self) -> None:
         self._lines = {}
+        self._is_without_reset = False
+
+    def skip_reset(self) -> None:
+        """Record that the current test expects the data of fixtures and earlier tests, as in a container."""
+        self._is_without_reset = True
+
+    def add_lost(self, before: Snapshot, after: Snapshot, test: str) -> None:
+        """Remember the topics and records that a reset has deleted, for the later tests without a reset."""
+        for name, end in before.written.items():
+            if name in after.written and not end:
+                continue
+            what = "the records of the topic" if name in after.written else "the topic"
+            self._lost[name] = (
+                f"the reset before {test} deleted {what} {name}. kafka_broker resets the same broker that"
+                " kafka_session_broker gives; write this test's data in a fixture with function scope"
+            )
+        while len(self._lost) > MAX_REMEMBERED:
+            del self._lost[next(iter(self._lost))]
 
     @property
     def has_lines(self) -> bool:
@@ -92,18 +115,30 @@ class ResetReport:
     def add_removed(self, removed: Mapping[str, str], test: str) -> None:
         """Remember what a reset has removed. The first line for a name stays, because a later test may have recreated it."""
         for name, action in removed.items():
-            self._removed.setdefault(name, f"the reset before {test} {action}")
+            if name in self._removed:
+                continue
+            if action == DELETED_BY_TEST:
+                self._deleted_by_tests.add(name)
+                self._removed[name] = f"before {test}, the suite itself deleted {name}, which {NO_FIXTURE}"
+            else:
+                self._removed[name] = f"the reset before {test} {action}"
         while len(self._removed) > MAX_REMEMBERED:
-            del self._removed[next(iter(self._removed))]
+            oldest = next(iter(self._removed))
+            del self._removed[oldest]
+            self._deleted_by_tests.discard(oldest)
 
     def forget_removed(self) -> None:
         self._removed = {}
+        self._deleted_by_tests = set()
 
     def lines(self, used: Collection[str]) -> list[str]:
         """Return the lines for a failed test. What was removed gets a line of its own if its name is in `used`."""
         lines = [*self._lines][:MAX_LINES]
-        lines += [line for name, line in self._removed.items() if name in used][:MAX_LINES]
-        if others := [name for name in self._removed if name not in used]:
+        lost = self._lost if self._is_without_reset else {}
+        for found in (lost, self._removed):
+            lines += [line for name, line in found.items() if name in used][:MAX_LINES]
+        affected = [name for name in self._removed if name not in self._deleted_by_tests]
+        if others := [name for name in dict.fromkeys([*affected, *lost]) if name not in used]:
             lines.append(f"the resets between tests also affected: {listing(others[::-1])}")
         return lines
 
@@ -116,21 +151,20 @@ def describe_removal(
     Args:
         deleted: The topics and config entities that tests have deleted since the last reset.
     """
-    cause = "no active fixture had made by the end of its setup"
     for name in deleted:
         if name not in wanted.topics and not wanted.configs.get(name):
-            yield name, f"did not restore {name}, which a test had deleted and {cause}"
+            yield name, DELETED_BY_TEST
     for name, topic in before.topics.items():
         if name in wanted.topics and topic != wanted.topics[name]:
-            yield name, f"undid changes to the topic {name} that {cause}"
+            yield name, f"undid changes to the topic {name} that {NO_FIXTURE}"
         elif name not in wanted.topics and name not in kept:
             fix = f"if a shared application creates it later, call {share_call((), [name])} in its fixture"
-            yield name, f"deleted the topic {name}, which {cause}; {fix}"
+            yield name, f"deleted the topic {name}, which {NO_FIXTURE}; {fix}"
     for entity, config in before.configs.items():
         if config != wanted.configs.get(entity, {}):
-            yield entity, f"undid changes to {entity} that {cause}"
+            yield entity, f"undid changes to {entity} that {NO_FIXTURE}"
     if before.acls - wanted.acls:
-        yield "ACLs", f"deleted ACLs that {cause}"
+        yield "ACLs", f"deleted ACLs that {NO_FIXTURE}"
 
 
 def deleted_names(old: ClusterImage, new: ClusterImage) -> list[str]:

@@ -5,8 +5,9 @@ import pytest
 pytest_plugins = ["pytester"]
 
 
-def test_marker_overrides_the_ini_option(pytester: pytest.Pytester) -> None:
-    pytester.makeini("[pytest]\nkafka_emulate = 3.9")
+@pytest.mark.parametrize("version", ["3.9", '"7.9.0"'])
+def test_marker_overrides_the_ini_option(pytester: pytest.Pytester, version: str) -> None:
+    pytester.makeini(f"[pytest]\nkafka_emulate = {version}")
     pytester.makepyfile(
         """
         import pytest

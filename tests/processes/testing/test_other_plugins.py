@@ -262,3 +262,27 @@ def test_full_green_patch_names_a_way_out_that_works(run, pytester, library):
     result.stdout.fnmatch_lines([f"E * {library} has monkey-patched*(select=False, thread=False)*"])
     pytester.makeconftest(GREEN[library] + "(select=False, thread=False)")
     run(library, "", source).assert_outcomes(passed=1)
+
+
+def test_failure_on_the_trio_backend_of_anyio_names_the_fix(run):
+    source = """
+    import asyncio
+
+    import pytest
+
+    @pytest.mark.anyio
+    async def test_default_backends():
+        await asyncio.sleep(0.001)
+
+    class TestChosenBackend:
+        @pytest.fixture
+        def anyio_backend(self):
+            return "trio"
+
+        @pytest.mark.anyio
+        async def test_fails(self):
+            assert False
+    """
+    result = run("anyio", "anyio", source)
+    result.assert_outcomes(passed=1, failed=2)
+    assert result.stdout.str().count("which pykbroker installs") == 1

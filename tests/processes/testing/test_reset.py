@@ -220,10 +220,44 @@ def test_deletes(servers, kafka_broker):
 
 def test_needs_it(servers, kafka_broker):
     assert "orders" in kafka_broker.topics
+
+def test_unrelated(servers, kafka_broker):
+    assert False
 """
-    run(pytester, source).stdout.fnmatch_lines(
-        ["the reset before * did not restore orders, which a test had deleted*"]
-    )
+    result = run(pytester, source)
+    result.stdout.fnmatch_lines(["before *test_needs_it, the suite itself deleted orders, *"])
+    result.stdout.no_fnmatch_line("the reset*")
+
+
+def test_failure_without_a_reset_names_the_test_whose_reset_deleted_its_records(pytester):
+    source = """
+@pytest.fixture(scope="module")
+def price_list(servers):
+    send(servers, "prices")
+
+def test_first(price_list, kafka_session_broker):
+    assert kafka_session_broker.records("prices")
+
+def test_resets(kafka_broker):
+    pass
+
+test_second = test_first
+"""
+    result = run(pytester, source)
+    result.assert_outcomes(passed=2, failed=1)
+    result.stdout.fnmatch_lines(["the reset before *test_resets deleted the records of the topic prices.*"])
+
+
+def test_marker_of_the_project_gets_one_warning(pytester):
+    source = """
+@pytest.mark.kafka
+@pytest.mark.parametrize("number", range(3))
+def test_marked(servers, number):
+    pass
+"""
+    result = run(pytester, source)
+    result.assert_outcomes(passed=3, warnings=1)
+    result.stdout.fnmatch_lines(["*if it is your project's own marker, rename it"])
 
 
 def test_late_request_warns_only_if_its_reset_deletes_something(pytester):
@@ -271,7 +305,7 @@ def test_looks_up(kafka_broker):
 def test_failure_report_explains_a_topic_that_was_only_looked_up(pytester, option):
     result = run(pytester, AUTO_CREATION, option)
     result.assert_outcomes(failed=1)
-    hints = [line for line in result.outlines if "kafka_emulate = " in line]
+    hints = [line for line in result.outlines if 'kafka_emulate = "4.4"' in line]
     assert ["the topic typo," in line for line in hints] == ([] if option.endswith("4.4") else [True])
 
 

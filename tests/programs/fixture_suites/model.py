@@ -59,6 +59,7 @@ class Model:
     Attributes:
         doubts: The reasons for which a topic, group or user may differ, by its name.
         due_warnings: The groups that a warning must name.
+        lost: The topics that a wider fixture or a test without a reset has used, and that a reset has deleted or emptied.
     """
 
     def __init__(self) -> None:
@@ -69,6 +70,9 @@ class Model:
         self.consumers: dict[str, Consumer] = {}
         self.doubts: dict[str, set[Doubt]] = {}
         self.due_warnings: set[str] = set()
+        self.lost: set[str] = set()
+        self._lasting: set[str] = set()  # The topics that the next reset may add to `lost`.
+        self._is_test_with_reset = False
         self._needs_reset = False
         self._leftovers: object = None  # What the last test with a reset has left.
 
@@ -93,6 +97,12 @@ class Model:
             for name in fixture.shared & self.topics.keys():
                 topic = fixture.found_topics.setdefault(name, (self.topics | found | set_up)[name])
                 found[name] = topic
+        for name in self._lasting & self.topics.keys():
+            has_records = self.topics[name].end > self.topics[name].start
+            is_kept = name in found or name in set_up
+            if has_records or not is_kept:
+                self.lost.add(name)
+        self._lasting = set()
         self.topics = {
             name: topic.without_records(self._next_offset(name, topic) if name in shared else 0)
             for name, topic in (found | set_up).items()
@@ -125,6 +135,7 @@ class Model:
 
     def begin_function_scope(self, *, resets: bool) -> None:
         """pytest is about to run the test's first function-scoped fixture, or the test itself."""
+        self._is_test_with_reset = resets
         if resets:
             self.reset()
 
@@ -142,6 +153,9 @@ class Model:
         """Create or change a topic, or find that it already is as needed."""
         is_changed = name not in self.topics or self.topics[name][:2] != topic[:2]
         self.topics[name] = topic
+        is_wider_setup = fixture is not None and not is_late
+        if is_wider_setup or not self._is_test_with_reset:
+            self._lasting.add(name)
         if fixture is None:
             return
         if is_changed and not is_late:

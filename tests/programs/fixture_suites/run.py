@@ -48,7 +48,7 @@ class Finding(NamedTuple):
 
 
 class Difference(Exception):
-    """A test has seen something else than the model."""
+    """A test has seen something else than the model, or misses what another test's reset has deleted."""
 
 
 class Run:
@@ -119,6 +119,7 @@ class Run:
         self._awaits_request = self._resets and not is_known
         self._own, self._differences = Model(), {}
         self._is_in_function_scope = False
+        self._lost: set[str] = set()  # The topics that the report of this test must name.
         self._shared.begin_test(resets=is_known)
         return (yield)
 
@@ -146,7 +147,7 @@ class Run:
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if not report.failed:
             return
-        if report.when != "call" or not self._differences:
+        if report.when != "call" or not (self._differences or self._lost):
             self.findings.append(Finding("an error", report.longreprtext))
             return
         notes = [text for title, text in report.sections if title == "Kafka warnings"]
@@ -157,7 +158,16 @@ class Run:
                 causes = " or ".join(sorted({each.cause for each in doubts}))
                 kind = f"a silent difference after {causes}" if doubts else "a difference without a cause"
                 self.findings.append(Finding(kind, f"{report.head_line}: {text}\n{said}"))
-        self.explained += len(self.findings) == before
+        if self._differences:
+            self.explained += len(self.findings) == before
+        about_resets = "\n".join(
+            line for text in notes for line in text.splitlines() if line.startswith("the reset")
+        )
+        for topic in sorted(self._lost):
+            if not mentions(about_resets, topic):
+                self.findings.append(
+                    Finding("a silent loss in a test without a reset", f"{report.head_line}: {topic}")
+                )
 
     def _begin_function_scope(self) -> None:
         if not self._is_in_function_scope:
@@ -200,7 +210,11 @@ class Run:
         for each in (self._shared, self._of_mixin):
             self._due_warnings |= each.due_warnings
             self.causes |= {doubt.cause for doubts in each.doubts.values() for doubt in doubts}
-        if self._differences:
+        if model is self._shared and not self._resets:
+            # Such a test may rely on anything that was written before, so it fails once for each loss.
+            self._lost = model.lost - model.doubts.keys()
+            model.lost = set()
+        if self._differences or self._lost:
             raise Difference
 
     def _model_of(self, code: Code) -> Model:
