@@ -359,7 +359,9 @@ def _validate_deeply(
 ) -> ValidatedBatch:
     """Run the checks that need the records, and return the batch in the form that the topic requires."""
     if header.codec != Codec.NONE and header.count > MAX_BATCH_RECORDS:
-        _too_large_to_validate(f"{MAX_BATCH_RECORDS} records")
+        # Such a count is usually false, and Kafka returns this error for a false count.
+        message = f"the batch claims more than {MAX_BATCH_RECORDS} records; send smaller batches"
+        raise ApiError(ErrorCode.INVALID_RECORD, message)
     max_bytes = limit if limit and limit < rules.decompression_limit else MAX_BATCH_BYTES
     slices = RecordSlices(batch, header, rules.max_record_bytes, max_bytes, check_cancelled)
     try:

@@ -218,7 +218,7 @@ def test_batch_with_too_many_records_is_not_decompressed(broker: StorageBroker) 
     header = read_header(valid)._replace(count=count, last_offset_delta=count - 1)
     body = valid[HEADER_SIZE:]
     row = produce(broker, bytes(pack_header(header, [body])) + body)
-    assert row.error_code == ErrorCode.MESSAGE_TOO_LARGE
+    assert row.error_code == ErrorCode.INVALID_RECORD
     assert "10000000 records" in row.error_message
 
 
