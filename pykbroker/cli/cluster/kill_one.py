@@ -11,6 +11,7 @@ from pykbroker.cli.cluster.view import POLL_INTERVAL_S, ClusterView
 from pykbroker.processes.children import Child
 from pykbroker.processes.ready_notification import print_status
 from pykbroker.processes.standard_streams import read_stdin
+from pykbroker.text.words import pluralize
 from wire.messages.metadata import MetadataResponse
 
 
@@ -30,7 +31,7 @@ async def kill(victim: ClusterProcess, process: Child, view: ClusterView) -> Non
     led = leader_epochs(await view.metadata_without(victim), victim.id)
     start_time = trio.current_time()
     process.kill()
-    print_status(f"Killed broker {victim.id}, which led {len(led)} partitions")
+    print_status(f"Killed broker {victim.id}, which led {pluralize(len(led), 'partition')}")
     while led.items() & leader_epochs(await view.metadata_without(victim)).items():  # noqa: ASYNC110 - polls another process
         await trio.sleep(POLL_INTERVAL_S)
     print_status(f"Its partitions have new leaders after {trio.current_time() - start_time:.1f} s")
