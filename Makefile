@@ -55,6 +55,18 @@ format: $(VENV)/.test ## Format the code, and fix what Ruff can
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix .
 
+# The site's tools get a separate environment, without pykbroker. A broken link or anchor fails the build.
+docs: build/docs/.installed ## Build the manual as a searchable site in build/site
+	build/docs/bin/sphinx-build --quiet --fail-on-warning --fresh-env --conf-dir docs --doctree-dir build/docs/doctrees . build/site
+	@echo "Open build/site/index.html in a browser."
+
+build/docs/.installed: pyproject.toml
+	@$(PYTHON) -m venv build/docs
+	@$(PYTHON) -c 'import tomllib; print(*tomllib.load(open("pyproject.toml", "rb"))["project"]["optional-dependencies"]["docs"], sep="\n")' \
+	  > build/docs/requirements.txt
+	@build/docs/bin/pip install --quiet --disable-pip-version-check --no-compile -r build/docs/requirements.txt
+	@touch $@
+
 clean: ## Delete the virtual environment, the builds and the caches
 	rm -rf $(VENV) build dist wire/records/compiled-* .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
 

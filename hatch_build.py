@@ -5,8 +5,8 @@ plain Python. PYKBROKER_COMPILED=1 turns both cases into errors, for wheels that
 the build. An editable install puts the extension into the checkout.
 
 compat-tests/ becomes the package `pykbroker_conformance`, so that `pykbroker conformance` works without a checkout. In an
-editable install, that package is a stub whose `__path__` points to the checkout. docs/ becomes pykbroker/docs, for
-`pykbroker manual`. The sdist also records the commit, so that a wheel which is built from it has one.
+editable install, that package is a stub whose `__path__` points to the checkout. The manual is copied to
+pykbroker/manual, for `pykbroker manual`. The sdist also records the commit, so that a wheel which is built from it has one.
 
 A package index shows the README without the repository, so its relative links point to the release's tag at
 PYKBROKER_REPOSITORY. Without that environment variable they become plain text.
@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import sys
 from collections.abc import Iterable
 from importlib import import_module
@@ -109,7 +110,7 @@ class WheelContents(BuildHookInterface):
                 self._import_compiling().install_extension(extension)
             return
         build_data["force_include"].update(suite_files(Path(self.root)))
-        build_data["force_include"][str(Path(self.root, "docs"))] = "pykbroker/docs"
+        build_data["force_include"].update(self._copy_manual())
         if extension is not None:
             build_data["force_include"][str(extension)] = (
                 f"wire/records/{extension.parent.name}/{extension.name}"
@@ -129,6 +130,21 @@ class WheelContents(BuildHookInterface):
 
     def _import_compiling(self) -> ModuleType:
         return self._import("pykbroker.installation.compiling")
+
+    def _copy_manual(self) -> dict[str, str]:
+        """Copy docs/ and the other pages of its index to one directory, and map that to its path in the package.
+
+        `force_include` can give a file only one path, and the suite's README is also part of the suite.
+        """
+        manual = Path(self.root, "build", "manual")
+        shutil.rmtree(manual, ignore_errors=True)
+        shutil.copytree(
+            Path(self.root, "docs"), manual / "docs", ignore=shutil.ignore_patterns("__pycache__", "conf.py")
+        )
+        for page in self._import("pykbroker.installation.manual_pages").PAGES_OUTSIDE_DOCS.values():
+            (manual / page).parent.mkdir(exist_ok=True)
+            shutil.copy(Path(self.root, page), manual / page)
+        return {str(manual): "pykbroker/manual"}
 
     def _write_commit(self) -> dict[str, str]:
         """Write the commit to a file, and map that to its path in the package. An unknown commit gets no file."""

@@ -10,9 +10,9 @@ import click
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, flag
 from pykbroker.client.errors import CommandError
+from pykbroker.installation.manual_pages import PAGES_OUTSIDE_DOCS, manual_root
 from pykbroker.text.words import closest_name
 
-PACKAGE = Path(__file__).parents[1]
 INDEX = "README"
 
 
@@ -36,25 +36,24 @@ def manual(
     click.echo((section(text, anchor, name) if anchor else text).encode(), nl=False)
 
 
-def manual_directory() -> Path:
-    """Return the directory of the pages: inside the package after an installation, and next to it in a checkout."""
-    installed = PACKAGE / "docs"
-    return installed if installed.is_dir() else PACKAGE.parent / "docs"
-
-
 def find_page(name: str) -> Path:
     """Return the file of a page, or raise CommandError.
 
-    The name of a directory stands for its index, and a page in a directory is also found without the directory.
+    The name of a directory stands for its index, and a page in a directory is also found without the directory. The
+    pages outside docs/ are found by their short names, and by the links of the index.
     """
     name = name.removeprefix("docs/").removesuffix(".md")
-    root = manual_directory()
+    root = manual_root() / "docs"
     pages = {
         file.relative_to(root).with_suffix("").as_posix().removesuffix(f"/{INDEX}"): file
         for file in root.rglob("*.md")
     }
     pages = {each.rpartition("/")[2]: file for each, file in pages.items()} | pages
-    if found := pages.get(name.removesuffix(f"/{INDEX}")):
+    for short_name, path in PAGES_OUTSIDE_DOCS.items():
+        link = "../" + path.removesuffix(".md")
+        pages[short_name] = root.parent / path
+        pages[link] = root.parent / path
+    if found := pages.get(name) or pages.get(name.removesuffix(f"/{INDEX}")):
         return found
     closest = closest_name(name, list(pages))
     hint = f"did you mean {closest}?" if closest else "`pykbroker manual` lists the pages"

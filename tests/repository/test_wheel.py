@@ -100,7 +100,10 @@ def test_wheel_falls_back_to_plain_python_unless_the_extension_is_required(
     data = build_wheel_data(hook)
     assert data.keys() == {"force_include"}
     added = [path for path in data["force_include"].values() if not path.startswith("pykbroker_conformance/")]
-    assert added == [COMMIT_FILE] * (ROOT / ".git").exists() + ["pykbroker/docs"]
+    assert added == [COMMIT_FILE] * (ROOT / ".git").exists() + ["pykbroker/manual"]
+    index = ROOT / "build" / "manual" / "docs" / "README.md"
+    links = re.findall(r"\]\(([\w./-]+)[#)]", index.read_text(encoding="utf-8"))
+    assert [link for link in links if not (index.parent / link).is_file()] == []
     monkeypatch.setenv("PYKBROKER_COMPILED", "1")
     with pytest.raises(RuntimeError, match=failure):
         build_wheel_data(hook)

@@ -20,6 +20,25 @@ def test_page_in_a_directory_is_found_with_or_without_the_directory(run_plain: R
     assert run_plain("manual", "--path", name).out == f"{ROOT / 'docs' / 'generated' / 'settings.md'}\n"
 
 
+def test_every_page_of_the_index_is_found_by_its_link(run_plain: Run) -> None:
+    links = set(re.findall(r"\]\(([\w./-]+)[#)]", (ROOT / "docs/README.md").read_text(encoding="utf-8")))
+    assert "../compat-tests/README.md" in links
+    for link in links:
+        assert run_plain("manual", "--path", link).out == f"{(ROOT / 'docs' / link).resolve()}\n"
+
+
+@pytest.mark.parametrize(
+    ("name", "path"),
+    [
+        ("conformance", "compat-tests/README.md"),
+        ("generated/conformance", "docs/generated/conformance.md"),
+        ("changelog", "CHANGELOG.md"),
+    ],
+)
+def test_page_outside_docs_has_a_short_name(run_plain: Run, name: str, path: str) -> None:
+    assert run_plain("manual", "--path", name).out == f"{ROOT / path}\n"
+
+
 def test_index_is_the_default_page(run_plain: Run) -> None:
     assert run_plain("manual", "--path").out == f"{ROOT / 'docs' / 'README.md'}\n"
 
@@ -33,7 +52,7 @@ def test_section_ends_at_the_next_heading_of_its_level(run_plain: Run) -> None:
     ("name", "message"),
     [
         ("rotaton", "the manual has no page rotaton; did you mean rotation?"),
-        ("../CHANGELOG", "the manual has no page ../CHANGELOG"),
+        ("../bench/README", "the manual has no page ../bench/README"),
         ("compatibility#x", "has no section x; it has stable-interfaces, stored-formats"),
     ],
 )
