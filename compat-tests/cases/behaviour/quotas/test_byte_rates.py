@@ -122,7 +122,8 @@ def test_throttled_producer_without_acks_is_muted(kafka: Kafka, producer: str) -
     assert connection.silent(MUTED_S)
 
 
-@quota_case(ProduceRequest, needs=WINDOWS)
+# Kafka also counts the bytes that arrive before it enforces the quota, and can then throttle for a minute.
+@quota_case(ProduceRequest, needs=WINDOWS, slow=True)
 def test_muting_ends_after_the_throttle_time(kafka: Kafka) -> None:
     """A request on a muted connection gets its response when the throttle time has passed."""
     topic, client = kafka.topic(), kafka.name("client")
