@@ -136,7 +136,7 @@ def _culprit(
     if isinstance(error.value, Mismatch):
         candidates = [exchange for exchange in exchanges if exchange.api == error.value.api]
     elif error.errisinstance(NO_EVIDENCE):
-        candidates = [exchange for exchange in exchanges if exchange.note == str(error.value)] or exchanges
+        candidates = [exchange for exchange in exchanges if exchange.note == str(error.value)]
     else:
         candidates = [exchange for exchange in exchanges if omission(exchange)]
     if candidates:
@@ -145,7 +145,12 @@ def _culprit(
     differences = differences_of(error.value, statement_at(*stack[-1]), operands)
     is_left_side = differences and differences[0].operator not in ("in", "not in")
     found = origin_of(differences[0].source if is_left_side else None, stack, exchanges)
-    tested = [exchange for exchange in exchanges if exchange.api == api]
+    # A connection fails in the last request, whereas a wrong value usually comes from the API under test.
+    tested = (
+        []
+        if error.errisinstance(NO_EVIDENCE)
+        else [exchange for exchange in exchanges if exchange.api == api]
+    )
     return found or next(reversed(tested or exchanges), None)
 
 

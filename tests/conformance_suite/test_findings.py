@@ -148,6 +148,14 @@ def test_problems_group_by_the_request_that_went_wrong() -> None:
     ]
 
 
+def test_page_shows_a_rare_loss_of_data_in_full() -> None:
+    common = [check(f"a/a.py::test_{number}", title=f"Fetch: symptom {number // 2}") for number in range(200)]
+    lost = check(
+        "a/a.py::test_lost", title="Fetch: lost", severity="data loss", statement="assert all_records"
+    )
+    assert "<code>all_records</code>" in page(results(*common, lost))
+
+
 def test_page_omits_no_failed_case() -> None:
     alike = [
         check(f"a/a.py::test_alike_{number}", title="Fetch: offset is 0 instead of 1")

@@ -10,9 +10,10 @@ from pathlib import Path
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
 from pykbroker_conformance.frame.report.areas import areas
-from pykbroker_conformance.frame.report.findings import problems
+from pykbroker_conformance.frame.report.findings import Problem, problems
 from pykbroker_conformance.frame.report.rerun import broker_arguments
 from pykbroker_conformance.frame.report.results import (
+    DATA_LOSS,
     FAIL,
     KNOWN,
     NOT_OBSERVABLE,
@@ -90,7 +91,8 @@ def page(results: Results) -> str:
     checks = list(results.checks.values())
     last = max((check.version or 0 for check in checks), default=0)
     apis = [(name, found) for name, found in results.by_api() if found[0].api is not None]
-    found = problems(results)
+    detailed, further = _split(problems(results))
+    found = detailed + further
     address = results.broker.get("bootstrap") or "HOST:PORT"
     name = results.broker.get("name") or "foreign"
     name = address if name == "foreign" else name
@@ -106,8 +108,8 @@ def page(results: Results) -> str:
             ]
             for each in SEVERITIES
         },
-        problems=found[:MAX_PROBLEMS],
-        further=found[MAX_PROBLEMS:],
+        problems=detailed,
+        further=further,
         exchange_of=exchange_of,
         max_index_items=MAX_INDEX_ITEMS,
         max_exchanges=MAX_EXCHANGES,
@@ -116,6 +118,16 @@ def page(results: Results) -> str:
         others=_others([check for check in checks if check.api is None]),
         skipped=[(label(verdict), _reasons(checks, verdict)) for verdict in SKIP_REASONS],
     )
+
+
+def _split(found: list[Problem]) -> tuple[list[Problem], list[Problem]]:
+    """Return the problems that the page shows with their requests, and the others. Data loss has a limit of its own."""
+    detailed = found[:MAX_PROBLEMS]
+    further: list[Problem] = []
+    for problem in found[MAX_PROBLEMS:]:
+        has_room = problem.severity == DATA_LOSS and len(detailed) < 2 * MAX_PROBLEMS
+        (detailed if has_room else further).append(problem)
+    return detailed, further
 
 
 def row(name: str, checks: list[Result], last_version: int) -> Row:
