@@ -28,10 +28,15 @@ def test_no_check_starts_after_the_deadline(monkeypatch: pytest.MonkeyPatch) -> 
 
 def test_check_times_out_without_sigalrm() -> None:
     before, interruptions = signal.getsignal(signal.SIGTERM), time_limits.Interruptions()
-    interruptions.pytest_timeout_set_timer(SimpleNamespace(timeout=0.01))
+
+    def run_until_interrupted() -> None:
+        # On a busy machine, the timer can expire before this call returns.
+        interruptions.pytest_timeout_set_timer(SimpleNamespace(timeout=0.01))
+        all(time.sleep(0.001) is None for _ in count())
+
     try:
         with pytest.raises(pytest.fail.Exception, match="timed out after"):
-            all(time.sleep(0.001) is None for _ in count())
+            run_until_interrupted()
     finally:
         interruptions.pytest_timeout_cancel_timer()
     assert signal.getsignal(signal.SIGTERM) is before
