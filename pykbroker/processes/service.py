@@ -97,6 +97,11 @@ def _give(data_dirs: Sequence[str], parents: Sequence[str], uid: int, gid: int) 
         os.makedirs(path, exist_ok=True)
         if os.stat(path).st_uid != uid:
             os.chown(path, uid, gid)
+    for path in parents:
+        # An earlier start as root has written this file if it created the directory.
+        gitignore = os.path.join(path, ".gitignore")
+        if os.path.lexists(gitignore) and os.lstat(gitignore).st_uid == 0:
+            os.chown(gitignore, uid, gid, follow_symlinks=False)
     for path in data_dirs:
         for _, directories, files, fd in os.fwalk(os.path.realpath(path)):
             for name in (*directories, *files):
