@@ -268,6 +268,10 @@ class Appender:
                 partition = ctx.broker.replicas.partition(topic.name, index)
             else:
                 partition = ctx.broker.replicas.partition_by_id(topic.topic_id, index)
+        except PARTITION_ERRORS as error:
+            self.record_rejection_during_recovery(topic, index, header)
+            return self.reject(topic, index, error)
+        try:
             # A small, plain batch for an ordinary topic passes `check_batch`, and is quick to validate.
             needs_checks = (
                 header is None
@@ -294,6 +298,22 @@ class Appender:
             except PARTITION_ERRORS as error:
                 return self.reject_batch(topic, partition, records, header, error)
         return self.write(topic, partition, records, header, None)
+
+    def record_rejection_during_recovery(
+        self, topic: TopicProduceData, index: int, header: BatchHeader | None
+    ) -> None:
+        """If the log is being recovered, keep the producer's next batch from overtaking this one afterwards."""
+        broker = self.ctx.broker
+        image = broker.metadata.image
+        known = image.topics.get(topic.name or image.topic_names.get(topic.topic_id, ""))
+        if (
+            header is not None
+            and known is not None
+            and broker.replicas.logs.is_recovering((known.name, index))
+        ):
+            broker.replicas.options.rejected_batches.record(
+                (known.topic_id, index), header, ErrorCode.KAFKA_STORAGE_ERROR, broker.clock.monotonic_ms()
+            )
 
     def write(
         self,

@@ -17,6 +17,7 @@ from wire.messages.delete_records import DeleteRecordsPartition, DeleteRecordsTo
 from wire.messages.describe_producers import TopicRequest
 from wire.messages.list_offsets import ListOffsetsPartition, ListOffsetsTopic
 from wire.messages.offset_for_leader_epoch import OffsetForLeaderPartition, OffsetForLeaderTopic
+from wire.records.record import Record, build_batch
 
 RECOVERY_S = 1
 
@@ -133,3 +134,20 @@ async def test_recovery_counts_towards_the_wait_time_of_a_fetch(world, monkeypat
         began = trio.current_time()
         assert (await fetch(client, "t", 1, max_wait_ms=8000)).error_code == ErrorCode.NONE
         assert trio.current_time() - began == pytest.approx(8, abs=0.1)
+
+
+@in_world(within_s=100)
+async def test_idempotent_batch_does_not_overtake_one_that_was_rejected_during_the_recovery(
+    world, monkeypatch
+):
+    async def send(sequence):
+        records = [Record(0, 0, None, b"%d" % sequence)]
+        batch = build_batch(records, producer_id=7, producer_epoch=0, base_sequence=sequence)
+        return (await send_batch(client, "t", batch)).error_code
+
+    async with restarted_without_indexes(world, monkeypatch, recovery_s=3) as client:
+        assert await send(0) == ErrorCode.KAFKA_STORAGE_ERROR
+        assert (await list_offsets(client)).offset == 1  # The recovery has ended.
+        assert await send(1) == ErrorCode.KAFKA_STORAGE_ERROR
+        assert [await send(0), await send(1)] == [ErrorCode.NONE] * 2
+        assert await consume(client, "t") == [b"old", b"0", b"1"]

@@ -81,7 +81,6 @@ def distribute(
         own = assignment[member_id] = set()
         old_target = previous.get(member_id, EMPTY_MAP)
         # Iterate over the shorter collection. Otherwise assigning topic by topic would take quadratic time.
-        # Only the topics in both matter, so the shorter one is searched.
         candidates = old_target if len(old_target) <= len(topics) else topics
         for topic in candidates:
             for partition in sorted(old_target.get(topic, ())):
