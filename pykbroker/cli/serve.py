@@ -17,7 +17,7 @@ from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.data_directory import ignored_by_git, reject_cluster_directory
 from pykbroker.config.image_variables import is_running_in_container
 from pykbroker.config.listeners import advertised_listeners, broker_listeners
-from pykbroker.config.paths import DEFAULT_DATA_DIR, DataPaths, from_data_dir
+from pykbroker.config.paths import DEFAULT_DATA_DIR, DataPaths, layout_of
 from pykbroker.machine.files import DiskFiles
 from pykbroker.processes import service
 from pykbroker.program_log import get_logger
@@ -46,7 +46,7 @@ def run_serve(options: ServeOptions) -> int:
     log_loopback_hint(settings.config.is_set("listeners"))
     service.drop_root([*settings.paths.log_dirs, settings.paths.store_dir], settings.paths.parents)
     with loading.report_origin(settings.origins), ExitStack() as stack:
-        if settings.paths == from_data_dir(options.data_dir or DEFAULT_DATA_DIR):
+        if settings.paths == layout_of(options.data_dir or DEFAULT_DATA_DIR):
             data_dir = os.path.dirname(settings.paths.store_dir)
             if is_standalone(settings.config, options):
                 reject_cluster_directory(DiskFiles(), data_dir)

@@ -18,7 +18,7 @@ from pykbroker.cli.options import option
 from pykbroker.cli.server_options import READY_FD
 from pykbroker.cli.store_process import SNAPSHOT_EVERY, run_until_stopped
 from pykbroker.config.data_directory import ignored_by_git
-from pykbroker.config.paths import DEFAULT_DATA_DIR
+from pykbroker.config.paths import DEFAULT_DATA_DIR, layout_of
 from pykbroker.config.zookeeper_plan import ZooKeeperOptions, ZooKeeperPlan, plan_zookeeper
 from pykbroker.errors import ConfigError
 from pykbroker.machine.files import DiskFiles
@@ -67,9 +67,9 @@ def zookeeper(
     )
     tls = server_tls(tls_certificate, tls_client_ca)
     with ExitStack() as stack:
-        default = os.path.abspath(DEFAULT_DATA_DIR)
-        if os.path.abspath(plan.data_dir) == os.path.join(default, "zk"):
-            stack.enter_context(ignored_by_git(DiskFiles(), default))
+        default = layout_of(DEFAULT_DATA_DIR)
+        if default is not None and os.path.abspath(plan.data_dir) == default.store_dir:
+            stack.enter_context(ignored_by_git(DiskFiles(), os.path.dirname(default.store_dir)))
         return run(plan, tls, ready_fd)
 
 

@@ -47,6 +47,14 @@ def from_data_dir(data_dir: str) -> DataPaths:
     return DataPaths((os.path.join(root, "log"),), os.path.join(root, "zk"))
 
 
+def layout_of(data_dir: str) -> DataPaths | None:
+    """Like `from_data_dir`, but return None for a relative path if the working directory has been deleted."""
+    try:
+        return from_data_dir(data_dir)
+    except OSError:
+        return None
+
+
 def store_within(directory: str) -> str:
     """Return the path of the metadata store in metadata.log.dir or in a log directory."""
     return os.path.join(os.path.abspath(directory), METADATA_NAME, "zk")

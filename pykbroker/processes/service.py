@@ -99,8 +99,10 @@ def _give(data_dirs: Sequence[str], parents: Sequence[str], uid: int, gid: int) 
             os.chown(path, uid, gid)
     for path in parents:
         # An earlier start as root has written this file if it created the directory.
+        # A directory with other entries may be a mounted project, whose own file must keep its owner.
         gitignore = os.path.join(path, ".gitignore")
-        if os.path.lexists(gitignore) and os.lstat(gitignore).st_uid == 0:
+        has_only_data = set(os.listdir(path)) <= {".gitignore", *map(os.path.basename, data_dirs)}
+        if has_only_data and os.path.lexists(gitignore) and os.lstat(gitignore).st_uid == 0:
             os.chown(gitignore, uid, gid, follow_symlinks=False)
     for path in data_dirs:
         for _, directories, files, fd in os.fwalk(os.path.realpath(path)):

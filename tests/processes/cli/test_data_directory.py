@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from pykbroker.config.data_directory import ignored_by_git, reject_broker_directory, reject_cluster_directory
+from pykbroker.config.paths import DEFAULT_DATA_DIR, layout_of
 from pykbroker.errors import ExitCode
 from pykbroker.machine.files import DiskFiles
 from tests.support.processes.process import ENVIRON, PYKBROKER
@@ -103,3 +104,13 @@ def test_directory_without_hidden_topics_is_accepted(tmp_path: Path, names: list
 def test_one_broker_of_a_cluster_can_be_served(tmp_path: Path) -> None:
     create_files(tmp_path, OF_CLUSTER + STORE)
     reject_cluster_directory(DiskFiles(), str(tmp_path / "1"))
+
+
+def test_deleted_working_directory_has_no_default_layout(tmp_path, monkeypatch):
+    """A server with absolute paths must start there."""
+    folder = tmp_path / "gone"
+    folder.mkdir()
+    monkeypatch.chdir(folder)
+    folder.rmdir()
+    assert layout_of(DEFAULT_DATA_DIR) is None
+    assert layout_of(str(tmp_path)).store_dir == str(tmp_path / "zk")
