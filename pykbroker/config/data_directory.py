@@ -14,13 +14,8 @@ from contextlib import contextmanager, suppress
 from pykbroker.config.paths import STORE_DATA_NAME
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.machine.files import Files
+from pykbroker.text.gitignore import GITIGNORE, GITIGNORE_TEXT
 
-GITIGNORE = ".gitignore"
-GITIGNORE_TEXT = b"""\
-# Created by pykbroker. A running broker loses records if Git replaces its files.
-# To commit this directory, stop the broker and delete this file.
-*
-"""
 PARTITION_NAME = re.compile(r".+-\d+")
 
 

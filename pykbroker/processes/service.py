@@ -12,6 +12,7 @@ from contextlib import suppress
 
 from pykbroker.errors import ConfigError
 from pykbroker.program_log import get_logger
+from pykbroker.text.gitignore import GITIGNORE, GITIGNORE_TEXT
 
 logger = get_logger(__name__)
 
@@ -85,6 +86,14 @@ def drop_root(data_dirs: Sequence[str] = (), parents: Sequence[str] = ()) -> Non
     logger.info("Running as user %d and group %d (%s)", uid, gid, RUN_AS)
 
 
+def _is_own_gitignore(path: str) -> bool:
+    """Return whether pykbroker has written this file. That of a mounted project must keep its owner."""
+    if not os.path.isfile(path):
+        return False
+    with open(path, "rb") as file:
+        return file.read(len(GITIGNORE_TEXT) + 1) == GITIGNORE_TEXT
+
+
 def _give(data_dirs: Sequence[str], parents: Sequence[str], uid: int, gid: int) -> None:
     """Create the directories and change their owner, unless one holds other files, which suggests a wrong path."""
     if sys.platform == "win32":
@@ -99,10 +108,8 @@ def _give(data_dirs: Sequence[str], parents: Sequence[str], uid: int, gid: int) 
             os.chown(path, uid, gid)
     for path in parents:
         # An earlier start as root has written this file if it created the directory.
-        # A directory with other entries may be a mounted project, whose own file must keep its owner.
-        gitignore = os.path.join(path, ".gitignore")
-        has_only_data = set(os.listdir(path)) <= {".gitignore", *map(os.path.basename, data_dirs)}
-        if has_only_data and os.path.lexists(gitignore) and os.lstat(gitignore).st_uid == 0:
+        gitignore = os.path.join(path, GITIGNORE)
+        if _is_own_gitignore(gitignore) and os.lstat(gitignore).st_uid == 0:
             os.chown(gitignore, uid, gid, follow_symlinks=False)
     for path in data_dirs:
         for _, directories, files, fd in os.fwalk(os.path.realpath(path)):
