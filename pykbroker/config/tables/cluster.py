@@ -16,7 +16,7 @@ producer.id.expiration.check.interval.ms | int 600000 | >=1 | read-only* | used
 transaction.state.log.num.partitions | int 50 | >=1 | read-only | used
     The partition count of `__transaction_state`.
 transaction.state.log.replication.factor | short 1 kafka=3 | >=1 | read-only | used
-    The replication factor of `__transaction_state`. If it is not set, each running broker gets a replica, up to 3. With fewer, the topic grows once three brokers run.
+    The replication factor of `__transaction_state`. By default, each running broker gets a replica, up to 3.
 transaction.state.log.min.isr | int 1 kafka=2 | >=1 | read-only | used
     The `min.insync.replicas` of `__transaction_state`.
 transaction.state.log.segment.bytes | int 104857600 | >=1 | read-only | used

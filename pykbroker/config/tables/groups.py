@@ -19,7 +19,7 @@ offset.metadata.max.bytes | int 4096 |  | read-only | used
 offsets.topic.num.partitions | int 50 | >=1 | read-only | used
     The partition count of `__consumer_offsets`. It cannot change once the topic exists.
 offsets.topic.replication.factor | short 1 kafka=3 | >=1 | read-only | used
-    The replication factor of `__consumer_offsets`. If it is not set, each running broker gets a replica, up to 3. With fewer, the topic grows once three brokers run.
+    The replication factor of `__consumer_offsets`. By default, each running broker gets a replica, up to 3.
 offsets.topic.segment.bytes | int 104857600 | >=1 | read-only | used
     The segment size of `__consumer_offsets`.
 offsets.topic.compression.codec | int 0 | 0..4 | read-only | used
@@ -141,7 +141,7 @@ share.fetch.purgatory.purge.interval.requests | int 1000 |  | read-only | ignore
 share.coordinator.state.topic.num.partitions | int 50 | >=1 | read-only | used
     The partition count of `__share_group_state`.
 share.coordinator.state.topic.replication.factor | short 1 kafka=3 | >=1 | read-only | used
-    The replication factor of `__share_group_state`. If it is not set, each running broker gets a replica, up to 3. With fewer, the topic grows once three brokers run.
+    The replication factor of `__share_group_state`. By default, each running broker gets a replica, up to 3.
 share.coordinator.state.topic.min.isr | short 1 kafka=2 | >=1 | read-only | used
     The `min.insync.replicas` of `__share_group_state`.
 share.coordinator.state.topic.segment.bytes | int 104857600 | >=1 | read-only | used
