@@ -52,6 +52,7 @@ def add(faults: Faults, kind: str, given: Mapping[str, Any]) -> ActiveFault | No
     on: RequestSelector = faults.on(
         **{name: value for name, value in values.items() if name in SELECTOR_PARAMETERS}
     )
+    faults._checks.waive(on)  # If the effect is invalid, the caller gets that error and needs no warning.
     return method(on, **{name: value for name, value in values.items() if name in details})  # type: ignore[no-any-return]
 
 

@@ -26,6 +26,7 @@ from confluent_kafka.admin import (
 from pykbroker.errors import ApiError, StartError
 from pykbroker.machine.network import SocketNetwork
 from pykbroker.testing import Broker
+from pykbroker.testing.mistakes import KafkaTestWarning
 from pykbroker.testing.simulated.client import Client
 from wire.errors import ErrorCode
 from wire.messages.join_group import JoinGroupRequestProtocol
@@ -83,7 +84,8 @@ def test_records_and_produce_interoperate_with_clients(broker: Broker) -> None:
         None,
         (("h", b"x"),),
     )
-    assert broker.records("missing") == []
+    with pytest.warns(KafkaTestWarning, match="does not exist"):
+        assert broker.records("missing") == []
 
 
 def test_topics_and_groups_are_listed(broker: Broker) -> None:

@@ -8,6 +8,7 @@ import pytest
 import trio
 
 from pykbroker.testing.fault_injection.faults import Faults
+from pykbroker.testing.mistakes import KafkaTestWarning
 from pykbroker.testing.requests import Requests
 from tests.support.faults.sample_requests import error_codes
 from tests.support.world.fault_injection import TOPICS, BrokerWithFaults, run_with_faults
@@ -80,7 +81,8 @@ def test_filters_select_requests_by_position_attributes_and_probability() -> Non
         on("Produce", client_id="another").fail("NOT_LEADER_OR_FOLLOWER")
         on("Produce", topic="others").fail("NOT_LEADER_OR_FOLLOWER")
         on("Produce", partition=1).fail("NOT_LEADER_OR_FOLLOWER")
-        on("Produce", group="g").fail("NOT_LEADER_OR_FOLLOWER")
+        with pytest.warns(KafkaTestWarning, match="can never match"):
+            on("Produce", group="g").fail("NOT_LEADER_OR_FOLLOWER")
         assert await failed(2) == []
         chosen = []
         for _ in range(2):
