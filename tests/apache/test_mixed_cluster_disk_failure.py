@@ -44,8 +44,14 @@ def create_topic(address: Address, topic: str, *brokers: int) -> None:
     assignment = CreatableReplicaAssignment(partition_index=0, broker_ids=list(brokers))
     wanted = CreatableTopic(name=topic, num_partitions=-1, replication_factor=-1, assignments=[assignment])
     with SocketClient(address) as client:
-        response = client.call("CreateTopics", 5, topics=[wanted], timeout_ms=10_000)
-        assert response.topics[0].error_code == 0
+
+        def is_created() -> bool:
+            code = client.call("CreateTopics", 5, topics=[wanted], timeout_ms=10_000).topics[0].error_code
+            # Kafka writes /controller before it acts as the controller.
+            assert code in (ErrorCode.NONE, ErrorCode.NOT_CONTROLLER)
+            return code == ErrorCode.NONE
+
+        eventually(is_created)
 
 
 def leader_and_isr(address: Address, topic: str) -> tuple[int, set[int]]:

@@ -134,10 +134,10 @@ def test_decompressed_size_of_a_record_but_not_of_a_batch(broker):
         ([rf"^orders\.t{number:04}\..*" for number in range(1300)], None),
         (["^orders[.][[:alnum:]]+[.]eu"], None),
         (["orders.t0299.eu", *(f"missing-{number}" for number in range(10_000))], None),
-        (["^" + "x{0,1000}" * 5 + "orders.*"], None),
-        (["^" + "x{0,1000}" * 7 + "orders.*"], "more than 6,000 optional parts"),
+        (["^" + "x{0,1000}" * 7 + "orders.*"], None),
+        (["^(x{0,1000}){1000}orders.*"], "instructions"),
     ],
-    ids=["patterns", "POSIX class", "topics", "optional parts", "too many optional parts"],
+    ids=["patterns", "POSIX class", "topics", "optional parts", "too many instructions"],
 )
 def test_subscription_size(broker, subscription, error, request, caplog):
     settings = {"group.id": request.node.name, "group.protocol": "consumer", "log_level": 0}

@@ -220,7 +220,7 @@ def test_broker_asserts_are_not_rewritten(request: pytest.FixtureRequest) -> Non
 
 def test_comment_after_a_setting_is_rejected(tmp_path: Path) -> None:
     config = SimpleNamespace(
-        getini=lambda _: ["num.partitions=3  # three"],
+        getini=lambda name: "" if name == "kafka_emulate" else ["num.partitions=3  # three"],
         option=None,
         known_args_namespace=None,
         inipath=tmp_path / "pytest.ini",
