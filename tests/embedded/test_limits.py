@@ -135,7 +135,7 @@ def test_decompressed_size_of_a_record_but_not_of_a_batch(broker):
         (["^orders[.][[:alnum:]]+[.]eu"], None),
         (["orders.t0299.eu", *(f"missing-{number}" for number in range(10_000))], None),
         (["^" + "x{0,1000}" * 7 + "orders.*"], None),
-        (["^(x{0,1000}){1000}orders.*"], "instructions"),
+        (["^" + "x{1000}" * 501], "instructions"),
     ],
     ids=["patterns", "POSIX class", "topics", "optional parts", "too many instructions"],
 )
