@@ -173,6 +173,13 @@ def read_partitions(
             continue
         except PARTITION_ERRORS as error:
             row = error_row(ctx, requested, error)
+            if (
+                is_follower
+                and row.error_code == ErrorCode.OFFSET_OUT_OF_RANGE
+                and partition.log.damage.offsets
+            ):
+                # The follower is about to skip records. This tells it which of them are lost, and not deleted.
+                row.log_start_offset = partition.log.replicated_start_offset
             # A client can learn of a new topic before its leader does. For a consumer, that error waits for max_wait_ms.
             # A follower gets it at once and retries soon.
             if is_follower or row.error_code not in UNKNOWN_TOPIC_ERRORS:
@@ -321,7 +328,9 @@ def preferred_replica_row(
     """Return an entry that redirects the consumer to a replica in its rack (KIP-392), or None if it should read here."""
     if partition.followers is None or not request.rack_id:
         return None
-    racks = {each.id: each.rack for each in ctx.broker.metadata.image.brokers.values()}
+    image = ctx.broker.metadata.image
+    damaged = image.damaged_replicas(partition.topic, partition.index)
+    racks = {each.id: each.rack for each in image.brokers.values() if each.id not in damaged}
     replica = preferred_read_replica(partition.followers, request.rack_id, requested.fetch_offset, racks)
     if replica is None:
         return None

@@ -144,6 +144,7 @@ class Broker(BrokerComponents):
         self.enable_replication(nursery)
         nursery.start_soon(self.membership.run)
         nursery.start_soon(self.registration.renew_on_suspect_log, self.replicas.logs.has_suspect_log)
+        nursery.start_soon(self.replicas.damaged.run, self.registration.publish_damage)
         nursery.start_soon(self.metadata_recovery.run)
         nursery.start_soon(self.metadata_recovery.check_after_reconnects, self.registration.renew)
 

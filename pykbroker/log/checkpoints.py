@@ -6,7 +6,8 @@ per entry. Kafka counterparts: CheckpointFile, PartitionMetadataFile and CleanSh
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+import re
+from collections.abc import Iterable, Iterator, Mapping
 
 from pykbroker.machine.files import Files, replace_atomically
 from pykbroker.partition_ids import TopicPartition
@@ -21,6 +22,7 @@ CLEAN_SHUTDOWN = ".kafka_cleanshutdown"
 META_PROPERTIES = "meta.properties"
 PARTITION_METADATA = "partition.metadata"
 IDENTITY_KEY = "place"
+LOG_START_ENTRY = re.compile(r'"([^"]+)-([0-9]{1,10})":([0-9]{1,19})[,}]')
 
 MAX_CORRUPT_BITS = 12
 """The most bits in which a corrupted topic ID may differ: two characters of its text. Random IDs do so once in 10^22."""
@@ -126,6 +128,20 @@ def write_topic_id(files: Files, directory: str, topic_id: bytes, *, durable: bo
     )
 
 
-def format_clean_shutdown(broker_epoch: int) -> bytes:
-    """Return the content of the clean shutdown file (KIP-966). Kafka before 3.8 only checks that the file exists."""
-    return f'{{"version":0,"brokerEpoch":{broker_epoch}}}'.encode()
+def format_clean_shutdown(broker_epoch: int, log_starts: Mapping[TopicPartition, int]) -> bytes:
+    """Return the content of the clean shutdown file (KIP-966). Kafka before 3.8 only checks that the file exists.
+
+    Every broker removes this file at startup, so the log start offsets in it cannot become stale. Kafka ignores them.
+    """
+    entries = ",".join(f'"{topic}-{index}":{offset}' for (topic, index), offset in log_starts.items())
+    extra = f',"logStartOffsets":{{{entries}}}' if entries else ""
+    return f'{{"version":0,"brokerEpoch":{broker_epoch}{extra}}}'.encode()
+
+
+def read_starts_at_shutdown(files: Files, directory: str) -> dict[TopicPartition, int]:
+    """Return the log start offsets in the clean shutdown file. They are only evidence, so a failed read returns none."""
+    try:
+        text = files.read(f"{directory}/{CLEAN_SHUTDOWN}").decode("latin-1")
+    except OSError:
+        return {}
+    return {(topic, int(index)): int(offset) for topic, index, offset in LOG_START_ENTRY.findall(text)}

@@ -147,6 +147,7 @@ class Log:
         )
 
         # Failure
+        self.damage = loaded.damage
         self.failure: OSError | None = None  # of a flush or a truncation
         # The failure was that of a truncation, so the disk has lost nothing that it had accepted.
         self.truncation_failed = False
@@ -173,11 +174,13 @@ class Log:
         pool: FilePool | None = None,
         recovery_point: int | None = 0,
         log_start_offset: int = 0,
+        start_at_shutdown: int | None = None,
         pace: Callable[[int], None] | None = lambda _: None,
     ) -> Log:
         """Open the log in the directory `path`, creating it if necessary. `LogLoader` describes the options and errors."""
         pool = FilePool(files) if pool is None else pool
-        loader = LogLoader(pool, path, SegmentLimits.of(settings), now_ms, settings.is_compacted, pace)
+        limits = SegmentLimits.of(settings)
+        loader = LogLoader(pool, path, limits, now_ms, settings.is_compacted, pace, start_at_shutdown)
         return cls(pool, path, topic, partition, settings, loader.load(recovery_point, log_start_offset))
 
     def relocate(self, pool: FilePool, path: str) -> None:
@@ -185,6 +188,7 @@ class Log:
         self.pool = pool
         self.path = path
         self._snapshots.directory = path
+        self.damage.directory = path
         self.epochs.relocate(path)
         self.flush_state.ends.relocate(path)
         for segment in self.segments:
@@ -577,6 +581,13 @@ class Log:
 
     # Deleting, truncating and replacing
 
+    @property
+    def replicated_start_offset(self) -> int:
+        """The log start offset for other replicas to adopt. It is lower if this log has lost its first segments."""
+        if self.damage.offsets:
+            return min(self.log_start_offset, self.damage.offsets.start)
+        return self.log_start_offset
+
     def increment_log_start_offset(self, offset: int) -> None:
         """Raise the log start offset to `offset`, and delete the segments that are entirely below it.
 
@@ -591,6 +602,8 @@ class Log:
                 ErrorCode.OFFSET_OUT_OF_RANGE,
                 f"offset {offset} is above the log end offset {self.log_end_offset}",
             )
+        if offset > self.log_start_offset:
+            self.damage.delete_before(offset)
         self.log_start_offset = max(self.log_start_offset, offset)
         self.epochs.truncate_start(self.log_start_offset, self.segments.first_offset)
         obsolete_count = self.segments.index_of(self.log_start_offset)
@@ -726,6 +739,7 @@ class Log:
         """Update the state that depends on the records after the log was truncated to `end_offset` (invariant 2)."""
         self.protected_end = min(self.protected_end, end_offset)
         self.truncations += 1
+        self.damage.truncate_end(end_offset)
         self.log_end_offset = end_offset
         self.log_start_offset = min(self.log_start_offset, end_offset)
         self.flush_state.truncate(self.log_start_offset, end_offset)

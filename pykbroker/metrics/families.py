@@ -212,6 +212,19 @@ def replica_metrics(survey: MetricsSnapshot, changes: PartitionChanges) -> Itera
         "Size of the partition's .cut files on this broker, in bytes, if it has any.",
         ((labels, sum(each.size for each in log.quarantine)) for labels, log in logs if log.quarantine),
     )
+    damaged = []
+    for row in survey.hosted:
+        if row.replica is not None and (offsets := row.replica.log.damage.offsets):
+            names = labels(
+                topic=row.replica.topic,
+                partition=row.replica.index,
+                first_offset=offsets.start,
+                last_offset=offsets.stop - 1,
+            )
+            damaged.append((names, 1))
+    yield gauge(
+        "pykbroker_log_damaged", "1 for each replica on this broker that is marked as damaged.", damaged
+    )
 
 
 def topic_metrics(traffic: Traffic) -> Iterator[Family]:

@@ -12,8 +12,10 @@ from typing import TYPE_CHECKING
 import trio
 
 from pykbroker.core.cluster.image import NO_CONTROLLER, NO_LEADER, BrokerImage
+from pykbroker.log.state.damage_marker import describe_offsets
 from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.server.cluster.quorum_status import TIMEOUT_S, UNKNOWN, NoLeader
+from pykbroker.server.partitions.damaged_replicas import REPAIR
 from pykbroker.server.partitions.roles import Role
 from pykbroker.server.peers.control_requests import API_VERSIONS
 from zk.data import KeeperState
@@ -57,8 +59,24 @@ async def cluster_problems(broker: Services) -> list[str]:
     for state, found in (("offline", offline), ("under-replicated", under_replicated)):
         if found:
             problems.append(f"{state} partitions: {len(found)}, such as {found[0][0]}-{found[0][1]}")
+    problems += damage_problems(broker)
     others = [each for each in broker.metadata.image.brokers.values() if each.id != broker.id]
     return problems + replication_problems(broker) + await connection_problems(broker, others)
+
+
+def damage_problems(broker: Services) -> list[str]:
+    """Report each broker that has damaged replicas. They can take over if they must, so /in-sync ignores them."""
+    by_broker = {each.id: each.damaged for each in broker.metadata.image.brokers.values()}
+    by_broker[broker.id] = broker.replicas.damaged.offsets()
+    problems = []
+    for broker_id, damaged in sorted(by_broker.items()):
+        if damaged:
+            topic, index = min(damaged)
+            example = f"{topic}-{index} within {describe_offsets(damaged[topic, index])}"
+            problems.append(
+                f"damaged replicas on broker {broker_id}: {len(damaged)}, such as {example}; {REPAIR}"
+            )
+    return problems
 
 
 async def own_problems(broker: Services) -> list[str]:

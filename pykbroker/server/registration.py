@@ -14,7 +14,7 @@ deleted, the broker repeats all steps except the third. Kafka counterpart: Kafka
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 
 import trio
@@ -27,6 +27,7 @@ from pykbroker.log.directories.log_dir import start_errors
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.threads import Threads
+from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import broker_registration
 from pykbroker.server.cluster.broker_stores import BrokerStore
@@ -176,6 +177,20 @@ class Registration:
         self.last_epoch = registered.epoch
         self._first_epoch = registered.running_since
         self._registered.set()
+
+    async def publish_damage(self, damaged: Mapping[TopicPartition, range]) -> None:
+        """List these replicas as damaged in the current registration, and in all later ones."""
+        self.description = self.description._replace(damaged=damaged)
+        while True:
+            with suppress(ZkError):
+                async with self._renew_lock:  # A renewal may be writing the former description.
+                    if self.current is not None:
+                        updated = self.current._replace(damaged=damaged)
+                        await broker_registration.update_registration(
+                            self._store, updated, self._clock.now_ms()
+                        )
+                return
+            await trio.sleep(RETRY_S)
 
     async def renew_on_suspect_log(self, has_doubtful_log: trio.Event) -> None:
         """Start a new log incarnation and register again if a log turns out to be shorter than it was.

@@ -124,6 +124,8 @@ def look_up(
         partition = ctx.broker.replicas.partition(name, requested.partition_index)
         debugging = request.replica_id == DEBUGGING
         partition.check_leader(requested.current_leader_epoch, allow_follower=debugging)
+        if timestamp != LATEST and not debugging:
+            partition.options.damaged.check_readable(partition, partition.log.replicated_start_offset)
         if debugging and timestamp == LATEST and ctx.version >= FIRST_WITH_RECORD_TIMESTAMPS:
             row.leader_epoch, row.offset = partition.last_epoch_and_offset
             return row
@@ -144,6 +146,8 @@ def look_up(
         searches.append((row, partition, timestamp))
     else:
         row.timestamp, row.offset, row.leader_epoch = result
+        if timestamp == EARLIEST and request.replica_id >= 0:  # A follower deletes up to this offset.
+            row.offset = partition.log.replicated_start_offset
     return row
 
 

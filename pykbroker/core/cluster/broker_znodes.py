@@ -16,8 +16,11 @@ from pykbroker.core.cluster.stored_json import (
 )
 from pykbroker.core.cluster.znodes import broker_path
 from pykbroker.machine.files import printable_path
+from pykbroker.partition_ids import TopicPartition
 
 FIRST_INCARNATION = 1  # The broker has never lost a record (log/directories/log_incarnation.py).
+MAX_DAMAGE_BYTES = 500_000  # ZooKeeper limits a znode to 1 MiB.
+MAX_OFFSET = 2**63 - 1
 SECURITY_PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 
 
@@ -52,9 +55,22 @@ def format_broker(broker: BrokerImage, now_ms: int) -> bytes:
     )
     return (
         f'{{"features":{{{features}}},"listener_security_protocol_map":{protocols},"endpoints":[{uris}]{rack}{first}{life}{dirs}'
-        f'{min_isr},"jmx_port":-1,'
+        f'{min_isr}{_format_damaged(broker.damaged)},"jmx_port":-1,'
         f'"port":{port},"host":{host},"version":5,"timestamp":"{now_ms}"}}'
     ).encode()
+
+
+def _format_damaged(damaged: Mapping[TopicPartition, range]) -> str:
+    """Encode the field `damaged`, with as many replicas as fit."""
+    entries = []
+    size = 0
+    for (topic, index), offsets in damaged.items():
+        entry = f"[{quote(topic)},{index},{offsets.start},{offsets.stop}]"
+        size += len(entry) + 1
+        if size > MAX_DAMAGE_BYTES:
+            break
+        entries.append(entry)
+    return f',"damaged":[{",".join(entries)}]' if entries else ""
 
 
 def _uri(endpoint: Endpoint) -> str:
@@ -80,6 +96,10 @@ def parse_broker(broker_id: int, data: bytes | None, epoch: int) -> BrokerImage:
         )
         # Zxids restart lower after the metadata was lost or restored. This registration then counts as the first.
         first = min(parse_int(value.get("first_epoch", 0), maximum=MAX_ZXID), epoch)
+        damaged = {}
+        for topic, index, start, stop in value.get("damaged", ()):
+            offsets = range(parse_int(start, maximum=MAX_OFFSET), parse_int(stop, maximum=MAX_OFFSET))
+            damaged[parse_string(topic), parse_int(index)] = offsets
         return BrokerImage(
             broker_id,
             epoch,
@@ -94,6 +114,7 @@ def parse_broker(broker_id: int, data: bytes | None, epoch: int) -> BrokerImage:
             tuple(map(parse_string, value.get("log_dirs", ()))),
             tuple(map(parse_string, value.get("cordoned_log_dirs", ()))),
             parse_int(value.get("min_isr", 0)),
+            damaged,
         )
 
 

@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 from pykbroker.core.cluster.entity_configs import EntityConfigs
 from pykbroker.core.cluster.topics import has_collision_chars, unify_collision_chars
 from pykbroker.core.cluster.versioned_dict import VersionedDict, changed_keys
+from pykbroker.partition_ids import TopicPartition
 
 NO_LEADER = -1
 NO_CONTROLLER = -1
@@ -45,6 +46,7 @@ class BrokerImage(NamedTuple):
         incarnation: Its log incarnation (log/directories/log_incarnation.py), or 0 if it reports none.
         cordoned: The value of `cordoned.log.dirs` at its startup (cordoned.py).
         static_min_isr: The `min.insync.replicas` of its static configuration, or 0 if it reports none.
+        damaged: The damaged offsets of its marked replicas (server/partitions/damaged_replicas.py).
     """
 
     id: int
@@ -60,6 +62,7 @@ class BrokerImage(NamedTuple):
     log_dirs: tuple[str, ...] = ()
     cordoned: tuple[str, ...] = ()
     static_min_isr: int = 0
+    damaged: Mapping[TopicPartition, range] = EMPTY_MAP
 
     @property
     def waits_for_eligible(self) -> bool:
@@ -199,6 +202,10 @@ class ClusterImage(NamedTuple):
             is_recreated = before is not None and after is not None and before.topic_id != after.topic_id
             changed += [(before, None), (None, after)] if is_recreated else [(before, after)]
         return changed
+
+    def damaged_replicas(self, topic: str, index: int) -> set[int]:
+        """Return the registered brokers whose replicas of this partition are marked as damaged."""
+        return {each.id for each in self.brokers.values() if (topic, index) in each.damaged}
 
     def partition(self, topic: str, index: int) -> PartitionImage | None:
         image = self.topics.get(topic)

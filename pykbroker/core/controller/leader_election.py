@@ -30,6 +30,9 @@ Invariants:
 
 The only exception is an unclean election, which compares the logs of the available replicas without waiting for the rest.
 
+A replica that is marked as *damaged* remains a candidate, so a marker affects none of the invariants. It only comes last
+among the replicas that may be elected, and hands its leadership over as soon as an unmarked ISR member can lead.
+
 Kafka counterparts: PartitionLeaderElectionAlgorithms, KafkaController.onBrokerFailure.
 """
 
@@ -92,6 +95,7 @@ def elect_leader(
     incarnations: Incarnations,
     restarted: Collection[int] = NO_BROKERS,
     responsive: Collection[int] = NO_BROKERS,
+    damaged: Collection[int] = NO_BROKERS,
 ) -> PartitionImage:
     """Return the partition with the leader and ISR that follow from the rules, or the same object if nothing changes.
 
@@ -111,11 +115,20 @@ def elect_leader(
     if leader not in intact or leader in restarted:
         leader = max(
             (each for each in partition.replicas if each in intact),
-            key=lambda each: (each in responsive, each not in restarted),  # Ties go to the first replica.
+            # Ties go to the first replica.
+            key=lambda each: (each in responsive, each not in damaged, each not in restarted),
         )
     elif isr == partition.isr:
         return partition
     return with_new_epoch(partition, leader, isr if leader in isr else (leader,), incarnations)
+
+
+def healthy_members(
+    partition: PartitionImage, incarnations: Incarnations, damaged: Collection[int]
+) -> list[int]:
+    """Return the ISR members that are intact and not marked as damaged, in the order of the replicas."""
+    members = intact_replicas(partition, incarnations).intersection(partition.isr)
+    return [each for each in partition.replicas if each in members and each not in damaged]
 
 
 def with_new_epoch(

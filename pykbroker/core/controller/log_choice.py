@@ -17,7 +17,7 @@ leader_election.py says when logs are compared, and server/controller/log_compar
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
 from pykbroker.core.cluster.image import PartitionImage
@@ -79,11 +79,14 @@ def possibly_diverging(partition: PartitionImage, ends: Mapping[int, LogEnd]) ->
     return {each: best for each, (epoch, _) in ends.items() if epoch > best[0]}
 
 
-def choose_log(partition: PartitionImage, ends: Mapping[int, LogEnd]) -> LogChoice | None:
-    """Return the most complete of the reported logs, or None if there is none. Ties go to the first replica."""
+def choose_log(
+    partition: PartitionImage, ends: Mapping[int, LogEnd], damaged: Collection[int] = ()
+) -> LogChoice | None:
+    """Return the most complete of the reported logs, or None if there is none. Ties go to the first undamaged one."""
     if not ends:
         return None
-    compared = {each: ends[each] for each in partition.replicas if each in ends}
+    replicas = sorted(partition.replicas, key=lambda each: each in damaged)
+    compared = {each: ends[each] for each in replicas if each in ends}
     if _has_epochs(ends):
         leader = most_complete(compared)
     else:

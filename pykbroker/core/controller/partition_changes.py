@@ -6,13 +6,14 @@ KafkaController.doControlledShutdown.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from operator import is_not
 
-from pykbroker.core.cluster.image import NO_LEADER, ClusterImage, PartitionImage, TopicImage
+from pykbroker.core.cluster.image import NO_BROKERS, NO_LEADER, ClusterImage, PartitionImage, TopicImage
 from pykbroker.core.controller.leader_election import (
     Incarnations,
     elect_leader,
+    healthy_members,
     intact_replicas,
     with_new_epoch,
     without_eligible,
@@ -26,7 +27,11 @@ ChangedPartitions = dict[str, list[PartitionImage]]
 
 
 def without_departing_broker(
-    partition: PartitionImage, departing: int, incarnations: Incarnations, responsive: frozenset[int]
+    partition: PartitionImage,
+    departing: int,
+    incarnations: Incarnations,
+    responsive: frozenset[int],
+    damaged: Collection[int] = NO_BROKERS,
 ) -> PartitionImage:
     """Return the partition with a broker that is shutting down removed from its ISR and its leadership.
 
@@ -41,20 +46,30 @@ def without_departing_broker(
     leader = partition.leader
     isr = tuple(each for each in partition.isr if each != departing)
     if leader == departing:
-        leader = max((each for each in partition.replicas if each in intact), key=lambda each: each in isr)
+        leader = max(
+            (each for each in partition.replicas if each in intact),
+            key=lambda each: (each in isr, each not in damaged),
+        )
     return with_new_epoch(partition, leader, isr if leader in isr else (leader,), incarnations)
 
 
 def without_offline_replica(
-    partition: PartitionImage, offline: int, incarnations: Incarnations, responsive: frozenset[int]
+    partition: PartitionImage,
+    offline: int,
+    incarnations: Incarnations,
+    responsive: frozenset[int],
+    damaged: Collection[int] = NO_BROKERS,
 ) -> PartitionImage:
     """Like `without_departing_broker`, but the replica does not stay eligible, because it could not serve as the leader."""
-    changed = without_departing_broker(partition, offline, incarnations, responsive)
+    changed = without_departing_broker(partition, offline, incarnations, responsive, damaged)
     return changed if changed is partition else without_eligible(changed, (offline,))
 
 
 def elect_requested_leader(
-    partition: PartitionImage, incarnations: Incarnations, unclean: bool
+    partition: PartitionImage,
+    incarnations: Incarnations,
+    unclean: bool,
+    damaged: Collection[int] = NO_BROKERS,
 ) -> PartitionImage:
     """Return the partition after a preferred election, or after the clean part of an unclean one (ElectLeaders, KIP-460).
 
@@ -67,7 +82,7 @@ def elect_requested_leader(
     if partition.leader in incarnations if unclean else partition.leader == preferred:
         raise ApiError(ErrorCode.ELECTION_NOT_NEEDED, "Leader election not needed for topic partition.")
     if unclean:
-        return elect_leader(partition, incarnations)
+        return elect_leader(partition, incarnations, damaged=damaged)
     if preferred not in intact_replicas(partition, incarnations).intersection(partition.isr):
         reason = f"is not in the ISR {list(partition.isr)}"
         if preferred in partition.isr:
@@ -78,6 +93,10 @@ def elect_requested_leader(
             )
         raise ApiError(
             ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE, f"The preferred replica {preferred} {reason}."
+        )
+    if preferred in damaged and healthy_members(partition, incarnations, damaged):
+        raise ApiError(
+            ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE, f"The preferred replica {preferred} is damaged."
         )
     return with_new_epoch(partition, preferred, partition.isr, incarnations)
 
@@ -99,6 +118,7 @@ def imbalanced_partitions(image: ClusterImage, percentage: int) -> list[tuple[st
                 and preferred in partition.isr
                 and not partition.adding
                 and not partition.removing
+                and preferred not in image.damaged_replicas(topic.name, partition.index)
             ):
                 misplaced.setdefault(preferred, []).append((topic.name, partition.index))
     return [

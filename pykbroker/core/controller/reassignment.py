@@ -61,6 +61,12 @@ def plan_reassignment(
         requested = original
     else:
         check_target(image, requested, original)
+        damaged = image.damaged_replicas(topic, index)
+        if damaged.issuperset(requested) and not damaged.issuperset(original):
+            raise ApiError(
+                ErrorCode.INVALID_REPLICA_ASSIGNMENT,
+                f"Only the damaged replicas {list(requested)} would remain. Repair them first.",
+            )
         if not allow_resize and len(requested) != len(original):
             raise ApiError(
                 ErrorCode.INVALID_REPLICATION_FACTOR,

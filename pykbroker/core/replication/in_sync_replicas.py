@@ -32,6 +32,7 @@ from typing import NamedTuple
 
 UNKNOWN = -1
 NEVER = -(1 << 62)  # A monotonic time long ago, in ms.
+STALL_MS = 2_000
 
 
 class FollowerState:
@@ -41,16 +42,20 @@ class FollowerState:
         broker_epoch: The epoch of the fetching broker. After a restart it may have lost its last records (KIP-903).
         high_watermark: The high watermark that the follower had received before its last fetch.
         leader_end: The leader's log end offset at the follower's last fetch.
+        progress_ms: When the follower last advanced, or had nothing to fetch.
+        has_just_stalled: Its last fetch was the first after `STALL_MS` without progress.
     """
 
     __slots__ = (
         "broker_epoch",
         "caught_up_ms",
         "fetched_ms",
+        "has_just_stalled",
         "high_watermark",
         "leader_end",
         "log_end_offset",
         "log_start_offset",
+        "progress_ms",
     )
 
     def __init__(self, caught_up_ms: int) -> None:
@@ -61,6 +66,8 @@ class FollowerState:
         self.fetched_ms = NEVER
         self.high_watermark = UNKNOWN
         self.leader_end = UNKNOWN
+        self.progress_ms = NEVER
+        self.has_just_stalled = False
 
     def record_fetch(
         self, offset: int, log_start_offset: int, broker_epoch: int, leader_end: int, now_ms: int
@@ -69,6 +76,9 @@ class FollowerState:
             self.caught_up_ms = max(self.caught_up_ms, now_ms)
         elif self.leader_end != UNKNOWN and offset >= self.leader_end:
             self.caught_up_ms = max(self.caught_up_ms, self.fetched_ms)
+        if offset != self.log_end_offset or offset >= self.leader_end:
+            self.progress_ms = now_ms
+        self.has_just_stalled = self.fetched_ms < self.progress_ms + STALL_MS <= now_ms
         self.log_end_offset = offset
         self.log_start_offset = log_start_offset
         self.broker_epoch = broker_epoch

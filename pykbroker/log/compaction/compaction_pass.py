@@ -75,6 +75,14 @@ def sealed_segments(log: Log, settings: TopicSettings) -> list[SealedSegment]:
     return sources
 
 
+class DamagedSegmentError(UncleanableError):
+    """A segment has a corrupt batch at or after `offset`."""
+
+    def __init__(self, message: str, offset: int) -> None:
+        super().__init__(message)
+        self.offset = offset
+
+
 class NewSegment(NamedTuple):
     """A segment that a pass has written. `bases` are the base offsets of the segments that it replaces, its own first."""
 
@@ -326,7 +334,8 @@ class CompactionJob:
                 is_failed_marker = header.is_control and header.codec
                 if not is_failed_marker:
                     if not next_offset <= header.base_offset <= header.last_offset < source.next_base:
-                        raise _unreadable(header, f"it is out of order in segment {source.base_offset}")
+                        error = _unreadable(header, f"it is out of order in segment {source.base_offset}")
+                        raise DamagedSegmentError(str(error), source.base_offset)
                     next_offset = header.next_offset
                 yield header, batch
                 done = position + len(batch)
@@ -335,7 +344,8 @@ class CompactionJob:
         finally:
             file.close()
         if done != source.size:
-            raise UncleanableError(f"no valid batch at byte {done} of segment {source.base_offset}")
+            message = f"no valid batch at byte {done} of segment {source.base_offset}"
+            raise DamagedSegmentError(message, min(next_offset, source.next_base - 1))
 
     def _count_io(self, count: int) -> None:
         self._unpaced += count

@@ -204,6 +204,7 @@ class BrokerLogs:
         log.cleaned_upto = directory.checkpoints.cleaned_upto.offsets.get(key, 0)
         directory.logs[key] = self.logs[key] = log
         del self.deferred[key]
+        directory.starts_at_shutdown.pop(key, None)
 
     def adopt_copies(self) -> Iterator[None]:
         """Make the copied logs count as originals in later runs, and yield after each.
@@ -410,6 +411,8 @@ class BrokerLogs:
         """Stop tracking a log and close it. Return its path, or several if it has duplicates."""
         self.deferred.pop(key, None)
         self.offline.pop(key, None)
+        for directory in self.dirs:
+            directory.starts_at_shutdown.pop(key, None)
         log = self.logs.pop(key, None)
         if log is None:
             return [log_path(directory, key) for directory in self._locations(key)]

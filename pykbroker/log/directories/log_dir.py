@@ -34,6 +34,8 @@ class LogDir:
     is_new: bool = False  # it had no owner at startup
     formatted_for: str | None = None  # the cluster ID that `format_log_dir` wrote
     clean: bool = False  # the last shutdown was clean, so its logs can wait for their first use
+    # The log start offsets at that shutdown, of the logs that have not been opened since.
+    starts_at_shutdown: dict[TopicPartition, int] = field(default_factory=dict)
     future_logs: list[str] = field(default_factory=list)  # the names of the -future logs found at startup
     logs: dict[TopicPartition, Log] = field(default_factory=dict)
     is_missing: bool = False  # its path is gone, or now leads to another directory

@@ -38,6 +38,7 @@ from pykbroker.log.checkpoints import (
     RECOVERED,
     format_clean_shutdown,
     format_meta_properties,
+    read_starts_at_shutdown,
 )
 from pykbroker.log.directories import log_incarnation
 from pykbroker.log.directories.broker_logs import BrokerLogs
@@ -190,6 +191,8 @@ class LogManager(BrokerLogs):
         """Read the directory's checkpoints, remove its clean shutdown file, and return the partitions in it."""
         path = directory.path
         directory.clean = self.files.exists(f"{path}/{CLEAN_SHUTDOWN}")
+        if directory.clean:
+            directory.starts_at_shutdown = read_starts_at_shutdown(self.files, path)
         # Remove it before any log is opened, so that a crash during loading counts as unclean.
         self.files.unlink(f"{path}/{CLEAN_SHUTDOWN}")
         self.files.unlink(f"{path}/{RECOVERED}")  # After a downgrade, its entries would be outdated.
@@ -201,7 +204,10 @@ class LogManager(BrokerLogs):
         names = [name for name, is_directory in self.files.listdir(path) if is_directory]
         self.pending_deletion += [f"{path}/{name}" for name in names if name.endswith(DELETE)]
         directory.future_logs = [name for name in names if name.endswith(FUTURE)]
-        return [key for key in map(parse_log_name, names) if key is not None]
+        keys = [key for key in map(parse_log_name, names) if key is not None]
+        for key in directory.starts_at_shutdown.keys() - keys:
+            del directory.starts_at_shutdown[key]
+        return keys
 
     def sync_names(self) -> None:
         """Sync the log directories, so that the names of their logs are durable. This may run in a worker thread."""
@@ -336,12 +342,21 @@ class LogManager(BrokerLogs):
                 self.checkpoint(high_watermarks)
             for directory in clean:
                 mark = f"{directory.path}/{CLEAN_SHUTDOWN}"
-                self.files.atomic_write(mark, format_clean_shutdown(broker_epoch))
+                content = format_clean_shutdown(broker_epoch, self._starts_at_shutdown(directory))
+                self.files.atomic_write(mark, content)
         except OSError as error:
             if all(each.errno != error.errno for each in failures):
                 failures.append(_with_path(error, ", ".join(each.path for each in self.dirs)))
         self.abandon()
         return failures
+
+    def _starts_at_shutdown(self, directory: LogDir) -> dict[TopicPartition, int]:
+        """Return the start of each log that could lose its first segment unnoticed (recovery/missing_segments.py)."""
+        starts = {key: offset for key, offset in directory.starts_at_shutdown.items() if key in self.deferred}
+        for key, log in directory.logs.items():
+            if len(log.segments) > 1:
+                starts[key] = max(log.log_start_offset, log.segments.first_offset)
+        return starts
 
     def _needs_recovery(self, directory: LogDir) -> bool:
         return not directory.clean and any(directory in locations for locations in self.deferred.values())

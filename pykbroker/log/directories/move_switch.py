@@ -70,6 +70,7 @@ def replace(dirs: LogManager, move: LogMove, unique: bytes) -> Log:
     to = move.destination
     key = old.topic, old.partition
     future_log.increment_log_start_offset(old.log_start_offset)
+    future_log.damage.add(old.damage.offsets, old.damage.reason)  # The copy has the same gaps.
     dirs.cap_checkpoints(key, future_log.recovery_point, keeps_log_start=True)
     path = log_path(to, key)
     renamed_path = marked_path(old.path, unique, DELETE)

@@ -114,6 +114,7 @@ class RecoveryJob:
                 pool=pool,
                 recovery_point=stored.recovery_point,
                 log_start_offset=stored.log_start_offset,
+                start_at_shutdown=stored.directory.starts_at_shutdown.get(self.key),
                 pace=pace,
             )
         except OSError:

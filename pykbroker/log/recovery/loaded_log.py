@@ -9,6 +9,7 @@ from pykbroker.log.flushing.segment_ends import SegmentEnds
 from pykbroker.log.segments.batch_scan import header_at
 from pykbroker.log.segments.quarantine import QuarantineFile
 from pykbroker.log.segments.segment import CorruptSegmentError, LogSegment
+from pykbroker.log.state.damage_marker import DamageMarker
 from pykbroker.log.state.epochs import LeaderEpochCache
 from pykbroker.log.state.producers import ProducerStateManager
 from pykbroker.log.state.snapshots import ProducerSnapshots
@@ -22,6 +23,7 @@ class LoadedLog:
     epochs: LeaderEpochCache
     ends: SegmentEnds
     snapshots: ProducerSnapshots
+    damage: DamageMarker
     log_start_offset: int
     recovery_point: int
     log_end_offset: int = 0

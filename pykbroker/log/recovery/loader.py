@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from pykbroker.log.flushing.segment_ends import END_SUFFIX, SegmentEnds
 from pykbroker.log.recovery.loaded_log import LoadedLog
 from pykbroker.log.recovery.log_recovery import LogRecovery
+from pykbroker.log.recovery.missing_segments import missing_offsets
 from pykbroker.log.segments import segment_swap
 from pykbroker.log.segments.batch_scan import scan_batches
 from pykbroker.log.segments.file_pool import FilePool
@@ -29,6 +30,7 @@ from pykbroker.log.segments.segment import (
     SegmentLimits,
     offset_name,
 )
+from pykbroker.log.state.damage_marker import DamageMarker
 from pykbroker.log.state.epochs import LeaderEpochCache
 from pykbroker.log.state.producers import SNAPSHOT_SUFFIX, ProducerStateManager
 from pykbroker.log.state.snapshots import ProducerSnapshots
@@ -55,6 +57,7 @@ class LogLoader:
         compacted: The topic is compacted, so there may be offset gaps between segments.
         pace: Called during recovery with the bytes read since the last call, and may raise to abort it. None forbids
             recovery.
+        start_at_shutdown: The log start offset at the last clean shutdown, if it is known.
     """
 
     pool: FilePool
@@ -63,6 +66,7 @@ class LogLoader:
     now_ms: int
     compacted: bool
     pace: Callable[[int], None] | None
+    start_at_shutdown: int | None = None
     _names: list[str] = field(default_factory=list)
     _segments: list[LogSegment] = field(default_factory=list)  # all that this attempt may have opened
 
@@ -93,10 +97,13 @@ class LogLoader:
             LeaderEpochCache(files, self.directory),
             ends,
             snapshots,
+            DamageMarker(files, self.directory, self._names),
             log_start_offset,
             recovery_point,
             needs_sync=has_swapped,
         )
+        if loaded.segments:
+            self._mark_missing_segments(loaded)
         self._remove_leftovers({segment.base_offset for segment in loaded.segments})
         if self._names:
             loaded.epochs.load()
@@ -111,10 +118,34 @@ class LogLoader:
                 loaded.log_end_offset,
                 recovery_point,
             )
+        loaded.damage.truncate_end(loaded.log_end_offset)
+        if marked := loaded.damage.offsets:
+            # If these records were deleted on purpose, the leader's log start offset ends the marker.
+            loaded.damage.add(range(marked.stop, loaded.log_start_offset), "segment files are missing")
         loaded.quarantine = list_quarantine(
             files, self.directory, None if loaded.truncated_bytes else self._names
         )
         return loaded
+
+    def _mark_missing_segments(self, loaded: LoadedLog) -> None:
+        """Mark the offsets of removed segments. This must precede `_remove_leftovers`, which removes the evidence."""
+        first_base = loaded.segments[0].base_offset
+        # Recovery truncates the log at a gap after the recovery point, and the checkpoints show a lost end.
+        limit = max(first_base, min(loaded.recovery_point, loaded.segments[-1].base_offset))
+        explained = {*self._offsets_of(LOG_SUFFIX), *self._offsets_of(LOG_SUFFIX + DELETED_SUFFIX)}
+        expected = [base for base in self._offsets_of(INDEX_SUFFIX) if base < limit and base not in explained]
+        if self.start_at_shutdown is not None and self.start_at_shutdown < first_base:
+            expected.append(self.start_at_shutdown)
+        if not expected:
+            return
+        if self.pace is None and max(expected) > first_base:
+            raise RecoveryNeeded(self.directory)  # Finding the end of a segment may rebuild its index.
+        deleted_upto = max(loaded.log_start_offset, self.start_at_shutdown or 0)
+        for gap in missing_offsets(loaded.segments, expected):
+            loaded.damage.add(range(max(gap.start, deleted_upto), gap.stop), "segment files are missing")
+        if loaded.damage.offsets:
+            with suppress(OSError):  # The next startup would have no evidence.
+                self.pool.files.sync_directory(self.directory)
 
     def _load_segments(self, loaded: LoadedLog) -> None:
         for segment in loaded.segments[:-1]:

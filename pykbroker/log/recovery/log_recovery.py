@@ -5,8 +5,8 @@ it to the indexes, the producer state and the leader epochs.
 
 Invariants:
 
-1. Recovery removes no record below the recovery point. It reports a damaged batch there, skips it and keeps it, so only
-   the readers of that batch get an error. The log ends earlier only if the disk has lost the end of the flushed data.
+1. Recovery removes no record below the recovery point. It skips and keeps a damaged batch there, and marks the log
+   (damage_marker.py). The log ends earlier only if the disk has lost the end of the flushed data.
 2. Recovery reads the batches after that snapshot, and a constant amount before it. It reads more only to rebuild a
    checkpoint, snapshot or index that is missing or corrupt.
 3. From the recovery point on, the log is a prefix of what was written to it. Replication relies on this, so recovery
@@ -335,6 +335,11 @@ class LogRecovery:
         is_deleted = damage.next_offset <= self._loaded.log_start_offset
         if not is_deleted and location not in self._reported:
             self._reported.add(location)
+            if damage.size:  # A gap alone is no evidence, because the topic may have been compacted.
+                first_offset = max(damage.offset, self._loaded.log_start_offset)
+                self._loaded.damage.add(
+                    range(first_offset, damage.next_offset), "recovery found a corrupt batch"
+                )
             logger.error(
                 "Log %s has damaged or missing flushed records from offset %d to %d (%d bytes at byte %d of %s). All other"
                 " records are kept. Consumers cannot read these correctly: replace this replica, or skip or delete them",

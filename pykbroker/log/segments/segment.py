@@ -57,6 +57,10 @@ class CorruptSegmentError(OSError):
     """The read succeeded, but the data is not a valid batch."""
 
 
+class UnreadableRecordsError(CorruptSegmentError):
+    """A batch's records cannot be parsed. Its producer may have sent it so, and then every replica has it."""
+
+
 class BatchPosition(NamedTuple):
     """The location, offsets and largest timestamp of a batch in a segment file."""
 

@@ -18,7 +18,7 @@ from collections.abc import Generator, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from pykbroker.log.segments.file_slice import FileSlice
-from pykbroker.log.segments.segment import BatchPosition, CorruptSegmentError, LogSegment
+from pykbroker.log.segments.segment import BatchPosition, LogSegment, UnreadableRecordsError
 from wire.records import batch as batches
 from wire.records.batch import BatchHeader, CorruptBatch, InvalidRecord
 from wire.records.compression import TooLarge
@@ -106,7 +106,7 @@ class BatchLookup:
             self.found = TimestampOffset(record.timestamp, record.offset, header.partition_leader_epoch)
 
     def _unreadable(self, reason: object) -> OSError:
-        return CorruptSegmentError(
+        return UnreadableRecordsError(
             errno.EIO,
             f"the batch at offset {self._location.base_offset} cannot be read: {reason}",
             self._path,

@@ -146,6 +146,14 @@ async def register_broker(
         return broker._replace(epoch=stat.czxid), term
 
 
+async def update_registration(store: Store, broker: BrokerImage, now_ms: int) -> None:
+    """Rewrite a registration without changing its broker epoch. Do nothing if it no longer exists."""
+    path = znodes.broker_path(broker.id)
+    stat = await store.exists(path)
+    if stat is not None and stat.czxid == broker.epoch:
+        await store.set(path, format_broker(broker, now_ms), stat.version)
+
+
 class AlreadyRegistered(StartError):
     """Another process, or a session that has not expired yet, has registered this broker ID."""
 

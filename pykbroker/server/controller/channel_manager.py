@@ -93,7 +93,9 @@ class ControllerChannelManager:
                 self._wakeup = trio.Event()
                 for broker in self.image.brokers.values():
                     known = self._channels.get(broker.id)
-                    if broker.id == self._broker_id or (known is not None and known.broker == broker):
+                    # A change of the damaged replicas needs no new channel.
+                    is_known = known is not None and known.broker._replace(damaged=broker.damaged) == broker
+                    if broker.id == self._broker_id or is_known:
                         continue
                     if known is not None:
                         known.scope.cancel()

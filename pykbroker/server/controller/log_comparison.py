@@ -78,7 +78,7 @@ class LogComparison:
             incarnations = incarnations_of(image.brokers)
             chosen = {}
             for key, partition in waiting.items():
-                choice = choose_log(partition, reports[key])
+                choice = choose_log(partition, reports[key], image.damaged_replicas(*key))
                 waited_s = now - began[key]
                 if choice is not None and (
                     choice.is_clean
@@ -128,7 +128,7 @@ class LogComparison:
             chosen = {}
             for key, partition in waiting.items():
                 if has_waited_for_reports(image, partition, reports[key], waited_s):
-                    if choice := choose_log(partition, reports[key]):
+                    if choice := choose_log(partition, reports[key], image.damaged_replicas(*key)):
                         chosen[key] = choice
                     else:
                         outcome[key] = ApiError(

@@ -34,8 +34,10 @@ from pykbroker.core.controller.leader_election import (
     awaits_comparison,
     elect_leader,
     has_deferred_shrink,
+    healthy_members,
     incarnations_of,
     with_isr,
+    with_new_epoch,
     with_sole_leader,
 )
 from pykbroker.core.controller.log_choice import LogChoice
@@ -194,12 +196,22 @@ class PartitionStateMachine:
         incarnations, living = incarnations_of(brokers), living or self._writer.liveness_check(current)
         deferred: set[TopicPartition] = set()
         unconfirmed: set[TopicPartition] = set()  # The partitions whose new leaders may be dead.
+        active = self._active_brokers(current)
 
         def change(topic: TopicImage, partition: PartitionImage) -> PartitionImage:
             key = topic.name, partition.index
-            elected_state = elect_leader(
-                partition, incarnations, restarted(key), living.confirmed_for(key, partition)
-            )
+            responsive = living.confirmed_for(key, partition)
+            damaged = current.damaged_replicas(*key)
+            elected_state = elect_leader(partition, incarnations, restarted(key), responsive, damaged)
+            if elected_state.leader in damaged:
+                healthy = [
+                    each for each in healthy_members(elected_state, incarnations, damaged) if each in active
+                ]
+                successor = next((each for each in healthy if each in responsive), None)
+                if successor is not None:
+                    elected_state = with_new_epoch(partition, successor, elected_state.isr, incarnations)
+                elif healthy:
+                    deferred.add(key)
             if elected_state is partition and has_unaware_leader(partition, brokers):
                 # This is trimmed when it is written.
                 elected_state = with_isr(partition, partition.isr, incarnations)
@@ -368,11 +380,12 @@ class PartitionStateMachine:
         responsive = await self._responsive_brokers(image)
 
         def change(topic: TopicImage, partition: PartitionImage) -> PartitionImage:
+            damaged = image.damaged_replicas(topic.name, partition.index)
             if keys is None:
-                return without_departing_broker(partition, broker_id, incarnations, responsive)
+                return without_departing_broker(partition, broker_id, incarnations, responsive, damaged)
             if (topic.name, partition.index) not in keys:
                 return partition
-            return without_offline_replica(partition, broker_id, incarnations, responsive)
+            return without_offline_replica(partition, broker_id, incarnations, responsive, damaged)
 
         topics = None if keys is None else image.topics.keys() & {topic for topic, _ in keys}
         after = map_partitions(image, change, topics)
@@ -390,7 +403,7 @@ class PartitionStateMachine:
                 partition = image.partition(*key)
                 if partition is None:
                     raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "The partition does not exist.")
-                return elect_requested_leader(partition, incarnations, unclean)
+                return elect_requested_leader(partition, incarnations, unclean, image.damaged_replicas(*key))
 
             return await self._decide_each(image, keys, decide)
 
@@ -523,6 +536,14 @@ class PartitionStateMachine:
                 data = znodes.format_topic(topic.topic_id, topic.partitions)
                 groups.append([SetData(znodes.topic_path(name), data)])
             groups += [[state_write(name, each, image.controller_epoch)] for each in partitions]
+            # A damaged leader may now be able to hand over, for example because the ISR has grown.
+            self._defer(
+                [
+                    (name, each.index)
+                    for each in partitions
+                    if each.leader in image.damaged_replicas(name, each.index)
+                ]
+            )
         await self._writer.commit(groups, image)
 
 

@@ -74,6 +74,7 @@ RECORDS_PER_TURN = 200  # Records of one decision.
 REPLIES_PER_TURN = 50  # Trio runs every woken request before it polls the sockets again.
 
 RETRY_DEFERRED = "put off"  # The key and command of the timer that retries deferred commands.
+HANDOVER_POLL_S = 0.5
 DISK_RETRY_S = 10.0  # The delay before writing again to a log whose disk failed.
 DEFERRED_RETRY_S = 1.0
 EXPIRY_DELAY_S = 60.0  # The delay of `Expire` after the wall clock has jumped forward.
@@ -164,7 +165,7 @@ class Shard(Generic[Command, MachineRecord]):
         controller confirms this or another broker becomes the leader.
         """
         log = self._partition.log
-        if log.log_start_offset == log.log_end_offset and not delay_s:
+        if log.replicated_start_offset == log.log_end_offset and not delay_s:
             self._activate()
         else:
             self._nursery.start_soon(self._load, load_lock, delay_s)
@@ -180,6 +181,8 @@ class Shard(Generic[Command, MachineRecord]):
                 count, self._applied_end_offset = await replay(
                     self._partition, self.machine, self._options.replay_all
                 )
+            if self._partition.log.damage.offsets:
+                await self._wait_for_handover()
         except (ApiError, OSError, WireError) as error:
             logger.error("Cannot load the coordinator state from %s: %s", self.name, error)
             self.close()
@@ -193,6 +196,12 @@ class Shard(Generic[Command, MachineRecord]):
         if self.state is ShardState.LOADING:
             logger.debug("Loaded the coordinator state from %s: %d records", self.name, count)
             self._activate()
+
+    async def _wait_for_handover(self) -> None:
+        """Keep the state of a damaged replica from clients while a healthy one may take over, which closes this shard."""
+        while self.is_loading and self._partition.options.damaged.expects_handover(self._partition):
+            with trio.move_on_after(HANDOVER_POLL_S):
+                await self.loading_ended.wait()
 
     def _activate(self) -> None:
         self.state = ShardState.ACTIVE

@@ -8,6 +8,8 @@ transactions are passed to the machine with their producer.
 Any client with write access to the topic can add foreign records. Replay skips a batch or record that it cannot read or
 apply, so that all other groups remain available. It logs one line with the count and the first error.
 
+A batch with a wrong checksum marks the replica as damaged. Replay still applies it, because this may be the last copy.
+
 Kafka counterpart: CoordinatorLoaderImpl.
 """
 
@@ -22,6 +24,7 @@ import trio
 
 from pykbroker.core.coordinator_machine import Producer, StateMachine
 from pykbroker.core.coordinator_machine import Record as MachineRecord
+from pykbroker.log.batches.stored_batches import first_damaged_offset
 from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
 from wire.errors import WireError
@@ -62,6 +65,8 @@ async def replay(
         except OSError as error:
             partition.faults.record_read_failure(error, offset)  # Another replica may take over.
             raise
+        if (damaged := first_damaged_offset(data, offset)) is not None:
+            partition.options.damaged.mark(partition, damaged, "its coordinator found a corrupt batch")
         before, offset = offset, loader.read(data, offset)
         if offset == before:
             break  # Compaction removed the last records.

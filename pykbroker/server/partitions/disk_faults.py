@@ -19,11 +19,20 @@ class DiskFaults:
     """Logs a partition's disk failures and reports them to `on_failure`.
 
     Attributes:
+        on_bad_file: Is called with the error and the offset of a read that failed because of one file.
         write_failed: A write or flush has failed, and no append has succeeded since.
         unreadable_from: The offset of a read that the disk failed, until that read succeeds.
     """
 
-    __slots__ = ("_closed", "_name", "_read_errors", "on_failure", "unreadable_from", "write_failed")
+    __slots__ = (
+        "_closed",
+        "_name",
+        "_read_errors",
+        "on_bad_file",
+        "on_failure",
+        "unreadable_from",
+        "write_failed",
+    )
 
     def __init__(self, topic: str, index: int) -> None:
         self._name = f"{topic}-{index}"
@@ -32,11 +41,13 @@ class DiskFaults:
         self.write_failed = False
         self.unreadable_from: int | None = None
         self.on_failure: Callable[[OSError], object] | None = None
+        self.on_bad_file: Callable[[OSError, int], object] | None = None
 
     def close(self) -> None:
         """Stop reporting failures. They are expected once the log's files have been deleted."""
         self._closed = True
         self.on_failure = None
+        self.on_bad_file = None
 
     def record_write_failure(self, error: OSError) -> None:
         if not self.write_failed and not self._closed:
@@ -51,7 +62,7 @@ class DiskFaults:
     def record_read_failure(self, error: OSError, offset: int) -> None:
         """Record a failed read that began at `offset`.
 
-        An error with a file name means corrupt data, which every replica may have, so it is not reported as a disk failure.
+        An error with a file name concerns that file, so it is not reported as a disk failure.
         """
         text = str(error)
         if text not in self._read_errors and len(self._read_errors) < MAX_LOGGED_READ_ERRORS:
@@ -60,6 +71,8 @@ class DiskFaults:
         if error.filename is None:
             self.unreadable_from = offset
             self._report(error)
+        elif self.on_bad_file is not None:
+            self.on_bad_file(error, offset)
 
     def _report(self, error: OSError) -> None:
         if self.on_failure is not None:

@@ -43,7 +43,10 @@ def record_follower_fetch(
         raise ApiError(
             ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"broker {broker_id} has no replica of {partition}"
         )
-    followers.followers[broker_id].high_watermark = high_watermark
+    follower = followers.followers[broker_id]
+    follower.high_watermark = high_watermark
+    if follower.has_just_stalled:
+        partition.options.damaged.on_follower_stalled(partition, broker_id, offset)
     if partition.advance_high_watermark():
         partition.wake_committed()
     elif log_start_offset > previous_start:

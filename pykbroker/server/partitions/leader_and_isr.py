@@ -75,7 +75,7 @@ def _update_followers(partition: Partition, image: PartitionImage, is_new_epoch:
             min_isr=partition.min_isr,
             lag_ms=partition.options.lag_ms,
             eligible=image.eligible,
-            first_log_start=partition.log_start_offset,
+            first_log_start=partition.log.replicated_start_offset,
         )
     else:
         partition.followers.update(image.replicas, image.isr, image.partition_epoch, image.eligible)

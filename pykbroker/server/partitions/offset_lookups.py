@@ -77,15 +77,17 @@ class TimestampSearcher:
         """
         while True:
             log = partition.log
+            truncations = log.truncations
             try:
                 if timestamp == MAX_TIMESTAMP:
                     return await self._finish(log.search_max_timestamp())
                 return await self._finish(log.search_timestamp(timestamp))
             except OSError as error:
-                if error.errno != errno.ESTALE or partition.closed:
+                has_changed = error.errno == errno.ESTALE or log.truncations != truncations
+                if not has_changed or partition.closed:
                     partition.faults.record_read_failure(error, partition.log_start_offset)
                     raise
-            # Retention or compaction has removed a segment during the search, so start again.
+            # Retention, compaction or a truncation has changed a segment during the search, so start again.
             await trio.lowlevel.checkpoint()
 
     async def _finish(self, search: TimestampSearch) -> TimestampOffset | None:

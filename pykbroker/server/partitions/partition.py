@@ -576,12 +576,13 @@ class Partition:
             self.set_high_watermark(committed)
             log.producers.on_high_watermark(committed)
             self.wake_committed()
-        if leader_start > log.log_start_offset:  # This comes last, because it can fail halfway.
+        if leader_start > log.replicated_start_offset:  # This comes last, because it can fail halfway.
             self.adopt_log_start(leader_start)
 
     def adopt_log_start(self, leader_start: int) -> None:
         """Delete the records that the leader has deleted, or raise OSError."""
         log = self.log
+        log.damage.delete_before(leader_start)
         try:
             if (offset := min(leader_start, log.log_end_offset)) > log.log_start_offset:
                 self.waiters.wake_fetches()  # A consumer's fetch offset may now be out of range.
@@ -637,15 +638,20 @@ class Partition:
             max_in_memory: Above this many bytes, return a `FileSlice` instead of the data.
 
         Raises:
-            ApiError: OFFSET_OUT_OF_RANGE.
+            ApiError: OFFSET_OUT_OF_RANGE, or NOT_LEADER_OR_FOLLOWER if the replica is damaged.
             OSError: The read failed.
         """
         log = self.log
         high_watermark = self.high_watermark
+        log_start = log.log_start_offset
+        if log.damage.offsets:
+            self.options.damaged.check_readable(self, offset)
+            if isolation == READ_ALL:
+                log_start = log.replicated_start_offset
         if last_fetched_epoch != NO_EPOCH:
             diverging = diverging_epoch(log, offset, last_fetched_epoch)
             if diverging is not None:
-                return PartitionRead(b"", high_watermark, high_watermark, log.log_start_offset, diverging)
+                return PartitionRead(b"", high_watermark, high_watermark, log_start, diverging)
         stable = self.last_stable_offset
         if isolation == READ_UNCOMMITTED:
             upto = high_watermark
@@ -665,9 +671,9 @@ class Partition:
             )
         except OSError as error:
             self.faults.record_read_failure(error, offset)
+            # Clients retry the error that this raises, unlike CORRUPT_MESSAGE.
+            self.options.damaged.check_readable(self, offset)
             raise
         if isinstance(records, FileSlice):
             records.report_failure = partial(self.faults.record_read_failure, offset=offset)
-        return _new_tuple(
-            PartitionRead, (records, high_watermark, stable, log.log_start_offset, None, aborted)
-        )
+        return _new_tuple(PartitionRead, (records, high_watermark, stable, log_start, None, aborted))

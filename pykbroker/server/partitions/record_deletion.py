@@ -50,13 +50,14 @@ def delete_records(partition: Partition, before_offset: int) -> int:
         )
     _advance_log_start(partition, offset)
     if partition.followers is not None:
-        partition.followers.deleted_upto = partition.log_start_offset
+        partition.followers.deleted_upto = partition.log.replicated_start_offset
         partition.recheck_high_watermark()  # This releases the eligible replicas, which may be down.
-    return partition.log_start_offset
+    return partition.log.replicated_start_offset
 
 
 def _advance_log_start(partition: Partition, offset: int) -> None:
-    if offset > partition.log_start_offset:
+    if offset > partition.log.replicated_start_offset:
+        partition.log.damage.delete_before(offset)
         partition.log.increment_log_start_offset(offset)
         partition.waiters.wake_fetches()
 

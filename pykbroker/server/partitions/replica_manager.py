@@ -53,6 +53,7 @@ from pykbroker.machine.threads import Threads
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import RepetitionCounter, get_logger
 from pykbroker.server.partitions.checkpointer import Checkpointer
+from pykbroker.server.partitions.damaged_replicas import DamagedReplicas
 from pykbroker.server.partitions.leader_and_isr import apply_leader_and_isr, apply_metadata
 from pykbroker.server.partitions.offset_lookups import TimestampSearcher
 from pykbroker.server.partitions.partition import Partition
@@ -118,6 +119,7 @@ class ReplicaManager:
         self.has_replicated_log = trio.Event()
         self.has_full_disk = trio.Event()  # Set when a write fails for lack of space. Upkeep replaces it.
         self._logged_failures = RepetitionCounter(clock.monotonic_ms)
+        self.damaged = DamagedReplicas(image, threads, config.integer("replica.fetch.max.bytes"))
         self.options = ReplicaOptions(
             lag_ms=config.integer("replica.lag.time.max.ms"),
             allows_follower_reads=config.text("replica.selector.class") == RACK_AWARE,
@@ -126,6 +128,7 @@ class ReplicaManager:
             follower_timeout_ms=FOLLOWER_TIMEOUT_MARGIN_MS + 2 * config.integer("replica.fetch.wait.max.ms"),
             flush_permits=trio.Semaphore(log_dirs.pool.max_flushes),
             check_isr=lambda topic, index: self.check_isr(self._topics[topic][index]),
+            damaged=self.damaged,
             caps_min_isr=config.behavior.caps_min_isr,
         )
         self.throttles = Throttles()
@@ -330,6 +333,8 @@ class ReplicaManager:
         if partition.leader != self._broker_id:
             return False
         dirs = self._log_dirs
+        if len(partition.replicas) > 1 and any(key in each.starts_at_shutdown for each in dirs.dirs):
+            return False  # A crash would lose this evidence of missing segments.
         return dirs.can_stay_deferred(key) or (len(partition.replicas) == 1 and dirs.is_new(key))
 
     def _open(self, command: HostReplica) -> None:
@@ -368,6 +373,8 @@ class ReplicaManager:
         partitions[image.index] = partition
         self._apply_state(partition, image)
         partition.faults.on_failure = partial(self._disk_failed, partition)
+        partition.faults.on_bad_file = partial(self.damaged.on_read_failure, partition)
+        self.damaged.on_opened(partition)
         if self.failed_log_dirs is not None:
             self.failed_log_dirs.on_partition_opened(partition)
         self._update_fetcher(partition)

@@ -8,6 +8,7 @@ from typing import NamedTuple
 import trio
 
 from pykbroker.core.replication.rejected_batches import RejectedBatches
+from pykbroker.server.partitions.damaged_replicas import DamagedReplicas
 
 
 class ReplicaOptions(NamedTuple):
@@ -19,4 +20,5 @@ class ReplicaOptions(NamedTuple):
     follower_timeout_ms: int  # A live follower fetches more often than this.
     flush_permits: trio.Semaphore  # Limits concurrent flushes, because each one holds files open.
     check_isr: Callable[[str, int], None]  # Schedules a check of a partition's ISR.
+    damaged: DamagedReplicas
     caps_min_isr: bool = True  # See `Behavior.caps_min_isr`.

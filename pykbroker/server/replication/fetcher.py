@@ -341,7 +341,7 @@ class ReplicaFetcher:
                 if self._is_draining:
                     data.records = None
                 if data.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
-                    self._deferred.append((key, epoch, self._handle_out_of_range))
+                    self._deferred.append((key, epoch, partial(self._handle_out_of_range, data)))
                 elif (
                     byte_count > MAX_INLINE_BYTES
                     or len(data.records or b"") >= LARGE_BATCH_BYTES
@@ -393,7 +393,9 @@ class ReplicaFetcher:
         except OSError as error:
             self._delay(key, partition, error)
 
-    async def _handle_out_of_range(self, key: TopicIdPartition, partition: Partition) -> None:
+    async def _handle_out_of_range(
+        self, data: PartitionData, key: TopicIdPartition, partition: Partition
+    ) -> None:
         epoch = partition.leader_epoch
         try:
             start, end = await self._leader.fetch_offset_range(partition)
@@ -402,11 +404,22 @@ class ReplicaFetcher:
                 if loses_committed(partition, end):
                     await self._truncate_committed(end, key, partition)
                     return
+                log = partition.log
+                # Only a damaged leader sends a log start offset with this error: the one from before its loss.
+                lost = range(data.log_start_offset, start)
+                skips_lost_records = 0 <= lost.start < start and log.log_end_offset < start
+                if skips_lost_records and lost.start < log.log_end_offset and log.size_bytes:
+                    # This log may have their last copy, so it keeps them in quarantine.
+                    await self._truncate_committed(log.segments.first_offset, key, partition)
+                    return
                 if not truncate_to_range(partition, start, end):
                     raise ApiError(
                         ErrorCode.OFFSET_OUT_OF_RANGE,
                         "the leader rejected a fetch offset that is within its log",
                     )
+                if skips_lost_records:
+                    log.damage.add(lost, f"its leader, broker {self.leader_id}, has lost these records")
+                    partition.options.damaged.report(partition)
                 self._on_truncated(partition.log)
         except (ApiError, OSError) as error:
             self._delay(key, partition, error)

@@ -151,6 +151,7 @@ class Replication:
             replicas.follow_log_starts = self._log_starts.request_from_leaders
             nursery.start_soon(self._failed_log_dirs.run)
             nursery.start_soon(self._log_starts.run)
+            nursery.start_soon(replicas.damaged.verify_for_followers)
             for partition in list(replicas):
                 self.fetchers.update(partition)
             nursery.start_soon(self._isr_manager.run)

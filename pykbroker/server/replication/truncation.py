@@ -95,8 +95,8 @@ async def truncate_committed(partition: Partition, offset: int, is_followed: Cal
         )
         return
     logger.error(
-        "Truncated %s from offset %d to %d (high watermark %d): %s, because the leader (epoch %d) won an unclean election or"
-        " was restored from a backup. Quarantine files in %s: %s",
+        "Truncated %s from offset %d to %d (high watermark %d): %s, because the leader (epoch %d) won an unclean election,"
+        " was restored from a backup or is damaged. Quarantine files in %s: %s",
         partition,
         end,
         offset,

@@ -248,7 +248,7 @@ class SharePartitionManager:
         partition = opened.partition
         timestamp = timestamp_for(self.settings(opened.key.group_id).offset_reset, self._clock.now_ms())
         if timestamp == EARLIEST:
-            return partition.log_start_offset
+            return partition.log.replicated_start_offset
         found = None if timestamp == LATEST else await self._replicas.searches.run(partition, timestamp)
         # A new leader's high watermark can be far below records that were committed long ago.
         latest = max(partition.high_watermark, partition.epoch_start_offset)
@@ -294,6 +294,7 @@ class SharePartitionManager:
         settings = self.settings(opened.key.group_id)
         if shared is None:
             return b"", []
+        self._replicas.damaged.check_readable(partition, shared.next_offset)
         shared.advance_start_offset(partition.log_start_offset)
         for _ in range(MAX_EMPTY_READS):
             if not shared.can_acquire(settings):

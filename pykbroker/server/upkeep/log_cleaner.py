@@ -20,7 +20,7 @@ import trio
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.errors import StartError
-from pykbroker.log.compaction.compaction_pass import CompactionJob, plan_for_log
+from pykbroker.log.compaction.compaction_pass import CompactionJob, DamagedSegmentError, plan_for_log
 from pykbroker.log.compaction.decisions import CompactionPlan, UncleanableError
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.machine.clock import Clock, ClockJumpDetector
@@ -159,12 +159,16 @@ class LogCleaner:
 
     async def _clean(self, nursery: trio.Nursery, partition: Partition, plan: CompactionPlan) -> None:
         oldest = partition.log.segments[0]
+        truncations = partition.log.truncations
         try:
             await self._run_pass(nursery, partition, plan)
         except CleaningAborted:
             return
         except (UncleanableError, StartError) as error:
             self._mark_uncleanable(partition, error)
+            # A truncation changes the files while the pass reads them.
+            if isinstance(error, DamagedSegmentError) and partition.log.truncations == truncations:
+                partition.options.damaged.mark(partition, error.offset, f"compaction failed: {error}")
         except OSError as error:
             # by retention or DeleteRecords
             removed = partition.log.segments.first_offset > oldest.base_offset

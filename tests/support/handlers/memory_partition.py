@@ -6,9 +6,11 @@ from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.log.log import LogAppendInfo
+from pykbroker.log.state.damage_marker import DamageMarker
 from pykbroker.log.state.producers import ProducerStateManager
 from pykbroker.server.partitions.disk_faults import DiskFaults
 from pykbroker.server.partitions.waiters import PartitionWaiters
+from pykbroker.testing.simulated.disk import MemoryDisk
 from wire.errors import ErrorCode
 from wire.records.batch import PREFIX, iterate_batches, read_header
 from wire.records.record import Record, read_records
@@ -21,6 +23,8 @@ class MemoryLog:
         self.batches: list[bytes] = []
         self.log_start_offset = 0
         self.log_end_offset = 0
+        self.replicated_start_offset = 0
+        self.damage = DamageMarker(MemoryDisk(), "/")
         self.producers = ProducerStateManager()
         self.read_error: Exception | None = None
 

@@ -162,7 +162,7 @@ def test_partition_metadata_and_meta_properties_match_kafka(disk: Any) -> None:
     for malformed in (b"\xff", b"cluster.id=\\u12"):
         disk.atomic_write("/d/meta.properties", malformed)
         assert read_meta_properties(disk, "/d") == {}
-    assert checkpoints.format_clean_shutdown(7) == b'{"version":0,"brokerEpoch":7}'
+    assert checkpoints.format_clean_shutdown(7, {}) == b'{"version":0,"brokerEpoch":7}'
 
 
 @settings(max_examples=50)

@@ -91,7 +91,7 @@ BUGS = (
         (
             Edit(
                 "pykbroker/server/controller/channel_manager.py",
-                "(known is not None and known.broker == broker)",
+                "known is not None and known.broker._replace(damaged=broker.damaged) == broker",
                 "known is not None",
             ),
         ),

@@ -25,8 +25,9 @@ def test_read_error_is_logged_once(
     for _ in range(3):
         with pytest.raises(OSError, match="no record batch"):
             broker.partition().read(0, 1000)
-    (line,) = [record.getMessage() for record in caplog.records if record.levelname == "ERROR"]
+    line, marker_line = [record.getMessage() for record in caplog.records if record.levelname == "ERROR"]
     assert line.startswith("Cannot read from t-0: [Errno 5] no record batch at byte 0")
+    assert marker_line.startswith("The replica of t-0 is damaged within offsets 0 to 1")
 
 
 def test_full_disk_rejects_appends_until_space_is_freed(broker: StorageBroker) -> None:

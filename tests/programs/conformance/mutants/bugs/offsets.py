@@ -89,7 +89,7 @@ BUGS = (
         edits=(
             Edit(
                 "pykbroker/server/partitions/record_deletion.py",
-                "which may be down.\n    return partition.log_start_offset",
+                "which may be down.\n    return partition.log.replicated_start_offset",
                 "which may be down.\n    return offset",
             ),
         ),
