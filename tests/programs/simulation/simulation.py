@@ -204,7 +204,8 @@ class Simulation:
         make = VotingCluster.running if self._plan.uses_quorum else Cluster.running
         async with make(world, **SETTINGS | self._plan.settings) as cluster:
             has_firewall = any(each.kind == "firewall" for each in self._plan.faults)
-            with LogCheck(cluster, has_firewall), checking_wakeups(cluster):
+            has_damage = any(each.kind == "corrupt segment" for each in self._plan.faults)
+            with LogCheck(cluster, has_firewall, allows_markers=has_damage), checking_wakeups(cluster):
                 return await self._run_on(cluster)
 
     async def _run_on(self, cluster: Cluster) -> int:
