@@ -21,6 +21,7 @@ import sys
 import tempfile
 import time
 from abc import ABC, abstractmethod
+from collections import deque
 from collections.abc import Mapping, Sequence
 from importlib import metadata
 from pathlib import Path
@@ -48,12 +49,19 @@ def environment() -> dict[str, str]:
     return environ
 
 
+# The ports of a cluster are all chosen before the first one is bound.
+_recent_ports: deque[int] = deque(maxlen=1000)
+
+
 def free_port() -> int:
     """Return a free loopback port below the ephemeral range, so that no outgoing connection takes it."""
     while True:
         port = 10_000 + secrets.randbelow(20_000)
+        if port in _recent_ports:
+            continue
         with socket.socket() as sock, contextlib.suppress(OSError):
             sock.bind(("127.0.0.1", port))
+            _recent_ports.append(port)
             return port
 
 
