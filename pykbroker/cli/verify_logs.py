@@ -1,0 +1,143 @@
+"""`pykbroker verify-logs`: find damage in the logs of a running or stopped broker (log/verification/verifier.py)."""
+
+from __future__ import annotations
+
+import os
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from time import sleep
+from typing import Any
+
+from pykbroker.cli.command_tree import command
+from pykbroker.cli.options import argument, flag, option
+from pykbroker.cli.progress import Progress
+from pykbroker.cli.tables import print_json, print_line
+from pykbroker.errors import ExitCode, StartError
+from pykbroker.log.state.damage_marker import describe_offsets
+from pykbroker.log.verification.listing import find_logs
+from pykbroker.log.verification.verifier import LogReport, LogVerifier
+from pykbroker.machine.clock import SystemClock
+from pykbroker.machine.files import DiskFiles, Files, printable_path
+from pykbroker.text.words import pluralize
+
+MIB = 1024 * 1024
+DAMAGE_FOUND = 1
+REREAD_PAUSE_S = 0.5
+MAX_BURST_S = 0.1  # how much unused time the rate limit saves up
+
+
+@command(
+    "pykbroker verify-logs pykbroker-data",
+    "pykbroker verify-logs /var/lib/pykbroker/log/orders-0",
+    "pykbroker verify-logs /data/a /data/b --max-rate 20 --output json",
+)
+def verify_logs(
+    directories: tuple[str, ...] = argument("DIR..."),
+    max_rate: int | None = option("MIB", "Read at most this many MiB per second. [no limit]", minimum=1),
+    progress: bool = flag("Report progress even if standard error is not a terminal."),
+    output: str = option(
+        "", "Print text, or JSON for scripts.", shown_default="text", choices=["text", "json"]
+    ),
+) -> int:
+    """Find corrupt or missing records in a broker's logs.
+
+    DIR is a data directory, a log directory or a partition's directory. The command changes nothing, and the broker may
+    be running. The exit code is 0 if all logs are intact, 1 if one is damaged, and otherwise 74 if one could not be
+    verified. It is 66 if a DIR has no logs. See `pykbroker manual operations`.
+    """
+    files = DiskFiles()
+    paths = list_logs(files, directories)
+    reports = []
+    with Progress(in_logs=progress) as line:
+        pacer = Pacer(line, max_rate)
+        verifier = LogVerifier(files, pacer.on_read, lambda: sleep(REREAD_PAUSE_S))
+        for number, path in enumerate(paths, 1):
+            pacer.activity = f"Verifying log {number} of {len(paths)}"
+            if report := verifier.verify(path):
+                reports.append(report)
+    if not reports:
+        raise StartError("the logs were deleted or moved before they were verified", ExitCode.NOINPUT)
+    if output == "json":
+        print_json([report_json(report) for report in reports])
+    else:
+        print_reports(reports)
+    if any(report.findings for report in reports):
+        return DAMAGE_FOUND
+    return ExitCode.IOERR if any(report.error for report in reports) else 0
+
+
+def list_logs(files: Files, directories: Iterable[str]) -> list[str]:
+    """Return the paths of all logs. A directory without any is an error, because its disk may not be mounted."""
+    paths = []
+    for directory in directories:
+        try:
+            found = find_logs(files, os.path.abspath(os.path.expanduser(directory)))
+        except OSError as error:
+            is_absent = isinstance(error, FileNotFoundError | NotADirectoryError)
+            exit_code = ExitCode.NOINPUT if is_absent else ExitCode.IOERR
+            raise StartError(f"cannot list {directory}: {error.strerror}", exit_code) from None
+        if not found:
+            message = (
+                f"{directory} has no logs; give a directory of log.dirs, or a partition's directory in it"
+            )
+            raise StartError(message, ExitCode.NOINPUT)
+        paths += found
+    return list(dict.fromkeys(paths))
+
+
+class Pacer:
+    """Shows the progress, and limits the reads to `max_rate` MiB per second."""
+
+    def __init__(self, progress: Progress, max_rate: int | None) -> None:
+        self._progress = progress
+        self._max_rate = max_rate
+        self._clock = SystemClock()
+        self._bytes_read = 0
+        self._next_read_s = self._clock.monotonic_ms() / 1000
+        self.activity = ""
+
+    def on_read(self, size: int) -> None:
+        self._bytes_read += size
+        self._progress.update(f"{self.activity}: {self._bytes_read // MIB:,} MiB read")
+        if self._max_rate is None:
+            return
+        now_s = self._clock.monotonic_ms() / 1000
+        self._next_read_s = max(self._next_read_s, now_s - MAX_BURST_S) + size / (self._max_rate * MIB)
+        if self._next_read_s > now_s:
+            sleep(self._next_read_s - now_s)
+
+
+def status_of(report: LogReport) -> str:
+    if report.findings:
+        return "damaged"
+    return "unverified" if report.error else "intact"
+
+
+def report_json(report: LogReport) -> dict[str, Any]:
+    return {
+        "path": printable_path(report.path),
+        "status": status_of(report),
+        "start_offset": report.start_offset,
+        "end_offset": report.end_offset,
+        "findings": [
+            {"kind": kind, "first_offset": offsets.start, "last_offset": offsets.stop - 1, "reason": reason}
+            for kind, offsets, reason in report.findings
+        ],
+        "error": report.error or None,
+    }
+
+
+def print_reports(reports: Sequence[LogReport]) -> None:
+    for report in reports:
+        path = printable_path(report.path)
+        for finding in report.findings:
+            print_line(f"{path}: damaged within {describe_offsets(finding.offsets)}: {finding.reason}")
+        if report.error:
+            print_line(f"{path}: not verified: {report.error}")
+        if len(reports) == 1 and status_of(report) == "intact":
+            print_line(f"{path}: log start offset {report.start_offset}, log end offset {report.end_offset}")
+    counts = Counter(status_of(report) for report in reports)
+    summary = ", ".join(f"{count} {status}" for status, count in sorted(counts.items()))
+    print_line(f"Checked {pluralize(len(reports), 'log')}: {summary}.")
+    if counts["damaged"]:
+        print_line("See 'Repair a damaged replica' in `pykbroker manual operations`.")

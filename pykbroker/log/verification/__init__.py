@@ -1,0 +1,1 @@
+"""The read-only verification of logs, for `pykbroker verify-logs`."""
