@@ -1,4 +1,4 @@
-"""The manual's procedures for upgrades, restarts, disks and brokers work as they are written, on one cluster."""
+"""The manual's procedures for upgrades, restarts, disks, replicas and brokers work as they are written, on one cluster."""
 
 from __future__ import annotations
 
@@ -69,6 +69,16 @@ class Installations(Machines):
                 self.perform(step)
 
 
+def damage_and_repair_replica(machines: Machines) -> None:
+    segment = machines.home("c") / "lib/log/orders-0/00000000000000000000.log"
+    intact = segment.read_bytes()
+    with segment.open("r+b") as file:
+        file.seek(intact.index(b"first"))
+        file.write(b"F")
+    machines.follow("operations.md", "Repair a damaged replica")
+    assert segment.read_bytes() == intact
+
+
 def test_cluster_is_upgraded_operated_and_rolled_back(tmp_path: Path) -> None:
     lookup = subprocess.run(["git", "cat-file", "-e", PREVIOUS], cwd=DOCS, capture_output=True, check=False)
     if lookup.returncode:
@@ -85,6 +95,7 @@ def test_cluster_is_upgraded_operated_and_rolled_back(tmp_path: Path) -> None:
         machines.follow("operations.md", "Restart a broker: controlled shutdown")
         machines.follow("operations.md", "Replace a failed disk")
         assert (machines.home("c") / "lib/log/__cluster_metadata-0/zk").is_dir()
+        damage_and_repair_replica(machines)
         machines.follow("operations.md", "Add a broker")
         machines.follow("operations.md", "Decommission a broker")
 
