@@ -42,6 +42,13 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $value }} partitions have a replica that is out of sync."}
+      - alert: ReplicaDamaged
+        expr: pykbroker_log_damaged > 0
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The replica of {{ $labels.topic }}-{{ $labels.partition }} on {{ $labels.instance }} is damaged within offsets
+            {{ $labels.first_offset }} to {{ $labels.last_offset }}. See 'Repair a damaged replica' in `pykbroker manual operations`.
       - alert: DiskAlmostFull
         expr: pykbroker_disk_free_bytes / pykbroker_disk_size_bytes < 0.15
         for: 5m

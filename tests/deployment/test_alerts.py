@@ -15,6 +15,7 @@ UNDER_MIN_ISR = "kafka_server_replicamanager_underminisrpartitioncount"
 UNDER_REPLICATED = "kafka_server_replicamanager_underreplicatedpartitions"
 STORE, OUT_OF_SYNC = "pykbroker_metadata_store_connected", "pykbroker_quorum_voters_out_of_sync"
 FREE, EXPIRY = "pykbroker_disk_free_bytes", "pykbroker_certificate_expiry_timestamp_seconds"
+DAMAGED = "pykbroker_log_damaged"
 DAY_S = 86400  # promtool's clock starts at 0.
 
 FOLLOWER = {
@@ -48,12 +49,15 @@ CASES = {
     "two controllers": ((LEADER, LEADER, FOLLOWER), "NoActiveController"),
     "offline partitions": ((LEADER | {OFFLINE: 2}, FOLLOWER, FOLLOWER), "OfflinePartitions"),
     "too few in-sync replicas": ((LEADER, FOLLOWER | {UNDER_MIN_ISR: 1}, FOLLOWER), "UnderMinIsrPartitions"),
+    "damaged replica": ((LEADER, FOLLOWER, FOLLOWER | {DAMAGED: 1}), "ReplicaDamaged"),
     "full disk": ((LEADER, FOLLOWER, FOLLOWER | {FREE: 14}), "DiskAlmostFull"),
     "old certificate": ((LEADER, FOLLOWER, FOLLOWER | {EXPIRY: 13 * DAY_S}), "CertificateExpiresSoon"),
 }
 """The metrics of three nodes after ten healthy minutes, and the alerts that fire ten minutes later."""
 
-WARNINGS = "NodeDown VoterOutOfSync UnderReplicatedPartitions DiskAlmostFull CertificateExpiresSoon"
+WARNINGS = (
+    "NodeDown VoterOutOfSync UnderReplicatedPartitions ReplicaDamaged DiskAlmostFull CertificateExpiresSoon"
+)
 
 
 def series(*minutes):
@@ -81,10 +85,10 @@ def promtool(tmp_path):
     if not shutil.which("promtool"):
         pytest.skip("promtool is not installed")
 
-    def check(minutes, expected):
+    def check(minutes, expected, **fields):
         test = {"interval": "1m", "input_series": [*series(*minutes)], "promql_expr_test": expected}
         file = tmp_path / "test.yml"
-        file.write_text(yaml.safe_dump({"rule_files": [str(RULES)], "tests": [test]}))
+        file.write_text(yaml.safe_dump({"rule_files": [str(RULES)], "tests": [test | fields]}))
         done = subprocess.run(["promtool", "test", "rules", file], capture_output=True, text=True)
         assert done.returncode == 0, done.stdout + done.stderr
 
@@ -107,6 +111,28 @@ def test_alerts_fire_during_a_failure_and_resolve_after_it(promtool, nodes, aler
 def test_critical_alert_does_not_resolve_when_the_last_node_goes(promtool, last_node):
     minutes = [(WITHOUT_STORE, DOWN, DOWN)] * 10 + [(last_node, DOWN, DOWN)]
     promtool(minutes, [firing(10, "NodeDown NoActiveController")])
+
+
+def test_damage_alert_names_the_partition_the_offsets_and_the_repair(promtool):
+    labels = {
+        "instance": "c:9308",
+        "topic": "orders",
+        "partition": "2",
+        "first_offset": "40",
+        "last_offset": "79",
+    }
+    selector = ",".join(f'{name}="{value}"' for name, value in labels.items())
+    summary = (
+        "The replica of orders-2 on c:9308 is damaged within offsets 40 to 79."
+        " See 'Repair a damaged replica' in `pykbroker manual operations`."
+    )
+    alert = {"exp_labels": labels | {"severity": "warning"}, "exp_annotations": {"summary": summary}}
+    promtool(
+        minutes=[],
+        expected=[],
+        input_series=[{"series": f"{DAMAGED}{{{selector}}}", "values": "1 1"}],
+        alert_rule_test=[{"eval_time": "1m", "alertname": "ReplicaDamaged", "exp_alerts": [alert]}],
+    )
 
 
 def test_cluster_that_was_never_scraped_is_critical(promtool):

@@ -270,6 +270,7 @@ def check_alert_metrics(machines: SystemdNodes) -> None:
     (group,) = yaml.safe_load((DEPLOY / "alerts.yml").read_text())["groups"]
     names = {name for rule in group["rules"] for name in re.findall(r"(?:kafka|pykbroker)_\w+", rule["expr"])}
     assert names
+    names.remove("pykbroker_log_damaged")  # Only a damaged replica has a sample.
     assert names <= set(re.findall(r"^\w+", pages, re.MULTILINE))
 
 
