@@ -5,7 +5,8 @@ looks up the bytes of each entry in the `FetchCache`. Only an entry without a ro
 encoded. So no Python code runs for an idle partition, and consumers at the same offset share one read.
 
 The response is byte for byte that of handlers/fetch.py, which gets every request with anything unusual: an error, a rack, a
-`min_bytes` other than 1, or more records than fit into memory. ACLs and topic IDs are checked at every read.
+`min_bytes` other than 1, records that are not in the page cache, or more than fit into memory. ACLs and topic IDs are
+checked at every read.
 """
 
 from __future__ import annotations
@@ -179,6 +180,8 @@ class CachedFetch(fetch.WaitingFetch[ResponseBody]):
                 if isinstance(topic, str)
                 else replicas.partition_by_id(topic, index)
             )
+            if partition.log.loads_for_read(requested.fetch_offset, min(limit, self.max_bytes)):
+                raise NeedsHandler
             read = read_partition(ctx, partition, requested, limit, isolation, 0)
         except PARTITION_ERRORS:
             raise NeedsHandler from None

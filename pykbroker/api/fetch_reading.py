@@ -26,6 +26,7 @@ from pykbroker.errors import ApiError
 from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.log.state.epochs import NO_EPOCH
 from pykbroker.server.net.connection import SEND_ABOVE
+from pykbroker.server.partitions.cold_reads import ColdRead, cold_reads
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import (
     READ_ALL,
@@ -73,11 +74,14 @@ class FetchPass:
         watched: The partitions that may get more records, each with the version of its log at the time of the read.
         skipped: The log version of each replica of a session that was not read, because it has not changed.
         is_idle: The fetcher already knows the current state of every partition.
+        cold: What must be loaded for the partitions that were not read. If there is any, the pass is incomplete and must
+            be repeated. None means that all partitions are read, even if that waits for the disk.
     """
 
     __slots__ = (
         "available_bytes",
         "byte_count",
+        "cold",
         "is_idle",
         "respond_now",
         "responses",
@@ -86,7 +90,8 @@ class FetchPass:
         "watched",
     )
 
-    def __init__(self) -> None:
+    def __init__(self, skips_cold: bool = False) -> None:
+        self.cold: list[ColdRead] | None = [] if skips_cold else None
         self.responses: PartitionResponses = []
         self.byte_count = 0
         self.available_bytes = 0
@@ -163,6 +168,14 @@ def read_partitions(
             else:
                 # This runs for every partition of every fetch, and a comparison is several times faster than `min`.
                 limit = requested.max_bytes if requested.max_bytes < remaining_bytes else remaining_bytes
+                if fetch_pass.cold is not None:
+                    loads = partition.log.loads_for_read(requested.fetch_offset, limit)
+                    if loads:
+                        fetch_pass.cold += cold_reads(partition, requested.fetch_offset, loads)
+                        expected_bytes = min(max(limit, 0), sum(load.size for load in loads))
+                        remaining_bytes -= expected_bytes
+                        fetch_pass.byte_count += expected_bytes
+                        continue
                 result = read_partition(ctx, partition, requested, limit, isolation, fetch_pass.byte_count)
                 fetch_pass.available_bytes += len(result.records)
                 if request.min_bytes > 1 and fetch_pass.available_bytes < request.min_bytes:

@@ -52,7 +52,7 @@ from pykbroker.log.flushing.flush_state import FlushState
 from pykbroker.log.recovery.loaded_log import LoadedLog
 from pykbroker.log.recovery.loader import LogLoader
 from pykbroker.log.recovery.truncation_replay import TruncationReplay
-from pykbroker.log.segments import segment_swap
+from pykbroker.log.segments import cold_data, segment_swap
 from pykbroker.log.segments.file_pool import FilePool
 from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.log.segments.index import MAX_RELATIVE_OFFSET
@@ -525,6 +525,12 @@ class Log:
                 return data
             index = next_index
         return b""
+
+    def loads_for_read(self, offset: int, max_bytes: int) -> Sequence[cold_data.Load]:
+        """Return the jobs that load what such a read would otherwise wait for."""
+        if self.log_start_offset <= offset < self.log_end_offset:
+            return cold_data.loads_for_read(self.pool.files, self.segments, offset, max_bytes)
+        return ()
 
     @property
     def size_bytes(self) -> int:

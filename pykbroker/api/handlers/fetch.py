@@ -61,6 +61,7 @@ from pykbroker.core.fetch_sessions import (
 from pykbroker.errors import ApiError
 from pykbroker.log.state.epochs import NO_EPOCH
 from pykbroker.machine.time_slice import TimeSlice
+from pykbroker.server.partitions.cold_reads import LOAD_ROUNDS
 from pykbroker.server.partitions.follower_tracking import record_follower_fetch
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import ISOLATION_LEVELS, READ_ALL
@@ -132,17 +133,21 @@ def fetch(
             restore_sent(plan.partitions, ctx.follower_progress)
             ctx.follower_progress = None
         update_follower_state(ctx, partitions_to_record(ctx, request, plan), request.replica_state)
-    fetch_pass = read_at_once(ctx, request, plan, isolation)
+    fetch_pass = read_at_once(ctx, request, plan, isolation, skips_cold=True)
     if fetch_pass is None:
         return fetch_in_chunks(ctx, request, plan, isolation)
+    if fetch_pass.cold:
+        return load_and_fetch(ctx, request, plan, isolation, fetch_pass)
     if can_complete(ctx, request, fetch_pass):
         return respond(ctx, plan, fetch_pass)
     return DelayedFetch(ctx, request, plan, fetch_pass, isolation)
 
 
-def read_at_once(ctx: Context, request: FetchRequest, plan: FetchPlan, isolation: int) -> FetchPass | None:
+def read_at_once(
+    ctx: Context, request: FetchRequest, plan: FetchPlan, isolation: int, skips_cold: bool = False
+) -> FetchPass | None:
     """Read the partitions, or return None if that would keep the event loop too long."""
-    fetch_pass = FetchPass()
+    fetch_pass = FetchPass(skips_cold)
     changed = skip_idle(ctx, plan.partitions, isolation, fetch_pass) if plan.session else plan.partitions
     if len(changed) > PARTITIONS_PER_YIELD or ctx.version < FIRST_WITH_BATCHES:
         return None
@@ -152,19 +157,37 @@ def read_at_once(ctx: Context, request: FetchRequest, plan: FetchPlan, isolation
 async def fetch_in_chunks(
     ctx: Context, request: FetchRequest, plan: FetchPlan, isolation: int
 ) -> FetchResponse:
-    fetch_pass = await read_in_chunks(ctx, request, plan.partitions, isolation)
+    fetch_pass = await read_in_chunks(ctx, request, plan.partitions, isolation, skips_cold=True)
+    return await load_and_fetch(ctx, request, plan, isolation, fetch_pass)
+
+
+async def load_and_fetch(
+    ctx: Context, request: FetchRequest, plan: FetchPlan, isolation: int, fetch_pass: FetchPass
+) -> FetchResponse:
+    """Load the cold data that `fetch_pass` has skipped, and read again. Then respond, or wait for more records."""
+    rounds_left = LOAD_ROUNDS
+    while fetch_pass.cold:
+        fetch_pass.responses.clear()  # They would keep memory and files during the wait.
+        is_loaded = await ctx.broker.replicas.options.cold_data.load(fetch_pass.cold)
+        rounds_left -= 1
+        skips_cold = is_loaded and rounds_left > 0
+        fetch_pass = await read_in_chunks(ctx, request, plan.partitions, isolation, skips_cold)
     if can_complete(ctx, request, fetch_pass):
         return await respond_offloaded(ctx, plan, fetch_pass)
     return await DelayedFetch(ctx, request, plan, fetch_pass, isolation)
 
 
 async def read_in_chunks(
-    ctx: Context, request: FetchRequest, partitions: Sequence[SessionPartition], isolation: int
+    ctx: Context,
+    request: FetchRequest,
+    partitions: Sequence[SessionPartition],
+    isolation: int,
+    skips_cold: bool = False,
 ) -> FetchPass:
     """Read the partitions in chunks, letting other tasks run in between."""
     if ctx.version < FIRST_WITH_BATCHES:
         return await read_message_sets(ctx, request, partitions)
-    fetch_pass = FetchPass()
+    fetch_pass = FetchPass(skips_cold)
     if request.session_epoch > 0:
         partitions = skip_idle(ctx, partitions, isolation, fetch_pass)
     read_partitions(ctx, request, partitions[:PARTITIONS_PER_YIELD], isolation, fetch_pass)

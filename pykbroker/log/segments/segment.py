@@ -95,7 +95,6 @@ class LogSegment:
         "_index",
         "_is_torn",
         "_pool",
-        "_read_positions",
         "_time_index",
         "aborted",
         "base_offset",
@@ -106,6 +105,7 @@ class LogSegment:
         "max_timestamp",
         "max_timestamp_offset",
         "prefix",
+        "read_positions",
         "roll_timestamp",
         "sealed",
         "size",
@@ -140,7 +140,7 @@ class LogSegment:
         self._time_index: TimeIndex | None = None if size else TimeIndex()
         self._bytes_since_entry = 0
         self._is_torn = False
-        self._read_positions: dict[int, int] = {}  # `position_of` where recent reads ended, oldest first
+        self.read_positions: dict[int, int] = {}  # `position_of` where recent reads ended, oldest first
         self.max_timestamp = -1  # known once the time index is loaded
         self.max_timestamp_offset = base_offset
         # The max_timestamp of the first batch, or None if the segment is empty or it was not read yet.
@@ -170,7 +170,7 @@ class LogSegment:
         """
         position = self.size
         if self._time_index is None:
-            self._load_indexes()  # otherwise the time index would miss the largest timestamp
+            self.load_indexes()  # otherwise the time index would miss the largest timestamp
         if self._is_torn:
             self._repair()
         file = self.handle.open()
@@ -235,14 +235,14 @@ class LogSegment:
     @property
     def index(self) -> OffsetIndex:
         if self._index is None:
-            self._load_indexes()
+            self.load_indexes()
             assert self._index is not None
         return self._index
 
     @property
     def time_index(self) -> TimeIndex:
         if self._time_index is None:
-            self._load_indexes()
+            self.load_indexes()
             assert self._time_index is not None
         return self._time_index
 
@@ -276,7 +276,7 @@ class LogSegment:
 
     def position_of(self, offset: int) -> int:
         """Return the position of the batch that `locate` finds, or `size` if the segment ends before `offset`."""
-        position = self._read_positions.get(offset)
+        position = self.read_positions.get(offset)
         if position is None:
             batch = self.locate(offset)
             position = self.size if batch is None else batch.position
@@ -342,7 +342,7 @@ class LogSegment:
                     return b""
             if stop == start:
                 return b""
-        positions = self._read_positions
+        positions = self.read_positions
         positions[next_offset] = stop
         if len(positions) > MAX_CACHED_POSITIONS:
             del positions[next(iter(positions))]
@@ -383,7 +383,7 @@ class LogSegment:
     def largest_timestamp(self) -> int:
         """Return the largest timestamp of all batches, or -1 if none has one."""
         if self._time_index is None and self.max_timestamp < 0:
-            self._load_indexes()
+            self.load_indexes()
         return self.max_timestamp
 
     def retention_timestamp(self) -> int:
@@ -413,7 +413,7 @@ class LogSegment:
 
     # Index files
 
-    def _load_indexes(self) -> None:
+    def load_indexes(self) -> None:
         """Load the offset and time indexes. If either is missing or corrupt, rebuild both."""
         index = self._read_index(INDEX_SUFFIX, OffsetIndex.decode)
         times = self._read_index(TIME_INDEX_SUFFIX, TimeIndex.decode)
@@ -421,6 +421,30 @@ class LogSegment:
             self.rebuild_indexes()
             return
         self._use_indexes(index, times)
+        self._report_index_memory()
+
+    @property
+    def has_indexes(self) -> bool:
+        """Whether the offset and time indexes are in memory."""
+        return self._index is not None
+
+    def unsealed_copy(self, pool: FilePool) -> LogSegment:
+        """Return a segment with the same files, in which another thread can load the indexes without writing them."""
+        directory, _, _ = self.prefix.rpartition("/")
+        copy = LogSegment(pool, directory, self.base_offset, self.size, self.limits, self.created_ms)
+        copy.max_timestamp = self.max_timestamp
+        copy.max_timestamp_offset = self.max_timestamp_offset
+        return copy
+
+    def adopt_indexes(self, copy: LogSegment) -> None:
+        """Take the indexes that an `unsealed_copy` has loaded, with the same result as `load_indexes`."""
+        self.max_timestamp = copy.max_timestamp
+        self.max_timestamp_offset = copy.max_timestamp_offset
+        self._use_indexes(copy.index, copy.time_index)
+        was_rebuilt = copy.index.stale and not copy.index.saved
+        if was_rebuilt:
+            self._bytes_since_entry = copy._bytes_since_entry
+            self._save_rebuilt_indexes()
         self._report_index_memory()
 
     def _use_indexes(self, index: OffsetIndex, times: TimeIndex) -> None:
@@ -528,6 +552,9 @@ class LogSegment:
             self._index = self._time_index = None
             self.max_timestamp = -1
             raise
+        self._save_rebuilt_indexes()
+
+    def _save_rebuilt_indexes(self) -> None:
         if self.sealed:
             with suppress(OSError):  # reading must work on a full disk; a flush writes them later
                 self.aborted.save()  # Recovery takes an offset index as proof that this one is complete.
@@ -559,7 +586,7 @@ class LogSegment:
         self.max_timestamp = -1
         self.max_timestamp_offset = self.base_offset
         self.roll_timestamp = None
-        self._read_positions.clear()
+        self.read_positions.clear()
 
     def index_batch(self, position: int, size: int, last_offset: int, max_timestamp: int) -> None:
         """Update the timestamps and indexes for a batch that was written at `position`."""
@@ -636,7 +663,7 @@ class LogSegment:
 
     def truncate(self, offset: int) -> int:
         """Remove the batch that contains `offset` and all later ones. Return the number of bytes removed."""
-        self._read_positions.clear()  # even if nothing is removed, because offsets after the last batch are reused
+        self.read_positions.clear()  # even if nothing is removed, because offsets after the last batch are reused
         batch = self.locate(offset)
         if batch is None:
             return 0

@@ -75,6 +75,9 @@ class TimestampSearcher:
 
         The result may be above the offset that the client is allowed to read. A failed read raises OSError.
         """
+        await partition.options.cold_data.load_for_search(
+            partition, None if timestamp == MAX_TIMESTAMP else timestamp
+        )
         while True:
             log = partition.log
             truncations = log.truncations

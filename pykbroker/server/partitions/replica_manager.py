@@ -53,6 +53,7 @@ from pykbroker.machine.threads import Threads
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import RepetitionCounter, get_logger
 from pykbroker.server.partitions.checkpointer import Checkpointer
+from pykbroker.server.partitions.cold_reads import ColdDataLoader
 from pykbroker.server.partitions.damaged_replicas import DamagedReplicas
 from pykbroker.server.partitions.leader_and_isr import apply_leader_and_isr, apply_metadata
 from pykbroker.server.partitions.offset_lookups import TimestampSearcher
@@ -129,6 +130,7 @@ class ReplicaManager:
             flush_permits=trio.Semaphore(log_dirs.pool.max_flushes),
             check_isr=lambda topic, index: self.check_isr(self._topics[topic][index]),
             damaged=self.damaged,
+            cold_data=ColdDataLoader(config.integer("zookeeper.session.timeout.ms")),
             caps_min_isr=config.behavior.caps_min_isr,
         )
         self.throttles = Throttles()

@@ -8,6 +8,7 @@ from typing import NamedTuple
 import trio
 
 from pykbroker.core.replication.rejected_batches import RejectedBatches
+from pykbroker.server.partitions.cold_reads import ColdDataLoader
 from pykbroker.server.partitions.damaged_replicas import DamagedReplicas
 
 
@@ -21,4 +22,5 @@ class ReplicaOptions(NamedTuple):
     flush_permits: trio.Semaphore  # Limits concurrent flushes, because each one holds files open.
     check_isr: Callable[[str, int], None]  # Schedules a check of a partition's ISR.
     damaged: DamagedReplicas
+    cold_data: ColdDataLoader
     caps_min_isr: bool = True  # See `Behavior.caps_min_isr`.

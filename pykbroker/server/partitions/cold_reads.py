@@ -1,0 +1,119 @@
+"""Loads cold data in worker threads before the event loop reads it, so that only its reader waits for the disk.
+
+Each log directory has its own threads, so a stalled disk takes none from flushes or from another disk. A failed load is
+ignored, because the read then gets the error itself.
+
+A read that hangs on the event loop ends the broker's session, and other replicas take over. One that hangs in a thread
+would not. So a load that takes as long counts as a disk failure of its partition, and its reader then stops waiting.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+from collections import defaultdict
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, NamedTuple
+
+import trio
+
+from pykbroker.log.segments.cold_data import IndexLoad, Load, index_loads
+from pykbroker.log.segments.segment import LogSegment
+from pykbroker.machine.page_cache import has_page_cache
+from pykbroker.machine.threads import run_abandonable
+
+if TYPE_CHECKING:
+    from pykbroker.server.partitions.partition import Partition
+
+THREADS_PER_DIRECTORY = 8
+LOAD_ROUNDS = 2  # The indexes come first, because they locate the records.
+MAX_LOADS_PER_ROUND = 256  # Many more indexes would evict each other.
+HANDOVER_S = 2.0  # for the report of a hanging disk to reach the controller
+SEARCH_BYTES = 64 * 1024
+
+
+class ColdRead(NamedTuple):
+    """A load for a read from `offset`. `truncations` is the log's count at the time when the load was created."""
+
+    partition: Partition
+    offset: int
+    load: Load
+    truncations: int
+
+
+def cold_reads(partition: Partition, offset: int, loads: Sequence[Load]) -> list[ColdRead]:
+    return [ColdRead(partition, offset, load, partition.log.truncations) for load in loads]
+
+
+class DirectoryThreads:
+    """The limits of one log directory. A thread whose reader has given up keeps only its token of `threads`."""
+
+    def __init__(self) -> None:
+        self.turns = trio.CapacityLimiter(THREADS_PER_DIRECTORY)
+        self.threads = trio.CapacityLimiter(THREADS_PER_DIRECTORY)
+
+
+class ColdDataLoader:
+    """Runs the jobs of log/segments/cold_data.py."""
+
+    def __init__(self, session_timeout_ms: int) -> None:
+        # The last heartbeat can be a third of the timeout old.
+        self._hang_timeout_s = session_timeout_ms / 1000 * 2 / 3
+        self._directories: defaultdict[str, DirectoryThreads] = defaultdict(DirectoryThreads)
+
+    async def load(self, reads: Sequence[ColdRead]) -> bool:
+        """Run the loads concurrently. Return False if there are none, or if a disk hangs."""
+        if not reads:
+            return False
+        async with trio.open_nursery() as nursery:
+            for read in reads[:MAX_LOADS_PER_ROUND]:
+                nursery.start_soon(self._run, read, nursery.cancel_scope)
+        return not nursery.cancel_scope.cancel_called
+
+    async def _run(self, read: ColdRead, all_loads: trio.CancelScope) -> None:
+        partition, offset, load, truncations = read
+        directory = self._directories[os.path.dirname(partition.log.path)]
+        async with directory.turns:  # The wait for a turn has no timeout, because a busy disk has not failed.
+            with trio.move_on_after(self._hang_timeout_s) as timeout, suppress(OSError):
+                await run_abandonable(load.run, directory.threads)
+                if isinstance(load, IndexLoad) and partition.log.truncations == truncations:
+                    load.end()
+        if timeout.cancelled_caught:
+            error = OSError(errno.ETIMEDOUT, f"a read has taken more than {self._hang_timeout_s:.0f} s")
+            partition.faults.record_read_failure(error, offset)
+            await trio.sleep(HANDOVER_S)
+            all_loads.cancel()
+
+    async def _load_records(self, partition: Partition, offset: int, max_bytes: int) -> None:
+        """Prepare one read. This does not yield if its data is cached."""
+        for _ in range(LOAD_ROUNDS):
+            loads = partition.log.loads_for_read(offset, max_bytes)
+            if not await self.load(cold_reads(partition, offset, loads)):
+                return
+
+    async def load_for_search(self, partition: Partition, timestamp: int | None) -> None:
+        """Prepare a search for `timestamp`, or with None for the largest one."""
+        log = partition.log
+        if not has_page_cache(log.pool.files):
+            return
+        segments = log.segments.from_offset(log.log_start_offset)
+        newest = segments[0]
+        for segment in segments:
+            if segment.max_timestamp < 0 and not await self._load_indexes(partition, segment):
+                return
+            if segment.max_timestamp > newest.max_timestamp:
+                newest = segment
+            if timestamp is not None and newest.max_timestamp >= timestamp:
+                break
+        if timestamp is None:
+            timestamp = newest.max_timestamp
+        if newest.max_timestamp >= timestamp and await self._load_indexes(partition, newest):
+            offset = newest.base_offset + newest.time_index.lookup(timestamp)
+            await self._load_records(partition, max(offset, log.log_start_offset), SEARCH_BYTES)
+
+    async def _load_indexes(self, partition: Partition, segment: LogSegment) -> bool:
+        """Return whether the segment has its indexes afterwards."""
+        loads = index_loads(partition.log.pool.files, segment)
+        await self.load(cold_reads(partition, segment.base_offset, loads))
+        return segment.has_indexes

@@ -1,0 +1,133 @@
+"""Requests load cold records and indexes in worker threads, and return the same whether or not that works."""
+
+from __future__ import annotations
+
+import errno
+import threading
+from collections.abc import Coroutine
+
+import pytest
+import trio
+
+from pykbroker.api.handlers.fetch import PARTITIONS_PER_YIELD
+from pykbroker.log.segments.segment import LogSegment
+from pykbroker.machine import page_cache
+from pykbroker.machine.files import DiskFile, DiskFiles
+from pykbroker.server.partitions import cold_reads
+from pykbroker.server.partitions.offset_lookups import MAX_TIMESTAMP
+from tests.support.handlers.fetch_requests import fetch, fetch_topic, only_partition, partitions_of
+from tests.support.handlers.storage_broker import StorageBroker, append_batch, topic, values
+
+VALUES = [b"%5000d" % number for number in range(30)]  # nine in each segment
+
+
+@pytest.fixture
+def broker(tmp_path, monkeypatch):
+    """A restarted broker for which all records count as cold."""
+    monkeypatch.setattr(page_cache, "IS_SUPPORTED", True)
+    monkeypatch.setattr(page_cache, "is_cold", lambda file, positions: True)
+    broker = StorageBroker(tmp_path, files=DiskFiles())
+    broker.set_topics(topic("t", config={"segment.bytes": "50000"}))
+    for number, value in enumerate(VALUES):
+        append_batch(broker.partition(), value, timestamp=1000 + number)
+    broker.restart()
+    broker.partition()
+    yield broker
+    broker.log_dirs.abandon()
+
+
+@pytest.fixture
+def blocking_reads(broker, monkeypatch):
+    """The reads on the event loop of bytes that no worker thread has read before."""
+    loaded = set()
+    blocking = []
+    pread = DiskFile.pread
+
+    def record(file, length, position):
+        data = pread(file, length, position)
+        if not trio.lowlevel.in_trio_run():
+            loaded.add(data)
+        elif not any(data in each for each in loaded):
+            blocking.append((position, length))
+        return data
+
+    monkeypatch.setattr(DiskFile, "pread", record)
+    return blocking
+
+
+@pytest.mark.parametrize("max_bytes", [1, 12_000, 100_000])
+async def test_event_loop_reads_only_loaded_records(broker, blocking_reads, max_bytes):
+    found = VALUES[:4]
+    while len(found) < 27:
+        response = await fetch(broker, fetch_topic("t", 0, len(found), partition_max_bytes=max_bytes))
+        found += values(only_partition(response).records)
+    assert found == VALUES[:27]
+    assert not blocking_reads
+
+
+@pytest.mark.parametrize(("timestamp", "offset"), [(0, 0), (1013, 13), (MAX_TIMESTAMP, 29), (2000, None)])
+async def test_search_reads_only_loaded_records(broker, blocking_reads, timestamp, offset):
+    found = await broker.replicas.searches.run(broker.partition(), timestamp)
+    assert (found and found.offset) == offset
+    assert not blocking_reads
+
+
+async def test_corrupt_index_is_rebuilt_in_a_thread_and_saved(broker, blocking_reads):
+    index = broker.path / f"log0/t-0/{9:020}.index"
+    content = index.read_bytes()
+    index.write_bytes(b"\xff" * 16)
+    response = await fetch(broker, fetch_topic("t", 0, 16))
+    assert values(only_partition(response).records) == VALUES[16:18]
+    assert index.read_bytes() == content
+    assert not blocking_reads
+
+
+async def test_indexes_are_not_adopted_after_an_append(broker):
+    log = broker.partition().log
+    (load,) = log.loads_for_read(29, 1000)
+    load.run()
+    append_batch(broker.partition(), b"new", timestamp=5000)
+    load.end()
+    assert log.segments.active.largest_timestamp() == 5000
+
+
+async def test_reader_at_the_log_end_needs_no_load(broker):
+    await fetch(broker, fetch_topic("t", 0, 29))
+    append_batch(broker.partition(), b"new", timestamp=1030)
+    assert not isinstance(fetch(broker, fetch_topic("t", 0, 30)), Coroutine)
+
+
+async def test_failed_loads_change_no_result(broker, monkeypatch):
+    def fail(*arguments):
+        raise OSError(errno.EMFILE, "too many open files")
+
+    monkeypatch.setattr(page_cache, "load", fail)
+    monkeypatch.setattr(LogSegment, "adopt_indexes", fail)
+    for _ in range(2):
+        assert values(only_partition(await fetch(broker, fetch_topic("t"))).records) == VALUES[:9]
+
+
+async def test_partitions_are_loaded_concurrently(broker, monkeypatch):
+    threads = cold_reads.THREADS_PER_DIRECTORY
+    count = threads * (PARTITIONS_PER_YIELD // threads + 1)
+    broker.set_topics(topic("wide", count))
+    for index in range(count):
+        append_batch(broker.partition("wide", index), b"v")
+    barrier = threading.Barrier(threads)
+    arrivals = []
+    monkeypatch.setattr(page_cache, "load", lambda *arguments: arrivals.append(barrier.wait(60)))
+    response = await fetch(broker, *(fetch_topic("wide", index) for index in range(count)))
+    assert [values(each.records) for each in partitions_of(response)] == [[b"v"]] * count
+    assert len(arrivals) >= count
+
+
+async def test_hanging_load_counts_as_a_disk_failure(broker, monkeypatch, autojump_clock):
+    async def hang(work, limiter):
+        await trio.sleep_forever()
+
+    monkeypatch.setattr(cold_reads, "run_abandonable", hang)
+    failures = []
+    broker.partition().faults.on_failure = lambda error: failures.append((trio.current_time(), error.errno))
+    response = await fetch(broker, fetch_topic("t"))
+    assert failures == [(12, errno.ETIMEDOUT)]
+    assert values(only_partition(response).records) == VALUES[:9]
