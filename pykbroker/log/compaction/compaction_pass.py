@@ -30,6 +30,7 @@ from pykbroker.log.compaction.decisions import (
     first_dirty_offset,
     plan_compaction,
 )
+from pykbroker.log.compaction.segment_writer import SegmentWriter
 from pykbroker.log.compaction.transactions import CleanedTransactions
 from pykbroker.log.log import Log
 from pykbroker.log.segments import segment_swap
@@ -236,17 +237,19 @@ class CompactionJob:
             self._now_ms,
             suffix=segment_swap.CLEANED_SUFFIX,
         )
+        writer = SegmentWriter(new)
         bases = [source.base_offset]
         try:
             new.create()
-            dropped_last = self._copy(source, new, unchanged_bytes)
+            dropped_last = self._copy(source, writer, unchanged_bytes)
             while self._remaining and self._fits(_group_of(new, bases), self._remaining[0]):
                 following = self._remaining.popleft()
                 bases.append(following.base_offset)
                 if following.size:
-                    dropped_last = self._copy(following, new)
+                    dropped_last = self._copy(following, writer)
             if dropped_last is not None:
-                self._append(new, empty_batch(dropped_last), dropped_last)
+                self._append(writer, empty_batch(dropped_last), dropped_last)
+            writer.write_buffered()
             new.seal()
             new.aborted.save()
             last = f"{self._directory}/{offset_name(bases[-1])}{LOG_SUFFIX}"
@@ -259,7 +262,9 @@ class CompactionJob:
         new.retire()
         return NewSegment(bases, new.size)
 
-    def _copy(self, source: SealedSegment, new: LogSegment, unchanged_bytes: int = 0) -> BatchHeader | None:
+    def _copy(
+        self, source: SealedSegment, writer: SegmentWriter, unchanged_bytes: int = 0
+    ) -> BatchHeader | None:
         """Copy what remains of `source`. If its last batch is removed, return that batch's header.
 
         The first `unchanged_bytes` are already known to stay.
@@ -273,14 +278,14 @@ class CompactionJob:
             position += len(batch)
             is_needed_marker = header.is_control and not is_discardable
             if is_needed_marker and (entry := self._transactions.aborted_transaction_of(header)):
-                new.aborted.append([entry])
+                writer.segment.aborted.append([entry])
             dropped_last = header if kept is None else None
             if kept is not None:
-                self._append(new, kept, header)
+                self._append(writer, kept, header if kept is batch else read_header(kept))
         return dropped_last
 
-    def _append(self, new: LogSegment, kept: Buffer, header: BatchHeader) -> None:
-        new.append([kept], len(kept), header.last_offset, read_header(kept).max_timestamp)
+    def _append(self, writer: SegmentWriter, kept: Buffer, header: BatchHeader) -> None:
+        writer.append(kept, header.last_offset, header.max_timestamp)
         self.bytes_written += len(kept)
         self._count_io(len(kept))
 

@@ -31,6 +31,7 @@ LIMITS: dict[str, tuple[int, tuple[str, ...]]] = {
     "CLOSE_BATCH_SIZE": (1, ("log.directories.log_closing",)),
     "CHUNK_BYTES": (500, ("log.directories.move_copy", "log.segments.quarantine")),
     "PACE_BYTES": (200, ("log.compaction.compaction_pass", "log.retention.timestamp_check")),
+    "WRITE_BUFFER_BYTES": (200, ("log.compaction.segment_writer",)),
     "MAX_MERGED_SEGMENTS": (2, ("log.compaction.decisions",)),
     "DELETE_BATCH_SIZE": (
         1,
