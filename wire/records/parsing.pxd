@@ -10,7 +10,7 @@ ctypedef long long int64
 ctypedef unsigned long long uint64
 
 cdef int _VARINT_BITS, _VARLONG_BITS
-cdef int64 _YIELD_INTERVAL_BYTES
+cdef int64 _YIELD_INTERVAL_BYTES, _SHARDS, _HASH_MASK, _ENTRY_LENGTH, _HASH, _KEY_END, _KEYS_PER_YIELD
 cdef uint64 _UINT64_MASK
 
 @cython.locals(byte=uint64, shift=int)
@@ -36,8 +36,10 @@ cdef class _RecordCursor:
     cdef int64 start, after_timestamp, key_start, key_end, value_start, headers_start, end
     cdef int64 length, timestamp_delta, offset_delta
 
-    @cython.locals(data="object[unsigned char, mode='c']", pos=int64, raw=int64, raw_end=int64, raw_delta=uint64, delta=int64)
+    @cython.locals(data=bytes, pos=int64, raw=int64, raw_end=int64, raw_delta=uint64, delta=int64)
     cdef bint advance(self) except -1
+
+    cdef bytes key(self)
 
 @cython.locals(cursor=_RecordCursor, min_delta=int64, max_delta=int64, null_keys=int64, largest=int64, is_consecutive=bint)
 cpdef summarize_records(bytes data, header)
@@ -50,9 +52,42 @@ cdef tuple _decode_headers(object[unsigned char, mode='c'] data, int64 pos)
 
 @cython.final
 cdef class RawRecords:
-    cdef bytes _data
     cdef object _base_offset
     cdef _RecordCursor _cursor
 
+cdef _raw_record(_RecordCursor cursor, offset, key)
+
 @cython.locals(cursor=_RecordCursor)
 cpdef find_by_timestamp(bytes data, header, from_offset, timestamp)
+
+@cython.final
+cdef class _KeyShard:
+    cdef object slots, entries
+    cdef bytearray keys
+    cdef int64 mask, free_slot
+
+    @cython.locals(slot=int64, entry=int64, entry_hash=int64, start=int64, end=int64)
+    cdef Py_ssize_t find(self, bytes key, int64 key_hash) except -1
+
+    @cython.locals(entry=int64, count=int64)
+    cdef insert(self, bytes key, int64 key_hash, offset)
+
+    @cython.locals(
+        slots="object[unsigned int, mode='c']", entries="object[long long, mode='c']",
+        slot=int64, number=int64, entry=int64, mask=int64,
+    )
+    cdef _grow_slots(self)
+
+@cython.final
+cdef class KeyOffsets:
+    cdef list _shards
+    cdef readonly int64 count, key_bytes
+
+    @cython.locals(cursor=_RecordCursor, key=bytes, key_hash=int64, shard=_KeyShard, entry=int64)
+    cpdef add_records(self, bytes data, header, from_offset)
+
+    @cython.locals(key_hash=int64, shard=_KeyShard)
+    cpdef get(self, bytes key)
+
+    @cython.locals(cursor=_RecordCursor, key=bytes, latest=list)
+    cpdef latest_records(self, bytes data, header)

@@ -17,12 +17,15 @@ same results for any input (tests/programs/fuzzing/extension.py), so these rules
 2. Every index is bounds-checked and never negative. A wrong length raises IndexError, which becomes InvalidRecord.
 3. Compiled code does not release the GIL by itself, so every loop calls `yield_gil` as it advances through the data.
 
+`KeyOffsets` is here because compaction calls it for every record, and the extension has only one module.
+
 The loops decode short varints inline because, in plain Python, a call costs more than the decoding. In this module `raw` is
 a varint before zigzag decoding: twice the value if the value is not negative, and an odd number otherwise.
 """
 
 from __future__ import annotations
 
+from array import array
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
@@ -40,6 +43,13 @@ _YIELD_INTERVAL_BYTES = (
 )  # about a millisecond of work if objects are created for the smallest records
 
 _new_tuple = tuple.__new__  # twice as fast as calling a NamedTuple class
+
+_SHARDS = 61  # odd, so that a key's shard says nothing about its slot
+_HASH_MASK = (1 << 30) - 1  # Python is fastest with integers of this size.
+_ENTRY_LENGTH = 3
+_HASH = 1  # the position in an entry
+_KEY_END = 2
+_KEYS_PER_YIELD = 4096
 
 Header = tuple[str, bytes | None]
 
@@ -341,6 +351,9 @@ class _RecordCursor:
             raise _wrong_length(self.index)
         return True
 
+    def key(self) -> bytes | None:
+        return None if self.key_start < 0 else self.data[self.key_start : self.key_end]
+
 
 def summarize_records(data: bytes, header: BatchHeader) -> RecordSummary:
     """Validate the decompressed records of a batch without creating objects for them. Raises InvalidRecord."""
@@ -425,7 +438,6 @@ class RawRecords:
     """
 
     def __init__(self, data: bytes, header: BatchHeader) -> None:
-        self._data = data
         self._base_offset = header.base_offset
         self._cursor = _RecordCursor(data, header.count)
 
@@ -435,16 +447,21 @@ class RawRecords:
     def __next__(self) -> RawRecord:
         if not self._cursor.advance():
             raise StopIteration
-        fields = (
-            self._cursor.start,
-            self._cursor.after_timestamp,
-            self._cursor.end,
-            self._cursor.timestamp_delta,
-            self._base_offset + self._cursor.offset_delta,
-            None if self._cursor.key_start < 0 else self._data[self._cursor.key_start : self._cursor.key_end],
-            self._cursor.value_start < 0,
-        )
-        return _new_tuple(RawRecord, fields)
+        return _raw_record(self._cursor, self._base_offset + self._cursor.offset_delta, self._cursor.key())
+
+
+def _raw_record(cursor: _RecordCursor, offset: int, key: bytes | None) -> RawRecord:
+    is_tombstone = cursor.value_start < 0
+    fields = (
+        cursor.start,
+        cursor.after_timestamp,
+        cursor.end,
+        cursor.timestamp_delta,
+        offset,
+        key,
+        is_tombstone,
+    )
+    return _new_tuple(RawRecord, fields)
 
 
 def find_by_timestamp(
@@ -474,3 +491,120 @@ def find_by_timestamp(
         elif latest is None or record_time > latest.timestamp:
             latest = _new_tuple(RecordPosition, (record_time, offset))
     return latest
+
+
+class _KeyShard:
+    """A hash table from key to offset, with linear probing and no Python object per key.
+
+    An entry is three consecutive numbers in `entries`, so that it usually costs one cache miss: the offset, the key's
+    hash, and the key's end in `keys`. The key starts where that of the previous entry ends. A slot holds the index of an
+    entry, or 0 if it is free. The number of slots is a power of two, and at least half are free, so every search ends.
+    """
+
+    __slots__ = ("entries", "free_slot", "keys", "mask", "slots")
+
+    def __init__(self) -> None:
+        self.slots = array("I", [0, 0])
+        self.mask = 1
+        self.free_slot = 0
+        self.keys = bytearray()
+        self.entries = array("q", [-1, 0, 0])  # The first entry stands for a missing key.
+
+    def find(self, key: bytes, key_hash: int) -> int:
+        """Return the index of the key's entry. If it has none, return 0 and set `free_slot`."""
+        entries = self.entries
+        slot = key_hash & self.mask
+        while entry := self.slots[slot]:
+            entry_hash = entries[entry + _HASH]
+            if entry_hash == key_hash:
+                start = entries[entry - _ENTRY_LENGTH + _KEY_END]
+                end = entries[entry + _KEY_END]
+                if end - start == len(key) and self.keys.startswith(key, start):
+                    return entry
+            slot = (slot + 1) & self.mask
+        self.free_slot = slot
+        return 0
+
+    def insert(self, key: bytes, key_hash: int, offset: int) -> None:
+        """Add the key that the last `find` has missed."""
+        entry = len(self.entries)
+        self.keys += key
+        self.entries.fromlist([offset, key_hash, len(self.keys)])
+        self.slots[self.free_slot] = entry
+        count = entry // _ENTRY_LENGTH
+        if 2 * count > self.mask:
+            self._grow_slots()
+
+    def _grow_slots(self) -> None:
+        slots = array("I", [0]) * (2 * len(self.slots))
+        mask = len(slots) - 1
+        entries = self.entries
+        for number in range(1, len(entries) // _ENTRY_LENGTH):
+            entry = number * _ENTRY_LENGTH
+            slot = entries[entry + _HASH] & mask
+            while slots[slot]:
+                slot = (slot + 1) & mask
+            slots[slot] = entry
+            if not number % _KEYS_PER_YIELD:
+                yield_gil()
+        self.slots = slots
+        self.mask = mask
+
+
+class KeyOffsets:
+    """The last offset of each record key, for log compaction. Keys are stored and compared in full.
+
+    The keys are sharded by hash, because growing or freeing one large array would block all threads.
+
+    Attributes:
+        count: The number of keys.
+        key_bytes: Their total length.
+    """
+
+    def __init__(self) -> None:
+        self._shards = [_KeyShard() for _ in range(_SHARDS)]
+        self.count = 0
+        self.key_bytes = 0
+
+    def add_records(self, data: bytes, header: BatchHeader, from_offset: int) -> None:
+        """Add the decompressed records of a batch whose offsets are at least `from_offset`. Raises InvalidRecord."""
+        base_offset = header.base_offset
+        cursor = _RecordCursor(data, header.count)
+        while cursor.advance():
+            key = cursor.key()
+            offset = base_offset + cursor.offset_delta
+            if key is None or offset < from_offset:
+                continue
+            key_hash = hash(key) & _HASH_MASK
+            shard = self._shards[key_hash % _SHARDS]
+            entry = shard.find(key, key_hash)
+            if entry:
+                shard.entries[entry] = offset
+            else:
+                shard.insert(key, key_hash, offset)
+                self.count += 1
+                self.key_bytes += len(key)
+
+    def get(self, key: bytes) -> int:
+        """Return the last offset of `key`, or -1."""
+        key_hash = hash(key) & _HASH_MASK
+        shard = self._shards[key_hash % _SHARDS]
+        return shard.entries[shard.find(key, key_hash)]
+
+    def latest_records(self, data: bytes, header: BatchHeader) -> list[RawRecord]:
+        """Return the records of a batch that have a key, unless it has a higher offset here. Raises InvalidRecord."""
+        latest = []
+        base_offset = header.base_offset
+        cursor = _RecordCursor(data, header.count)
+        while cursor.advance():
+            key = cursor.key()
+            offset = base_offset + cursor.offset_delta
+            if key is not None and self.get(key) <= offset:
+                latest.append(_raw_record(cursor, offset, key))
+        return latest
+
+    def free(self) -> None:
+        """Free the memory one shard at a time. The object cannot be used afterwards."""
+        while self._shards:
+            self._shards.pop()
+            yield_gil()

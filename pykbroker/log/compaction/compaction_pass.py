@@ -180,7 +180,7 @@ class CompactionJob:
         return None
 
     def _begin(self) -> BatchFilter:
-        self.keys = len(self._map)
+        self.keys = self._map.keys.count
         for offset, path in self._snapshot_paths.items():
             with suppress(CorruptSnapshot, FileNotFoundError):  # No replay can start from such a snapshot.
                 data = self._files.read(path)
@@ -188,7 +188,7 @@ class CompactionJob:
                 self._count_io(len(data))
         self._remaining.extend(source for source in self._sources if source.base_offset < self.end_offset)
         return BatchFilter(
-            shards=self._map.shards,
+            keys=self._map.keys,
             end_offset=self.end_offset,
             last_offsets=self._last_offsets,
             epochs=self._epochs,
@@ -319,7 +319,7 @@ class CompactionJob:
 
     def finish(self) -> None:
         """Make the renames durable. Only then may the cleaner checkpoint advance."""
-        self._map.free()
+        self._map.keys.free()
         self._files.sync_directory(self._directory)
 
     # Reading

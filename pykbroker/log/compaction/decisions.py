@@ -34,14 +34,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from itertools import chain, starmap
+from itertools import chain
 from typing import NamedTuple
 
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.log.segments.index import MAX_RELATIVE_OFFSET
 from wire.records.batch import DELETE_HORIZON_BIT, BatchHeader, Buffer
 from wire.records.compression import MAX_LIMIT
-from wire.records.parsing import RawRecord, RawRecords
+from wire.records.parsing import KeyOffsets, RawRecords
 from wire.records.record import decompress_records
 from wire.records.retain import empty_batch, retain_records, retain_slices
 from wire.records.slices import RecordSlices
@@ -49,11 +49,8 @@ from wire.records.slices import RecordSlices
 MAX_MERGED_SEGMENTS = 50
 """The most segments that are merged into one. The event loop renames three files of each without yielding."""
 
-KEY_OVERHEAD_BYTES = 150
-"""The bytes that a map entry takes in addition to its key, as measured in docs/decisions/0007-compaction.md."""
-
-SHARDS = 256
-"""The number of dicts in an offset map."""
+KEY_OVERHEAD_BYTES = 48
+"""The bytes that a map entry takes in addition to its key: 24 for the entry, 8 to 16 for slots, and spare capacity."""
 
 
 class UncleanableError(Exception):
@@ -133,47 +130,27 @@ class SegmentGroup(NamedTuple):
 
 
 class OffsetMap:
-    """The last offset of each key, for as many batches as fit into `budget` bytes, and at least one.
-
-    Keys are sharded by hash over many small dicts. Resizing or freeing a dict blocks all threads, which took 55 ms for
-    a single dict of 700,000 keys.
-    """
+    """The last offset of each key, for as many batches as fit into `budget` bytes, and at least one."""
 
     def __init__(self, first_dirty: int, budget: int) -> None:
-        self.shards: list[dict[bytes, int]] = [{} for _ in range(SHARDS)]
+        self.keys = KeyOffsets()
         self.end_offset = first_dirty  # the map covers all offsets below this
         self._first_dirty = first_dirty
-        self._bytes_left = budget
+        self._budget = budget
 
     @property
     def is_full(self) -> bool:
-        return self._bytes_left < 0
-
-    def __len__(self) -> int:
-        return sum(map(len, self.shards))
+        return self.keys.key_bytes + self.keys.count * KEY_OVERHEAD_BYTES > self._budget
 
     def add_batch(self, batch: Buffer, header: BatchHeader) -> None:
         """Add the keys of a batch that was not aborted. Raise InvalidRecord or CorruptBatch if it is malformed."""
-        parts = self.shards
-        cost = 0
-        records = chain.from_iterable(starmap(RawRecords, RecordSlices(batch, header, MAX_LIMIT)))
-        for _, _, _, _, offset, key, _ in records:
-            if key is not None and offset >= self._first_dirty:
-                part = parts[hash(key) % SHARDS]
-                if key not in part:
-                    cost += KEY_OVERHEAD_BYTES + len(key)
-                part[key] = offset
-        self._bytes_left -= cost
+        for data, slice_header in RecordSlices(batch, header, MAX_LIMIT):
+            self.keys.add_records(data, slice_header, self._first_dirty)
         self.skip_batch(header)
 
     def skip_batch(self, header: BatchHeader) -> None:
         """Advance past a batch whose keys do not count: a marker or an aborted batch."""
         self.end_offset = max(self.end_offset, header.next_offset)
-
-    def free(self) -> None:
-        """Free the memory one shard at a time."""
-        while self.shards:
-            self.shards.pop()
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,14 +158,14 @@ class BatchFilter:
     """The rules and the state with which a pass filters batches.
 
     Attributes:
-        shards: The dicts of the offset map.
+        keys: The keys of the offset map.
         end_offset: The end of the offset map. Batches from here on are kept unchanged.
         last_offsets: The last offset of each known producer, by producer ID.
         epochs: The epochs of the producers that are known only from a marker.
         all_in_sync: Every replica has the records that the pass covers.
     """
 
-    shards: Sequence[Mapping[bytes, int]]
+    keys: KeyOffsets
     end_offset: int
     last_offsets: Mapping[int, int]
     epochs: Mapping[int, int]
@@ -213,11 +190,18 @@ class BatchFilter:
         if is_discardable:
             return empty_batch(header) if self._is_last_of_producer(header) else None
         slices = RecordSlices(batch, header, MAX_LIMIT)
-        kept, tombstones = zip(*starmap(self._retained_records, slices), strict=True)
-        count = sum(map(len, kept))
+        kept = []
+        count = 0
+        for data, slice_header in slices:
+            records = self.keys.latest_records(data, slice_header)
+            if records and self._is_expired(header):
+                records = [record for record in records if not record.is_tombstone]
+            kept.append(records)
+            count += len(records)
         if not count:
             return empty_batch(header) if self._is_last_of_producer(header) else None
-        needs_horizon = any(tombstones) and not header.attributes & DELETE_HORIZON_BIT
+        has_tombstones = any(record.is_tombstone for record in chain.from_iterable(kept))
+        needs_horizon = has_tombstones and not header.attributes & DELETE_HORIZON_BIT
         if count == header.count and not needs_horizon:
             return batch
         horizon_ms = self.now_ms + self.delete_retention_ms if needs_horizon else None
@@ -237,22 +221,6 @@ class BatchFilter:
         """Return whether the batch's tombstones, or its marker, can be removed (invariants 2 and 3)."""
         has_horizon = header.attributes & DELETE_HORIZON_BIT != 0
         return has_horizon and self.now_ms >= header.base_timestamp and self.all_in_sync
-
-    def _retained_records(self, data: bytes, header: BatchHeader) -> tuple[list[RawRecord], bool]:
-        """Return the records to keep, and whether they include a tombstone."""
-        parts = self.shards
-        drop_tombstones = self._is_expired(header)
-        kept: list[RawRecord] = []
-        has_tombstones = False
-        for record in RawRecords(data, header):
-            _, _, _, _, offset, key, is_tombstone = record
-            if key is None or (is_tombstone and drop_tombstones):
-                continue
-            if parts[hash(key) % SHARDS].get(key, -1) > offset:
-                continue
-            kept.append(record)
-            has_tombstones = has_tombstones or is_tombstone
-        return kept, has_tombstones
 
     def _is_last_of_producer(self, header: BatchHeader) -> bool:
         """Return whether this batch has a known producer's last sequence number, or is the only record of its epoch."""

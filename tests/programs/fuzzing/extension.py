@@ -88,6 +88,21 @@ def outcome(function: Callable[[], object]) -> object:
         return str(error)
 
 
+def compacted(module: ModuleType, data: bytes, header: BatchHeader) -> object:
+    """Return the size of the records' key map, and the records that it keeps. A dict must agree with both."""
+    keys = module.KeyOffsets()
+    try:
+        keys.add_records(data, header, 1)
+    except OverflowError:
+        return "an offset has more than 64 bits"
+    records = [record for record in module.RawRecords(data, header) if record.key is not None]
+    offsets = {record.key: record.offset for record in records if record.offset >= 1}
+    latest = [record for record in records if offsets.get(record.key, -1) <= record.offset]
+    found = keys.count, keys.key_bytes, keys.latest_records(data, header)
+    assert found == (len(offsets), sum(map(len, offsets)), latest), f"records {data.hex()} with {header}"
+    return found
+
+
 def outcomes(module: ModuleType, data: bytes, header: BatchHeader, time_ms: int) -> dict[str, object]:
     decoded: list[object] = []
     exact = array("B", data)  # A trailing NUL would hide an overread from AddressSanitizer.
@@ -96,6 +111,8 @@ def outcomes(module: ModuleType, data: bytes, header: BatchHeader, time_ms: int)
         "summarize": outcome(lambda: module.summarize_records(data, header)),
         "decode": (outcome(lambda: module.decode_records(data, header, decoded.append)), decoded),
         "raw": outcome(lambda: list(module.RawRecords(data, header))),
+        "compacted": outcome(lambda: compacted(module, data, header)),
+        "unmapped": outcome(lambda: module.KeyOffsets().latest_records(data, header)),
         "first": outcome(lambda: module.find_by_timestamp(data, header, 1, time_ms)),
         "latest": outcome(lambda: module.find_by_timestamp(data, header, 1, None)),
     }

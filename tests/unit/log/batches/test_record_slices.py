@@ -54,7 +54,7 @@ def outcome(batch, settings, search):
     stored = batch[:8] + (len(body) + 4).to_bytes(4) + batch[12:16] + body
     header, keys = batches.read_header(stored), OffsetMap(0, 1 << 30)
     keys.add_batch(stored, header)
-    compacted = BatchFilter(keys.shards, keys.end_offset, {}, {}, NOW_MS, 5, True).retain(stored, header)
+    compacted = BatchFilter(keys.keys, keys.end_offset, {}, {}, NOW_MS, 5, True).retain(stored, header)
     return described(stored), compacted and described(compacted), search(stored)
 
 

@@ -29,6 +29,7 @@ from tests.support.log.compacting import compact
 from tests.support.log.log_contents import key_values
 from wire.records.batch import iterate_batches, read_header
 from wire.records.markers import EndMarker, build_marker
+from wire.records.parsing import KeyOffsets
 from wire.records.record import Record, build_batch
 from wire.records.retain import empty_batch
 
@@ -130,8 +131,8 @@ def test_offset_map_adds_whole_batches_until_it_is_full() -> None:
         if base:
             break
     assert offsets.is_full
-    found = {key: offset for part in offsets.shards for key, offset in part.items()}
-    assert (found, offsets.end_offset, len(offsets)) == ({b"0": 0, b"2": 2, b"s": 3}, 4, 3)
+    assert [offsets.keys.get(key) for key in (b"0", b"2", b"s", b"4")] == [0, 2, 3, -1]
+    assert (offsets.end_offset, offsets.keys.count) == (4, 3)
 
 
 # Which records are retained.
@@ -470,7 +471,9 @@ def test_gap_at_an_old_recovery_point_is_not_damage(disk, open_log, recovery_poi
 @pytest.mark.parametrize("is_discardable", [False, True])
 def test_empty_marker_stays_while_it_ends_a_transaction(is_discardable) -> None:
     batch = empty_batch(read_header(build_marker(EndMarker(True, 0), 7, 0, 1000)))
-    kept = BatchFilter([], 1, {}, {}, 1000, 0, True).retain(batch, read_header(batch), is_discardable)
+    kept = BatchFilter(KeyOffsets(), 1, {}, {}, 1000, 0, True).retain(
+        batch, read_header(batch), is_discardable
+    )
     assert kept is (None if is_discardable else batch)
 
 
