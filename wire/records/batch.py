@@ -130,11 +130,12 @@ def advance_sequence(sequence: int, by: int) -> int:
 
 def crc32c(data: Buffer, value: int = 0) -> int:
     """Return the CRC-32C of `data`, continuing from `value`."""
-    return _library_crc32c()(data, value)
+    return library_crc32c()(data, value)
 
 
 @cache
-def _library_crc32c() -> Callable[[Buffer, int], int]:
+def library_crc32c() -> Callable[[Buffer, int], int]:
+    """Return the function that `crc32c` calls, for a loop over many small batches."""
     from crc32c import crc32c  # noqa: PLC0415 - Its import takes 30 ms, which a command without records does not need.
 
     return crc32c

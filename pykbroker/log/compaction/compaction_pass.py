@@ -47,10 +47,21 @@ from pykbroker.log.segments.segment import (
     offset_name,
 )
 from pykbroker.log.state.producers import CorruptSnapshot, ProducerStateManager
-from wire.records.batch import BatchHeader, Buffer, CorruptBatch, InvalidRecord, read_header
+from wire.records.batch import (
+    CONTROL_BIT,
+    TRANSACTIONAL_BIT,
+    BatchHeader,
+    Buffer,
+    CorruptBatch,
+    InvalidRecord,
+    read_header,
+)
 from wire.records.retain import empty_batch
 
 PACE_BYTES = 64 * 1024  # bytes read or written between calls of `pace`
+
+# A batch with neither bit skips the calls for transactions, which would cost more than a small batch's records.
+TRANSACTION_BITS = TRANSACTIONAL_BIT | CONTROL_BIT
 
 Pace = Callable[[int], None]
 """Called periodically with the bytes read or written since the last call. It may sleep, or raise to abort the pass."""
@@ -146,12 +157,13 @@ class CompactionJob:
         for source in self._sources:
             if source.next_base <= self._first_dirty:
                 continue
+            has_clean_part = source.base_offset < self._first_dirty
             for header, batch in self._batches(source):
-                if header.last_offset < self._first_dirty:
+                if has_clean_part and header.last_offset < self._first_dirty:
                     continue
                 if self._map.is_full:
                     return
-                if header.is_control or self._transactions.aborted_transaction_of(header):
+                if header.attributes & TRANSACTION_BITS and self._is_marker_or_aborted(header):
                     self._map.skip_batch(header)
                     continue
                 try:
@@ -159,6 +171,9 @@ class CompactionJob:
                 except (InvalidRecord, CorruptBatch) as error:
                     raise _unreadable(header, error) from None
             self._map.end_offset = max(self._map.end_offset, source.next_base)
+
+    def _is_marker_or_aborted(self, header: BatchHeader) -> bool:
+        return header.is_control or self._transactions.aborted_transaction_of(header) is not None
 
     def write_next(self) -> NewSegment | None:
         """Write and sync the next changed segment under .cleaned names. Return None when there are no more.
@@ -272,13 +287,15 @@ class CompactionJob:
         position = 0
         dropped_last = None
         for header, batch in self._batches(source):
-            is_discardable = self._transactions.on_batch(header)
+            is_discardable = False
+            if header.attributes & TRANSACTION_BITS:
+                is_discardable = self._transactions.on_batch(header)
+                is_needed_marker = header.is_control and not is_discardable
+                if is_needed_marker and (entry := self._transactions.aborted_transaction_of(header)):
+                    writer.segment.aborted.append([entry])
             is_known_to_stay = position < unchanged_bytes and header.count > 0
             kept = batch if is_known_to_stay else self._filter(batch, header, is_discardable)
             position += len(batch)
-            is_needed_marker = header.is_control and not is_discardable
-            if is_needed_marker and (entry := self._transactions.aborted_transaction_of(header)):
-                writer.segment.aborted.append([entry])
             dropped_last = header if kept is None else None
             if kept is not None:
                 self._append(writer, kept, header if kept is batch else read_header(kept))
@@ -332,20 +349,24 @@ class CompactionJob:
         file = self._files.open(self._prefix(source) + LOG_SUFFIX, write=False)
         done = 0
         next_offset = source.base_offset
+        next_base = source.next_base
         try:
             for position, header, batch in scan_batches(file, 0, source.size, verify=True):
                 # The checksum does not cover the base offset. A wrong one would corrupt the new index and `end_offset`.
                 # Only a failed marker legitimately reuses an offset (recovery/failed_markers.py).
-                is_failed_marker = header.is_control and header.codec
+                is_failed_marker = header.attributes & CONTROL_BIT and header.codec
                 if not is_failed_marker:
-                    if not next_offset <= header.base_offset <= header.last_offset < source.next_base:
+                    base_offset = header.base_offset
+                    last_offset = base_offset + header.last_offset_delta
+                    if not next_offset <= base_offset <= last_offset < next_base:
                         error = _unreadable(header, f"it is out of order in segment {source.base_offset}")
                         raise DamagedSegmentError(str(error), source.base_offset)
-                    next_offset = header.next_offset
+                    next_offset = last_offset + 1
                 yield header, batch
-                done = position + len(batch)
-                self.bytes_read += len(batch)
-                self._count_io(len(batch))
+                size = len(batch)
+                done = position + size
+                self.bytes_read += size
+                self._count_io(size)
         finally:
             file.close()
         if done != source.size:

@@ -32,17 +32,17 @@ counterparts: Cleaner and LogCleanerManager.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import chain
+from operator import attrgetter
 from typing import NamedTuple
 
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.log.segments.index import MAX_RELATIVE_OFFSET
-from wire.records.batch import DELETE_HORIZON_BIT, BatchHeader, Buffer
+from wire.records.batch import CODEC_MASK, CONTROL_BIT, DELETE_HORIZON_BIT, HEADER_SIZE, BatchHeader, Buffer
 from wire.records.compression import MAX_LIMIT
 from wire.records.parsing import KeyOffsets, RawRecords
-from wire.records.record import decompress_records
+from wire.records.record import check_record_count, decompress_records
 from wire.records.retain import empty_batch, retain_records, retain_slices
 from wire.records.slices import RecordSlices
 
@@ -51,6 +51,8 @@ MAX_MERGED_SEGMENTS = 50
 
 KEY_OVERHEAD_BYTES = 48
 """The bytes that a map entry takes in addition to its key: 24 for the entry, 8 to 16 for slots, and spare capacity."""
+
+_is_tombstone = attrgetter("is_tombstone")
 
 
 class UncleanableError(Exception):
@@ -129,6 +131,15 @@ class SegmentGroup(NamedTuple):
         )
 
 
+def _slices(batch: Buffer, header: BatchHeader) -> Iterable[tuple[bytes, BatchHeader]]:
+    """Return the slices of a batch. For a small uncompressed one, `RecordSlices` would cost more than its records."""
+    if header.attributes & CODEC_MASK:
+        return RecordSlices(batch, header, MAX_LIMIT)
+    data = bytes(batch[HEADER_SIZE:])
+    check_record_count(data, header.count)
+    return [(data, header)]
+
+
 class OffsetMap:
     """The last offset of each key, for as many batches as fit into `budget` bytes, and at least one."""
 
@@ -137,20 +148,21 @@ class OffsetMap:
         self.end_offset = first_dirty  # the map covers all offsets below this
         self._first_dirty = first_dirty
         self._budget = budget
-
-    @property
-    def is_full(self) -> bool:
-        return self.keys.key_bytes + self.keys.count * KEY_OVERHEAD_BYTES > self._budget
+        self.is_full = False
 
     def add_batch(self, batch: Buffer, header: BatchHeader) -> None:
         """Add the keys of a batch that was not aborted. Raise InvalidRecord or CorruptBatch if it is malformed."""
-        for data, slice_header in RecordSlices(batch, header, MAX_LIMIT):
-            self.keys.add_records(data, slice_header, self._first_dirty)
+        keys = self.keys
+        for data, slice_header in _slices(batch, header):
+            keys.add_records(data, slice_header, self._first_dirty)
+        self.is_full = keys.key_bytes + keys.count * KEY_OVERHEAD_BYTES > self._budget
         self.skip_batch(header)
 
     def skip_batch(self, header: BatchHeader) -> None:
         """Advance past a batch whose keys do not count: a marker or an aborted batch."""
-        self.end_offset = max(self.end_offset, header.next_offset)
+        next_offset = header.base_offset + header.last_offset_delta + 1
+        if next_offset > self.end_offset:
+            self.end_offset = next_offset
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,31 +193,35 @@ class BatchFilter:
         """
         if header.base_offset >= self.end_offset:
             return batch  # the map does not cover it
-        if header.is_control and not is_discardable:
+        is_marker = header.attributes & CONTROL_BIT
+        if is_marker and not is_discardable:
             return batch  # Even an empty one ends its transaction in a replay.
         if not header.count:
             return batch if self._is_last_of_producer(header) else None
-        if header.is_control:
+        if is_marker:
             return self._filter_marker(batch, header)
         if is_discardable:
             return empty_batch(header) if self._is_last_of_producer(header) else None
-        slices = RecordSlices(batch, header, MAX_LIMIT)
+        slices = _slices(batch, header)
         kept = []
         count = 0
+        has_tombstones = False
         for data, slice_header in slices:
             records = self.keys.latest_records(data, slice_header)
-            if records and self._is_expired(header):
-                records = [record for record in records if not record.is_tombstone]
+            if records and any(map(_is_tombstone, records)):
+                if self._is_expired(header):
+                    records = [record for record in records if not record.is_tombstone]
+                else:
+                    has_tombstones = True
             kept.append(records)
             count += len(records)
         if not count:
             return empty_batch(header) if self._is_last_of_producer(header) else None
-        has_tombstones = any(record.is_tombstone for record in chain.from_iterable(kept))
         needs_horizon = has_tombstones and not header.attributes & DELETE_HORIZON_BIT
         if count == header.count and not needs_horizon:
             return batch
         horizon_ms = self.now_ms + self.delete_retention_ms if needs_horizon else None
-        return retain_slices(header, (each.data for each in slices), kept, horizon_ms)
+        return retain_slices(header, (data for data, _ in slices), kept, horizon_ms)
 
     def _filter_marker(self, batch: Buffer, header: BatchHeader) -> Buffer | None:
         """Set the delete horizon of a marker that has no batches left, or remove it once that has passed."""
@@ -225,6 +241,6 @@ class BatchFilter:
     def _is_last_of_producer(self, header: BatchHeader) -> bool:
         """Return whether this batch has a known producer's last sequence number, or is the only record of its epoch."""
         producer_id = header.producer_id
-        if header.is_control:
+        if header.attributes & CONTROL_BIT:
             return self.epochs.get(producer_id) == header.producer_epoch
         return producer_id >= 0 and self.last_offsets.get(producer_id) == header.last_offset

@@ -33,6 +33,7 @@ def scan_batches(
     """
     while end - position >= HEADER_SIZE:
         chunk = memoryview(file.pread(min(SCAN_CHUNK_BYTES, end - position), position))
+        crc32c = batches.library_crc32c()
         at = 0
         while len(chunk) - at >= HEADER_SIZE:
             header = batches.read_header(chunk, at)
@@ -49,7 +50,7 @@ def scan_batches(
             if header.magic != MAGIC_V2 or size < HEADER_SIZE:
                 reject_legacy_message(batch)
                 return
-            if verify and batches.crc32c(batch[ATTRIBUTES_OFFSET:]) != header.crc:
+            if verify and crc32c(batch[ATTRIBUTES_OFFSET:], 0) != header.crc:
                 return
             yield position + at, header, batch
             at += size

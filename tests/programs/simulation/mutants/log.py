@@ -108,8 +108,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/log/compaction/compaction_pass.py",
-                "if header.is_control or self._transactions.aborted_transaction_of(header):",
-                "if header.is_control:",
+                "return header.is_control or self._transactions.aborted_transaction_of(header) is not None",
+                "return header.is_control",
             ),
         ),
     ),
