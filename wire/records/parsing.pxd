@@ -11,6 +11,7 @@ ctypedef unsigned long long uint64
 
 cdef int _VARINT_BITS, _VARLONG_BITS
 cdef int64 _YIELD_INTERVAL_BYTES, _SHARDS, _HASH_MASK, _ENTRY_LENGTH, _HASH, _KEY_END, _KEYS_PER_YIELD
+cdef int64 _MAX_SMALL_BATCH_BYTES, _SPECIAL_ATTRIBUTES
 cdef uint64 _UINT64_MASK
 
 @cython.locals(byte=uint64, shift=int)
@@ -81,13 +82,38 @@ cdef class _KeyShard:
 @cython.final
 cdef class KeyOffsets:
     cdef list _shards
-    cdef readonly int64 count, key_bytes
+    cdef readonly int64 count, size
 
-    @cython.locals(cursor=_RecordCursor, key=bytes, key_hash=int64, shard=_KeyShard, entry=int64)
     cpdef add_records(self, bytes data, header, from_offset)
+
+    @cython.locals(key=bytes, key_hash=int64, shard=_KeyShard, entry=int64)
+    cdef _add(self, _RecordCursor cursor, base_offset, from_offset)
 
     @cython.locals(key_hash=int64, shard=_KeyShard)
     cpdef get(self, bytes key)
 
     @cython.locals(cursor=_RecordCursor, key=bytes, latest=list)
     cpdef latest_records(self, bytes data, header)
+
+    @cython.locals(key=bytes)
+    cdef bint _supersedes_all(self, _RecordCursor cursor, base_offset) except -1
+
+cpdef bint is_small_batch(int64 size, int64 attributes) except -1
+
+@cython.final
+cdef class SmallBatches:
+    cdef readonly int64 position
+    cdef readonly object next_offset
+    cdef bytes _chunk
+    cdef int64 _limit, _end
+    cdef object _end_offset, _crc32c, _base_offset, _last_offset, _producer_id
+    cdef _RecordCursor _records
+
+    cpdef add_keys(self, KeyOffsets keys, from_offset, int64 max_size)
+
+    cpdef skip_superseded(self, KeyOffsets keys, end_offset, last_offsets)
+
+    @cython.locals(chunk=bytes, records_start=int64, size=int64, end=int64)
+    cdef bint _read(self) except -1
+
+    cdef _advance(self)

@@ -17,7 +17,7 @@ same results for any input (tests/programs/fuzzing/extension.py), so these rules
 2. Every index is bounds-checked and never negative. A wrong length raises IndexError, which becomes InvalidRecord.
 3. Compiled code does not release the GIL by itself, so every loop calls `yield_gil` as it advances through the data.
 
-`KeyOffsets` is here because compaction calls it for every record, and the extension has only one module.
+`KeyOffsets` and `SmallBatches` are the inner loops of compaction. They are here because the extension has one module.
 
 The loops decode short varints inline because, in plain Python, a call costs more than the decoding. In this module `raw` is
 a varint before zigzag decoding: twice the value if the value is not negative, and an odd number otherwise.
@@ -26,11 +26,24 @@ a varint before zigzag decoding: twice the value if the value is not negative, a
 from __future__ import annotations
 
 from array import array
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from struct import Struct
 from typing import NamedTuple
 
 from wire.records import yield_gil
-from wire.records.batch import BatchHeader, Buffer, InvalidRecord
+from wire.records.batch import (
+    ATTRIBUTES_OFFSET,
+    CODEC_MASK,
+    CONTROL_BIT,
+    HEADER_SIZE,
+    LOG_OVERHEAD,
+    MAGIC_V2,
+    TRANSACTIONAL_BIT,
+    BatchHeader,
+    Buffer,
+    InvalidRecord,
+    library_crc32c,
+)
 
 IS_COMPILED = not __file__.endswith(".py")
 
@@ -50,6 +63,14 @@ _ENTRY_LENGTH = 3
 _HASH = 1  # the position in an entry
 _KEY_END = 2
 _KEYS_PER_YIELD = 4096
+
+KEY_OVERHEAD_BYTES = 48
+"""The bytes that `KeyOffsets` takes in addition to a key: 24 for the entry, 8 to 16 for slots, and spare capacity."""
+
+_MAX_SMALL_BATCH_BYTES = 2048
+_SPECIAL_ATTRIBUTES = CODEC_MASK | TRANSACTIONAL_BIT | CONTROL_BIT
+# base_offset, batch_length, magic, crc, attributes, last_offset_delta, producer_id, count
+_unpack_batch_fields = Struct(">qi4xbIhi16xq6xi").unpack_from
 
 Header = tuple[str, bytes | None]
 
@@ -558,18 +579,19 @@ class KeyOffsets:
 
     Attributes:
         count: The number of keys.
-        key_bytes: Their total length.
+        size: An estimate of their memory, in bytes.
     """
 
     def __init__(self) -> None:
         self._shards = [_KeyShard() for _ in range(_SHARDS)]
         self.count = 0
-        self.key_bytes = 0
+        self.size = 0
 
     def add_records(self, data: bytes, header: BatchHeader, from_offset: int) -> None:
         """Add the decompressed records of a batch whose offsets are at least `from_offset`. Raises InvalidRecord."""
-        base_offset = header.base_offset
-        cursor = _RecordCursor(data, header.count)
+        self._add(_RecordCursor(data, header.count), header.base_offset, from_offset)
+
+    def _add(self, cursor: _RecordCursor, base_offset: int, from_offset: int) -> None:
         while cursor.advance():
             key = cursor.key()
             offset = base_offset + cursor.offset_delta
@@ -583,7 +605,7 @@ class KeyOffsets:
             else:
                 shard.insert(key, key_hash, offset)
                 self.count += 1
-                self.key_bytes += len(key)
+                self.size += len(key) + KEY_OVERHEAD_BYTES
 
     def get(self, key: bytes) -> int:
         """Return the last offset of `key`, or -1."""
@@ -603,8 +625,92 @@ class KeyOffsets:
                 latest.append(_raw_record(cursor, offset, key))
         return latest
 
+    def _supersedes_all(self, cursor: _RecordCursor, base_offset: int) -> bool:
+        while cursor.advance():
+            key = cursor.key()
+            if key is None or self.get(key) <= base_offset + cursor.offset_delta:
+                return False
+        return True
+
     def free(self) -> None:
         """Free the memory one shard at a time. The object cannot be used afterwards."""
         while self._shards:
             self._shards.pop()
             yield_gil()
+
+
+def is_small_batch(size: int, attributes: int) -> bool:
+    """Return whether a batch suits `SmallBatches`: it is short, uncompressed, and not part of a transaction."""
+    return HEADER_SIZE < size <= _MAX_SMALL_BATCH_BYTES and not attributes & _SPECIAL_ATTRIBUTES
+
+
+class SmallBatches:
+    """Advance over consecutive small batches for compaction, without creating headers for them.
+
+    This is only a shortcut. It stops before any batch that is not small, is empty or corrupt, or has offsets outside
+    `range(next_offset, end_offset)`, and leaves that batch to the caller. It also stops before the last batch of `chunk`,
+    and after `_YIELD_INTERVAL_BYTES`.
+
+    Attributes:
+        position: The start in `chunk` of the first batch that was not processed.
+        next_offset: The offset after the last batch that was processed.
+    """
+
+    def __init__(self, chunk: bytes, position: int, next_offset: int, end_offset: int) -> None:
+        self.position = position
+        self.next_offset = next_offset
+        self._chunk = chunk
+        self._end_offset = end_offset
+        self._limit = min(len(chunk), position + _YIELD_INTERVAL_BYTES)
+        self._crc32c = library_crc32c()
+
+    def add_keys(self, keys: KeyOffsets, from_offset: int, max_size: int) -> None:
+        """Add the records of the batches to `keys`, until its size exceeds `max_size`."""
+        try:
+            while keys.size <= max_size and self._read():
+                keys._add(self._records, self._base_offset, from_offset)
+                self._advance()
+        except InvalidRecord:
+            return
+
+    def skip_superseded(self, keys: KeyOffsets, end_offset: int, last_offsets: Mapping[int, int]) -> None:
+        """Skip the batches below `end_offset` in which every record's key has a higher offset in `keys`.
+
+        Stop at the last batch of a producer. `last_offsets` has the last offset of each, by producer ID.
+        """
+        try:
+            while self._read() and self._last_offset < end_offset:
+                is_last_of_producer = last_offsets.get(self._producer_id) == self._last_offset
+                if is_last_of_producer or not keys._supersedes_all(self._records, self._base_offset):
+                    return
+                self._advance()
+        except InvalidRecord:
+            return
+
+    def _read(self) -> bool:
+        """Read and verify the batch at `position`. Return False if it must be left to the caller."""
+        chunk = self._chunk
+        records_start = self.position + HEADER_SIZE
+        if records_start >= self._limit:
+            return False
+        fields = _unpack_batch_fields(chunk, self.position)
+        base_offset, length, magic, crc, attributes, last_delta, producer_id, count = fields
+        size = LOG_OVERHEAD + length
+        end = self.position + size
+        if magic != MAGIC_V2 or count <= 0 or end >= self._limit or not is_small_batch(size, attributes):
+            return False
+        last_offset = base_offset + last_delta
+        if not self.next_offset <= base_offset <= last_offset < self._end_offset:
+            return False
+        if self._crc32c(chunk[self.position + ATTRIBUTES_OFFSET : end], 0) != crc:
+            return False
+        self._records = _RecordCursor(chunk[records_start:end], count)
+        self._base_offset = base_offset
+        self._last_offset = last_offset
+        self._producer_id = producer_id
+        self._end = end
+        return True
+
+    def _advance(self) -> None:
+        self.position = self._end
+        self.next_offset = self._last_offset + 1

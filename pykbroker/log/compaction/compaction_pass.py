@@ -56,6 +56,7 @@ from wire.records.batch import (
     InvalidRecord,
     read_header,
 )
+from wire.records.parsing import SmallBatches, is_small_batch
 from wire.records.retain import empty_batch
 
 PACE_BYTES = 64 * 1024  # bytes read or written between calls of `pace`
@@ -158,7 +159,7 @@ class CompactionJob:
             if source.next_base <= self._first_dirty:
                 continue
             has_clean_part = source.base_offset < self._first_dirty
-            for header, batch in self._batches(source):
+            for header, batch in self._batches(source, self._map.add_small_batches):
                 if has_clean_part and header.last_offset < self._first_dirty:
                     continue
                 if self._map.is_full:
@@ -284,9 +285,10 @@ class CompactionJob:
 
         The first `unchanged_bytes` are already known to stay.
         """
-        position = 0
+        assert self._batch_filter is not None
+        position = 0  # exact up to `unchanged_bytes`, because no batch before that is skipped
         dropped_last = None
-        for header, batch in self._batches(source):
+        for header, batch in self._batches(source, self._batch_filter.skip_small_batches):
             is_discardable = False
             if header.attributes & TRANSACTION_BITS:
                 is_discardable = self._transactions.on_batch(header)
@@ -344,14 +346,35 @@ class CompactionJob:
     def _prefix(self, source: SealedSegment) -> str:
         return f"{self._directory}/{offset_name(source.base_offset)}"
 
-    def _batches(self, source: SealedSegment) -> Iterator[tuple[BatchHeader, memoryview]]:
-        """Yield every batch of a segment. Raise UncleanableError at a corrupt one."""
+    def _batches(
+        self, source: SealedSegment, shortcut: Callable[[SmallBatches], None] | None = None
+    ) -> Iterator[tuple[BatchHeader, memoryview]]:
+        """Yield the batches of a segment. Raise UncleanableError at a corrupt one.
+
+        After a small batch, `shortcut` can process those that follow, which are then not yielded. The segment's last
+        batch is always yielded.
+        """
         file = self._files.open(self._prefix(source) + LOG_SUFFIX, write=False)
         done = 0
         next_offset = source.base_offset
         next_base = source.next_base
+        was_small = False
+
+        def skip(chunk: bytes, start: int) -> int:
+            nonlocal done, next_offset
+            if shortcut is None or not was_small:
+                return start
+            following = SmallBatches(chunk, start, next_offset, next_base)
+            shortcut(following)
+            if skipped := following.position - start:
+                next_offset = following.next_offset
+                done += skipped
+                self.bytes_read += skipped
+                self._count_io(skipped)
+            return following.position
+
         try:
-            for position, header, batch in scan_batches(file, 0, source.size, verify=True):
+            for position, header, batch in scan_batches(file, 0, source.size, verify=True, skip=skip):
                 # The checksum does not cover the base offset. A wrong one would corrupt the new index and `end_offset`.
                 # Only a failed marker legitimately reuses an offset (recovery/failed_markers.py).
                 is_failed_marker = header.attributes & CONTROL_BIT and header.codec
@@ -364,6 +387,7 @@ class CompactionJob:
                     next_offset = last_offset + 1
                 yield header, batch
                 size = len(batch)
+                was_small = is_small_batch(size, header.attributes)
                 done = position + size
                 self.bytes_read += size
                 self._count_io(size)

@@ -41,16 +41,13 @@ from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.log.segments.index import MAX_RELATIVE_OFFSET
 from wire.records.batch import CODEC_MASK, CONTROL_BIT, DELETE_HORIZON_BIT, HEADER_SIZE, BatchHeader, Buffer
 from wire.records.compression import MAX_LIMIT
-from wire.records.parsing import KeyOffsets, RawRecords
+from wire.records.parsing import KeyOffsets, RawRecords, SmallBatches
 from wire.records.record import check_record_count, decompress_records
 from wire.records.retain import empty_batch, retain_records, retain_slices
 from wire.records.slices import RecordSlices
 
 MAX_MERGED_SEGMENTS = 50
 """The most segments that are merged into one. The event loop renames three files of each without yielding."""
-
-KEY_OVERHEAD_BYTES = 48
-"""The bytes that a map entry takes in addition to its key: 24 for the entry, 8 to 16 for slots, and spare capacity."""
 
 _is_tombstone = attrgetter("is_tombstone")
 
@@ -155,8 +152,15 @@ class OffsetMap:
         keys = self.keys
         for data, slice_header in _slices(batch, header):
             keys.add_records(data, slice_header, self._first_dirty)
-        self.is_full = keys.key_bytes + keys.count * KEY_OVERHEAD_BYTES > self._budget
+        self.is_full = keys.size > self._budget
         self.skip_batch(header)
+
+    def add_small_batches(self, batches: SmallBatches) -> None:
+        """Do what `add_batch` does, for as many of `batches` as fit."""
+        if batches.next_offset >= self._first_dirty:
+            batches.add_keys(self.keys, self._first_dirty, self._budget)
+            self.is_full = self.keys.size > self._budget
+            self.end_offset = max(self.end_offset, batches.next_offset)
 
     def skip_batch(self, header: BatchHeader) -> None:
         """Advance past a batch whose keys do not count: a marker or an aborted batch."""
@@ -222,6 +226,10 @@ class BatchFilter:
             return batch
         horizon_ms = self.now_ms + self.delete_retention_ms if needs_horizon else None
         return retain_slices(header, (data for data, _ in slices), kept, horizon_ms)
+
+    def skip_small_batches(self, batches: SmallBatches) -> None:
+        """Advance over superseded batches, for which `retain` would return None."""
+        batches.skip_superseded(self.keys, self.end_offset, self.last_offsets)
 
     def _filter_marker(self, batch: Buffer, header: BatchHeader) -> Buffer | None:
         """Set the delete horizon of a marker that has no batches left, or remove it once that has passed."""

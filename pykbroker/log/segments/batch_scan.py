@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import zlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from pykbroker.errors import StartError
 from pykbroker.machine.files import File
@@ -22,17 +22,22 @@ SCAN_CHUNK_BYTES = 1024 * 1024
 
 
 def scan_batches(
-    file: File, position: int, end: int, *, verify: bool
+    file: File, position: int, end: int, *, verify: bool, skip: Callable[[bytes, int], int] | None = None
 ) -> Iterator[tuple[int, BatchHeader, memoryview]]:
     """Yield (position, header, bytes) for each batch from `position` on, and stop at an incomplete or invalid one.
 
     Checksums are checked only with `verify`. A corrupt length field never causes a read past `end`.
 
+    Args:
+        skip: Called after each yield, with a chunk of the file and the position of the next batch in it. It returns the
+            position in the chunk at which the scan continues.
+
     Raises:
         StartError: The file contains a message in format v0 or v1.
     """
     while end - position >= HEADER_SIZE:
-        chunk = memoryview(file.pread(min(SCAN_CHUNK_BYTES, end - position), position))
+        data = file.pread(min(SCAN_CHUNK_BYTES, end - position), position)
+        chunk = memoryview(data)
         crc32c = batches.library_crc32c()
         at = 0
         while len(chunk) - at >= HEADER_SIZE:
@@ -43,7 +48,8 @@ def scan_batches(
             if at + size > len(chunk):
                 if at:
                     break
-                chunk = memoryview(file.pread(size, position))
+                data = file.pread(size, position)
+                chunk = memoryview(data)
                 if len(chunk) < size:
                     return
             batch = chunk[at : at + size]
@@ -54,6 +60,8 @@ def scan_batches(
                 return
             yield position + at, header, batch
             at += size
+            if skip is not None:
+                at = skip(data, at)
         if not at:
             return
         position += at

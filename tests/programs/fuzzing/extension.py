@@ -24,7 +24,14 @@ from types import ModuleType
 from pykbroker.installation import compiling
 from tests.support.wire.frame_mutations import mutate_frame
 from wire.records import parsing
-from wire.records.batch import TIMESTAMP_TYPE_BIT, BatchHeader, InvalidRecord
+from wire.records.batch import (
+    HEADER_SIZE,
+    LOG_OVERHEAD,
+    TIMESTAMP_TYPE_BIT,
+    BatchHeader,
+    InvalidRecord,
+    pack_header,
+)
 
 SANITIZER_FLAGS = ("-O1", "-g", "-fsanitize=address,undefined", "-fno-sanitize-recover=all")
 RAW_EDGES = [
@@ -33,6 +40,7 @@ RAW_EDGES = [
 INT64_EDGES = (0, 0, 1000, -1, 2**63 - 1, -(2**63))
 SIZES = (0, 0, 1, 5, 63, 64, 200)
 LARGE_SIZES = (8191, 8192, 40_000)
+COMPACTION_INTERVAL = 5  # Creating the key maps takes longer than the rest of a case.
 
 
 def load(path: Path) -> ModuleType:
@@ -81,6 +89,30 @@ def random_records(rng: Random) -> tuple[bytes, int]:
     return data, count
 
 
+def random_chunk(rng: Random, data: bytes, header: BatchHeader) -> bytes:
+    """Return three batches with the records `data`, whose headers may be wrong."""
+    chunk = b""
+    for base_offset in (0, 10, 20):
+        fields = {"base_offset": base_offset, "batch_length": HEADER_SIZE - LOG_OVERHEAD + len(data)}
+        if rng.random() < 0.2:
+            name = rng.choice(("batch_length", "last_offset_delta", "count"))
+            fields[name] = rng.choice((0, -1, -12, 49, 50, 2000, 2**31 - 1, -(2**31)))
+        if rng.random() < 0.1:
+            fields["base_offset"] = rng.choice(INT64_EDGES)
+        chunk += pack_header(header._replace(**fields), [data]) + data
+    return mutate_frame(chunk, rng, [chunk]) if rng.random() < 0.2 else chunk
+
+
+def small_batches(module: ModuleType, chunk: bytes) -> object:
+    """Return how far both loops over small batches advance."""
+    keys = module.KeyOffsets()
+    added = module.SmallBatches(chunk, 0, 0, 2**62)
+    added.add_keys(keys, 0, 1000)
+    skipped = module.SmallBatches(chunk, 0, 0, 2**62)
+    skipped.skip_superseded(keys, added.next_offset, {})
+    return keys.size, added.position, added.next_offset, skipped.position, skipped.next_offset
+
+
 def outcome(function: Callable[[], object]) -> object:
     try:
         return function()
@@ -98,9 +130,18 @@ def compacted(module: ModuleType, data: bytes, header: BatchHeader) -> object:
     records = [record for record in module.RawRecords(data, header) if record.key is not None]
     offsets = {record.key: record.offset for record in records if record.offset >= 1}
     latest = [record for record in records if offsets.get(record.key, -1) <= record.offset]
-    found = keys.count, keys.key_bytes, keys.latest_records(data, header)
-    assert found == (len(offsets), sum(map(len, offsets)), latest), f"records {data.hex()} with {header}"
+    found = keys.count, keys.size, keys.latest_records(data, header)
+    size = sum(len(key) + module.KEY_OVERHEAD_BYTES for key in offsets)
+    assert found == (len(offsets), size, latest), f"records {data.hex()} with {header}"
     return found
+
+
+def compaction_outcomes(module: ModuleType, data: bytes, header: BatchHeader, chunk: bytes) -> list[object]:
+    return [
+        outcome(lambda: compacted(module, data, header)),
+        outcome(lambda: module.KeyOffsets().latest_records(data, header)),
+        small_batches(module, chunk),
+    ]
 
 
 def outcomes(module: ModuleType, data: bytes, header: BatchHeader, time_ms: int) -> dict[str, object]:
@@ -111,8 +152,6 @@ def outcomes(module: ModuleType, data: bytes, header: BatchHeader, time_ms: int)
         "summarize": outcome(lambda: module.summarize_records(data, header)),
         "decode": (outcome(lambda: module.decode_records(data, header, decoded.append)), decoded),
         "raw": outcome(lambda: list(module.RawRecords(data, header))),
-        "compacted": outcome(lambda: compacted(module, data, header)),
-        "unmapped": outcome(lambda: module.KeyOffsets().latest_records(data, header)),
         "first": outcome(lambda: module.find_by_timestamp(data, header, 1, time_ms)),
         "latest": outcome(lambda: module.find_by_timestamp(data, header, 1, None)),
     }
@@ -122,7 +161,7 @@ def fuzz(module: ModuleType, seed: int, cases: int) -> int:
     """Compare `module` with plain Python, and the two parsers with each other. Return how many cases were well-formed."""
     rng = Random(seed)
     valid = 0
-    for _ in range(cases):
+    for number in range(cases):
         data, count = random_records(rng)
         base_offset, base_ms, time_ms = rng.choices(INT64_EDGES, k=3)
         attributes = rng.choice((0, 0, TIMESTAMP_TYPE_BIT))
@@ -131,6 +170,9 @@ def fuzz(module: ModuleType, seed: int, cases: int) -> int:
         found = outcomes(module, data, header, time_ms)
         case = f"records {data.hex()} with {header} and timestamp {time_ms}"
         assert found == expected, f"{case}:\nextension    {found}\nplain Python {expected}"
+        if number % COMPACTION_INTERVAL == 0:
+            inputs = data, header, random_chunk(rng, data, header)
+            assert compaction_outcomes(module, *inputs) == compaction_outcomes(PLAIN, *inputs), inputs
         max_delta, summary = expected["validate"], expected["summarize"]
         if isinstance(summary, str):
             assert max_delta == summary, f"{case}: {expected}"

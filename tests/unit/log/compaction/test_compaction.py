@@ -13,7 +13,6 @@ import pytest
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.log.compaction.compaction_pass import CompactionJob, plan_for_log
 from pykbroker.log.compaction.decisions import (
-    KEY_OVERHEAD_BYTES,
     MAX_MERGED_SEGMENTS,
     BatchFilter,
     OffsetMap,
@@ -29,7 +28,7 @@ from tests.support.log.compacting import compact
 from tests.support.log.log_contents import key_values
 from wire.records.batch import iterate_batches, read_header
 from wire.records.markers import EndMarker, build_marker
-from wire.records.parsing import KeyOffsets
+from wire.records.parsing import KEY_OVERHEAD_BYTES, KeyOffsets
 from wire.records.record import Record, build_batch
 from wire.records.retain import empty_batch
 

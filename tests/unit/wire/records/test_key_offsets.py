@@ -5,7 +5,6 @@ from __future__ import annotations
 import tracemalloc
 from itertools import count
 
-from pykbroker.log.compaction.decisions import KEY_OVERHEAD_BYTES
 from tests.programs.fuzzing.extension import PLAIN
 from wire.records.batch import HEADER_SIZE, BatchHeader, read_header
 from wire.records.parsing import KeyOffsets
@@ -44,4 +43,4 @@ def test_map_stays_within_the_memory_that_the_cleaner_counts() -> None:
         size, _ = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
-    assert size < offsets.key_bytes + offsets.count * KEY_OVERHEAD_BYTES
+    assert size < offsets.size
