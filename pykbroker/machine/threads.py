@@ -18,6 +18,7 @@ import trio
 
 from pykbroker.machine import system
 from pykbroker.machine.daemon_thread import DaemonThread
+from pykbroker.machine.gil_share import GilShare
 from pykbroker.program_log import get_logger
 
 logger = get_logger(__name__)
@@ -56,12 +57,16 @@ class Threads(Protocol):
     def pause(self, seconds: float) -> None:
         """Sleep inside blocking work. Raise `trio.Cancelled` if the task that waits for the work was cancelled."""
 
+    def share_gil(self) -> None:
+        """Sleep inside CPU-bound work if other threads need the GIL. Call it every few milliseconds."""
+
 
 class WorkerThreads:
     """`Threads` implemented with Trio's worker threads."""
 
     def __init__(self) -> None:
         self._has_logged_limit = False
+        self._gil_share = GilShare()
 
     async def run(
         self,
@@ -150,6 +155,13 @@ class WorkerThreads:
         trio.from_thread.check_cancelled()
         if seconds > 0:
             trio.from_thread.run(trio.sleep, seconds)
+
+    def share_gil(self) -> None:
+        if trio.lowlevel.in_trio_run():
+            return
+        time = system.time
+        if pause_s := self._gil_share.pause_s(time.thread_time(), time.process_time()):
+            time.sleep(pause_s)  # `pause` would add work to the event loop.
 
 
 async def run_abandonable(work: Callable[[], T], limiter: trio.CapacityLimiter) -> T:

@@ -236,6 +236,7 @@ class CleanerThrottler:
         self._threads = threads
 
     def __call__(self, count: int) -> None:
+        self._threads.share_gil()
         self._check_aborted()
         wait_ms = count / self._bytes_per_ms
         while wait_ms > MIN_WAIT_MS:

@@ -55,3 +55,6 @@ class InlineThreads:
 
     def pause(self, seconds: float) -> None:
         """Do nothing, because virtual time cannot pass while the loop is blocked."""
+
+    def share_gil(self) -> None:
+        """Do nothing, because the work runs on the event loop."""
