@@ -23,6 +23,7 @@ from pykbroker.api.partitions import LEADER_ERRORS, PARTITION_ERRORS, current_le
 from pykbroker.core.fetch_sessions import PartitionResponses, SessionPartition
 from pykbroker.core.replication.nearest_replica import preferred_read_replica
 from pykbroker.errors import ApiError
+from pykbroker.log.segments.cold_data import IndexLoad
 from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.log.state.epochs import NO_EPOCH
 from pykbroker.server.net.connection import SEND_ABOVE
@@ -74,8 +75,8 @@ class FetchPass:
         watched: The partitions that may get more records, each with the version of its log at the time of the read.
         skipped: The log version of each replica of a session that was not read, because it has not changed.
         is_idle: The fetcher already knows the current state of every partition.
-        cold: What must be loaded for the partitions that were not read. If there is any, the pass is incomplete and must
-            be repeated. None means that all partitions are read, even if that waits for the disk.
+        skips_cold: A partition is not read if that would wait for the disk.
+        cold: What must be loaded for those partitions. If there is any, the pass is incomplete and must be repeated.
     """
 
     __slots__ = (
@@ -86,12 +87,14 @@ class FetchPass:
         "respond_now",
         "responses",
         "skipped",
+        "skips_cold",
         "throttled_bytes",
         "watched",
     )
 
     def __init__(self, skips_cold: bool = False) -> None:
-        self.cold: list[ColdRead] | None = [] if skips_cold else None
+        self.skips_cold = skips_cold
+        self.cold: list[ColdRead] = []
         self.responses: PartitionResponses = []
         self.byte_count = 0
         self.available_bytes = 0
@@ -100,6 +103,17 @@ class FetchPass:
         self.is_idle = True
         self.skipped: dict[Partition, int] = {}
         self.watched: list[tuple[Partition, int]] = []
+
+    def add_cold(self, reads: list[ColdRead], limit: int) -> int:
+        """Record the loads of a partition that may return `limit` bytes, and return how many it is expected to return."""
+        if limit <= 0 and self.cold and isinstance(reads[0].load, IndexLoad):
+            return (
+                0  # The indexes of partitions that do not fit into the response would evict the needed ones.
+            )
+        expected_bytes = min(max(limit, 0), sum(read.load.size for read in reads))
+        self.cold += reads
+        self.byte_count += expected_bytes
+        return expected_bytes
 
 
 def skip_idle(
@@ -168,13 +182,11 @@ def read_partitions(
             else:
                 # This runs for every partition of every fetch, and a comparison is several times faster than `min`.
                 limit = requested.max_bytes if requested.max_bytes < remaining_bytes else remaining_bytes
-                if fetch_pass.cold is not None:
+                if fetch_pass.skips_cold and (partition.is_leader or reads_from_followers):
                     loads = partition.log.loads_for_read(requested.fetch_offset, limit)
                     if loads:
-                        fetch_pass.cold += cold_reads(partition, requested.fetch_offset, loads)
-                        expected_bytes = min(max(limit, 0), sum(load.size for load in loads))
-                        remaining_bytes -= expected_bytes
-                        fetch_pass.byte_count += expected_bytes
+                        reads = cold_reads(partition, requested.fetch_offset, loads)
+                        remaining_bytes -= fetch_pass.add_cold(reads, limit)
                         continue
                 result = read_partition(ctx, partition, requested, limit, isolation, fetch_pass.byte_count)
                 fetch_pass.available_bytes += len(result.records)

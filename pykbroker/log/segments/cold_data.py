@@ -39,10 +39,9 @@ class RecordsLoad:
 class IndexLoad:
     """Reads or rebuilds a segment's indexes. `run` writes nothing, and `end` belongs on the log's thread."""
 
-    size = 0
-
     def __init__(self, files: Files, segment: LogSegment) -> None:
-        self._segment = segment
+        self.size = segment.size  # the most that the read can return
+        self.segment = segment
         self._handle = segment.handle
         self._copy = segment.unsealed_copy(FilePool(files))
 
@@ -52,9 +51,15 @@ class IndexLoad:
         finally:
             self._copy.retire()
 
+    def poll_progress(self) -> bool:
+        """Return whether `run` has started another read of the segment since the last call."""
+        has_read = self._copy.handle.used
+        self._copy.handle.used = False
+        return has_read
+
     def end(self) -> None:
         """Give the indexes to the segment, unless it has changed. The log must not have been truncated."""
-        segment = self._segment
+        segment = self.segment
         is_unchanged = not self._handle.retired and segment.size == self._copy.size
         if is_unchanged and not segment.has_indexes:
             segment.adopt_indexes(self._copy)

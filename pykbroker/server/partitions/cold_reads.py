@@ -4,7 +4,7 @@ Each log directory has its own threads, so a stalled disk takes none from flushe
 ignored, because the read then gets the error itself.
 
 A read that hangs on the event loop ends the broker's session, and other replicas take over. One that hangs in a thread
-would not. So a load that takes as long counts as a disk failure of its partition, and its reader then stops waiting.
+would not. So a load that stalls as long counts as a disk failure of its partition, and its reader then stops waiting.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
+from weakref import WeakValueDictionary
 
 import trio
 
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
 THREADS_PER_DIRECTORY = 8
 LOAD_ROUNDS = 2  # The indexes come first, because they locate the records.
 MAX_LOADS_PER_ROUND = 256  # Many more indexes would evict each other.
+HANG_CHECKS = 8  # in each timeout. A pause of the process or of the event loop counts as only one.
 HANDOVER_S = 2.0  # for the report of a hanging disk to reach the controller
 SEARCH_BYTES = 64 * 1024
 
@@ -61,6 +63,7 @@ class ColdDataLoader:
         # The last heartbeat can be a third of the timeout old.
         self._hang_timeout_s = session_timeout_ms / 1000 * 2 / 3
         self._directories: defaultdict[str, DirectoryThreads] = defaultdict(DirectoryThreads)
+        self._index_locks: WeakValueDictionary[LogSegment, trio.Lock] = WeakValueDictionary()
 
     async def load(self, reads: Sequence[ColdRead]) -> bool:
         """Run the loads concurrently. Return False if there are none, or if a disk hangs."""
@@ -68,17 +71,37 @@ class ColdDataLoader:
             return False
         async with trio.open_nursery() as nursery:
             for read in reads[:MAX_LOADS_PER_ROUND]:
-                nursery.start_soon(self._run, read, nursery.cancel_scope)
+                nursery.start_soon(self._run_if_needed, read, nursery.cancel_scope)
         return not nursery.cancel_scope.cancel_called
+
+    async def _run_if_needed(self, read: ColdRead, all_loads: trio.CancelScope) -> None:
+        """Let only one reader load a segment's indexes, because a rebuild can take seconds of CPU time."""
+        if isinstance(read.load, IndexLoad):
+            async with self._index_locks.setdefault(read.load.segment, trio.Lock()):
+                if not read.load.segment.has_indexes:
+                    await self._run(read, all_loads)
+        else:
+            await self._run(read, all_loads)
+
+    async def _cancel_if_hanging(self, load: Load, timeout: trio.CancelScope) -> None:
+        idle_checks = 0
+        while idle_checks < HANG_CHECKS:
+            await trio.sleep(self._hang_timeout_s / HANG_CHECKS)
+            has_progressed = isinstance(load, IndexLoad) and load.poll_progress()
+            idle_checks = 0 if has_progressed else idle_checks + 1
+        timeout.cancel()
 
     async def _run(self, read: ColdRead, all_loads: trio.CancelScope) -> None:
         partition, offset, load, truncations = read
         directory = self._directories[os.path.dirname(partition.log.path)]
-        async with directory.turns:  # The wait for a turn has no timeout, because a busy disk has not failed.
-            with trio.move_on_after(self._hang_timeout_s) as timeout, suppress(OSError):
+        # The wait for a turn has no timeout, because a busy disk has not failed.
+        async with directory.turns, trio.open_nursery() as watchdog:
+            with trio.CancelScope() as timeout, suppress(OSError):
+                watchdog.start_soon(self._cancel_if_hanging, load, timeout)
                 await run_abandonable(load.run, directory.threads)
                 if isinstance(load, IndexLoad) and partition.log.truncations == truncations:
                     load.end()
+            watchdog.cancel_scope.cancel()
         if timeout.cancelled_caught:
             error = OSError(errno.ETIMEDOUT, f"a read has taken more than {self._hang_timeout_s:.0f} s")
             partition.faults.record_read_failure(error, offset)

@@ -8,6 +8,7 @@ from collections.abc import Coroutine
 
 import pytest
 import trio
+import trio.testing
 
 from pykbroker.api.handlers.fetch import PARTITIONS_PER_YIELD
 from pykbroker.log.segments.segment import LogSegment
@@ -121,6 +122,17 @@ async def test_partitions_are_loaded_concurrently(broker, monkeypatch):
     assert len(arrivals) >= count
 
 
+async def test_indexes_are_loaded_only_for_partitions_that_fit(broker):
+    broker.set_topics(topic("wide", 10))
+    for index in range(10):
+        append_batch(broker.partition("wide", index), VALUES[0])
+    broker.restart()
+    segments = [broker.partition("wide", index).log.segments.active for index in range(10)]
+    response = await fetch(broker, *(fetch_topic("wide", index) for index in range(10)), max_bytes=1000)
+    assert len(partitions_of(response)) == 10
+    assert [each.has_indexes for each in segments] == [True] + [False] * 9
+
+
 async def test_hanging_load_counts_as_a_disk_failure(broker, monkeypatch, autojump_clock):
     async def hang(work, limiter):
         await trio.sleep_forever()
@@ -131,3 +143,36 @@ async def test_hanging_load_counts_as_a_disk_failure(broker, monkeypatch, autoju
     response = await fetch(broker, fetch_topic("t"))
     assert failures == [(12, errno.ETIMEDOUT)]
     assert values(only_partition(response).records) == VALUES[:9]
+
+
+async def test_readers_of_a_segment_share_one_rebuild(broker, monkeypatch):
+    (broker.path / f"log0/t-0/{0:020}.index").write_bytes(b"\xff" * 16)
+    loaded = []
+    load = LogSegment.load_indexes
+    monkeypatch.setattr(LogSegment, "load_indexes", lambda segment: loaded.append(load(segment)))
+    async with trio.open_nursery() as nursery:
+        for _ in range(4):
+            nursery.start_soon(fetch, broker, fetch_topic("t"))
+    assert len(loaded) == 1
+
+
+@pytest.mark.parametrize("pauses_s", [[60], [5] * 4], ids=["one pause", "slow reads"])
+async def test_slow_rebuild_is_no_disk_failure(broker, monkeypatch, autojump_clock, pauses_s):
+    autojump_clock.autojump_threshold = float("inf")
+    (broker.path / f"log0/t-0/{0:020}.index").write_bytes(b"\xff" * 16)
+    pread = DiskFile.pread
+
+    async def pause():
+        for seconds in pauses_s:
+            autojump_clock.jump(seconds)
+            await trio.testing.wait_all_tasks_blocked()
+
+    def slow_pread(file, length, position):
+        if not trio.lowlevel.in_trio_run() and position:
+            trio.from_thread.run(pause)
+        return pread(file, length, position)
+
+    monkeypatch.setattr(DiskFile, "pread", slow_pread)
+    monkeypatch.setattr(cold_reads, "HANDOVER_S", 0)
+    await fetch(broker, fetch_topic("t"))
+    assert broker.partition().faults.unreadable_from is None
