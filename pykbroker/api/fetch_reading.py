@@ -201,7 +201,7 @@ def read_partitions(
             if (
                 is_follower
                 and row.error_code == ErrorCode.OFFSET_OUT_OF_RANGE
-                and partition.log.damage.offsets
+                and partition.log.replicated_start_offset < partition.log_start_offset
             ):
                 # The follower is about to skip records. This tells it which of them are lost, and not deleted.
                 row.log_start_offset = partition.log.replicated_start_offset
