@@ -11,7 +11,7 @@ ctypedef unsigned long long uint64
 
 cdef int _VARINT_BITS, _VARLONG_BITS
 cdef int64 _YIELD_INTERVAL_BYTES, _SHARDS, _HASH_MASK, _ENTRY_LENGTH, _HASH, _KEY_END, _KEYS_PER_YIELD
-cdef int64 _MAX_SMALL_BATCH_BYTES, _SPECIAL_ATTRIBUTES
+cdef int64 _MAX_SMALL_BATCH_BYTES, _SPECIAL_ATTRIBUTES, _PAGE_BYTES, _PAGE_SPAN
 cdef uint64 _UINT64_MASK
 
 @cython.locals(byte=uint64, shift=int)
@@ -65,17 +65,18 @@ cpdef find_by_timestamp(bytes data, header, from_offset, timestamp)
 cdef class _KeyShard:
     cdef object slots, entries
     cdef bytearray keys
+    cdef list pages
     cdef int64 mask, free_slot
 
-    @cython.locals(slot=int64, entry=int64, entry_hash=int64, start=int64, end=int64)
+    @cython.locals(slot=int64, perturb=int64, entry=int64, entry_hash=int64, previous_end=int64, page=int64, start=int64, end=int64)
     cdef Py_ssize_t find(self, bytes key, int64 key_hash) except -1
 
-    @cython.locals(entry=int64, count=int64)
+    @cython.locals(entry=int64, page=int64, count=int64)
     cdef insert(self, bytes key, int64 key_hash, offset)
 
     @cython.locals(
         slots="object[unsigned int, mode='c']", entries="object[long long, mode='c']",
-        slot=int64, number=int64, entry=int64, mask=int64,
+        slot=int64, perturb=int64, number=int64, entry=int64, mask=int64,
     )
     cdef _grow_slots(self)
 

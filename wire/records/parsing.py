@@ -63,9 +63,11 @@ _ENTRY_LENGTH = 3
 _HASH = 1  # the position in an entry
 _KEY_END = 2
 _KEYS_PER_YIELD = 4096
+_PAGE_BYTES = 16 * 1024
+_PAGE_SPAN = 1 << 32  # more than the length of any page
 
-KEY_OVERHEAD_BYTES = 48
-"""The bytes that `KeyOffsets` takes in addition to a key: 24 for the entry, 8 to 16 for slots, and spare capacity."""
+KEY_OVERHEAD_BYTES = 64
+"""The bytes that `KeyOffsets` takes in addition to a key: 24 for the entry, 8 to 16 for slots, and unused heap space."""
 
 _MAX_SMALL_BATCH_BYTES = 2048
 _SPECIAL_ATTRIBUTES = CODEC_MASK | TRANSACTIONAL_BIT | CONTROL_BIT
@@ -515,34 +517,42 @@ def find_by_timestamp(
 
 
 class _KeyShard:
-    """A hash table from key to offset, with linear probing and no Python object per key.
+    """A hash table from key to offset, with the probe sequence of Python's dict and no Python object per key.
 
     An entry is three consecutive numbers in `entries`, so that it usually costs one cache miss: the offset, the key's
-    hash, and the key's end in `keys`. The key starts where that of the previous entry ends. A slot holds the index of an
-    entry, or 0 if it is free. The number of slots is a power of two, and at least half are free, so every search ends.
+    hash, and the key's end. A slot holds the index of an entry, or 0 if it is free. The number of slots is a power of two,
+    and at least half are free, so every search ends.
+
+    Keys are stored in pages, because large growing arrays fragment the heap. `keys` is the last page. A key's end is its
+    page number times `_PAGE_SPAN`, plus a position in that page. It starts after the previous key of its page.
     """
 
-    __slots__ = ("entries", "free_slot", "keys", "mask", "slots")
+    __slots__ = ("entries", "free_slot", "keys", "mask", "pages", "slots")
 
     def __init__(self) -> None:
         self.slots = array("I", [0, 0])
         self.mask = 1
         self.free_slot = 0
         self.keys = bytearray()
+        self.pages: list[bytes | bytearray] = [self.keys]
         self.entries = array("q", [-1, 0, 0])  # The first entry stands for a missing key.
 
     def find(self, key: bytes, key_hash: int) -> int:
         """Return the index of the key's entry. If it has none, return 0 and set `free_slot`."""
         entries = self.entries
         slot = key_hash & self.mask
+        perturb = key_hash
         while entry := self.slots[slot]:
             entry_hash = entries[entry + _HASH]
             if entry_hash == key_hash:
-                start = entries[entry - _ENTRY_LENGTH + _KEY_END]
+                previous_end = entries[entry - _ENTRY_LENGTH + _KEY_END]
                 end = entries[entry + _KEY_END]
-                if end - start == len(key) and self.keys.startswith(key, start):
+                page = end // _PAGE_SPAN
+                start = previous_end % _PAGE_SPAN if previous_end // _PAGE_SPAN == page else 0
+                if end % _PAGE_SPAN - start == len(key) and self.pages[page].startswith(key, start):
                     return entry
-            slot = (slot + 1) & self.mask
+            perturb >>= 5
+            slot = (5 * slot + perturb + 1) & self.mask
         self.free_slot = slot
         return 0
 
@@ -550,7 +560,11 @@ class _KeyShard:
         """Add the key that the last `find` has missed."""
         entry = len(self.entries)
         self.keys += key
-        self.entries.fromlist([offset, key_hash, len(self.keys)])
+        page = len(self.pages) - 1
+        self.entries.fromlist([offset, key_hash, page * _PAGE_SPAN + len(self.keys)])
+        if len(self.keys) >= _PAGE_BYTES:
+            self.pages.insert(page, bytes(self.keys))
+            self.keys.clear()
         self.slots[self.free_slot] = entry
         count = entry // _ENTRY_LENGTH
         if 2 * count > self.mask:
@@ -562,9 +576,11 @@ class _KeyShard:
         entries = self.entries
         for number in range(1, len(entries) // _ENTRY_LENGTH):
             entry = number * _ENTRY_LENGTH
-            slot = entries[entry + _HASH] & mask
+            perturb = entries[entry + _HASH]
+            slot = perturb & mask
             while slots[slot]:
-                slot = (slot + 1) & mask
+                perturb >>= 5
+                slot = (5 * slot + perturb + 1) & mask
             slots[slot] = entry
             if not number % _KEYS_PER_YIELD:
                 yield_gil()

@@ -5,6 +5,8 @@ from __future__ import annotations
 import tracemalloc
 from itertools import count
 
+import pytest
+
 from tests.programs.fuzzing.extension import PLAIN
 from wire.records.batch import HEADER_SIZE, BatchHeader, read_header
 from wire.records.parsing import KeyOffsets
@@ -25,7 +27,9 @@ def test_keys_keep_their_last_offsets_while_the_map_grows() -> None:
     assert offsets.count == len(expected)
 
 
-def test_keys_with_the_same_hash_stay_distinct(monkeypatch) -> None:
+@pytest.mark.parametrize("page_bytes", [1, 3, 1000])
+def test_keys_with_the_same_hash_stay_distinct(page_bytes, monkeypatch) -> None:
+    monkeypatch.setattr(PLAIN, "_PAGE_BYTES", page_bytes)
     monkeypatch.setattr(PLAIN, "_HASH_MASK", 0)
     keys = [b"ab", b"c", b"a", b"", b"abc", b"ac", b"ab\0"]
     offsets = PLAIN.KeyOffsets()
@@ -44,3 +48,36 @@ def test_map_stays_within_the_memory_that_the_cleaner_counts() -> None:
     finally:
         tracemalloc.stop()
     assert size < offsets.size
+
+
+def test_long_keys_are_stored_in_small_allocations() -> None:
+    keys = [b"%02000d" % number for number in range(2000)]
+    data, header = records_with(keys)
+    offsets = KeyOffsets()
+    tracemalloc.start()
+    try:
+        offsets.add_records(data, header, 0)
+        largest = max(trace.size for trace in tracemalloc.take_snapshot().traces)
+    finally:
+        tracemalloc.stop()
+    assert largest < 32 * 1024
+    assert [offsets.get(key) for key in keys] == list(range(len(keys)))
+
+
+def test_keys_with_neighboring_slots_need_few_probes() -> None:
+    """With a fixed PYTHONHASHSEED, a producer can find such keys quickly."""
+    probes = count()
+
+    class CountedSlots(list):
+        def __getitem__(self, slot):
+            next(probes)
+            return super().__getitem__(slot)
+
+    hashes = {b"%d" % number: number << 11 | number % 100 for number in range(1000)}
+    shard = PLAIN._KeyShard()
+    for key, key_hash in hashes.items():
+        assert not shard.find(key, key_hash)
+        shard.insert(key, key_hash, 0)
+    shard.slots = CountedSlots(shard.slots)
+    assert all(shard.find(key, key_hash) for key, key_hash in hashes.items())
+    assert next(probes) < 10 * len(hashes)
