@@ -92,6 +92,7 @@ BUGS = (
                 "which may be down.\n    return partition.log.replicated_start_offset",
                 "which may be down.\n    return offset",
             ),
+            Edit("pykbroker/server/partitions/record_deletion.py", "return low\n", "return offset\n"),
         ),
     ),
 )
