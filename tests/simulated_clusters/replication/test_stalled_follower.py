@@ -12,7 +12,7 @@ from tests.support.world.cluster import UNLIMITED_RETENTION, Cluster
 from tests.support.world.decorators import on_cluster
 
 
-@on_cluster(UNLIMITED_RETENTION)
+@on_cluster(UNLIMITED_RETENTION, brokers=2)  # A third, healthy replica would take over.
 async def test_follower_logs_a_stall_on_a_corrupt_batch(
     cluster: Cluster, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -21,7 +21,7 @@ async def test_follower_logs_a_stall_on_a_corrupt_batch(
     def logged(text: str) -> list[str]:
         return [each.getMessage() for each in caplog.records if text in each.getMessage()]
 
-    await cluster.create_topic("t")
+    await cluster.create_topic("t", replicas=2)
     await cluster.produce("t", b"one")
     # Corrupt one byte of the leader's log.
     leader = await cluster.leader("t")
@@ -30,7 +30,7 @@ async def test_follower_logs_a_stall_on_a_corrupt_batch(
     intact = file.pread(log.size_bytes, 0)
     file.pwritev([b"?"], 1, log.size_bytes - 2)
     # A follower with an empty disk cannot replicate that batch.
-    new = (leader + 1) % 3
+    new = (leader + 1) % 2
     cluster.kill(new, disk=MemoryDisk())
     await cluster.wait_until(lambda: new not in cluster.isr("t"))
     await cluster.start(new)
