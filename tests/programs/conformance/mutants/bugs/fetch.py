@@ -48,8 +48,8 @@ BUGS = (
         edits=(
             Edit(
                 FETCH,
-                "plan, isolation)\n    if can_complete(ctx, request, fetch_pass)",
-                "plan, isolation)\n    if plan.session or can_complete(ctx, request, fetch_pass)",
+                "isolation, fetch_pass)\n    if can_complete(ctx, request, fetch_pass)",
+                "isolation, fetch_pass)\n    if plan.session or can_complete(ctx, request, fetch_pass)",
             ),
         ),
     ),
