@@ -165,6 +165,14 @@ def clean_shutdown_lasts_until_the_next_start(disk: FlushOmittingDisk) -> None:
 
 
 @scenario
+def marker_outlasts_the_evidence_of_a_missing_segment(disk: FlushOmittingDisk) -> None:
+    filled_log(disk)[0].close()
+    disk.unlink(f"/d/t-0/{0:020}.log")
+    start_log_manager(disk, "/d")
+    assert_durable(disk, "pykbroker.damaged-0-5")
+
+
+@scenario
 def segment_that_recovery_rewrites_is_complete(disk: FlushOmittingDisk) -> None:
     filled_log(disk)[0].abandon()
     file_data(disk, LAST_SEGMENT).extend(failed_marker())
