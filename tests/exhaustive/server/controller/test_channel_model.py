@@ -254,8 +254,8 @@ class History:
             broker.hosted_since_resend = None
 
     def check(self) -> None:
-        open_channels = {each.image for each in self.connections if not each.is_closed}
-        assert open_channels == {each for each in self.image.brokers.values() if each.id != 0}
+        open_channels = sorted(each.image for each in self.connections if not each.is_closed)
+        assert open_channels == sorted(each for each in self.image.brokers.values() if each.id != 0)
 
 
 async def test_brokers_converge_to_the_published_image(
