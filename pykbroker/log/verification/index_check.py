@@ -19,7 +19,12 @@ from wire.records.record import read_records
 
 @dataclass(slots=True)
 class Transactions:
-    """By producer ID, the first offset of its open transaction (in log order), and the offset of its last marker."""
+    """The transaction state of a log's producers during a scan.
+
+    Attributes:
+        first_offsets: The first offset of each open transaction, by producer ID and in log order.
+        last_markers: The offset of each producer's last transaction marker.
+    """
 
     first_offsets: dict[int, int] = field(default_factory=dict)
     last_markers: dict[int, int] = field(default_factory=dict)

@@ -65,7 +65,7 @@ def test_long_keys_are_stored_in_small_allocations() -> None:
 
 
 def test_keys_with_neighboring_slots_need_few_probes() -> None:
-    """With a fixed PYTHONHASHSEED, a producer can find such keys quickly."""
+    """A producer can find such keys quickly if PYTHONHASHSEED is fixed."""
     probes = count()
 
     class CountedSlots(list):
