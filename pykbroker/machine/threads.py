@@ -161,7 +161,8 @@ class WorkerThreads:
             return
         time = system.time
         if pause_s := self._gil_share.pause_s(time.thread_time(), time.process_time()):
-            time.sleep(pause_s)  # `pause` would add work to the event loop.
+            with suppress(OSError):  # It fails under libfaketime 0.9.10. The work needs no pause.
+                time.sleep(pause_s)  # `pause` would add work to the event loop.
 
 
 async def run_abandonable(work: Callable[[], T], limiter: trio.CapacityLimiter) -> T:

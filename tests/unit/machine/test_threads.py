@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import gc
 import threading
 import weakref
@@ -10,7 +11,9 @@ from contextlib import suppress
 import pytest
 import trio
 
+from pykbroker.machine import system
 from pykbroker.machine.clock import SystemClock
+from pykbroker.machine.gil_share import GilShare
 from pykbroker.machine.threads import Threads, Worker, WorkerThreads
 from pykbroker.machine.world import real_world
 from pykbroker.testing.clock import VirtualClock
@@ -33,6 +36,20 @@ async def check_threads(threads: Threads) -> None:
     assert done == ([] if scope.cancelled_caught else [1]), (
         "a cancellation is reported only if the work did not run"
     )
+
+
+async def test_work_continues_if_its_pause_fails(monkeypatch) -> None:
+    pauses_s = []
+
+    def fail(seconds):
+        pauses_s.append(seconds)
+        raise OSError(errno.EINVAL, "Invalid argument")
+
+    monkeypatch.setattr(GilShare, "pause_s", lambda *arguments: 0.01)
+    monkeypatch.setattr(system.time, "sleep", fail)
+    threads = WorkerThreads()
+    await threads.run(threads.share_gil)
+    assert 0.01 in pauses_s
 
 
 def test_worker_threads_meet_the_contract() -> None:
