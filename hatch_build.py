@@ -87,7 +87,7 @@ class IndexPage(MetadataHookInterface):
 
 
 class WheelContents(BuildHookInterface):
-    _scratch: TemporaryDirectory[str] | None = None  # holds the extension until the wheel is written
+    _scratch: TemporaryDirectory[str]  # holds the extension and the manual until the wheel is written
 
     def dependencies(self) -> list[str]:
         """Have the installer provide Cython, but only where the extension can be built."""
@@ -99,6 +99,7 @@ class WheelContents(BuildHookInterface):
         )
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
+        self._scratch = TemporaryDirectory()
         if version != "editable":
             build_data["force_include"].update(self._write_commit())
         if self.target_name == "sdist":
@@ -120,8 +121,7 @@ class WheelContents(BuildHookInterface):
             build_data["infer_tag"] = build_data["tag"] is None
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
-        if self._scratch is not None:
-            self._scratch.cleanup()
+        self._scratch.cleanup()
 
     def _import(self, name: str) -> ModuleType:
         if self.root not in sys.path:
@@ -136,8 +136,7 @@ class WheelContents(BuildHookInterface):
 
         `force_include` can give a file only one path, and the suite's README is also part of the suite.
         """
-        manual = Path(self.root, "build", "manual")
-        shutil.rmtree(manual, ignore_errors=True)
+        manual = Path(self._scratch.name, "manual")
         shutil.copytree(
             Path(self.root, "docs"), manual / "docs", ignore=shutil.ignore_patterns("__pycache__", "conf.py")
         )
@@ -163,7 +162,6 @@ class WheelContents(BuildHookInterface):
         reason = compiling.why_unavailable()
         if reason is None:
             try:
-                self._scratch = TemporaryDirectory()
                 return compiling.build_tested_extension(Path(self._scratch.name))
             except (compiling.BuildError, OSError) as error:
                 reason = str(error)

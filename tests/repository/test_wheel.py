@@ -5,6 +5,8 @@ from __future__ import annotations
 import importlib.util
 import re
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -76,15 +78,16 @@ def test_wheel_contains_the_conformance_suite_without_caches(hook: ModuleType, t
     assert hook.suite_files(tmp_path / "nowhere") == {}
 
 
-def build_wheel_data(hook: ModuleType) -> dict[str, Any]:
-    """Run the hook as hatchling does for a wheel, and return what it adds."""
+@contextmanager
+def wheel_data(hook: ModuleType) -> Iterator[dict[str, Any]]:
+    """Run the hook as hatchling does for a wheel, and yield what it adds."""
     data: dict[str, Any] = {"force_include": {}}
     contents = hook.WheelContents(str(ROOT), {}, None, None, "dist", "wheel")
     try:
         contents.initialize("standard", data)
+        yield data
     finally:
         contents.finalize("standard", data, "")
-    return data
 
 
 @pytest.mark.parametrize("failure", ["no compiler", "failed build"])
@@ -97,13 +100,27 @@ def test_wheel_falls_back_to_plain_python_unless_the_extension_is_required(
     monkeypatch.setattr(compiling, "why_unavailable", lambda: failure if failure == "no compiler" else None)
     monkeypatch.setattr(compiling, "build_tested_extension", fail)
     monkeypatch.delenv("PYKBROKER_COMPILED", raising=False)
-    data = build_wheel_data(hook)
-    assert data.keys() == {"force_include"}
+    with wheel_data(hook) as data:
+        assert data.keys() == {"force_include"}
     added = [path for path in data["force_include"].values() if not path.startswith("pykbroker_conformance/")]
     assert added == [COMMIT_FILE] * (ROOT / ".git").exists() + ["pykbroker/manual"]
-    index = ROOT / "build" / "manual" / "docs" / "README.md"
-    links = re.findall(r"\]\(([\w./-]+)[#)]", index.read_text(encoding="utf-8"))
-    assert [link for link in links if not (index.parent / link).is_file()] == []
     monkeypatch.setenv("PYKBROKER_COMPILED", "1")
-    with pytest.raises(RuntimeError, match=failure):
-        build_wheel_data(hook)
+    with pytest.raises(RuntimeError, match=failure), wheel_data(hook):
+        pass
+
+
+def test_concurrent_builds_each_have_a_complete_manual(hook, monkeypatch) -> None:
+    monkeypatch.setattr(compiling, "why_unavailable", lambda: "no compiler")
+    monkeypatch.delenv("PYKBROKER_COMPILED", raising=False)
+
+    def manual_of(data):
+        return next(
+            Path(source) for source, path in data["force_include"].items() if path == "pykbroker/manual"
+        )
+
+    with wheel_data(hook) as first:
+        with wheel_data(hook) as second:
+            assert manual_of(first) != manual_of(second)
+        index = manual_of(first) / "docs" / "README.md"
+        links = re.findall(r"\]\(([\w./-]+)[#)]", index.read_text(encoding="utf-8"))
+        assert [link for link in links if not (index.parent / link).is_file()] == []
