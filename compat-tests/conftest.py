@@ -46,6 +46,7 @@ from pykbroker_conformance.harness.process import (  # noqa: E402
     ExternalBroker,
     PykbrokerProcess,
     SecuredExternalBroker,
+    StartFailed,
 )
 from pykbroker_conformance.harness.profile_brokers import ProfileBrokers  # noqa: E402
 from pykbroker_conformance.reference import observable  # noqa: E402
@@ -345,8 +346,18 @@ def new_broker_info(
     own_broker: BrokerProcess, pytestconfig: pytest.Config, tmp_path: Path
 ) -> Iterator[BrokerInfo]:
     """Start another broker like `own_broker`, without any data."""
+    command = pytestconfig.getoption("--start")
+    if command and "{data}" not in command:
+        reason = "the --start command has no {data}, so a second broker could use the first one's files"
+        raise NotObservable(reason, _use_item_location=True)
     with closing(_make_broker(pytestconfig, tmp_path)) as new_broker:
-        new_broker.start()
+        try:
+            new_broker.start()
+        except StartFailed:
+            if not command:
+                raise
+            reason = "the --start command cannot start a second broker, for example because of a fixed port"
+            raise NotObservable(reason, _use_item_location=True) from None
         yield BrokerInfo(new_broker.bootstrap, given_line=pytestconfig.getoption("--line"), is_exclusive=True)
 
 
