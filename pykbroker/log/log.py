@@ -529,7 +529,9 @@ class Log:
     def loads_for_read(self, offset: int, max_bytes: int) -> Sequence[cold_data.Load]:
         """Return the jobs that load what such a read would otherwise wait for."""
         if self.log_start_offset <= offset < self.log_end_offset:
-            return cold_data.loads_for_read(self.pool.files, self.segments, offset, max_bytes)
+            return cold_data.loads_for_read(
+                self.pool.files, self.segments, offset, self.log_end_offset, max_bytes
+            )
         return ()
 
     @property

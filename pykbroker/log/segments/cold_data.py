@@ -39,8 +39,8 @@ class RecordsLoad:
 class IndexLoad:
     """Reads or rebuilds a segment's indexes. `run` writes nothing, and `end` belongs on the log's thread."""
 
-    def __init__(self, files: Files, segment: LogSegment) -> None:
-        self.size = segment.size  # the most that the read can return
+    def __init__(self, files: Files, segment: LogSegment, size: int) -> None:
+        self.size = size  # an estimate of the bytes that the read can return
         self.segment = segment
         self._handle = segment.handle
         self._copy = segment.unsealed_copy(FilePool(files))
@@ -68,15 +68,17 @@ class IndexLoad:
 Load = RecordsLoad | IndexLoad
 
 
-def index_loads(files: Files, segment: LogSegment) -> Sequence[Load]:
+def index_loads(files: Files, segment: LogSegment, size: int = 0) -> Sequence[Load]:
     """Return the job that loads the segment's indexes, if it needs one."""
     is_being_renamed = bool(segment.suffix)
     if segment.has_indexes or is_being_renamed or not page_cache.has_page_cache(files):
         return ()
-    return (IndexLoad(files, segment),)
+    return (IndexLoad(files, segment, size),)
 
 
-def loads_for_read(files: Files, segments: LogSegments, offset: int, max_bytes: int) -> Sequence[Load]:
+def loads_for_read(
+    files: Files, segments: LogSegments, offset: int, log_end_offset: int, max_bytes: int
+) -> Sequence[Load]:
     """Return what a read from `offset` needs next: the indexes, or else the records that are not cached."""
     active = segments.active
     position = active.read_positions.get(offset)
@@ -84,9 +86,12 @@ def loads_for_read(files: Files, segments: LogSegments, offset: int, max_bytes: 
         return ()
     if not page_cache.has_page_cache(files):
         return ()
-    segment = segments[segments.index_of(offset)]
+    number = segments.index_of(offset)
+    segment = segments[number]
     if not segment.has_indexes:
-        return index_loads(files, segment)
+        end_offset = log_end_offset if segment is active else segments[number + 1].base_offset
+        bytes_left = segment.size * (end_offset - offset) // max(end_offset - segment.base_offset, 1)
+        return index_loads(files, segment, bytes_left)
     positions = _positions_of_read(segment, offset, max(max_bytes, 0))
     try:
         if not positions or not page_cache.is_cold(segment.handle.open(), positions):

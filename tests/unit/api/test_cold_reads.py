@@ -133,6 +133,26 @@ async def test_indexes_are_loaded_only_for_partitions_that_fit(broker):
     assert [each.has_indexes for each in segments] == [True] + [False] * 9
 
 
+async def test_wide_fetch_near_the_log_ends_loads_all_indexes_in_threads(broker, monkeypatch):
+    broker.set_topics(topic("wide", 10))
+    for index in range(10):
+        for value in VALUES:
+            append_batch(broker.partition("wide", index), value)
+    broker.restart()
+    for index in range(10):
+        broker.partition("wide", index)
+    on_event_loop = []
+    load_indexes = LogSegment.load_indexes
+
+    def record(segment):
+        on_event_loop.append(trio.lowlevel.in_trio_run())
+        load_indexes(segment)
+
+    monkeypatch.setattr(LogSegment, "load_indexes", record)
+    await fetch(broker, *(fetch_topic("wide", index, 29) for index in range(10)), max_bytes=200_000)
+    assert on_event_loop == [False] * 10
+
+
 async def test_hanging_load_counts_as_a_disk_failure(broker, monkeypatch, autojump_clock):
     async def hang(work, limiter):
         await trio.sleep_forever()
