@@ -4,7 +4,7 @@ Each log directory has its own threads, so a stalled disk takes none from flushe
 ignored, because the read then gets the error itself.
 
 A read that hangs on the event loop ends the broker's session, and other replicas take over. One that hangs in a thread
-would not. So a load that stalls as long counts as a disk failure of its partition, and its reader then stops waiting.
+would not. So a load that stalls as long counts as a failure of its log directory, and its reader then stops waiting.
 """
 
 from __future__ import annotations

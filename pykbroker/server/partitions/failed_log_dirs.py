@@ -1,8 +1,8 @@
 """Taking replicas offline while their disk fails or is full, and bringing them back when it recovers.
 
-A full disk or a missing directory affects all logs in that log directory. Any other error affects only its own log. A
-failed read counts like a failed write, because followers that get no data would leave the ISR one by one until the leader
-is alone and rejects writes.
+A full or hanging disk, or a missing directory, affects all logs in that log directory. Any other error affects only its
+own log. A failed read counts like a failed write, because followers that get no data would leave the ISR one by one until
+the leader is alone and rejects writes.
 
 1. The broker stops fetching for the affected replicas, because a follower that keeps fetching an idle partition would
    count as in sync.
@@ -87,6 +87,11 @@ class FailedLogDirs:
 
     def on_failure(self, partition: Partition, error: OSError) -> None:
         """Handle a failed write or read of a partition's log."""
+        self._on_log_failure(partition, error)
+        if error.errno == errno.ETIMEDOUT:
+            self.take_directory_offline(directory_of(partition))
+
+    def _on_log_failure(self, partition: Partition, error: OSError) -> None:
         if partition.is_offline and self._must_leave_isr(partition):
             self._changed.set()  # Other replicas have joined the ISR since the last notification.
         # Another program has briefly locked the file. The disk is fine.
@@ -115,8 +120,8 @@ class FailedLogDirs:
                 self._set_offline(hosted, True)
         self._changed.set()
 
-    def on_directory_missing(self, directory: str) -> None:
-        """Take the replicas of a deleted, moved or unmounted directory offline, including those that get no writes."""
+    def take_directory_offline(self, directory: str) -> None:
+        """Take the replicas of a missing or hanging directory offline, including those that get no writes."""
         for partition in self._partitions():
             if partition.is_offline or self._is_only_replica(partition):
                 continue

@@ -503,9 +503,9 @@ class ReplicaManager:
         self._open(HostReplica(name, partition.topic_id, state))
 
     def on_directory_missing(self, path: str) -> None:
-        """See `FailedLogDirs.on_directory_missing`."""
+        """See `FailedLogDirs.take_directory_offline`."""
         if self.failed_log_dirs is not None:
-            self.failed_log_dirs.on_directory_missing(path)
+            self.failed_log_dirs.take_directory_offline(path)
 
     def on_disk_recovered(self) -> None:
         """Retry the failed logs and notify the controller, after a disk has become usable again."""

@@ -34,6 +34,19 @@ async def test_file_locked_by_another_program_is_not_a_disk_failure() -> None:
     assert partition.is_offline
 
 
+@pytest.mark.parametrize("replicas", [(0, 1), (0,)])
+async def test_hanging_disk_takes_its_whole_directory_offline(replicas) -> None:
+    hosted = hanging, same_disk, other_disk = replica(), replica(), replica()
+    hanging.replicas = replicas
+    other_disk.log.path = "/other/t-0"
+    unused: Any = SimpleNamespace()
+    dirs = FailedLogDirs(unused, 0, lambda: hosted, lambda _: None, unused, unused)
+    dirs.on_failure(hanging, OSError(errno.ETIMEDOUT, "a read has taken more than 12 s"))
+    assert hanging.is_offline == (len(replicas) > 1)
+    assert same_disk.is_offline
+    assert not other_disk.is_offline
+
+
 @in_world()
 async def test_recovery_is_reported_after_the_offline_replicas_were_stopped(world: MemoryWorld) -> None:
     """Apache Kafka's controller stops offline replicas. No log is then left to retry, but it must still be notified."""
