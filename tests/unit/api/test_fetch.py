@@ -24,7 +24,7 @@ from tests.support.handlers.fetch_requests import (
     record_sizes,
 )
 from tests.support.handlers.handler_client import versions_of
-from tests.support.handlers.storage_broker import StorageBroker, batch, topic, topic_id, values
+from tests.support.handlers.storage_broker import StorageBroker, append_batch, batch, topic, topic_id, values
 from wire.errors import ErrorCode
 from wire.messages.fetch import FetchRequest, ReplicaState
 from wire.records.batch import TRANSACTIONAL_BIT, iterate_batches
@@ -246,6 +246,22 @@ async def test_client_that_claims_a_replica_id_is_not_a_follower(broker: Storage
     result = only_partition(await fetch(broker, fetch_topic("t", offset=1), version=version, **options))
     assert result.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
     assert broker.partition().high_watermark == 0
+
+
+@pytest.mark.parametrize(("damaged", "reported"), [(range(1, 2), 1), (range(2, 3), -1)])
+def test_follower_learns_a_former_log_start_only_after_its_loss(
+    broker, damaged, reported, monkeypatch
+) -> None:
+    monkeypatch.setattr("pykbroker.api.handlers.fetch.has_valid_broker_epoch", lambda ctx, request: True)
+    broker.set_topics(topic("r", replicas=(0, 1)))
+    partition = broker.partition("r")
+    for _ in range(3):
+        append_batch(partition)
+    partition.log.increment_log_start_offset(2)
+    partition.log.damage.add(damaged, "a test has marked them")
+    result = only_partition(fetch(broker, fetch_topic("r"), replica_id=1))
+    assert result.error_code == ErrorCode.OFFSET_OUT_OF_RANGE
+    assert result.log_start_offset == reported
 
 
 def test_diverging_epoch_is_returned_to_a_diverged_fetcher(broker: StorageBroker) -> None:
