@@ -9,7 +9,14 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, NewTopic, TopicMetadata
+from confluent_kafka.admin import (
+    AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+    NewTopic,
+    TopicMetadata,
+)
 from peers import Target
 from procfs import CpuMeter
 
@@ -42,6 +49,13 @@ def fresh_topic(
             admin.delete_topics([topic])[topic].result(TIMEOUT_S)
         except KafkaException as error:
             print(f"{target.name}: {topic} not deleted: {error}")
+
+
+def configure(target: Target, entity: str, name: str, value: str, kind: str = "topic") -> None:
+    admin = AdminClient(client_config(target))
+    change = ConfigEntry(name, value, incremental_operation=AlterConfigOpType.SET)
+    resource = ConfigResource(kind, entity, incremental_configs=[change])
+    admin.incremental_alter_configs([resource])[resource].result(TIMEOUT_S)
 
 
 def is_ready(topic: TopicMetadata | None, partitions: int, replicas: int) -> bool:

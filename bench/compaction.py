@@ -14,19 +14,16 @@ from __future__ import annotations
 
 import argparse
 import time
-from collections.abc import Callable
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from random import Random
 from typing import NamedTuple
 
-from clients import TIMEOUT_S, client_config, fresh_topic
+from clients import client_config, configure, fresh_topic
 from confluent_kafka import Producer
-from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
+from light_client import baseline_rate, produce_until
 from peers import Target, make
-from procfs import resident_mb, wait_until_idle
+from procfs import resident_mb
 from table import Results, Row, render
-
-from pykbroker_conformance.harness import rawwire
 
 SETTINGS = {
     "log.cleaner.backoff.ms": "100",
@@ -34,8 +31,6 @@ SETTINGS = {
     "log.flush.offset.checkpoint.interval.ms": "300",  # pykbroker then also writes the cleaner's checkpoint.
 }
 RECORDS_PER_FLUSH = 50_000
-BASELINE_S = 3.0
-CHECK_INTERVAL_S = 0.05
 MAX_COMPACTION_S = 600
 
 
@@ -46,13 +41,6 @@ class Workload(NamedTuple):
 
 
 WORKLOADS = {"large": Workload(5_000_000, 1_000_000, 100), "small": Workload(500_000, 100_000, 1)}
-
-
-def configure(target: Target, topic: str, name: str, value: str) -> None:
-    admin = AdminClient(client_config(target))
-    change = ConfigEntry(name, value, incremental_operation=AlterConfigOpType.SET)
-    resource = ConfigResource("topic", topic, incremental_configs=[change])
-    admin.incremental_alter_configs([resource])[resource].result(TIMEOUT_S)
 
 
 def fill(target: Target, topic: str, workload: Workload) -> None:
@@ -70,21 +58,6 @@ def fill(target: Target, topic: str, workload: Workload) -> None:
     producer.flush()
 
 
-def produce_until(target: Target, topic: str, is_done: Callable[[], bool]) -> tuple[float, float]:
-    """Produce one record at a time. Return the records per second, and the longest wait in seconds."""
-    request = rawwire.produce_request(0, topic, rawwire.record_batch(b"x", int(time.time() * 1000)))
-    waits = []
-    with closing(rawwire.connect(target.bootstrap, TIMEOUT_S)) as sock:
-        while not waits or not is_done():
-            next_check = time.perf_counter() + CHECK_INTERVAL_S
-            while (sent := time.perf_counter()) < next_check:
-                sock.sendall(request)
-                error = rawwire.produce_error(rawwire.read_frame(sock))
-                waits.append(time.perf_counter() - sent)
-                assert error == 0, f"Produce failed with error {error}"
-    return len(waits) / sum(waits), max(waits)
-
-
 def measure(target: Target, workload: Workload) -> dict[str, float | None]:
     assert target.process is not None
     with (
@@ -93,9 +66,7 @@ def measure(target: Target, workload: Workload) -> dict[str, float | None]:
     ):
         fill(target, topic, workload)
         checkpoint = next(target.process.work_dir.rglob(f"{topic}-0")).with_name("cleaner-offset-checkpoint")
-        wait_until_idle(*target.pids)
-        baseline_end = time.monotonic() + BASELINE_S
-        rate_before, _ = produce_until(target, other, lambda: time.monotonic() > baseline_end)
+        rate_before = baseline_rate(target, other)
         memory_mb = [resident_mb(*target.pids)]
         configure(target, topic, "cleanup.policy", "compact")
         begin = time.monotonic()
