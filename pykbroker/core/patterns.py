@@ -26,11 +26,14 @@ from pykbroker.text.re2_compiler import (
 )
 
 MAX_CACHE_BYTES = 4 * 1024 * 1024
-TRANSITION_BYTES = 400  # at most, without the instructions of its state
+TRANSITION_BYTES = 120
+STATE_BYTES = 400  # without its instructions
 INSTRUCTIONS_PER_YIELD = 500  # about 0.2 ms
+CHARACTERS_PER_YIELD = 2000  # about as long, with cached transitions
 # Sorting cannot yield. An unsorted state is only found less often in the cache.
 MAX_SORTED_INSTRUCTIONS = 20_000
 NO_CHARACTER = ""  # before the start of the text, and after its end
+NO_MATCH = -1  # the number of every state without active instructions
 
 
 class State(NamedTuple):
@@ -59,40 +62,56 @@ class Pattern:
 
     def __init__(self, program: list[Instruction]) -> None:
         self._program = program
-        self._states: dict[State, State] = {}  # Equal states share one object.
-        self._transitions: dict[tuple[State, str], State] = {}
+        self._characters_since_yield = 0
+        self._clear_cache()
+
+    def _clear_cache(self) -> None:
+        # States have numbers, because hashing a state for each character would take most of the time.
+        self._states = [INITIAL]
+        self._numbers = {INITIAL: 0}
+        self._transitions: list[dict[str, int]] = [{}]
         self._cache_bytes = 0
 
     def matches(self, text: str) -> SizedSteps[bool]:
-        """Return whether the entire text matches."""
-        yield self._size_bytes()
-        state = INITIAL
+        """Return whether the entire text matches. Only one call at a time may be in progress."""
+        self._characters_since_yield += len(text) + 1
+        if self._characters_since_yield >= CHARACTERS_PER_YIELD:
+            self._characters_since_yield = 0
+            yield self._size_bytes()
+        number = 0
         for character in chain(text, [NO_CHARACTER]):
-            after = self._transitions.get((state, character))
-            if after is None:
-                after = yield from self._advance(state, character)
-                after = self._cache(state, character, after)
+            target = self._transitions[number].get(character)
+            if target is None:
+                after = yield from self._advance(self._states[number], character)
+                target = self._cache(number, character, after)
                 yield self._size_bytes()
-            if not after.active:
+            if target == NO_MATCH:
                 return False
-            state = after
+            number = target
         return True
 
     def _size_bytes(self) -> int:
         return len(self._program) * INSTRUCTION_BYTES + self._cache_bytes
 
-    def _cache(self, state: State, character: str, after: State) -> State:
-        """Store a transition, and return the shared object for its target."""
+    def _cache(self, source: int, character: str, after: State) -> int:
+        """Store a transition, or empty the cache if it is full. Return the number of the state `after`."""
         if self._cache_bytes >= MAX_CACHE_BYTES:
-            self._cache_bytes = 0
-            self._states.clear()
-            self._transitions.clear()
-        shared = self._states.setdefault(after, after)
-        if shared is after:
-            self._cache_bytes += len(after.active)
+            self._clear_cache()
+            return self._number_of(after)
+        target = self._number_of(after)
+        self._transitions[source][character] = target
         self._cache_bytes += TRANSITION_BYTES
-        self._transitions[state, character] = shared
-        return shared
+        return target
+
+    def _number_of(self, state: State) -> int:
+        if not state.active:
+            return NO_MATCH
+        if state not in self._numbers:
+            self._numbers[state] = len(self._states)
+            self._states.append(state)
+            self._transitions.append({})
+            self._cache_bytes += STATE_BYTES + len(state.active)
+        return self._numbers[state]
 
     def _advance(self, state: State, character: str) -> SizedSteps[State]:
         """Return the state after one more character. Only the end of the program consumes NO_CHARACTER."""

@@ -100,6 +100,12 @@ def test_similar_names_use_cached_transitions() -> None:
     assert count_yields(pattern.matches("orders.aababab")) <= 2
 
 
+def test_cached_names_share_their_yields() -> None:
+    """While several groups match, each yield costs an iteration of the event loop."""
+    pattern = compiled(".*")
+    assert 10 <= sum(count_yields(pattern.matches("a" * 40)) for _ in range(1000)) <= 50
+
+
 def test_cache_is_bounded_in_memory(monkeypatch) -> None:
     """The texts reach 2 ** 10 different states."""
     monkeypatch.setattr(patterns, "MAX_CACHE_BYTES", 20_000)
