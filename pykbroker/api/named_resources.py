@@ -162,6 +162,18 @@ def index_of(row: WireStruct | int) -> int:
     return int(next(getattr(row, field) for field in INDEX_FIELDS if field in row._group.slots))
 
 
+def indexes_of(topic_row: WireStruct) -> Iterable[int]:
+    """Return the partition indexes of a topic entry. This is several times faster than `index_of` for each."""
+    list_field = partition_list_field(topic_row)
+    rows: Any = None if list_field is None else getattr(topic_row, list_field)
+    if not rows:
+        return ()
+    if isinstance(rows[0], int):
+        return list(rows)
+    index_field = next(field for field in INDEX_FIELDS if field in rows[0]._group.slots)
+    return map(attrgetter(index_field), rows)
+
+
 def split(
     request: Struct, names: TopicNames, selects: Callable[[NamedPartition], bool]
 ) -> tuple[Struct, Struct | None]:

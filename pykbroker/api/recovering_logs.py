@@ -6,8 +6,8 @@ timeout, so that the client gets the response before it gives up. The handler th
 KAFKA_STORAGE_ERROR for that partition.
 
 A wait also delays the request's other partitions, and the connection's later requests. A producer that times out on those
-would write duplicates. So the APIs that carry records wait only briefly, and only for a recovery that the request itself
-has started. Their clients retry the error. Requests of followers never wait.
+would write duplicates, and a consumer could not read its other topics. So their APIs wait only briefly, and only for a
+recovery that the request itself has started. Those clients retry the error. Requests of followers never wait.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ import trio
 
 from pykbroker.api.context import Context, Handler, MaybeAwaitable
 from pykbroker.api.long_requests import Steps, maybe_await, run_cooperatively
-from pykbroker.api.named_resources import named_partitions, with_field
+from pykbroker.api.named_resources import indexes_of, topic_of, topics_of, with_field
 from pykbroker.errors import ApiError
 from pykbroker.partition_ids import TopicPartition
 from wire.schema import WireStruct
@@ -36,8 +36,8 @@ TIMEOUT_FIELDS = {
 }
 """The APIs that use logs, each with the request field that limits its wait."""
 DEFAULT_TIMEOUT_MS = 30_000  # the usual request timeout of clients
-RECORD_APIS = ("Produce", "Fetch", "ShareFetch")
-MAX_RECORD_WAIT_MS = 2_000
+ADMIN_APIS = ("DeleteRecords", "DescribeProducers")
+BRIEF_WAIT_MS = 2_000
 
 
 def handle_after_recovery(
@@ -70,8 +70,9 @@ def is_from_follower(request: Any) -> bool:
 
 
 def partitions_of(ctx: Context, request: WireStruct) -> Iterator[TopicPartition]:
-    for topic, index in named_partitions(request, ctx.broker.metadata.image.topic_names):
-        if index is not None:
+    for row in topics_of(request):
+        topic = topic_of(row, ctx.broker.metadata.image.topic_names)
+        for index in indexes_of(row):
             yield topic, index
 
 
@@ -82,11 +83,11 @@ async def wait_and_handle(
     timeout_field = TIMEOUT_FIELDS[api_name]
     timeout_ms = DEFAULT_TIMEOUT_MS if timeout_field is None else getattr(request, timeout_field)
     wait_ms = timeout_ms / 2
-    carries_records = api_name in RECORD_APIS
-    if carries_records:
-        wait_ms = min(wait_ms, MAX_RECORD_WAIT_MS)
+    is_admin_request = api_name in ADMIN_APIS
+    if not is_admin_request:
+        wait_ms = min(wait_ms, BRIEF_WAIT_MS)
 
-    steps = open_logs(ctx, request, includes_earlier=not carries_records)
+    steps = open_logs(ctx, request, includes_earlier=is_admin_request)
     recovering = await run_cooperatively(ctx.broker.clock, steps)
     if recovering:
         with trio.move_on_at(began + wait_ms / 1000):

@@ -103,7 +103,7 @@ async def test_first_request_waits_for_the_recovery(world, monkeypatch, send):
 
 
 @in_world(within_s=100)
-async def test_long_recovery_delays_a_producer_only_once_and_briefly(world, monkeypatch):
+async def test_long_recovery_delays_producers_and_consumers_only_once_and_briefly(world, monkeypatch):
     """Otherwise the producer would time out, and write the records of the other partitions again."""
     async with restarted_without_indexes(world, monkeypatch, recovery_s=60) as client:
         began = trio.current_time()
@@ -114,17 +114,18 @@ async def test_long_recovery_delays_a_producer_only_once_and_briefly(world, monk
             assert recovering.error_code == ErrorCode.KAFKA_STORAGE_ERROR
             assert recovering.error_message == "the log of t-0 is being recovered"
             assert intact.error_code == ErrorCode.NONE
-        assert (await read(client)).error_code == ErrorCode.KAFKA_STORAGE_ERROR
+        for send in (read, list_offsets, find_epoch_end):
+            assert (await send(client)).error_code == ErrorCode.KAFKA_STORAGE_ERROR
         assert 2 <= trio.current_time() - began < 3
 
 
 @in_world(within_s=100)
-async def test_other_requests_wait_for_any_recovery_for_half_of_their_timeout(world, monkeypatch):
+async def test_admin_requests_wait_for_any_recovery_for_half_of_their_timeout(world, monkeypatch):
     async with restarted_without_indexes(world, monkeypatch, recovery_s=20) as client:
         began = trio.current_time()
         assert (await delete_records(client)).error_code == ErrorCode.KAFKA_STORAGE_ERROR
         assert 15 <= trio.current_time() - began < 16
-        assert (await list_offsets(client)).offset == 1
+        assert (await describe_producers(client)).error_code == ErrorCode.NONE
         assert await consume(client, "t") == [b"old"]
 
 
@@ -147,7 +148,7 @@ async def test_idempotent_batch_does_not_overtake_one_that_was_rejected_during_t
 
     async with restarted_without_indexes(world, monkeypatch, recovery_s=3) as client:
         assert await send(0) == ErrorCode.KAFKA_STORAGE_ERROR
-        assert (await list_offsets(client)).offset == 1  # The recovery has ended.
+        assert (await describe_producers(client)).error_code == ErrorCode.NONE  # The recovery has ended.
         assert await send(1) == ErrorCode.KAFKA_STORAGE_ERROR
         assert [await send(0), await send(1)] == [ErrorCode.NONE] * 2
         assert await consume(client, "t") == [b"old", b"0", b"1"]
