@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Callable
 from contextlib import closing
 
 from pykbroker.machine.files import DiskFiles, File, Files
 
 IS_SUPPORTED = sys.platform == "linux" and hasattr(os, "RWF_NOWAIT")
 PROBE_INTERVAL_BYTES = 256 * 1024
+READ_BYTES = 256 * 1024  # between two reports of progress
 PROBE_BUFFERS = [bytearray(1)]
 
 
@@ -34,13 +36,16 @@ def is_cold(file: File, positions: range) -> bool:
     return False
 
 
-def load(files: Files, path: str, positions: range, ahead_bytes: int) -> None:
+def load(
+    files: Files, path: str, positions: range, ahead_bytes: int, on_progress: Callable[[], None]
+) -> None:
     """Block until these bytes are cached, and then have the kernel start to read `ahead_bytes` more."""
     with closing(files.open(path, write=False)) as file:
-        _start_reading(
-            file, positions.start, len(positions)
-        )  # This gives the disk larger requests than a read does.
-        file.pread(len(positions), positions.start)
+        # This gives the disk larger requests than a read does.
+        _start_reading(file, positions.start, len(positions))
+        for start in positions[::READ_BYTES]:
+            file.pread(min(READ_BYTES, positions.stop - start), start)
+            on_progress()
         _start_reading(file, positions.stop, ahead_bytes)
 
 

@@ -31,9 +31,19 @@ class RecordsLoad:
         self._path = segment.handle.path
         self._positions = positions
         self._ahead_bytes = ahead_bytes
+        self._has_read = False
 
     def run(self) -> None:
-        page_cache.load(self._files, self._path, self._positions, self._ahead_bytes)
+        page_cache.load(self._files, self._path, self._positions, self._ahead_bytes, self._on_progress)
+
+    def _on_progress(self) -> None:
+        self._has_read = True
+
+    def poll_progress(self) -> bool:
+        """Return whether `run` has read anything since the last call."""
+        has_read = self._has_read
+        self._has_read = False
+        return has_read
 
 
 class IndexLoad:

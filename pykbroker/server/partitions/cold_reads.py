@@ -4,7 +4,8 @@ Each log directory has its own threads, so a stalled disk takes none from flushe
 ignored, because the read then gets the error itself.
 
 A read that hangs on the event loop ends the broker's session, and other replicas take over. One that hangs in a thread
-would not. So a load that stalls as long counts as a failure of its log directory, and its reader then stops waiting.
+would not. So a log directory counts as failed if none of its loads makes progress for as long, and its readers then stop
+waiting. One load alone proves nothing, because on a slow disk it waits for the others.
 """
 
 from __future__ import annotations
@@ -54,14 +55,14 @@ class DirectoryThreads:
     def __init__(self) -> None:
         self.turns = trio.CapacityLimiter(THREADS_PER_DIRECTORY)
         self.threads = trio.CapacityLimiter(THREADS_PER_DIRECTORY)
+        self.progress = 0  # grows while its loads read or end
 
 
 class ColdDataLoader:
     """Runs the jobs of log/segments/cold_data.py."""
 
     def __init__(self, session_timeout_ms: int) -> None:
-        # The last heartbeat can be a third of the timeout old.
-        self._hang_timeout_s = session_timeout_ms / 1000 * 2 / 3
+        self._hang_timeout_s = session_timeout_ms / 1000
         self._directories: defaultdict[str, DirectoryThreads] = defaultdict(DirectoryThreads)
         self._index_locks: WeakValueDictionary[LogSegment, trio.Lock] = WeakValueDictionary()
 
@@ -83,12 +84,16 @@ class ColdDataLoader:
         else:
             await self._run(read, all_loads)
 
-    async def _cancel_if_hanging(self, load: Load, timeout: trio.CancelScope) -> None:
+    async def _cancel_if_hanging(
+        self, load: Load, directory: DirectoryThreads, timeout: trio.CancelScope
+    ) -> None:
         idle_checks = 0
         while idle_checks < HANG_CHECKS:
+            before = directory.progress
             await trio.sleep(self._hang_timeout_s / HANG_CHECKS)
-            has_progressed = isinstance(load, IndexLoad) and load.poll_progress()
-            idle_checks = 0 if has_progressed else idle_checks + 1
+            if load.poll_progress():
+                directory.progress += 1
+            idle_checks = 0 if directory.progress != before else idle_checks + 1
         timeout.cancel()
 
     async def _run(self, read: ColdRead, all_loads: trio.CancelScope) -> None:
@@ -97,13 +102,16 @@ class ColdDataLoader:
         # The wait for a turn has no timeout, because a busy disk has not failed.
         async with directory.turns, trio.open_nursery() as watchdog:
             with trio.CancelScope() as timeout, suppress(OSError):
-                watchdog.start_soon(self._cancel_if_hanging, load, timeout)
+                watchdog.start_soon(self._cancel_if_hanging, load, directory, timeout)
                 await run_abandonable(load.run, directory.threads)
+                directory.progress += 1
                 if isinstance(load, IndexLoad) and partition.log.truncations == truncations:
                     load.end()
             watchdog.cancel_scope.cancel()
         if timeout.cancelled_caught:
-            error = OSError(errno.ETIMEDOUT, f"a read has taken more than {self._hang_timeout_s:.0f} s")
+            error = OSError(
+                errno.ETIMEDOUT, f"the disk has returned no data for {self._hang_timeout_s:.0f} s"
+            )
             partition.faults.record_read_failure(error, offset)
             await trio.sleep(HANDOVER_S)
             all_loads.cancel()

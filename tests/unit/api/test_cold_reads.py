@@ -161,8 +161,25 @@ async def test_hanging_load_counts_as_a_disk_failure(broker, monkeypatch, autoju
     failures = []
     broker.partition().faults.on_failure = lambda error: failures.append((trio.current_time(), error.errno))
     response = await fetch(broker, fetch_topic("t"))
-    assert failures == [(12, errno.ETIMEDOUT)]
+    assert failures == [(18, errno.ETIMEDOUT)]
     assert values(only_partition(response).records) == VALUES[:9]
+
+
+async def test_waiting_for_other_loads_is_no_disk_failure(broker, monkeypatch, autojump_clock):
+    disk = trio.Lock()
+
+    async def load_in_turn(work, limiter):
+        async with disk:
+            await trio.sleep(10)
+
+    monkeypatch.setattr(cold_reads, "run_abandonable", load_in_turn)
+    broker.set_topics(topic("wide", 4))
+    partitions = [broker.partition("wide", index) for index in range(4)]
+    for partition in partitions:
+        append_batch(partition, b"v")
+    await fetch(broker, *(fetch_topic("wide", index) for index in range(4)))
+    assert trio.current_time() >= 40
+    assert [each.faults.unreadable_from for each in partitions] == [None] * 4
 
 
 async def test_readers_of_a_segment_share_one_rebuild(broker, monkeypatch):
@@ -177,7 +194,8 @@ async def test_readers_of_a_segment_share_one_rebuild(broker, monkeypatch):
 
 
 @pytest.mark.parametrize("pauses_s", [[60], [5] * 4], ids=["one pause", "slow reads"])
-async def test_slow_rebuild_is_no_disk_failure(broker, monkeypatch, autojump_clock, pauses_s):
+async def test_slow_rebuild_or_load_is_no_disk_failure(broker, monkeypatch, autojump_clock, pauses_s):
+    monkeypatch.setattr(page_cache, "READ_BYTES", 5000)
     autojump_clock.autojump_threshold = float("inf")
     (broker.path / f"log0/t-0/{0:020}.index").write_bytes(b"\xff" * 16)
     pread = DiskFile.pread

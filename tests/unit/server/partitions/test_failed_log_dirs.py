@@ -41,7 +41,7 @@ async def test_hanging_disk_takes_its_whole_directory_offline(replicas) -> None:
     other_disk.log.path = "/other/t-0"
     unused: Any = SimpleNamespace()
     dirs = FailedLogDirs(unused, 0, lambda: hosted, lambda _: None, unused, unused)
-    dirs.on_failure(hanging, OSError(errno.ETIMEDOUT, "a read has taken more than 12 s"))
+    dirs.on_failure(hanging, OSError(errno.ETIMEDOUT, "the disk hangs"))
     assert hanging.is_offline == (len(replicas) > 1)
     assert same_disk.is_offline
     assert not other_disk.is_offline
