@@ -87,9 +87,17 @@ class FailedLogDirs:
 
     def on_failure(self, partition: Partition, error: OSError) -> None:
         """Handle a failed write or read of a partition's log."""
+        is_hanging = error.errno == errno.ETIMEDOUT
+        directory = directory_of(partition)
+        had_failed = directory in self._failed_dirs
         self._on_log_failure(partition, error)
-        if error.errno == errno.ETIMEDOUT:
-            self.take_directory_offline(directory_of(partition))
+        if is_hanging:
+            self._probe_interval_s = MIN_PROBE_INTERVAL_S  # A longer outage would not prevent the next hang.
+            self.take_directory_offline(directory)
+            if directory in self._failed_dirs and not had_failed:
+                logger.error(
+                    "Log directory %s hangs: other brokers take over its partitions where possible", directory
+                )
 
     def _on_log_failure(self, partition: Partition, error: OSError) -> None:
         if partition.is_offline and self._must_leave_isr(partition):

@@ -69,6 +69,24 @@ async def test_recovery_is_reported_after_the_offline_replicas_were_stopped(worl
     assert len(notifications) == 2
 
 
+@in_world()
+async def test_replica_returns_as_quickly_after_each_hang(world: MemoryWorld) -> None:
+    partition = replica()
+    partition.faults = SimpleNamespace(unreadable_from=None)
+    store: Any = SimpleNamespace(create=AsyncMock())
+    machine = world.host("b0").world
+    machine.files.mkdir("/data")
+    dirs = FailedLogDirs(store, 0, lambda: [partition], lambda _: None, machine.files, machine.threads)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(dirs.run)
+        for _ in range(3):
+            dirs.on_failure(partition, OSError(errno.ETIMEDOUT, "the disk hangs"))
+            assert partition.is_offline
+            await trio.sleep(7)
+            assert not partition.is_offline
+        nursery.cancel_scope.cancel()
+
+
 @pytest.mark.parametrize(("error", "attempts"), [(ConnectionLoss, 2), (SessionExpired, 1)])
 @in_world()
 async def test_notification_is_retried_only_within_the_session(
