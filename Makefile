@@ -131,9 +131,11 @@ test-macos: $(VENV)/.test ## Test the fixtures on Linux, with an emulation of ma
 	@PYTHONPATH="$(CURDIR)/tests/programs/macos" $(BIN)/python -m pytest -q $(T) $(ARGS)
 
 # The fixtures, the log, the state machines and crash recovery. Many other tests assume POSIX.
+# The run is repeated only if Wine's own server has exited.
+WINDOWS_TESTS = tests/programs/wine.sh -m pytest -q -n 2 -p no:cacheprovider $(T) $(ARGS)
 test-windows: T = @tests/programs/windows_tests.txt
 test-windows: $(VENV)/.test check-windows ## Test the Windows build of Python in Wine
-	@tests/programs/wine.sh -m pytest -q -n 2 -p no:cacheprovider $(T) $(ARGS)
+	@$(WINDOWS_TESTS) || { [ $$? = 75 ] && $(WINDOWS_TESTS); }
 
 check-windows: $(VENV)/.test ## Find calls that Windows lacks
 	@mkdir -p .mypy_cache/types && ln -sfn ../../compat-tests .mypy_cache/types/pykbroker_conformance

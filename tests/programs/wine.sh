@@ -5,7 +5,7 @@
 #   tests/programs/wine.sh -m pykbroker serve
 #
 # Without arguments, the script only installs what it needs: 60 MB from package registries, cached in ~/.cache/pykbroker-windows.
-# It exits with code 69 if that installation fails.
+# It exits with code 69 if that installation fails, and with 75 if Wine's own server exits during the run.
 #
 # The script works around three gaps. Wine 8 lacks bcryptprimitives.dll, from which Rust programs get random numbers, and the
 # SIO_BASE_HANDLE ioctl, which Trio calls. This build of Python lacks python3.dll.
@@ -89,10 +89,23 @@ fi
 exec 9>&-
 [ $# -gt 0 ] || exit 0
 
+# Wine's server can exit unexpectedly. Its programs then wait forever, and so do their timeouts. They have no common parent or
+# process group, so an environment variable identifies those of this run.
+RUN="PYKBROKER_WINE_RUN=$$"
+SERVER_EXITED="$PLACE/server-exited.$$"
+kill_run_without_server() {
+  wineserver --wait &
+  trap 'kill $!; exit' TERM
+  wait $!
+  touch "$SERVER_EXITED"
+  kill -KILL $(grep --files-with-matches --null-data --line-regexp "$RUN" /proc/*/task/*/environ | cut -d / -f 3 | sort -u)
+}
 
 # Start Wine's services first, because they keep the standard streams of the program that starts them open.
-wineserver --persistent=60 </dev/null >/dev/null 2>&1 || true
+wineserver --persistent=60 </dev/null >>"$PLACE/server.log" 2>&1 || true
 wine cmd /c exit </dev/null >/dev/null 2>&1
+kill_run_without_server &>/dev/null &
+trap 'kill $(jobs -p) 2>/dev/null || true; rm -f "$SERVER_EXITED"' EXIT
 
 # Imitate `pip install`: provide the entry points of the commands and plugins, and the conformance suite's package.
 # The output goes through `cat`, because this Python can write to a pipe but not to a redirected file.
@@ -100,4 +113,11 @@ INSTALLED="$ROOT/build/windows"
 mkdir -p "$INSTALLED"
 cp -r "$ROOT"/.venv/lib/python3*/site-packages/pykbroker-*.dist-info "$INSTALLED"
 ln -sfn "$ROOT/compat-tests" "$INSTALLED/pykbroker_conformance"
-PYTHONPATH="Z:$ROOT;Z:$INSTALLED;Z:$PLACE/packages" wine "$PLACE/python/python.exe" "$@" </dev/null 2>&1 | cat
+status=0
+env "$RUN" PYTHONPATH="Z:$ROOT;Z:$INSTALLED;Z:$PLACE/packages" wine "$PLACE/python/python.exe" "$@" </dev/null 2>&1 | cat || status=$?
+if [ $status != 0 ] && [ -e "$SERVER_EXITED" ]; then
+  echo "Wine's server exited during the run, so there is no result. Its last output was:" >&2
+  tail -n 5 "$PLACE/server.log" >&2
+  exit 75
+fi
+exit $status
