@@ -104,7 +104,8 @@ def read_in_share_group(target: Target, other: str, scale: float) -> Figures:
         produce(target, topic, count, 100)
         configure(target, topic, "share.auto.offset.reset", "earliest", kind="group")
         context = multiprocessing.get_context("spawn")
-        started, done = context.Event(), context.Event()
+        started = context.Event()
+        done = context.Event()
         arguments = client_config(target), topic, count, started, done
         consumer = context.Process(target=consume_shared, args=arguments, daemon=True)
         consumer.start()
