@@ -43,7 +43,8 @@ These are the results of the [conformance suite](../../compat-tests/README.md) f
 - Apache Kafka and pykbroker run with the settings that make every case observable. The other brokers run with their
   defaults and with `--check-timeout`, and are restarted when they crash or hang.
 - A check is "not run" if another version of its case failed slowly, or if the run reached its time limit.
-- Each row has the cases that existed on its date. "Minutes" depends on the machine's load, and is no benchmark.
+- "Suite" is the version of pykbroker whose cases ran. The counts of different versions are not comparable.
+- "Minutes" depends on the machine and its load, and is no benchmark.
 - The manual lists the [confirmed data findings](../../compat-tests/README.md#confirmed-data-findings-in-other-brokers).
 - For repeated runs the table shows the last. "Identical" means that every check had the same outcome in all of them.
 """
@@ -72,6 +73,7 @@ class Run:
         unavailable: Why the broker could not be tested.
         runs: The number of consecutive runs.
         unsteady: The checks whose outcome varied between them.
+        suite_version: The version of pykbroker whose cases ran.
     """
 
     name: str
@@ -84,6 +86,7 @@ class Run:
     unavailable: str | None = None
     runs: int = 1
     unsteady: tuple[str, ...] = ()
+    suite_version: str = "unknown"
 
     @classmethod
     def read(cls, name: str, report: dict[str, Any]) -> Run:
@@ -100,6 +103,7 @@ class Run:
             report.get("unavailable"),
             report.get("runs", 1),
             tuple(map(current_id, report.get("unsteady", ()))),
+            report.get("suite_version", "unknown"),
         )
 
     def counts(self) -> Counter[str]:
@@ -137,9 +141,8 @@ def comparison(entries: Sequence[Entry], mutation_score: str | None) -> str:
     """Render the page. `mutation_score` is in Markdown."""
     tested = [entry for entry in entries if entry.totals]
     absent = [entry.absent for entry in entries if entry.absent]
-    columns = _row(
-        ["broker", "version", "date", "Kafka line", *map(label, COLUMNS), "pass rate", "minutes", "runs"]
-    )
+    facts = ["broker", "version", "suite", "date", "Kafka line"]
+    columns = _row([*facts, *map(label, COLUMNS), "pass rate", "minutes", "runs"])
     parts = [HEAD, BROKERS, _table([columns, *(entry.totals for entry in tested)])]
     parts += ["\n".join(absent)] if absent else []
     parts += [FEATURES, "Each cell shows how many checks passed, of those that ran. It is empty if none ran."]
@@ -203,7 +206,7 @@ def _table(rows: Sequence[str]) -> str:
 def _totals(run: Run) -> str:
     counts = run.counts()
     numbers = [counts[verdict] for verdict in COLUMNS]
-    facts = [run.name, run.version, run.date, run.line or "none"]
+    facts = [run.name, run.version, run.suite_version, run.date, run.line or "none"]
     return _row([*facts, *numbers, pass_rate(counts), f"{run.duration_s / 60:.1f}", _runs(run)])
 
 

@@ -20,6 +20,7 @@ import sys
 import tempfile
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
+from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
@@ -99,6 +100,7 @@ def run(name: str, options: argparse.Namespace) -> None:
         data = run_suite(name, options)
         for check in data["checks"]:
             verdicts.setdefault(check["id"], set()).add(check["verdict"])
+        data["suite_version"] = version("pykbroker")
         data["runs"] = number + 1
         data["unsteady"] = sorted(check for check, outcomes in verdicts.items() if len(outcomes) > 1)
         report.write_text(json.dumps(data, indent=1) + "\n")
