@@ -23,9 +23,9 @@ from zk.data import WatchEvent
 from zk.database import Database
 from zk.ensemble import packets
 from zk.ensemble.packets import Packet, PacketType, Request
-from zk.errors import MultiError, from_code
+from zk.errors import MultiError, SessionMoved, from_code
 from zk.expiry import monotonic_ms
-from zk.operations import Check, Operation
+from zk.operations import Check, CloseSession, Operation
 from zk.preparation import prepare_txn
 from zk.proto import Op
 from zk.requests import HANDLERS, parse_request
@@ -84,6 +84,11 @@ class QuorumConnection(Connection):
         if isinstance(operation, Check):  # Apache's followers cannot read a transaction that is only a check.
             prepare_txn(self.database.tree, operation, self.session_id, 0, xid, self.identities)
             return Applied((Result(operation.path, None),), ())
+        # A late write from an abandoned connection must not follow the session's requests on another server.
+        # As in ZooKeeper, any connection may close its session, because no request follows that one.
+        has_moved = self.server.owners.get(self.session_id) is not self.server
+        if has_moved and not isinstance(operation, CloseSession):
+            raise SessionMoved(None)
         return super().submit(operation, xid)
 
     def _waits_for_leader(self, op: int, frame: bytes) -> bool:
@@ -139,7 +144,8 @@ class QuorumServer(Server):
     """A server whose clients can resume their sessions on the other servers of the ensemble.
 
     Attributes:
-        owners: For each session, the follower through which it is connected, or this server.
+        owners: For each session, the follower through which it is connected, or this server. It is None after that
+            follower has disconnected, so that no earlier connection can write again.
     """
 
     connection_class: type[Connection] = QuorumConnection
@@ -191,12 +197,12 @@ class LeaderServer(QuorumServer):
         self._start_sync()
 
     def is_detached(self, session_id: int) -> bool:
-        return super().is_detached(session_id) and self.owners.get(session_id, self) is self
+        return super().is_detached(session_id) and self.owners.get(session_id) in (self, None)
 
     def follower_disconnected(self, follower: object) -> None:
         """Treat the connections of a follower's clients as lost."""
         for session_id in [each for each, owner in self.owners.items() if owner is follower]:
-            del self.owners[session_id]
+            self.owners[session_id] = None
             if self.on_connection_lost is not None:
                 self.on_connection_lost(session_id)
 
@@ -280,6 +286,9 @@ class FollowerServer(QuorumServer):
         if previous is not None:
             previous.close()
         self._connecting[session_id] = connection
+        abandoned = self._by_session.get(session_id)
+        if abandoned is not None:
+            abandoned.close()  # The leader could not tell its late writes from those of the new connection.
         timeout_ms = connection.timeout_ms
         if is_new:
             request = Request(session_id, 0, OpCode.CREATE_SESSION, timeout_ms.to_bytes(4, "big"))

@@ -180,16 +180,52 @@ async def test_closed_session_loses_its_ephemerals_and_cannot_be_resumed(
         ).session_id == 0
 
 
+@pytest.mark.parametrize(
+    ("source", "target"), [(0, 1), (1, 0), (1, 2)], ids=["from leader", "to leader", "between followers"]
+)
 @with_ensemble()
-async def test_old_connection_cannot_write_after_its_session_has_moved(ensemble: Ensemble) -> None:
-    _, one, other = await ensemble.roles()
-    old = await raw_client(ensemble, one)
-    new = await raw_client(ensemble, other, session_id=old.session_id, password=old.password)
+async def test_old_connection_cannot_write_after_its_session_has_moved(
+    ensemble: Ensemble, source: int, target: int
+) -> None:
+    servers = await ensemble.roles()
+    old = await raw_client(ensemble, servers[source])
+    new = await raw_client(ensemble, servers[target], session_id=old.session_id, password=old.password)
     assert new.session_id == old.session_id
     await old.send(Op.CREATE, schemas.CreateRequest, path="/old", acl=[Acl(Perms.ALL, "world", "anyone")])
     assert await old.frame() is None
     await create(new, "/new")
     assert all(each.paths == {"/new"} for each in await ensemble.roles())
+
+
+@ROLES
+@with_ensemble()
+async def test_old_connection_cannot_write_after_the_new_server_has_died(
+    ensemble: Ensemble, role: int
+) -> None:
+    servers = await ensemble.roles()
+    old = await raw_client(ensemble, servers[role])
+    new = await raw_client(ensemble, servers[2], session_id=old.session_id, password=old.password)
+    await create(new, "/new")
+    servers[2].kill()
+    await ensemble.until(lambda: servers[0].serving.owners.get(old.session_id) is None)
+    await old.send(Op.CREATE, schemas.CreateRequest, path="/old", acl=[Acl(Perms.ALL, "world", "anyone")])
+    assert await old.frame() is None
+    resumed = await raw_client(ensemble, servers[role], session_id=old.session_id, password=old.password)
+    await create(resumed, "/resumed")
+    assert servers[0].paths == {"/new", "/resumed"}
+
+
+@with_ensemble()
+async def test_follower_closes_the_old_connection_before_the_leader_confirms_the_new_one(
+    ensemble: Ensemble, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _, follower, _ = await ensemble.roles()
+    old = await raw_client(ensemble, follower)
+    monkeypatch.setattr(follower.serving, "complete_revalidation", lambda *_: None)
+    with trio.move_on_after(0.1):
+        await raw_client(ensemble, follower, session_id=old.session_id, password=old.password)
+    with trio.fail_after(0.1):
+        assert await old.frame() is None
 
 
 @pytest.mark.parametrize(("command", "response"), [(b"ruok", b"imok"), (b"srvr", NOT_SERVING.encode())])
