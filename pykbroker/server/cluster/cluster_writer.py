@@ -160,6 +160,7 @@ class ClusterWriter:
                 )
             try:
                 if self.is_stale and not self._has_lost_session:
+                    await self.store.sync()  # The server may lack a write whose response was lost.
                     await self._load(self._metadata.image)
                 yield self._metadata.image
             except ZkError as error:  # This includes the caller's reads.

@@ -15,9 +15,10 @@ from zk.errors import ConnectionLoss
 from zk.operations import SetData, Step
 
 
+@pytest.mark.parametrize("server_lags", [False, True])
 @on_cluster({"auto.leader.rebalance.enable": "false"})
 async def test_elected_leader_is_announced_despite_a_lost_response(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, server_lags: bool
 ) -> None:
     await cluster.create_topic("t")
     await cluster.wait_until_in_sync("t")
@@ -27,13 +28,21 @@ async def test_elected_leader_is_announced_despite_a_lost_response(
     await trio.sleep(10)
     controller = cluster.brokers[cluster.controller]
     multi = controller.store.multi
+    invisible_writes = []
+
+    async def sync(_path: str = "/") -> None:
+        while invisible_writes:
+            await multi(invisible_writes.pop())
 
     async def lose_response(steps: Sequence[Step]) -> object:
-        response = await multi(steps)
-        if any(isinstance(each, SetData) and each.path.endswith("/state") for each in steps):
-            raise ConnectionLoss("/brokers/topics/t")
-        return response
+        if not any(isinstance(each, SetData) and each.path.endswith("/state") for each in steps):
+            return await multi(steps)
+        invisible_writes.append(steps)
+        if not server_lags:
+            await sync()
+        raise ConnectionLoss("/brokers/topics/t")
 
+    monkeypatch.setattr(controller.store, "sync", sync)
     monkeypatch.setattr(controller.store, "multi", lose_response)
     with pytest.raises(ApiError):
         await controller.controller.state_machine.elect_preferred_leaders(0)
