@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import ExitStack
 from functools import partial
 from typing import Any
 
@@ -81,17 +82,19 @@ def test_too_few_in_sync_replicas(kafka: Kafka, outages: Outages) -> None:
 @outage_case(ProduceRequest, why="KIP-226", also=CONFIG_APIS, guards_data=True)
 def test_default_min_insync_replicas(kafka: Kafka, outages: Outages) -> None:
     """A topic without an override has the cluster's min.insync.replicas."""
-    topic, name = kafka.topic(replicas=3), "min.insync.replicas"
+    topic = kafka.topic(replicas=3)
+    name = "min.insync.replicas"
     before = entry(kafka, TOPIC, topic.name, name)
-    stop_follower(kafka, outages, topic)
+    # The default is dynamic in every cluster of Kafka 4.1 or later.
+    is_dynamic = before.config_source == DYNAMIC_DEFAULT_BROKER
+    # All brokers must run during both changes. Kafka clears the eligible leader replicas at each one, so a partition
+    # whose only replica is stopped would stay without a leader.
     override(kafka, BROKER, "", {name: 3})
-    try:
+    with ExitStack() as cleanup:
+        cleanup.callback(override, kafka, BROKER, "", {name: before.value if is_dynamic else None})
+        cleanup.callback(outages.restore)
+        stop_follower(kafka, outages, topic)
         eventually(lambda: kafka.produce(topic, b"x").error_code == ErrorCode.NOT_ENOUGH_REPLICAS)
-    finally:
-        is_dynamic = (
-            before.config_source == DYNAMIC_DEFAULT_BROKER
-        )  # As in every cluster of Kafka 4.1 or later.
-        override(kafka, BROKER, "", {name: before.value if is_dynamic else None})
 
 
 @long_timeout
