@@ -85,7 +85,7 @@ class QuorumConnection(Connection):
             prepare_txn(self.database.tree, operation, self.session_id, 0, xid, self.identities)
             return Applied((Result(operation.path, None),), ())
         # A late write from an abandoned connection must not follow the session's requests on another server.
-        # As in ZooKeeper, any connection may close its session, because no request follows that one.
+        # As in ZooKeeper, the connection may still close its session, because no request follows that one.
         has_moved = self.server.owners.get(self.session_id) is not self.server
         if has_moved and not isinstance(operation, CloseSession):
             raise SessionMoved(None)
