@@ -55,9 +55,7 @@ def busy_client(kafka: Kafka) -> Iterator[str]:
 @time_case(*THROTTLED)
 def test_request_quota_throttles_every_api(kafka: Kafka, api: Message, busy_client: str) -> None:
     """A client above its request_percentage gets a throttle time in the response to any request."""
-    eventually(
-        lambda: request_once(kafka, well_formed(kafka, api), busy_client).throttle_time_ms > 0, timeout_s=3
-    )
+    eventually(lambda: request_once(kafka, well_formed(kafka, api), busy_client).throttle_time_ms > 0)
 
 
 @time_case(MetadataRequest, slow=True)
