@@ -270,10 +270,10 @@ class Cluster(DataApi):
         for each in sorted(brokers, key=lambda each: not each.is_running):  # A restart needs healthy peers.
             each.end_faults()
         router, topics = self._router, self.topics
-        for node in router.retry(partial(router.leaders, TRANSACTION_STATE_TOPIC)):
-            node.run(contents.abort_transactions)
+        router.retry(self._abort_transactions)
         controller = router.retry(router.controller)
-        controller.run(reset.clear, reset.Setup(self.brokers[0]._initial_configs))
+        setup = reset.Setup(self.brokers[0]._initial_configs)
+        router.retry(partial(router.ask, controller, reset.clear, setup))
         router.wait_until_known("the reset", lambda image: image.configs == router.image().configs)
         wait_until_settled(controller)
         for each in brokers:
@@ -281,6 +281,11 @@ class Cluster(DataApi):
             each._forget_clients(topics)
         self.requests.clear()
         self.faults._checks.clear()
+
+    def _abort_transactions(self) -> None:
+        """Abort the open transactions of all coordinators, or raise NotYet if one is moving."""
+        for node, indexes in self._router.leaders(TRANSACTION_STATE_TOPIC).items():
+            self._router.ask(node, contents.abort_as_coordinator, indexes)
 
     def stop(self) -> None:
         """Shut all brokers down cleanly."""

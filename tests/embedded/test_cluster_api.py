@@ -9,6 +9,7 @@ from confluent_kafka import Consumer, Producer
 
 from pykbroker.errors import ApiError
 from pykbroker.testing import Broker, BrokerDownError, Cluster
+from pykbroker.testing.data.broker_lookup import Router
 from pykbroker_conformance.frame import consumer_groups, groups, transactions
 from pykbroker_conformance.frame.broker_info import BrokerInfo
 from pykbroker_conformance.frame.kafka import Kafka
@@ -246,6 +247,31 @@ def test_cluster_records_requests_and_can_be_cleared(kafka_cluster: Cluster) -> 
     assert (kafka_cluster.topics, len(kafka_cluster.requests)) == ({}, 0)
     assert kafka_cluster.produce(topic.name, "x") == 0
     assert kafka_cluster.isr(topic.name) == [0, 1]
+
+
+def test_clear_aborts_a_transaction_whose_coordinator_moves(monkeypatch: pytest.MonkeyPatch) -> None:
+    with (
+        Cluster(3, {"transaction.state.log.num.partitions": 1}) as cluster,
+        closing(Kafka(BrokerInfo(cluster.brokers[0].bootstrap_servers))) as kafka,
+    ):
+        producer = transactions.transactional(kafka)
+        producer.write(kafka.topic(), b"open")
+        name = producer.transactional_id
+        old, new = {0, 1, 2} - {kafka._metadata([]).controller_id}
+        cluster.move_coordinator(transactional_id=name, to=old, timeout=TIMEOUT_S)
+
+        def outdated_leaders(router, topic):
+            monkeypatch.undo()
+            leaders = router.leaders(topic)
+            cluster.move_coordinator(transactional_id=name, to=new, timeout=TIMEOUT_S)
+            return leaders
+
+        monkeypatch.setattr(Router, "leaders", outdated_leaders)
+        cluster.clear()
+        assert cluster.coordinator(transactional_id=name).id == new
+        with closing(Kafka(BrokerInfo(cluster.brokers[0].bootstrap_servers))) as uncached:
+            producer.kafka = uncached
+            assert producer.add_offsets("billing") == ErrorCode.PRODUCER_FENCED
 
 
 def test_follower_is_selected_by_its_client_id_without_the_marker(cluster: Cluster) -> None:

@@ -314,6 +314,13 @@ async def abort_transactions(server: Server) -> list[str]:
     return names
 
 
+async def abort_as_coordinator(server: Server, indexes: Iterable[int]) -> None:
+    """Abort the open transactions, or raise ApiError unless this broker coordinates these partitions."""
+    for index in indexes:
+        server.transactions.shard_at(index)
+    await abort_transactions(server)
+
+
 async def fence_producer(server: Server, transactional_id: str) -> None:
     """Fence a producer as a new one with the same transactional ID would."""
     while True:
