@@ -225,13 +225,21 @@ def stateful_topology(kafka: Kafka, topic: Any) -> Any:
     return streams.topology("sub", topic, state_changelog_topics=[store])
 
 
+def join_with_endpoint(member: streams.StreamsMember) -> None:
+    """Join a group as its first member, which has a user endpoint and reads a new topic.
+
+    Kafka 4.4 returns UNKNOWN_SERVER_ERROR to such a member until the coordinator knows the topic.
+    """
+    eventually(lambda: member.join().error_code == 0)
+
+
 def check_standby(kafka: Kafka, group: str) -> None:
     topic = kafka.topic()
     topology = stateful_topology(kafka, topic)
     active, standby = (
         streams.StreamsMember(kafka, group, topology, user_endpoint=Endpoint("host", port)) for port in (1, 2)
     )
-    active.join()
+    join_with_endpoint(active)
     active.settle({"sub": [0]})
     responses = [standby.join()]
 
@@ -290,7 +298,7 @@ def test_streams_member_details(kafka: Kafka) -> None:
         "client_tags": [KeyValue("zone", "a")],
     }
     member = streams.StreamsMember(kafka, kafka.group(), streams.topology("sub", kafka.topic()), **fields)
-    member.join()
+    join_with_endpoint(member)
     request = StreamsGroupDescribeRequest(group_ids=[member.group], include_authorized_operations=True)
     (found,) = kafka.request(request).groups
     assert (found.group_id, found.authorized_operations >> READ & 1) == (member.group, 1)
