@@ -1,13 +1,16 @@
-"""Bounds the cost of code by counting lines or calls, which unlike timing is deterministic."""
+"""Bounds the cost of code by counting lines, calls or bytes, which unlike timing is deterministic."""
 
 from __future__ import annotations
 
 import sys
+import tracemalloc
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import FrameType
 from typing import Any
+
+MEMORY_RUNS = 5
 
 
 @contextmanager
@@ -43,3 +46,21 @@ def counting_builtins(calls: Counter[str]) -> Iterator[None]:
         yield
     finally:
         sys.setprofile(before)
+
+
+def peak_bytes(work: Callable[..., object], *arguments: object) -> int:
+    """Return the peak memory of `work(*arguments)`, which must do the same work in each call.
+
+    tracemalloc also counts other threads, such as those of pytest-xdist and of the session's broker.
+    They can only raise a peak, so the result is the lowest of several.
+    """
+    peaks = []
+    for _ in range(MEMORY_RUNS):
+        tracemalloc.start()
+        try:
+            work(*arguments)
+            _, peak = tracemalloc.get_traced_memory()
+        finally:
+            tracemalloc.stop()
+        peaks.append(peak)
+    return min(peaks)

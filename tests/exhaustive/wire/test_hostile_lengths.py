@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import struct
-import tracemalloc
 from collections.abc import Callable
 from random import Random
 
@@ -11,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.support.cost_counters import at_most_lines
+from tests.support.cost_counters import at_most_lines, peak_bytes
 from tests.support.wire.malformed_messages import HUGE_DECLARED_SIZES
 from tests.support.wire.message_samples import MESSAGES, versions
 from wire.errors import WireError
@@ -26,12 +25,7 @@ def test_huge_declared_size_is_rejected_without_allocating(
     for buffer in (data, bytearray(data)):
         # Each buffer type has its own parser, which is generated at its first use.
         assert is_rejected(parser, buffer)
-        tracemalloc.start()
-        refused = is_rejected(parser, buffer)
-        _, peak = tracemalloc.get_traced_memory()
-        tracemalloc.stop()
-        assert refused
-        assert peak < 100_000
+        assert peak_bytes(is_rejected, parser, buffer) < 100_000
         with at_most_lines(5_000):
             assert is_rejected(parser, buffer)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import tracemalloc
 from itertools import product
 
 import pytest
@@ -10,6 +9,7 @@ import pytest
 from pykbroker.api.long_requests import run_inline
 from pykbroker.core import patterns
 from pykbroker.core.patterns import INSTRUCTIONS_PER_YIELD, compile_pattern
+from tests.support.cost_counters import peak_bytes
 
 
 def compiled(expression):
@@ -109,13 +109,11 @@ def test_cached_names_share_their_yields() -> None:
 def test_cache_is_bounded_in_memory(monkeypatch) -> None:
     """The texts reach 2 ** 10 different states."""
     monkeypatch.setattr(patterns, "MAX_CACHE_BYTES", 20_000)
-    pattern = compiled("[ab]*a[ab]{9}")
     texts = ["".join(each) for each in product("ab", repeat=10)]
-    tracemalloc.start()
-    try:
+
+    def match_all():
+        pattern = compiled("[ab]*a[ab]{9}")
         for text in texts:
             assert run_inline(pattern.matches(text)) is text.startswith("a")
-        _, peak = tracemalloc.get_traced_memory()
-    finally:
-        tracemalloc.stop()
-    assert peak < 150_000
+
+    assert peak_bytes(match_all) < 150_000

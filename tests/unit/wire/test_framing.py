@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import tracemalloc
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.support.cost_counters import peak_bytes
 from wire.errors import FrameError
 from wire.framing import FrameReader, describe_foreign_protocol, frame
 
@@ -55,13 +54,12 @@ def test_frames_before_a_bad_length_are_returned() -> None:
 
 
 def test_declared_length_allocates_nothing() -> None:
-    tracemalloc.start()
-    reader = FrameReader(limit=2**31 - 1)
-    reader.feed(b"\x7f\xff\xff\xff")
-    assert list(reader) == []
-    _, peak = tracemalloc.get_traced_memory()
-    tracemalloc.stop()
-    assert peak < 50_000
+    def read_length():
+        reader = FrameReader(limit=2**31 - 1)
+        reader.feed(b"\x7f\xff\xff\xff")
+        assert list(reader) == []
+
+    assert peak_bytes(read_length) < 50_000
 
 
 @pytest.mark.parametrize(

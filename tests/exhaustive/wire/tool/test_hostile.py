@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import tracemalloc
 from random import Random
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.support.cost_counters import peak_bytes
 from tests.support.wire.malformed_messages import HUGE_DECLARED_SIZES, corrupt
 from tests.support.wire.message_samples import MESSAGES, random_object, versions
 from wire.framing import frame
@@ -68,10 +68,5 @@ def test_any_bytes_are_decoded_as_far_as_possible(data: bytes) -> None:
 
 def test_huge_declared_size_allocates_nothing() -> None:
     for message, version, data in HUGE_DECLARED_SIZES:
-        decode_body(data, message, version)  # The declaration is resolved at its first use.
-        tracemalloc.start()
-        decoded = decode_body(data, message, version)
-        _, peak = tracemalloc.get_traced_memory()
-        tracemalloc.stop()
-        assert decoded.error
-        assert peak < 100_000
+        assert decode_body(data, message, version).error
+        assert peak_bytes(decode_body, data, message, version) < 100_000

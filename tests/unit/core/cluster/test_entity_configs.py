@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import tracemalloc
 from random import Random
 
 import pytest
 
 from pykbroker.core.cluster import entity_configs
 from pykbroker.core.cluster.entity_configs import Config, EntityConfigs
-from tests.support.cost_counters import at_most_lines
+from tests.support.cost_counters import at_most_lines, peak_bytes
 
 NAMES = [f"users/{number}" for number in range(20)]
 
@@ -35,11 +34,8 @@ def test_random_updates_match_a_dict(seed: int) -> None:
 def test_update_and_diff_touch_few_entries() -> None:
     """A copy of all 50,000 would take more than a megabyte."""
     configs = EntityConfigs.of((f"users/{number}", {"a": "1"}) for number in range(50_000))
-    tracemalloc.start()
+    assert peak_bytes(configs.with_config, "users/new", {"a": "1"}) < 100_000
     after = configs.with_config("users/new", {"a": "1"})
-    _, peak = tracemalloc.get_traced_memory()
-    tracemalloc.stop()
-    assert peak < 100_000
     with at_most_lines(5_000):
         assert after.changed_since(configs) == {"users/new": {"a": "1"}}
 

@@ -12,10 +12,26 @@ from wire.records.batch import HEADER_SIZE, BatchHeader, read_header
 from wire.records.parsing import KeyOffsets
 from wire.records.record import Record, build_batch
 
+# This is enough to reach the test from any allocation of the map in plain Python.
+TRACED_FRAMES = 10
+
 
 def records_with(keys: list[bytes]) -> tuple[bytes, BatchHeader]:
     batch = build_batch([Record(0, 0, key, b"v") for key in keys])
     return batch[HEADER_SIZE:], read_header(batch)
+
+
+def sizes_allocated_for(offsets: KeyOffsets, keys: list[bytes]) -> list[int]:
+    """Add the keys, and return the sizes of the new allocations, without those of other threads."""
+    data, header = records_with(keys)
+    tracemalloc.start(TRACED_FRAMES)
+    try:
+        offsets.add_records(data, header, 0)
+        snapshot = tracemalloc.take_snapshot()
+    finally:
+        tracemalloc.stop()
+    own = snapshot.filter_traces([tracemalloc.Filter(True, __file__, all_frames=True)])
+    return [trace.size for trace in own.traces]
 
 
 def test_keys_keep_their_last_offsets_while_the_map_grows() -> None:
@@ -39,28 +55,16 @@ def test_keys_with_the_same_hash_stay_distinct(page_bytes, monkeypatch) -> None:
 
 
 def test_map_stays_within_the_memory_that_the_cleaner_counts() -> None:
-    data, header = records_with([b"%036d" % number for number in range(3000)])
+    keys = [b"%036d" % number for number in range(3000)]
     offsets = KeyOffsets()
-    tracemalloc.start()
-    try:
-        offsets.add_records(data, header, 0)
-        size, _ = tracemalloc.get_traced_memory()
-    finally:
-        tracemalloc.stop()
-    assert size < offsets.size
+    allocated = sum(sizes_allocated_for(offsets, keys))
+    assert sum(map(len, keys)) < allocated < offsets.size
 
 
 def test_long_keys_are_stored_in_small_allocations() -> None:
     keys = [b"%02000d" % number for number in range(2000)]
-    data, header = records_with(keys)
     offsets = KeyOffsets()
-    tracemalloc.start()
-    try:
-        offsets.add_records(data, header, 0)
-        largest = max(trace.size for trace in tracemalloc.take_snapshot().traces)
-    finally:
-        tracemalloc.stop()
-    assert largest < 32 * 1024
+    assert max(sizes_allocated_for(offsets, keys)) < 32 * 1024
     assert [offsets.get(key) for key in keys] == list(range(len(keys)))
 
 
