@@ -198,7 +198,7 @@ class Registry:
             parts.close()
 
     def ready(self, timeout_s: float) -> Components:
-        """Wait until the registry has read the topic to its end. Raises: RegistryError."""
+        """Wait until the registry has read the topic to its end, or found it missing. Raises: RegistryError."""
         parts = self.start()
         if not parts.follower.wait_ready(timeout_s):
             raise store_unavailable(

@@ -26,6 +26,8 @@ class TwoLeaders:
 
     def __init__(self, broker: Broker, stack: ExitStack) -> None:
         self.broker = broker
+        # A registry is ready before it has created a missing topic.
+        broker.create_topic(TOPIC, 1, config={"cleanup.policy": "compact"})
         self.first, self.second = (
             stack.enter_context(
                 Registry(
@@ -92,7 +94,6 @@ def test_last_epoch_switches_to_the_next_producer_id(two: TwoLeaders) -> None:
         producer_epoch=LAST_EPOCH - 1,
         base_sequence=0,
     )
-    send(two.first.url, "GET", "/subjects")
     topic = TopicProduceData(name=TOPIC, partition_data=[PartitionProduceData(records=batch)])
     with ClusterAccess(two.broker.bootstrap_servers, ClientSettings({})).connect() as cluster:
         request = ProduceRequest(acks=-1, timeout_ms=1000, topic_data=[topic])

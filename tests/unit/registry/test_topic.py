@@ -25,6 +25,18 @@ def registry_of(broker: Broker) -> Registry:
     )
 
 
+def test_registry_serves_reads_while_another_client_creates_the_topic_first(kafka_broker: Broker) -> None:
+    with registry_of(kafka_broker) as registry:
+        with kafka_broker.faults.on(api="CreateTopics", client_id="registry").hold():
+            assert send(registry.url, "GET", "/subjects") == (200, [])
+            kafka_broker.requests.wait("CreateTopics", client_id="registry")
+            assert TOPIC not in kafka_broker.topics
+            kafka_broker.create_topic(TOPIC, 1, config={"cleanup.policy": "compact"})
+        assert register(registry.url, "orders", '"int"') == 1
+    (creation,) = kafka_broker.requests.of("CreateTopics", client_id="registry")
+    assert creation.errors == ("TOPIC_ALREADY_EXISTS",)
+
+
 @pytest.mark.parametrize("policy", ["delete", "compact,delete"])
 def test_cleanup_policy_is_changed_to_compact(kafka_broker: Broker, policy: str) -> None:
     kafka_broker.create_topic(TOPIC, 3, config={"cleanup.policy": policy})

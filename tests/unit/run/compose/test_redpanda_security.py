@@ -15,6 +15,7 @@ from pykbroker.containers.planning.plan import Plan
 from pykbroker.containers.service import Service
 from pykbroker.errors import StartError
 from pykbroker.testing.stack.running import Stack
+from tests.support.processes.process import eventually
 
 TLS = "{enabled: true, cert_file: /tls/cert.pem, key_file: /tls/key.pem%s}"
 
@@ -59,6 +60,8 @@ def test_kafka_and_registry_use_tls_and_passwords(tmp_path: Path) -> None:
                 )
                 with connection.getresponse() as response:
                     assert response.status == status
+        # The registry serves reads before it has created its topic.
+        eventually(lambda: "_schemas" in stack.brokers["redpanda"].topics, what="the schemas topic")
         security = {"security.protocol": "SSL", "ssl.ca.location": str(tmp_path / "ca.pem")}
         admin = AdminClient({"bootstrap.servers": stack.bootstrap_servers, **security})
         assert "_schemas" in admin.list_topics(timeout=60).topics
