@@ -32,7 +32,16 @@ async def loop_that_yields() -> None:
         await trio.lowlevel.checkpoint()
 
 
-@pytest.mark.parametrize("loop", [loop_that_never_yields, loop_that_yields])
+async def loop_in_nested_calls() -> None:
+    async def descend(depth: int) -> None:
+        if depth:
+            await descend(depth - 1)
+        await loop_that_never_yields()
+
+    await descend(10)
+
+
+@pytest.mark.parametrize("loop", [loop_that_never_yields, loop_that_yields, loop_in_nested_calls])
 def test_watchdog_names_the_loop(loop) -> None:
     with pytest.raises(InvariantViolation, match=f"in {loop.__name__}"), watchdog(0.5):
         MemoryWorld().run(loop)

@@ -19,7 +19,6 @@ from tests.programs.simulation.run_context import InvariantViolation
 
 LIMIT_S = 10.0  # of CPU time at one virtual time. A whole run usually takes a few seconds.
 TICK_S = 0.01
-REPORTED_FRAMES = 4
 
 
 class BusyLoop(BaseException):
@@ -50,14 +49,15 @@ class Watchdog:
             return
         self._stalled_s = 0.0  # Another loop may keep the run from ending.
         if self.report is None:
-            place = "".join(traceback.format_stack(frame, REPORTED_FRAMES)).rstrip()
-            self.report = f"a busy loop keeps the virtual time at {now:.3f} s:\n{place}"
+            # The innermost frames can all be Trio's, so the report has the whole stack.
+            stack = "".join(traceback.format_stack(frame)).rstrip()
+            self.report = f"a busy loop keeps the virtual time at {now:.3f} s:\n{stack}"
         raise BusyLoop
 
 
 @contextmanager
 def watchdog(limit_s: float = LIMIT_S) -> Iterator[None]:
-    """Interrupt a busy loop in the block, and raise InvariantViolation with its place."""
+    """Interrupt a busy loop in the block, and raise InvariantViolation with its stack."""
     if not hasattr(signal, "setitimer") or threading.current_thread() is not threading.main_thread():
         yield
         return
