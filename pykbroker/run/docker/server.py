@@ -141,11 +141,14 @@ class Request(WebHandler):
         self.resource = VERSION_PREFIX.sub("", unquote(path))
         self.query = dict(parse_qsl(query))
         self._is_last = self.close_connection
-        if "Transfer-Encoding" in self.headers or self.headers.get("Content-Length", "0") != "0":
+        has_body = "Transfer-Encoding" in self.headers or self.headers.get("Content-Length", "0") != "0"
+        if has_body:
             self.close_connection = True  # until the body has been read
         try:
             if (result := self.server.file.dispatch(self)) is not None:
                 self.send_json(200, result)
+            if has_body and self._read_body is None:
+                self._discard_input()
         except HttpError as error:
             if error.status == 501 or (isinstance(error, UnknownImage) and self.command == "POST"):
                 self.engine.unmet.add(str(error))
@@ -252,7 +255,7 @@ class Request(WebHandler):
                 self._discard_input()
 
     def _discard_input(self) -> None:
-        """Read until the client closes. One that still sends its body would otherwise never read the error."""
+        """Read until the client closes. One that still sends its body would otherwise never read the response."""
         deadline = time.monotonic() + LINGER_S
         self.server.idle[self.connection] = True  # A new connection may evict it.
         with suppress(OSError):

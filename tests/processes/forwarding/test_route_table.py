@@ -13,6 +13,7 @@ from tests.support.run.forwarding import Run
 from tests.support.run.route_table import Route, documented_routes, send
 
 MARK = 418
+LARGE_BODY = " " * 8_000_000  # more than a socket's buffer
 
 
 def observe(run: Run, upstream: Session, route: Route, name: str, image: str) -> str:
@@ -70,6 +71,17 @@ def test_table_lists_every_route_of_the_source() -> None:
 
 
 def test_rejection_reaches_a_client_that_is_still_sending(run: Run) -> None:
-    body = " " * 8_000_000  # more than a socket's buffer
-    response, _ = send(run.session.variables["DOCKER_HOST"], "POST", "/v1.44/libpod/volumes/prune", body)
+    response, _ = send(
+        run.session.variables["DOCKER_HOST"], "POST", "/v1.44/libpod/volumes/prune", LARGE_BODY
+    )
     assert response.status == 501
+
+
+@pytest.mark.parametrize(
+    ("method", "target", "status"), [("POST", "/containers/prune", 200), ("DELETE", "/volumes/data", 204)]
+)
+def test_success_reaches_a_client_that_is_still_sending(run: Run, method, target, status) -> None:
+    """These routes ignore the body."""
+    run.client.volumes.create("data")
+    response, _ = send(run.session.variables["DOCKER_HOST"], method, f"/v1.44{target}", LARGE_BODY)
+    assert response.status == status
