@@ -147,6 +147,7 @@ class Request(WebHandler):
         try:
             if (result := self.server.file.dispatch(self)) is not None:
                 self.send_json(200, result)
+            # A relayed request does not wait here, because the relay has already shut down its input.
             if has_body and self._read_body is None:
                 self._discard_input()
         except HttpError as error:
