@@ -202,7 +202,8 @@ def test_internal_topics_are_created(kafka: Kafka) -> None:
     assert [*statuses(member.join())] == [MISSING_INTERNAL]
     assert member.settle({"sub": [0, 1]}) == {"sub": [0, 1]}
     request = MetadataRequest(topics=[MetadataRequestTopic(name=changelog)], allow_auto_topic_creation=False)
-    assert len(kafka.request(request).topics[0].partitions) == 2
+    # This broker can learn of the topic later than the coordinator.
+    eventually(lambda: len(kafka.request(request).topics[0].partitions) == 2)
     kafka.broker_info.topics.append(changelog)
 
 
