@@ -78,10 +78,16 @@ def test_rejection_reaches_a_client_that_is_still_sending(run: Run) -> None:
 
 
 @pytest.mark.parametrize(
-    ("method", "target", "status"), [("POST", "/containers/prune", 200), ("DELETE", "/volumes/data", 204)]
+    ("method", "target", "status"),
+    [
+        ("POST", "/containers/prune", 200),
+        ("DELETE", "/volumes/data", 204),
+        ("DELETE", "/networks/backend", 204),
+    ],
 )
 def test_success_reaches_a_client_that_is_still_sending(run: Run, method, target, status) -> None:
     """These routes ignore the body."""
     run.client.volumes.create("data")
+    run.client.networks.create("backend")
     response, _ = send(run.session.variables["DOCKER_HOST"], method, f"/v1.44{target}", LARGE_BODY)
     assert response.status == status
