@@ -14,6 +14,10 @@ A request waits for its pool before its buffer grows. A response's size is unkno
 crowded, requests wait before they are processed, unless their response is known to be small. A request of up to FREE_BYTES
 is never charged, so heartbeats, fetches and small writes continue under any pressure.
 
+Invariant: the pools have an order, first the pool of the request and then the pool for responses. A connection may wait for
+the second while it holds memory of the first, but holds no memory for responses while it waits for any pool. Otherwise the
+holders of two pools could wait for each other, and none would be evicted, because a waiting connection is not stalled.
+
 A few large buffers are also kept between requests, because allocating memory costs as much as receiving into it.
 """
 
@@ -156,6 +160,8 @@ class MemoryAccount:
 
     def may_grow(self, frame: Buffer, size: int, final_size: int) -> bool:
         """Return whether the buffer of an incomplete frame may grow to `size` bytes. If not, the connection waits."""
+        # All earlier responses are sent, but their reservation may remain. The order of the pools forbids waiting with it.
+        self.hold_responses(0)
         pool = self.charge_request(frame, LENGTH_BYTES)
         self.is_queued = not pool.acquire(self, size, final_size)
         return not self.is_queued

@@ -185,6 +185,25 @@ async def test_time_in_which_the_broker_is_frozen_is_not_a_stall(autojump_clock)
     assert not any(peer.reasons for peer in peers)
 
 
+async def test_pipelined_request_waits_without_the_previous_reservation(autojump_clock):
+    """The uploaders hold the pool for requests, and need the reservations that the pipeliners get before them."""
+    large = request(DESCRIBE, 90_000)
+    async with limited() as connect:
+        slow_reader = connect(capacity=0)
+        uploaders = [connect(), connect()]
+        pipeliners = [connect(), connect()]
+        slow_reader.push(request(DESCRIBE, 100, response_size=250_000))
+        for peer in uploaders:
+            peer.push(large[:-1])
+        for peer in pipeliners:
+            peer.push(request(DESCRIBE, 100) + large)
+        for peer in uploaders:
+            peer.push(large[-1:])
+        slow_reader.connection.close()
+        await trio.sleep(1)
+        assert [peer.served for peer in uploaders + pipeliners] == [1, 1, 2, 2]
+
+
 @pytest.mark.parametrize("seed", range(4))
 async def test_random_mix_of_honest_and_stalled_peers(seed, autojump_clock):
     """Memory stays bounded, every honest request is processed once, and all memory is released at the end."""
@@ -213,6 +232,10 @@ async def test_random_mix_of_honest_and_stalled_peers(seed, autojump_clock):
         while True:
             frames = sum(len(each.connection._frame or b"") for each in honest + stalled)
             assert frames <= LIMIT + 4 * largest + FREE_BYTES * len(honest + stalled)
+            for peer in honest + stalled:
+                account = peer.connection.memory
+                if account.is_queued:
+                    assert account.budget.responses.held_by(account) == 0
             await trio.sleep(0.2)
 
     async with limited() as connect, trio.open_nursery() as checks:
