@@ -15,6 +15,8 @@ import pytest
 from tests import skips
 from tests.tiers import BY_VERSION, FAST, SLOW, tier_of_path, tier_of_test
 
+pytest_plugins = ["tests.environment", "tests.seeding"]
+
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(

@@ -5,7 +5,6 @@ from __future__ import annotations
 import inspect
 import logging
 import signal
-from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -14,13 +13,6 @@ for number in {signal.SIGINT, getattr(signal, "SIGHUP", signal.SIGINT)}:  # Wind
     # A shell ignores these signals in background jobs, and the brokers that tests start would inherit that.
     if signal.getsignal(number) is signal.SIG_IGN:
         signal.signal(number, lambda *_: None)
-
-with suppress(ImportError):  # The environment of `make examples` has no Hypothesis.
-    from hypothesis import HealthCheck, settings
-
-    # By default, Hypothesis fails a test if one example takes 0.2 s, which happens on a busy machine.
-    settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
-    settings.load_profile("untimed")
 
 
 @pytest.hookimpl(tryfirst=True)

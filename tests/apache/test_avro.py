@@ -17,6 +17,7 @@ import pytest
 from pykbroker.registry.schemas import InvalidSchema, parse
 from pykbroker_conformance.harness.fetched import Unavailable
 from pykbroker_conformance.reference.kafka import QUICK_START, jars
+from tests.support.seeds import seeded_random
 
 PAIRS = int(os.environ.get("PAIRS", "1000"))
 PROGRAM = Path(__file__).parent / "java" / "AvroAnswers.java"
@@ -154,7 +155,7 @@ def our_result(case: list[str]) -> Any:
 
 
 def test_texts_and_incompatibilities_match_the_java_library() -> None:
-    generator = SchemaGenerator(random.Random(1))
+    generator = SchemaGenerator(seeded_random(1))
     cases = [[text] for text in EDGE_CASES]
     for number in range(PAIRS):
         reader = generator.schema()

@@ -15,6 +15,7 @@ from pykbroker.core.patterns import compile_pattern
 from pykbroker.text.re2_classes import POSIX_CLASSES, RARE_CASE_VARIANTS, UNICODE_CLASSES
 from pykbroker_conformance.harness.fetched import Unavailable
 from pykbroker_conformance.reference.kafka import QUICK_START, jars
+from tests.support.seeds import seeded_random
 from tests.support.wire.kafka_classes import JAVA_DIRECTORY
 from tests.support.wire.kafka_definitions import CURRENT
 
@@ -93,7 +94,7 @@ def random_texts(random: Random) -> list[str]:
 
 
 def test_generated_expressions_match_the_same_texts() -> None:
-    random = Random(1)
+    random = seeded_random(1)
     jobs = [[random_expression(random, 2), *SHORT_TEXTS, *random_texts(random)] for _ in range(ROUNDS)]
     results = compare(jobs)
     selective = [each for each in results if each and any(each) and not all(each)]
@@ -101,7 +102,7 @@ def test_generated_expressions_match_the_same_texts() -> None:
 
 
 def test_random_syntax_is_valid_in_the_same_cases() -> None:
-    random = Random(2)
+    random = seeded_random(2)
     jobs = []
     for _ in range(10 * ROUNDS):
         fragments = random.choices(FRAGMENTS.split(), k=random.randint(1, 6))

@@ -7,7 +7,6 @@ skipped if Java or the jars are missing. SEEDS=1-50 runs more seeds.
 from __future__ import annotations
 
 import os
-import random
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -19,6 +18,7 @@ from pykbroker_conformance.harness import rawwire
 from pykbroker_conformance.harness.fetched import Unavailable
 from pykbroker_conformance.reference.kafka import ZooKeeperServer
 from tests.support.processes.process import ServerProcess
+from tests.support.seeds import seeded_random
 from zk import proto, schemas
 from zk.data import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, Acl
 from zk.proto import Op
@@ -74,7 +74,7 @@ class RequestGenerator:
     """Random requests. They use few paths, so that they often affect the same znodes."""
 
     def __init__(self, seed: int, root: str) -> None:
-        self._rng, self._root = random.Random(seed), root
+        self._rng, self._root = seeded_random(seed), root
 
     def path(self, reads: bool = False) -> str:
         """Return a random path. With `reads` it is never "", which ZooKeeper reads as the root and no client sends."""
@@ -208,7 +208,7 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, str
 @pytest.mark.parametrize("seed", range(int(FIRST), int(LAST or FIRST) + 1))
 def test_responses_and_events_match_apache_zookeeper(servers: tuple[str, str], seed: int) -> None:
     root = f"/{seed}"
-    requests, rng = RequestGenerator(seed, root), random.Random(seed)
+    requests, rng = RequestGenerator(seed, root), seeded_random(seed)
     with ExitStack() as stack:
         sides = [[stack.enter_context(Session(server)) for _ in range(2)] for server in servers]
         for side in sides:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 from contextlib import closing
 
 import pytest
@@ -27,7 +26,8 @@ from kafka.errors import InvalidRequestError, KafkaConnectionError
 
 from pykbroker.server.net import pending_connections
 from pykbroker.testing import Broker
-from tests.support.processes.process import eventually
+from tests.support.seeds import seeded_random
+from tests.support.waiting import DEADLINE_MS, DEADLINE_S, eventually
 
 MIB = 1 << 20
 FAST_HEARTBEATS = {
@@ -59,7 +59,7 @@ def send(producer, topic, *values):
     errors = []
     for value in values:
         producer.produce(topic, value, on_delivery=lambda error, _: errors.append(error))
-    assert producer.flush(120) == 0
+    assert producer.flush(DEADLINE_S) == 0
     return errors
 
 
@@ -82,10 +82,12 @@ def test_producers_at_several_times_the_memory_limit_write_each_record_once(capl
     with Broker(limits) as broker:
         broker.create_topic("t")
         settings = broker.client_settings() | {"message.max.bytes": 5 * MIB, "retries": 0}
-        producers, value, errors = [Producer(settings) for _ in range(12)], os.urandom(4 * MIB), []
+        producers = [Producer(settings) for _ in range(12)]
+        value = seeded_random().randbytes(4 * MIB)
+        errors = []
         for producer in producers * 2:
             producer.produce("t", value, on_delivery=lambda error, _: errors.append(error))
-        assert [producer.flush(120) for producer in producers] == [0] * 12
+        assert [producer.flush(DEADLINE_S) for producer in producers] == [0] * 12
         assert (errors, len(broker.records("t"))) == ([None] * 24, 24)
     assert "closed the connection" not in caplog.text
 
@@ -168,7 +170,7 @@ def join(broker, group, assignors):
             "books", auto_offset_reset="earliest", **broker.client_settings("kafka-python"), **settings
         )
     ) as consumer:
-        assert consumer.poll(120_000)
+        assert consumer.poll(DEADLINE_MS)
 
 
 def test_assignments_do_not_count_towards_the_request_size(broker):

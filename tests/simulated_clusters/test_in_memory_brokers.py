@@ -5,7 +5,6 @@ from __future__ import annotations
 import gc
 import hashlib
 import os
-import random
 import subprocess
 import sys
 import threading
@@ -21,6 +20,7 @@ from pykbroker.errors import StartError
 from pykbroker.testing.simulated.client import Client
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.support.paths import ROOT
+from tests.support.seeds import seeded_random, seeded_world
 from tests.support.world.broker import broker_client, create_broker, running_broker
 from tests.support.world.client import consume, create_topic, produce
 from tests.support.world.decorators import in_world
@@ -66,7 +66,7 @@ async def registered(broker: Broker) -> set[int]:
 @pytest.mark.parametrize("how", ["stop", "kill", "crash"])
 def test_acknowledged_records_survive_a_restart(how: str) -> None:
     """With flush.messages=1 they survive a power cut too."""
-    world, rng = MemoryWorld(), random.Random(how)
+    world, rng = seeded_world(), seeded_random()
 
     async def main() -> None:
         host = world.host("a")
@@ -168,8 +168,8 @@ async def test_failed_start_leaks_nothing(world: MemoryWorld) -> None:
 
 def history(seed: int) -> str:
     """Run two brokers with a slow network and crashes, and return a digest of all results and their times."""
-    rng = random.Random(seed)
-    world = MemoryWorld(seed, delay=lambda start, end: rng.uniform(0.001, 0.2))
+    rng = seeded_random(seed)
+    world = seeded_world(seed, delay=lambda start, end: rng.uniform(0.001, 0.2))
 
     async def run_client(name: str) -> None:
         for _ in range(3):

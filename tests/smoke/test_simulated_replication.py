@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import random
 from typing import Any
 
 import pytest
 import trio
 
-from pykbroker.testing.simulated.world import MemoryWorld
+from tests.support.seeds import seeded_random, seeded_world
 from tests.support.world.cluster import NO_CRASH_DETECTION, STORE_HOST, Cluster, host_name
 from tests.support.world.decorators import on_cluster
 from wire.messages.delete_records import DeleteRecordsPartition, DeleteRecordsTopic
@@ -153,8 +152,8 @@ async def test_first_write_to_a_new_topic_does_not_wait_for_pending_follower_fet
 @pytest.mark.parametrize("seed", range(8))
 def test_only_replica_leads_again_after_a_kill(seed: int) -> None:
     """The controller may elect it before or after the restarted broker reads the metadata."""
-    rng = random.Random(seed)
-    world = MemoryWorld(seed, delay=lambda start, end: rng.uniform(0, 0.005))
+    rng = seeded_random(seed)
+    world = seeded_world(seed, delay=lambda start, end: rng.uniform(0, 0.005))
 
     async def main() -> None:
         async with Cluster.running(world) as cluster:

@@ -3,20 +3,10 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from random import Random
 
-import pytest
 import trio.testing
-
-from pykbroker.testing.simulated.world import seeded_scheduler
-
-
-@pytest.fixture(autouse=True)
-def fixed_task_order() -> Iterator[None]:
-    """Make Trio run tasks in the same order every time, in each test of a module that imports this fixture."""
-    with seeded_scheduler(0):
-        yield
 
 
 async def run_history(

@@ -23,6 +23,7 @@ from pykbroker.testing.simulated.world import MemoryWorld
 from tests.programs.acl_matrix import matrix
 from tests.programs.acl_matrix.matrix import ADMIN, Results, collect, results_by_user
 from tests.support.paths import ROOT
+from tests.support.seeds import seeded_world
 from tests.support.world.broker import PATHS
 
 NEWEST, WITH_ZOOKEEPER = "4.4.0", "3.9.2"
@@ -67,7 +68,7 @@ class InMemoryBroker(matrix.Broker):
 
 def run_matrix(tested_versions: Callable[[str], set[int]]) -> Results:
     """Run the matrix against a new pykbroker."""
-    world = MemoryWorld()
+    world = seeded_world()
     config = BrokerConfig(TEST_DEFAULTS | AUTHORIZER)
     broker = Broker(config, PATHS, world.host("b").world, wrappers=[client_id_as_principal])
     results: Results = {}

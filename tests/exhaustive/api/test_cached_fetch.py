@@ -33,7 +33,8 @@ from tests.support.handlers.handler_client import (
     encode_request,
 )
 from tests.support.handlers.storage_broker import NOW_MS, StorageBroker, append_batch, topic, topic_id
-from tests.support.random_histories import fixed_task_order, run_history  # noqa: F401
+from tests.support.random_histories import run_history
+from tests.support.seeds import seeded_random
 from wire.errors import ErrorCode
 from wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic
 from wire.records.batch import TRANSACTIONAL_BIT
@@ -229,7 +230,7 @@ class History:
 def run(test: Any, seed: int = 0, partitions: int = PARTITIONS) -> None:
     async def main() -> None:
         async with trio.open_nursery() as nursery:
-            history = History(Random(seed), nursery, partitions)
+            history = History(seeded_random(seed), nursery, partitions)
             await test(history)
             nursery.cancel_scope.cancel()
         while Client.opened:

@@ -2,7 +2,6 @@
 
 import logging
 from collections import Counter
-from random import Random
 
 import pytest
 import trio
@@ -12,8 +11,8 @@ from pykbroker.core.security.acls import AclFilter
 from pykbroker.metrics.traffic import TopicTraffic
 from pykbroker.testing.fault_injection.faults import Faults
 from pykbroker.testing.requests import Requests
-from pykbroker.testing.simulated.world import MemoryWorld
 from tests.support.handlers.quota_requests import quota_entry
+from tests.support.seeds import seeded_random, seeded_world
 from tests.support.world.broker import running_broker
 from tests.support.world.client import batch_of, connect, create_topic, topic_data
 from wire.messages.create_acls import AclCreation
@@ -36,7 +35,7 @@ class History:
 
     def __init__(self, seed, broker, faults, client, other):
         self.rng, self.broker, self.faults, self.client, self.other = (
-            Random(seed),
+            seeded_random(seed),
             broker,
             faults,
             client,
@@ -124,7 +123,7 @@ class History:
 
 
 def observe(seed, codec, caplog):
-    world, requests, observed, cached = MemoryWorld(), Requests(), {}, Counter()
+    world, requests, observed, cached = seeded_world(), Requests(), {}, Counter()
     faults = Faults(requests)
     wrappers = [
         faults.wrap_handler,

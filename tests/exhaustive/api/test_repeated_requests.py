@@ -19,6 +19,7 @@ from pykbroker.server.cluster import response_cache
 from pykbroker.server.partitions.record_deletion import delete_records
 from tests.support.handlers.dispatch_server import Server, closing, metadata_frame, produce_frame
 from tests.support.handlers.storage_broker import batch, topic, topic_id
+from tests.support.seeds import seeded_random
 from wire.messages.metadata import MetadataResponse
 from wire.messages.produce import ProduceRequest
 
@@ -33,7 +34,7 @@ def learns_every_request(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize("version", range(3, LATEST + 1))
 def test_produce_is_the_same_with_construct(tmp_path: Path, version: int) -> None:
-    rng = random.Random(version)
+    rng = seeded_random(version)
     values = [batch(b"x" * size) for size in (1, 100, 20_000)] + [b"", None]
     frames = [
         produce_frame(
@@ -83,7 +84,7 @@ def test_produce_sees_topic_changes_between_requests(tmp_path: Path, version: in
     frames = [produce_frame(("t", 0, each), version=version) for each in batches]
     responses = []
     for uses_construct in (False, True):
-        rng, generation = random.Random(version), 0
+        rng, generation = seeded_random(version), 0
         server = Server(tmp_path / str(uses_construct), uses_construct)
         responses.append([])
         with closing(server):
@@ -98,7 +99,7 @@ def test_produce_sees_topic_changes_between_requests(tmp_path: Path, version: in
 
 @pytest.mark.parametrize("version", [3, 8, 9, LATEST])
 def test_damaged_produce_is_treated_the_same_with_construct(tmp_path: Path, version: int) -> None:
-    rng = random.Random(version)
+    rng = seeded_random(version)
     frame = produce_frame(("t", 0, batch(b"x" * 200)), version=version)
     fast, normal = Server(tmp_path / "short"), Server(tmp_path / "anew", uses_construct=True)
     with closing(fast, normal):

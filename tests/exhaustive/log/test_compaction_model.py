@@ -7,7 +7,6 @@ Tombstones remain until their delete horizon.
 
 from __future__ import annotations
 
-import random
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
@@ -19,6 +18,7 @@ from pykbroker.log.log import Log
 from pykbroker.testing.simulated.disk import MemoryDisk, MemoryFile
 from tests.support.log.compacting import compact
 from tests.support.log.log_contents import records_of
+from tests.support.seeds import seeded_random
 from wire.records.batch import Codec
 from wire.records.record import Record, build_batch
 
@@ -228,7 +228,7 @@ def test_crash_at_any_step_of_a_pass_loses_no_data(
     history._record_tombstones(end)
     history.log.abandon()
     if power_cut:
-        history.disk = history.disk.after_crash(random.Random(seed))
+        history.disk = history.disk.after_crash(seeded_random(seed))
     history.reopen(clean=False)
     assert history.log.log_end_offset == end
     assert not [name for name in history.disk.names if name.endswith((".cleaned", ".swap", ".deleted"))]

@@ -14,7 +14,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import count
-from random import Random
 
 import pytest
 
@@ -28,6 +27,7 @@ from pykbroker.log.segments.file_pool import FilePool
 from pykbroker.testing.simulated.disk import MemoryDisk, failure
 from tests.support.log.compacting import compact
 from tests.support.log.log_contents import batches_of, records_of
+from tests.support.seeds import seeded_random
 from wire.records.batch import TRANSACTIONAL_BIT
 from wire.records.markers import EndMarker, build_marker
 from wire.records.record import Record, build_batch
@@ -115,7 +115,7 @@ def committed(log: Log) -> Iterator[Record]:
 
 class History:
     def __init__(self, seed: int) -> None:
-        self.rng = rng = Random(seed)
+        self.rng = rng = seeded_random(seed)
         settings = TopicSettings(
             segment_bytes=rng.choice((300, 700)),
             index_interval_bytes=90,

@@ -6,7 +6,6 @@ list that includes every flushed record.
 
 from __future__ import annotations
 
-import random
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -21,6 +20,7 @@ from pykbroker.log.batches.validate import AppendOrigin, ValidatedBatch, header_
 from pykbroker.log.log import Log
 from pykbroker.log.retention.decisions import delete_old_segments
 from pykbroker.log.segments.timestamp_search import TimestampOffset
+from tests.support.seeds import seeded_random
 from wire.errors import ErrorCode
 from wire.records.batch import Codec, iterate_batches, verify_crc
 from wire.records.record import Record, build_batch, read_records
@@ -242,7 +242,7 @@ def test_flushed_records_survive_a_power_cut(
     new_disk: Callable[[], Any], open_log: Callable[..., Log], operations: list[Any], seed: int
 ) -> None:
     """A power cut keeps any part of the unflushed data. The log recovers a prefix and accepts appends again."""
-    rng = random.Random(seed)
+    rng = seeded_random(seed)
     history = History(new_disk(), open_log)
     for name, *arguments in operations:
         if name not in ("truncate", "advance", "close", "kill"):
@@ -268,7 +268,7 @@ def test_max_timestamp_search_finds_the_first_record_with_that_timestamp(
     """This is ListOffsets with timestamp -3 (KIP-734). The record can be inside a compressed batch."""
     history = History(disk, open_log)
     assert history.log.search_max_timestamp().finish() is None
-    rng = random.Random(5)
+    rng = seeded_random(5)
     for _ in range(60):
         history.append(rng.randint(1, 6), rng.choice(list(Codec)), rng.randint(-1, 60))
         found = history.log.search_max_timestamp().finish()

@@ -15,6 +15,7 @@ from pykbroker.log.log import Log
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.log.compacting import compact
 from tests.support.log.log_contents import MAX_OFFSET, records_of
+from tests.support.seeds import seeded_random
 from wire.records.batch import TRANSACTIONAL_BIT, Codec
 from wire.records.markers import EndMarker, build_marker
 from wire.records.record import Record, build_batch
@@ -66,7 +67,7 @@ def test_full_recovery_returns_a_prefix_of_the_records(
     files, records = original
     for seed in range(SEEDS):
         in_segment = seed % 2 == 0
-        disk = damaged_disk(files, Random(seed), in_segment)
+        disk = damaged_disk(files, seeded_random(seed), in_segment)
         log = Log.open(disk, "/d/t-0", "t", 0, SETTINGS, 1000)
         found = records_of(log)
         # The checksum does not cover the base offset, so a batch can end up at a higher one.
@@ -84,7 +85,7 @@ def test_damage_after_a_clean_shutdown_raises_only_expected_errors(
     files, _ = original
     errors = 0
     for seed in range(SEEDS):
-        disk = damaged_disk(files, Random(seed), segments=seed % 4 > 0)
+        disk = damaged_disk(files, seeded_random(seed), segments=seed % 4 > 0)
         extent_of(disk, "/d/t-0")
         settings = TopicSettings(
             segment_bytes=600, cleanup_policy=("compact",), min_cleanable_dirty_ratio=0.0

@@ -8,7 +8,6 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from random import Random
 
 import pytest
 
@@ -17,6 +16,7 @@ from pykbroker.log.log import Log
 from pykbroker.log.segments.segment import CorruptSegmentError
 from pykbroker.testing.simulated.disk import MemoryDisk, MemoryFile
 from tests.programs.simulation.log_model import Batch, inconsistencies, stored_batches
+from tests.support.seeds import seeded_random
 from wire.records.batch import HEADER_SIZE, PREFIX, TRANSACTIONAL_BIT, read_header
 from wire.records.markers import EndMarker, build_marker
 from wire.records.record import Record, build_batch
@@ -40,7 +40,7 @@ class History:
     """A log, its batches, and the offsets in its checkpoints."""
 
     def __init__(self, seed):
-        self.rng = rng = Random(seed)
+        self.rng = rng = seeded_random(seed)
         self.has_gaps = rng.random() < 0.4
         self.settings = TopicSettings(
             segment_bytes=rng.choice((1500, 8000, 1 << 30)),

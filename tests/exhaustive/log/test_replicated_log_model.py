@@ -24,6 +24,7 @@ from pykbroker.log.state.epochs import UNDEFINED, common_end, diverges
 from pykbroker.log.state.producers import RETAINED_BATCHES
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.log.log_contents import MAX_OFFSET, batches_of
+from tests.support.seeds import seeded_random
 from wire.errors import ErrorCode
 from wire.records.batch import TRANSACTIONAL_BIT, iterate_batches
 from wire.records.markers import EndMarker, build_marker
@@ -191,7 +192,7 @@ class History:
     """A leader and a follower. `events` counts the situations that the histories are meant to reach."""
 
     def __init__(self, seed: int, events: Counter[str]) -> None:
-        self.rng, self.events = Random(seed), events
+        self.rng, self.events = seeded_random(seed), events
         settings = TopicSettings(
             segment_bytes=self.rng.choice((400, 1_500, 1_000_000)), index_interval_bytes=150, retention_ms=-1
         )

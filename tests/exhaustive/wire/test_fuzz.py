@@ -9,7 +9,6 @@ import re
 import subprocess
 import sys
 from itertools import count
-from random import Random
 from typing import Any
 
 import pytest
@@ -17,12 +16,13 @@ import pytest
 from tests.programs.fuzzing import protocol as fuzz
 from tests.programs.fuzzing.protocol import FuzzFailure, run
 from tests.support.paths import ROOT
+from tests.support.seeds import derived_seed, seeded_random
 from tests.support.wire.frame_mutations import MUTATIONS
 from tests.support.wire.fuzz_targets import TARGETS, Disagreement, Target, ValidFrame, fuzz_frame
 from wire.errors import WireError
 
 FRAMES = {"requests": 36_000, "responses": 33_000, "stored": 16_000, "records": 10_000, "stream": 5_000}
-SEED = 20
+SEED = derived_seed(20)
 PLAIN = [ValidFrame(None, 0, bytes(range(n))) for n in (1, 20, 200)]
 
 pytestmark = pytest.mark.skipif(
@@ -76,7 +76,7 @@ def test_seed_and_number_determine_the_frame() -> None:
 
 @pytest.mark.parametrize("mutation", MUTATIONS, ids=lambda mutation: mutation.__name__)
 def test_every_mutation_changes_the_frame_and_accepts_an_empty_one(mutation: Any) -> None:
-    random = Random(1)
+    random = seeded_random(1)
     changed = 0
     for _ in range(50):
         out = bytearray(PLAIN[1].data)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable
-from random import Random
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.support.cost_counters import at_most_lines, peak_bytes
+from tests.support.seeds import seeded_random
 from tests.support.wire.malformed_messages import HUGE_DECLARED_SIZES
 from tests.support.wire.message_samples import MESSAGES, versions
 from wire.errors import WireError
@@ -48,9 +48,9 @@ def test_large_malformed_message_is_not_reparsed_for_an_explanation(monkeypatch:
 
 
 @given(st.binary(max_size=200), st.integers(0, 2**32 - 1))
-@settings(max_examples=150, database=None)
+@settings(max_examples=150)
 def test_any_bytes_parse_or_raise_wire_error(data: bytes, seed: int) -> None:
-    random = Random(seed)
+    random = seeded_random(seed)
     for _ in range(10):
         message = random.choice(MESSAGES)
         try:

@@ -15,7 +15,7 @@ import pytest
 import trio
 
 from pykbroker.testing.simulated.disk import MemoryDisk
-from pykbroker.testing.simulated.world import MemoryWorld
+from tests.support.seeds import seeded_random, seeded_world
 from tests.support.zk.durability import AppliedStates, ObservedDisk, flushed_copy
 from tests.support.zk.standalone_server import SECRET, Network, StandaloneServer
 from zk.data import Stat
@@ -124,7 +124,7 @@ def test_every_acknowledged_write_and_snapshot_is_recoverable(
     # Rolling the log is the delicate step, so nothing may delay a snapshot that is due.
     monkeypatch.setattr("zk.database.SNAPSHOT_PAUSE_S", 0)
     monkeypatch.setattr("zk.database.SNAPSHOT_TREE_DIVISOR", 1_000)
-    rng, acknowledged = random.Random(seed), set[str]()
+    rng, acknowledged = seeded_random(seed), set[str]()
 
     async def main() -> None:
         disk: MemoryDisk = ObservedDisk()
@@ -136,5 +136,5 @@ def test_every_acknowledged_write_and_snapshot_is_recoverable(
             assert process.next_disk is not None
             disk = process.next_disk
 
-    MemoryWorld(seed).run(main)
+    seeded_world(seed).run(main)
     assert len(acknowledged) > PROCESSES

@@ -1,6 +1,5 @@
 """Real containers reach the brokers. Here each proxy is a process with its own loopback address instead of a container."""
 
-import os
 import socket
 import subprocess
 import sys
@@ -23,14 +22,14 @@ from pykbroker.run.forwarding.proxy import ProxyStream, proxy_container
 from pykbroker.run.forwarding.proxy_image import PUBLIC_IMAGE, ProxyImage, pack_python, provide_image
 from pykbroker.run.forwarding.upstream import Upstream
 from pykbroker.web.web_server import HttpError
-from tests.support.processes.process import eventually
 from tests.support.run.containers import APACHE, CONFLUENT, host_port, start
 from tests.support.run.forwarding import Run, replace_route
+from tests.support.seeds import seeded_random
+from tests.support.waiting import DEADLINE_S, eventually
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs several loopback addresses and ldd")
 
 METADATA_V1 = bytes.fromhex("0000000e 0003 0001 00000007 ffff 00000000")
-WAIT_S = 100
 
 
 @pytest.fixture
@@ -117,12 +116,12 @@ def test_each_side_gets_addresses_that_work_for_it(client: DockerClient, dns: di
     with socket.create_connection((dns["zk"], port)) as connection:
         connection.sendall(b"srvr")
         assert connection.recv(9, socket.MSG_WAITALL) == b"Zookeeper"
-    with socket.create_connection((dns["one"], port), WAIT_S, ("127.0.1.1", 0)) as outsider:
+    with socket.create_connection((dns["one"], port), DEADLINE_S, ("127.0.1.1", 0)) as outsider:
         assert outsider.recv(1) == b""
     two.kill()
-    eventually(lambda: "two" not in dns, WAIT_S)
+    eventually(lambda: "two" not in dns)
     two.start()
-    eventually(lambda: "two" in dns, WAIT_S)
+    eventually(lambda: "two" in dns)
 
 
 def test_script_probes_the_ports_of_real_containers(client: DockerClient, dns: dict, port: int) -> None:
@@ -155,10 +154,10 @@ def test_stalled_connection_neither_blocks_others_nor_loses_data() -> None:
             sockets.append(outer)
         threading.Thread(target=list, args=(end.frames(),), daemon=True).start()
     sender, other_sender, receiver, other_receiver = sockets
-    data = os.urandom(4 * 1024 * 1024)
+    data = seeded_random().randbytes(4 * 1024 * 1024)
     sending = threading.Thread(target=sender.sendall, args=(data,), daemon=True)
     sending.start()
-    eventually(lambda: ends[1].channels[0].received.qsize() >= tunnel.WINDOW - 1, WAIT_S)
+    eventually(lambda: ends[1].channels[0].received.qsize() >= tunnel.WINDOW - 1)
     other_sender.sendall(b"x")
     assert other_receiver.recv(1) == b"x"
     assert sending.is_alive()
@@ -166,7 +165,7 @@ def test_stalled_connection_neither_blocks_others_nor_loses_data() -> None:
         assert file.read(len(data)) == data
     for each in sockets:
         each.close()
-    eventually(lambda: not any(each.channels for each in ends), WAIT_S)
+    eventually(lambda: not any(each.channels for each in ends))
     streams[0].shutdown(socket.SHUT_RDWR)
     for each in streams:
         each.close()

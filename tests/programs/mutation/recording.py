@@ -20,10 +20,10 @@ from tests.support.paths import ROOT
 OUTPUT_VARIABLE = "MUTATION_RECORDING"
 
 
-def make_hypothesis_repeatable() -> None:
-    """Make Hypothesis generate the same examples in every run, and skip the shrinking of a failing one."""
+def skip_hypothesis_shrinking() -> None:
+    """Make Hypothesis report the first failing example as it is."""
     phases = (Phase.explicit, Phase.generate)
-    settings.register_profile("mutation", settings.default, derandomize=True, phases=phases)
+    settings.register_profile("mutation", settings.default, phases=phases)
     settings.load_profile("mutation")
 
 
@@ -41,7 +41,7 @@ class Recorder:
         self._coverage.start()
 
     def pytest_sessionstart(self) -> None:
-        make_hypothesis_repeatable()
+        skip_hypothesis_shrinking()
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> Iterator[object]:

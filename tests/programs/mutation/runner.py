@@ -27,7 +27,7 @@ import pytest
 from _pytest.runner import runtestprotocol
 
 from tests.programs.mutation.coverage_map import PYTEST_OPTIONS
-from tests.programs.mutation.recording import make_hypothesis_repeatable
+from tests.programs.mutation.recording import skip_hypothesis_shrinking
 from tests.programs.mutation.results import Mutant
 
 # pytest warns that it cannot rewrite the assertions of the preloaded plugins.
@@ -175,7 +175,7 @@ class _OrderedRun:
         self._write(None)
 
     def pytest_sessionstart(self) -> None:
-        make_hypothesis_repeatable()
+        skip_hypothesis_shrinking()
 
     def pytest_collectreport(self, report: pytest.CollectReport) -> None:
         if report.failed:

@@ -13,6 +13,7 @@ from pykbroker.server.partitions.partition import Partition
 from pykbroker.testing.simulated.client import Client
 from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.world import MemoryWorld
+from tests.support.seeds import seeded_world
 from tests.support.world.broker import running_broker
 from tests.support.world.client import connect
 from tests.support.world.decorators import in_world
@@ -82,7 +83,7 @@ def test_restart_after_a_kill_writes_the_remaining_markers(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """No late marker may end the next transaction."""
-    world = MemoryWorld()
+    world = seeded_world()
     host = world.host("a")
     disks: list[MemoryDisk] = []
     append_marker = Partition.append_marker
@@ -127,7 +128,7 @@ def test_restart_after_a_kill_writes_the_remaining_markers(
     assert len(disks) == PARTITIONS
     # A broker that starts from such a disk writes the missing markers.
     for disk in (disks[0], disks[MAX_INLINE_MARKERS], disks[-1]):
-        world = MemoryWorld()
+        world = seeded_world()
         host = world.host("a")
         host.disk = disk
         host.kill()

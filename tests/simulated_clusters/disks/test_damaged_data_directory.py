@@ -18,6 +18,7 @@ from pykbroker.errors import StartError
 from pykbroker.testing.simulated.client import Client
 from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.world import MemoryWorld
+from tests.support.seeds import seeded_world
 from tests.support.world.broker import broker_client
 from tests.support.world.client import fetch, new_topic, send_batch
 from wire.errors import ErrorCode
@@ -57,7 +58,7 @@ DAMAGES: dict[str, Callable[[MemoryDisk, str], None]] = {
 @cache
 def populated_disk(clean: bool) -> MemoryDisk:
     """Return the disk of a broker that wrote several kinds of data, and was then stopped or killed."""
-    world = MemoryWorld()
+    world = seeded_world()
     host = world.host("a")
 
     async def main() -> None:
@@ -129,7 +130,7 @@ def test_damaged_file_does_not_affect_other_partitions(damage: str, clean: bool)
         data = bytes(populated_disk(clean).names[path].data)
         if (damage == "zeros" and not any(data)) or (damage in ("empty", "half") and not data):
             continue  # The file would be unchanged.
-        world = MemoryWorld()
+        world = seeded_world()
         host = world.host("a")
         host.disk = populated_disk(clean).after_kill()
         DAMAGES[damage](host.disk, path)
@@ -174,7 +175,7 @@ LEFTOVERS = (
 @pytest.mark.parametrize("directory", [True, False])
 def test_leftover_and_foreign_files_do_not_affect_other_partitions(directory: bool) -> None:
     for name in LEFTOVERS:
-        world = MemoryWorld()
+        world = seeded_world()
         host = world.host("a")
         host.disk = populated_disk(False).after_kill()
         path = f"/data/{name}"

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import random
-
 import pytest
 import trio
 
-from pykbroker.testing.simulated.world import MemoryWorld
+from tests.support.seeds import seeded_random, seeded_world
 from tests.support.world.broker import broker_client, running_broker
 from tests.support.world.client import connect, consume, create_topic, produce
 
@@ -17,8 +15,8 @@ TOPICS = ("t0", "t1", "t2")
 @pytest.mark.parametrize("seed", range(4))
 def test_acknowledged_records_survive_random_restarts(seed: int) -> None:
     """Three producers write during six runs of the broker, each of which ends in one of the three ways."""
-    rng = random.Random(seed)
-    world = MemoryWorld(seed, delay=lambda start, end: rng.uniform(0, 0.02))
+    rng = seeded_random(seed)
+    world = seeded_world(seed, delay=lambda start, end: rng.uniform(0, 0.02))
     host = world.host("a")
     acknowledged: dict[str, dict[int, bytes]] = {topic: {} for topic in TOPICS}
     settings = {

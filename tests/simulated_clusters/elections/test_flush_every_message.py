@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import random
-
 import pytest
 import trio
 
 from pykbroker.server.partitions.partition import Partition
+from tests.support.seeds import seeded_random
 from tests.support.world.cluster import UNLIMITED_RETENTION, Cluster
 from tests.support.world.decorators import on_cluster
 from wire.errors import ErrorCode
@@ -20,7 +19,7 @@ SETTINGS = UNLIMITED_RETENTION | {"log.flush.interval.messages": "1"}
 @pytest.mark.parametrize("seed", range(6))
 @on_cluster(SETTINGS, delay_s=0.001)
 async def test_acknowledged_records_survive_a_power_cut_of_all_brokers(cluster: Cluster, seed: int) -> None:
-    rng = random.Random(seed)
+    rng = seeded_random(seed)
     await cluster.create_topic("t")
     values = [b"%d" % number for number in range(5)]
     for value in values:

@@ -11,7 +11,7 @@ from contextlib import suppress
 import pytest
 import trio
 
-from pykbroker.testing.simulated.world import MemoryWorld
+from tests.support.seeds import seeded_random, seeded_world
 from tests.support.world.client import batch_of
 from tests.support.world.cluster import UNLIMITED_RETENTION, Cluster
 from tests.support.world.voters import VotingCluster
@@ -89,9 +89,9 @@ async def inject_and_recover(cluster: Cluster, fault: str, victim: int, rng: ran
 
 @pytest.mark.parametrize("seed", range(8))
 def test_writes_resume_promptly_after_any_single_node_fault(seed: int) -> None:
-    rng = random.Random(seed)
+    rng = seeded_random(seed)
     longest_delay_s = rng.choice(DELAYS_S)
-    world = MemoryWorld(seed, lambda start, end: rng.uniform(0, longest_delay_s))
+    world = seeded_world(seed, lambda start, end: rng.uniform(0, longest_delay_s))
 
     async def main() -> None:
         async with VotingCluster.running(

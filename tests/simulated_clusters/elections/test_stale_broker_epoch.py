@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import random
-
 import trio
 
+from tests.support.seeds import seeded_random
 from tests.support.world.admin import create_topic_without_controller
 from tests.support.world.cluster import Cluster
 from tests.support.world.decorators import on_cluster
@@ -35,7 +34,7 @@ async def test_follower_that_lost_its_tail_is_not_added_to_the_isr(cluster: Clus
     await cluster.wait_until(lambda: replica.log.log_end_offset == len(values))
     await trio.sleep(1)
     # It loses its tail, and restarts after its session has expired.
-    cluster.kill(follower, random.Random(1))
+    cluster.kill(follower, seeded_random(1))
     await trio.sleep(10)
     cluster.block_link(leader, follower)
     await cluster.start(follower)

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import random
-
 import trio
 
 from pykbroker.testing.simulated.sockets import MemoryTransport
 from pykbroker.testing.simulated.world import MemoryWorld
+from tests.support.seeds import seeded_random
 from tests.support.world.admin import create_topic_led_by
 from tests.support.world.client import batch_of
 from tests.support.world.cluster import NO_CRASH_DETECTION, Cluster
@@ -89,7 +88,7 @@ async def test_startup_waits_for_an_old_session_that_a_delayed_request_extends(
         await cluster.brokers[victim].store.exists("/")
     cluster.host(victim).disk.open("/data/zk.session").fsync()
     cluster.host(victim).disk.sync_directory("/data")
-    cluster.kill(victim, random.Random(1))
+    cluster.kill(victim, seeded_random(1))
     await cluster.start(victim)
 
 

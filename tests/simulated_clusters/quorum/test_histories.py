@@ -7,6 +7,7 @@ import os
 import pytest
 
 from tests.programs.simulation.quorum.histories import run
+from tests.support.seeds import derived_seed
 
 FIRST, _, LAST = os.environ.get("SEEDS", "1-16").partition("-")
 SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)
@@ -14,4 +15,4 @@ SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_history_keeps_the_invariants(seed: int) -> None:
-    assert run(seed).acknowledged
+    assert run(derived_seed(seed)).acknowledged

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import random
-
 import pytest
 import trio
 
+from tests.support.seeds import seeded_random
 from tests.support.zk.simulated_ensemble import Ensemble, Server, damage_log, with_ensemble
 from zk.ensemble.quorum import is_quorum
 from zk.operations import Create
@@ -73,7 +72,7 @@ async def test_provisional_server_does_not_help_an_outdated_one_to_lead(
     if loss == "replaced":
         one.replace_disk()
     elif loss == "damaged":
-        damage_log(one, random.Random(1))
+        damage_log(one, seeded_random(1))
     else:
         one.disk.atomic_write("/zk/version-2/membership", b"[1, 2, 3, 4, 5]")
     ensemble.start(one, outdated)

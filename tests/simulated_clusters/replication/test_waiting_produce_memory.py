@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import gc
-import random
 import tracemalloc
 
 import pytest
@@ -11,6 +10,7 @@ import trio
 
 from pykbroker.core.security.acls import DENY
 from pykbroker.server.net import connection, memory_budget
+from tests.support.seeds import seeded_random
 from tests.support.world.acls import AUTHORIZER, WRITE, create_acls, topic_acl
 from tests.support.world.admin import TOPIC, alter_config, create_topic_on
 from tests.support.world.client import topic_data
@@ -53,7 +53,7 @@ async def test_records_are_freed_once_they_are_in_the_log(cluster, size, codec, 
     await create_topic_on(cluster, "t", LEADER, FOLLOWER)
     await create_acls(cluster, LEADER, topic_acl("denied", WRITE, permission=DENY, principal="User:*"))
     await cluster.produce("t", b"first")
-    value = random.Random(0).randbytes(size)
+    value = seeded_random(0).randbytes(size)
     data = [topic_data("t", build_batch([Record(0, cluster.record_time_ms(), None, value)], codec=codec))]
     if other_topic == "compacted":  # A worker thread rejects this batch, because it has no key.
         await create_topic_on(cluster, other_topic, LEADER, FOLLOWER)

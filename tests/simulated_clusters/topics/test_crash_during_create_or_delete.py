@@ -10,6 +10,7 @@ import trio
 
 from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.world import MemoryWorld
+from tests.support.seeds import seeded_world
 from tests.support.world.broker import broker_client
 from tests.support.world.client import consume, create_topic, produce
 from tests.support.world.crash_points import crash_points
@@ -20,7 +21,7 @@ PARTITIONS = 3
 
 def crashed_disks(api: str, power_cut: bool) -> list[MemoryDisk]:
     """Return the disks of a broker that has the topic `kept` and crashed while it created or deleted `t`."""
-    world = MemoryWorld()
+    world = seeded_world()
     host = world.host("a")
 
     async def main() -> list[MemoryDisk]:
@@ -58,7 +59,7 @@ def test_topic_exists_completely_or_not_at_all_after_a_crash(api: str, power_cut
     assert len(disks) > PARTITIONS
     seen = set()
     for disk in disks:
-        world = MemoryWorld()
+        world = seeded_world()
         host = world.host("a")
         host.disk = disk
         host.kill()

@@ -11,6 +11,7 @@ import trio
 from pykbroker.config.paths import DataPaths
 from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.world import Host, MemoryWorld
+from tests.support.seeds import seeded_world
 from tests.support.world.broker import broker_client
 from tests.support.world.client import consume, create_topic, produce
 from tests.support.world.crash_points import crash_points
@@ -45,7 +46,7 @@ def log_paths(disk: MemoryDisk) -> list[str]:
 
 def crashed_disks(topic: str, power_cut: bool) -> tuple[list[MemoryDisk], str]:
     """Return the disks of a broker that crashed while it moved a log, and the destination of the move."""
-    world = MemoryWorld()
+    world = seeded_world()
     host = world.host("a")
 
     async def main() -> tuple[list[MemoryDisk], str]:
@@ -74,7 +75,7 @@ def test_log_is_complete_and_in_one_directory_after_a_crash(topic: str, power_cu
     assert len(disks) > 3
     moved = 0
     for disk in disks:
-        world = MemoryWorld()
+        world = seeded_world()
         host = world.host("a")
         host.disk = disk
         host.kill()

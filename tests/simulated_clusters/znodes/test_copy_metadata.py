@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import random
-
 import pytest
 import trio
 
@@ -12,6 +10,7 @@ from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.znodes import COPY_BEGUN
 from pykbroker.errors import StartError
 from pykbroker.testing.simulated.world import MemoryWorld
+from tests.support.seeds import seeded_random
 from tests.support.world.broker import broker_client
 from tests.support.world.client import consume, produce
 from tests.support.world.cluster import UNLIMITED_RETENTION, Cluster
@@ -60,7 +59,7 @@ async def test_metadata_is_copied_from_zookeeper_to_a_directory_and_back(cluster
 async def test_interrupted_copy_can_be_repeated(cluster: Cluster) -> None:
     await cluster.create_topic("t", replicas=1)
     await cluster.stop(0)
-    world, rng, attempts = cluster.host(0).world, random.Random(1), 0
+    world, rng, attempts = cluster.host(0).world, seeded_random(1), 0
     await copy(ZOOKEEPER, "/kept", world, DEFAULTS)
     expected = await data_below(cluster)
     while True:

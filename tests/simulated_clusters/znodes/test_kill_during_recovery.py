@@ -13,6 +13,7 @@ import trio
 from pykbroker.errors import StartError
 from pykbroker.testing.simulated.disk import MemoryDisk, MemoryFile
 from pykbroker.testing.simulated.world import Host, MemoryWorld
+from tests.support.seeds import seeded_world
 from tests.support.world.broker import broker_client, restore_metadata, running_broker
 from tests.support.world.client import consume, create_topic, partition_counts, produce
 from tests.support.world.decorators import in_world
@@ -57,7 +58,7 @@ async def check_topics(host: Host) -> None:
 
 @pytest.mark.parametrize(("is_lost", "has_copy"), [(True, True), (True, False), (False, True)])
 def test_recovery_resumes_after_a_kill_at_any_write(is_lost: bool, has_copy: bool) -> None:
-    world = MemoryWorld()
+    world = seeded_world()
 
     async def main() -> int:
         host = world.host("a")
@@ -95,7 +96,7 @@ def test_full_disk_during_recovery_fails_startup_without_damage(is_lost: bool) -
         return is_started
 
     for writes in range(100):
-        world = MemoryWorld()
+        world = seeded_world()
         if world.run(main, writes):
             return
     raise AssertionError("the broker never started")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import random
 from contextlib import suppress
 from typing import Any
 
@@ -15,6 +14,7 @@ from pykbroker.core.cluster.znodes import BROKER_TOPICS
 from pykbroker.errors import StartError
 from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.world import Host, MemoryWorld
+from tests.support.seeds import seeded_random
 from tests.support.world.broker import broker_client, create_broker, restore_metadata, running_broker
 from tests.support.world.client import (
     connect,
@@ -175,7 +175,7 @@ async def test_backup_from_seconds_ago_is_outdated(world: MemoryWorld, power_cut
         await produce(client, "last", b"1")
         await trio.sleep(5)
         if power_cut:
-            host.crash(random.Random(0))
+            host.crash(seeded_random(0))
         restore_metadata(host, copy)
     async with broker_client(host, settings) as client:
         assert await partition_counts(client) == {"first": 1, "last": 1}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import trio
 
 from pykbroker.testing.simulated.world import MemoryWorld
+from tests.support.seeds import seeded_world
 from tests.support.world.cluster import STORE_HOST, Cluster
 from zk.data import KeeperState
 
@@ -31,5 +32,5 @@ async def main(world: MemoryWorld) -> None:
 
 
 def test_broker_watches_registrations_again_after_two_session_expiries() -> None:
-    world = MemoryWorld(delay=lambda _start, _end: 0.1)
+    world = seeded_world(delay=lambda _start, _end: 0.1)
     world.run(main, world)

@@ -1,4 +1,4 @@
-"""Runs a Hypothesis state machine with the same examples on every run."""
+"""Runs a Hypothesis state machine without shrinking a failing history."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ def run_state_machine(machine: type[RuleBasedStateMachine], examples: int) -> No
         settings=settings(
             max_examples=examples,
             stateful_step_count=30,
-            derandomize=True,
             phases=(Phase.generate,),
             suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large],
         ),

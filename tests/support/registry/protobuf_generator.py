@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import itertools
-from random import Random
+
+from tests.support.seeds import seeded_random
 
 STRINGS = [
     '""',
@@ -59,7 +60,7 @@ OPTIONS_FILE = f"""
 
 class FileGenerator:
     def __init__(self, seed: int) -> None:
-        self._random = Random(seed)
+        self._random = seeded_random(seed)
         self._ids = itertools.count(1)
         self._is_proto3 = self._random.random() < 0.5
         self._package = f"acme.p{seed}"

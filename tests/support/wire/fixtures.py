@@ -1,15 +1,15 @@
-"""A seeded `random` fixture. A failure prints the seed, and `SEED=... make test` repeats it."""
+"""The `random` fixture, whose sequence depends on SEED and on the test's name."""
 
 from __future__ import annotations
 
-import os
-from random import Random, SystemRandom
+import zlib
+from random import Random
 
 import pytest
 
+from tests.support.seeds import seeded_random
+
 
 @pytest.fixture
-def random() -> Random:
-    seed = int(os.environ.get("SEED") or SystemRandom().getrandbits(32))
-    print(f"SEED={seed}")
-    return Random(seed)
+def random(request: pytest.FixtureRequest) -> Random:
+    return seeded_random(zlib.crc32(request.node.name.encode()))

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import os
-import random
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
 from pykbroker.testing.simulated.disk import MemoryDisk
+from tests.support.seeds import seeded_random
 
 # Each power cut keeps a random part of the unflushed data. This many are simulated at each point.
 POWER_CUTS = int(os.environ.get("POWER_CUTS", "3"))
@@ -25,7 +25,7 @@ def crash_points(disk: MemoryDisk, power_cut: bool) -> Iterator[list[MemoryDisk]
             disks.append(disk.after_kill())
             return
         for _ in range(POWER_CUTS):
-            disks.append(disk.after_crash(random.Random(len(disks))))
+            disks.append(disk.after_crash(seeded_random(len(disks))))
 
     def capture_and_change(*arguments: Any) -> None:
         capture()

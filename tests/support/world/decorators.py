@@ -24,6 +24,7 @@ from typing import Any
 import trio
 
 from pykbroker.testing.simulated.world import MemoryWorld
+from tests.support.seeds import seeded_world
 from tests.support.world.cluster import Cluster
 
 Delay = Callable[[str, str], float]
@@ -47,7 +48,7 @@ def in_world(
     def decorate(test: Test) -> Callable[..., None]:
         @wraps(test)
         def run(**given: Any) -> None:
-            world = MemoryWorld(given.get("seed", 0), delay)
+            world = seeded_world(given.get("seed", 0), delay)
 
             async def main() -> None:
                 with trio.fail_after(within_s):

@@ -17,6 +17,7 @@ from pykbroker.testing.fault_injection.faults import Faults
 from pykbroker.testing.requests import Requests
 from pykbroker.testing.simulated.client import Client
 from pykbroker.testing.simulated.world import MemoryWorld
+from tests.support.seeds import seeded_world
 from tests.support.world.broker import running_broker
 from tests.support.world.client import batch_of, connect, create_topic, fetch, topic_data
 
@@ -63,7 +64,7 @@ def run_with_faults(
     settings: Mapping[str, str] = EMPTY_MAP,
 ) -> None:
     """Run `main` while a broker is running. Faults apply only to requests that `authorizer` allows."""
-    world = MemoryWorld()
+    world = seeded_world()
     target = BrokerWithFaults(world)
     all_settings = {"log.retention.ms": "-1", **TEST_DEFAULTS, **settings}
     wrappers = [target.faults.wrap_handler]

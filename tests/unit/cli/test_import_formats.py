@@ -5,7 +5,6 @@ from __future__ import annotations
 import csv
 import io
 import json
-import random
 from datetime import UTC, date, datetime
 from pathlib import Path
 from typing import Any
@@ -15,6 +14,7 @@ import pytest
 from pykbroker.cli.record_files.import_source import CsvOptions, read_records_file
 from pykbroker.testing import Broker
 from tests.support.cli.fixtures import Run
+from tests.support.seeds import seeded_random
 
 FEBRUARY_MS = 1_769_940_000_000  # 2026-02-01 10:00 UTC
 ONE = [(b"42", b"a book", FEBRUARY_MS, [("source", b"shop")])]
@@ -159,7 +159,7 @@ def test_unclear_table_is_rejected_with_the_reason(import_file, text, expected):
 def test_generated_tables_survive_a_round_trip_through_the_csv_module() -> None:
     pieces = ["word", "é", "7", " ", ",", ", ", ";", "\t", "|", '"', "\n", "\n\n", "a, b, c\n" * 20]
     for seed in range(500):
-        rng = random.Random(seed)
+        rng = seeded_random(seed)
         names = rng.sample(["id", "city", "unit price", "note", "value"], rng.randint(2, 5))
         rows = []
         for number in range(rng.randint(1, 12)):

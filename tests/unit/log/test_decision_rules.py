@@ -25,6 +25,7 @@ from pykbroker.log.log import Log
 from pykbroker.log.retention.decisions import CHECK_MARGIN_MS, find_breaches, needs_timestamp_check
 from pykbroker.log.segments import timestamp_search
 from pykbroker.testing.simulated.disk import MemoryDisk
+from tests.support.seeds import seeded_random
 from wire.records import batch as batches
 from wire.records.batch import HEADER_SIZE, Codec
 from wire.records.record import Record, build_batch
@@ -56,7 +57,7 @@ def random_segments(rng: Random) -> list[Segment]:
 
 
 def test_retention_deletes_the_longest_prefix_that_its_rules_allow_in_order() -> None:
-    rng, deletions = Random(1), 0
+    rng, deletions = seeded_random(1), 0
     for _ in range(3_000):
         segments, is_leader = random_segments(rng), rng.random() < 0.8
         end = segments[-1].end_offset
@@ -107,7 +108,7 @@ def test_timestamps_are_checked_only_if_that_could_expire_the_segment_much_earli
 
 
 def test_compaction_is_due_if_the_cleanable_part_is_dirty_enough_or_overdue() -> None:
-    rng, due = Random(2), 0
+    rng, due = seeded_random(2), 0
     for _ in range(3_000):
         sources = [
             SealedSegment(
@@ -161,7 +162,7 @@ def test_timestamp_search_finds_the_first_record_even_if_headers_overstate(
 ) -> None:
     """A header keeps its timestamp when compaction removes the record, and a client can state a wrong one."""
     monkeypatch.setattr(timestamp_search, "HEADERS_PER_STEP", 2)
-    rng = Random(3)
+    rng = seeded_random(3)
     for _ in range(60):
         monkeypatch.setattr(timestamp_search, "MAX_INLINE_RECORDS", rng.randint(1, 3))
         settings = TopicSettings(segment_bytes=rng.choice((150, 300, 10_000)), index_interval_bytes=100)

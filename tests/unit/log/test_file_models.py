@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from random import Random
-
 import pytest
 
 from pykbroker.errors import StartError
@@ -12,6 +10,7 @@ from pykbroker.log.directories.offset_checkpoints import CheckpointJob, Checkpoi
 from pykbroker.log.segments.batch_scan import scan_batches
 from pykbroker.log.segments.file_pool import FILES_PER_FLUSH, FileHandle, FilePool
 from pykbroker.testing.simulated.disk import MemoryDisk
+from tests.support.seeds import seeded_random
 from wire.records.batch import HEADER_SIZE, MAGIC_OFFSET, read_header
 from wire.records.convert import batch_to_messages
 from wire.records.record import Record, build_batch
@@ -19,7 +18,7 @@ from wire.records.record import Record, build_batch
 
 @pytest.mark.parametrize("limit", [1, 3, 4])
 def test_pool_closes_a_file_only_when_it_must_and_never_a_pinned_one(limit: int) -> None:
-    rng, disk = Random(limit), MemoryDisk()
+    rng, disk = seeded_random(limit), MemoryDisk()
     disk.mkdir("/d")
     pool = FilePool(disk, limit)
     pins = {FileHandle(pool, f"/d/{number}"): 0 for number in range(6)}
@@ -60,7 +59,7 @@ def test_flushes_can_take_half_of_the_pool(descriptors: int) -> None:
 
 def test_checkpoint_never_has_an_entry_above_a_cap() -> None:
     """A cap can arrive before, during or after a write. It changes nothing else."""
-    rng, disk, keys = Random(1), MemoryDisk(), [("t", 0), ("t", 1)]
+    rng, disk, keys = seeded_random(1), MemoryDisk(), [("t", 0), ("t", 1)]
     disk.mkdir("/d")
     file, stored = Checkpoints(disk, "/d").high_watermarks, {}
     for _ in range(500):

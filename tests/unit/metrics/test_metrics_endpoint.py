@@ -21,6 +21,7 @@ from pykbroker.testing.simulated.client import Client
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.support.certificates import IS_CA, issue
 from tests.support.scraping import PORT, Metrics, Page, get, parse_page, read_to_end, scrape
+from tests.support.seeds import seeded_world
 from tests.support.world.broker import broker_client, create_broker, running_broker
 from tests.support.world.client import connect, create_topic, produce
 from tests.support.world.decorators import in_world
@@ -84,7 +85,7 @@ def topic_ids(metadata: Any) -> list[bytes]:
 @pytest.mark.parametrize("address", ["here", "b0", "99999", "b0:"])
 def test_invalid_listen_address_is_rejected(address: str) -> None:
     with pytest.raises(ConfigError, match="give for example 9308"):
-        create_broker(MemoryWorld().host("b0"), {"pykbroker.metrics.listen": address})
+        create_broker(seeded_world().host("b0"), {"pykbroker.metrics.listen": address})
 
 
 def test_page_is_encoded_in_short_time_slices() -> None:

@@ -1,11 +1,10 @@
 """Recorded requests know the topic names as of their arrival, in memory that grows only with the number of topics."""
 
-import random
-
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.settings import ClientSettings
 from pykbroker.testing import Broker, topic_names
 from pykbroker.testing.topic_names import TopicNameVersions
+from tests.support.seeds import seeded_random
 from wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 
 
@@ -26,7 +25,7 @@ def test_recorded_requests_store_each_name_once():
 
 def test_each_view_stays_equal_to_its_version(monkeypatch):
     monkeypatch.setattr(topic_names, "SPARE_NAMES", 5)
-    rng, versions, current, seen = random.Random(1), TopicNameVersions(), {}, []
+    rng, versions, current, seen = seeded_random(1), TopicNameVersions(), {}, []
     for number in range(300):
         current = {key: name for key, name in current.items() if rng.random() < 0.8}
         current |= {b"%d" % each: str(each) for each in (number, rng.randrange(300)) if rng.random() < 0.6}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 import struct
 from contextlib import suppress
 from io import BytesIO
@@ -17,6 +16,7 @@ from pykbroker.traffic.capture_decoder import ACK, SYN, CaptureDecoder
 from pykbroker.traffic.reassembly import MAX_OUT_OF_ORDER_BYTES, TcpReassembler
 from pykbroker.traffic.viewer import Printer
 from tests.support.cli.fixtures import Run
+from tests.support.seeds import seeded_random
 from tests.support.traffic.sample_messages import ExchangeCollector, request, response
 from wire.messages.metadata import MetadataRequest, MetadataResponse
 
@@ -24,12 +24,12 @@ CLIENTS = Path(__file__).with_name("clients.pcapng")
 """A capture of confluent-kafka and kafka-python using topics and a group on one broker."""
 
 
-ORIGINAL = random.Random(1).randbytes(5000)
+ORIGINAL = seeded_random(1).randbytes(5000)
 
 
 @pytest.mark.parametrize("seed", range(20))
 def test_tcp_segments_are_reassembled_in_any_order(seed: int) -> None:
-    rng = random.Random(seed)
+    rng = seeded_random(seed)
     first = rng.choice([0, 2**32 - 2500])
     cuts = [0, *sorted(rng.sample(range(1, 5000), 20)), 5000]
     segments = [*pairwise(cuts)]
@@ -129,7 +129,7 @@ def test_damaged_capture_raises_only_invalid_capture_error(capsys: pytest.Captur
     """It is decoded as far as possible."""
     printer = Printer(View())
     for seed in range(30):
-        rng = random.Random(seed)
+        rng = seeded_random(seed)
         data = bytearray(CLIENTS.read_bytes()[: rng.randrange(5000, 30_000)])
         for _ in range(20):
             data[rng.randrange(len(data))] = rng.choice([0, 127, 255])

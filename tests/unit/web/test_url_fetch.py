@@ -15,9 +15,9 @@ import trustme
 from pykbroker.errors import ConfigError
 from pykbroker.machine.world import World, real_world
 from pykbroker.server.peers.provider_tls import provider_tls
-from pykbroker.testing.simulated.world import MemoryWorld
 from pykbroker.web import url_fetch
 from pykbroker.web.url_fetch import DocumentUrl, fetch_document, parse_body, parse_url
+from tests.support.seeds import seeded_world
 
 URL = DocumentUrl("http", "localhost", 8080, "/keys?all=1")
 HEAD = b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\n"
@@ -75,7 +75,7 @@ def test_invalid_url_is_rejected(url: str, fix: str) -> None:
 
 def fetch_from(reply: Callable[[trio.abc.Stream], Awaitable[None]]) -> bytes:
     """Fetch the document from an in-memory server that responds with `reply`, on virtual time."""
-    world = MemoryWorld()
+    world = seeded_world()
 
     async def serve(stream: trio.abc.Stream) -> None:
         async with stream:
@@ -176,7 +176,7 @@ def test_bad_response_is_an_error(reply: Callable[[trio.abc.Stream], Awaitable[N
 
 
 def test_refused_connection_is_an_error() -> None:
-    world = MemoryWorld()
+    world = seeded_world()
     with pytest.raises(OSError, match="refused"):
         world.run(partial(fetch_document, world.host("broker").world, URL))
 

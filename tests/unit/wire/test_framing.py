@@ -12,7 +12,7 @@ from wire.framing import FrameReader, describe_foreign_protocol, frame
 
 
 @given(st.lists(st.binary(max_size=40), max_size=8), st.lists(st.integers(1, 60), max_size=30))
-@settings(max_examples=200, database=None)
+@settings(max_examples=200)
 def test_frames_survive_any_split(bodies: list[bytes], cuts: list[int]) -> None:
     stream = b"".join(frame([body]) for body in bodies)
     reader = FrameReader(limit=100)

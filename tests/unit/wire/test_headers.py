@@ -51,7 +51,7 @@ def test_header_versions_of_the_special_cases() -> None:
     st.integers(-(2**31), 2**31 - 1),
     st.none() | st.text(max_size=20),
 )
-@settings(max_examples=200, database=None)
+@settings(max_examples=200)
 def test_request_headers_match_the_declaration(
     key: int, version: int, correlation_id: int, client_id: str | None
 ) -> None:
@@ -74,7 +74,7 @@ def test_request_headers_match_the_declaration(
 
 
 @given(st.sampled_from([key for key, _ in APIS]), st.integers(0, 20), st.integers(-(2**31), 2**31 - 1))
-@settings(max_examples=100, database=None)
+@settings(max_examples=100)
 def test_response_headers_match_the_declaration(key: int, version: int, correlation_id: int) -> None:
     data = build_response_header(key, version, correlation_id)
     declared = DeclaredResponseHeader(correlation_id=correlation_id)

@@ -6,7 +6,6 @@ These tests are the only place where a script is executed. `SHELL_SCRIPTS=2000` 
 from __future__ import annotations
 
 import os
-import random
 import shutil
 import subprocess
 import sys
@@ -18,6 +17,7 @@ import pytest
 from pykbroker.containers.shell.translation import CLASSES
 from tests.programs.fuzzing.bash_grammar import compare, generate
 from tests.support.run.stub_system import STUB, STUB_NAMES, Result, interpreted
+from tests.support.seeds import derived_seed, seeded_random
 
 SCRIPTS = int(os.environ.get("SHELL_SCRIPTS", 120))
 VALUES = ("x", "a b", " a  b ", "", "k=v", "a:b::c", "a,b", "--flag", "a.b.c", "1")
@@ -27,7 +27,7 @@ class Generator:
     """Writes scripts in the documented subset. has_extensions: also use those of bash."""
 
     def __init__(self, seed: int, has_extensions: bool) -> None:
-        self._random = random.Random(seed)
+        self._random = seeded_random(seed)
         self._has_extensions = has_extensions
         self._vocabulary: list[list[str]] = []  # by depth of nesting
         for depth in 0, 1:
@@ -180,7 +180,7 @@ def test_generated_scripts_make_the_same_calls(shell: str, tmp_path: Path) -> No
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the images have GNU's utilities and a current bash")
 def test_scripts_from_bashs_grammar_agree_or_are_refused() -> None:
-    results = Counter(compare(generate(seed)) for seed in range(5 * SCRIPTS))
+    results = Counter(compare(generate(derived_seed(seed))) for seed in range(5 * SCRIPTS))
     assert results.keys() == {"same", "refused"}
     assert results["same"] > results.total() / 3
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import random
 from contextlib import suppress
 
 from pykbroker.containers.shell.system import Abort, Blocks
 from tests.support.run.stub_system import interpreted
+from tests.support.seeds import seeded_random
 
 
 def test_random_text_raises_no_other_error() -> None:
@@ -17,7 +17,7 @@ def test_random_text_raises_no_other_error() -> None:
     tokens += [
         f"{each} " for each in ("printf", "grep", "break", "shift", "env", "tr", "cut", "test", "set", "sh")
     ]
-    rng = random.Random(0)
+    rng = seeded_random(0)
     accepted = 0
     for _ in range(5000):
         with suppress(Abort, Blocks):

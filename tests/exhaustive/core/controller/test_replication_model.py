@@ -10,7 +10,6 @@ reassigns the partition instead of replacing disks.
 
 from __future__ import annotations
 
-import random
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 
@@ -37,6 +36,7 @@ from pykbroker.core.controller.reassignment import (
     plan_reassignment,
 )
 from pykbroker.errors import ApiError
+from tests.support.seeds import seeded_random
 
 REPLICAS = (0, 1, 2)
 HISTORIES, ROUNDS = 200, 5
@@ -74,7 +74,7 @@ class History:
     """
 
     def __init__(self, seed: int) -> None:
-        self.rng = random.Random(seed)
+        self.rng = seeded_random(seed)
         self.replicas = {each: Replica() for each in REPLICAS}
         self.reassigns = seed % 2 == 1
         self.kafka_brokers = self.rng.sample(REPLICAS, self.rng.choice((0, 0, 1)))

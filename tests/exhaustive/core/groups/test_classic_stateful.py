@@ -215,7 +215,6 @@ def test_classic_group_keeps_its_invariants_under_random_events() -> None:
         settings=settings(
             max_examples=40,
             stateful_step_count=40,
-            derandomize=True,
             suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large],
         ),
     )

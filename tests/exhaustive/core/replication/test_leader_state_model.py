@@ -15,6 +15,7 @@ import pytest
 from pykbroker.core.replication.in_sync_replicas import LeaderState
 from pykbroker.core.replication.nearest_replica import preferred_read_replica
 from tests.support.random_histories import run_history
+from tests.support.seeds import seeded_random
 
 LAG_MS, LEADER, FOLLOWERS = 4, 0, (1, 2, 3)
 
@@ -144,7 +145,7 @@ class History:
 
 @pytest.mark.parametrize("seed", range(4))
 async def test_leader_state_matches_its_definitions(seed: int) -> None:
-    rng = Random(seed)
+    rng = seeded_random(seed)
     for _ in range(12):
         history = History(rng)
         steps = {

@@ -20,8 +20,8 @@ from pykbroker.server.controller import channel_manager
 from pykbroker.server.controller.channel_manager import ControllerChannelManager
 from pykbroker.server.peers.control_requests import LEADER_AND_ISR, LEADER_DURING_DELETE, STOP_REPLICA
 from tests.support.handlers.storage_broker import topic_id
-from tests.support.random_histories import fixed_task_order as fixed_task_order
 from tests.support.random_histories import run_history
+from tests.support.seeds import seeded_random
 from wire.errors import ErrorCode
 from wire.messages.leader_and_isr import LeaderAndIsrPartitionError, LeaderAndIsrTopicError
 from wire.messages.stop_replica import StopReplicaPartitionError
@@ -264,7 +264,7 @@ async def test_brokers_converge_to_the_published_image(
     monkeypatch.setattr(channel_manager, "MAX_REPLICAS_PER_REQUEST", MAX_REPLICAS)
     events: Counter[str] = Counter()
     for seed in range(10):
-        history = History(Random(seed))
+        history = History(seeded_random(seed))
         steps = {
             history.change_topic: 10,
             history.delete_topic: 2,

@@ -11,6 +11,7 @@ from pykbroker.core.coordinator_machine import Producer
 from pykbroker.server.coordinators import shard_replay
 from pykbroker.server.coordinators.shard_replay import first_key, replay
 from tests.support.handlers.memory_partition import MemoryPartition
+from tests.support.seeds import seeded_random
 from wire.records import batch as batches
 from wire.records.batch import CONTROL_BIT, HEADER_SIZE, PREFIX, TRANSACTIONAL_BIT, Codec
 from wire.records.markers import EndMarker, build_marker
@@ -97,7 +98,7 @@ async def test_last_record_of_each_key_is_applied_in_the_order_of_the_log(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(shard_replay, "READ_BYTES", 500)
-    rng = Random(1)
+    rng = seeded_random(1)
     for _ in range(200):
         log, machine = RandomLog(rng, True), RecordingMachine(True)
         assert await replay(log.partition, machine) == (log.count, log.partition.log.log_end_offset)
@@ -119,7 +120,7 @@ async def test_every_record_is_applied_if_records_build_on_each_other(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, replay_all: bool
 ) -> None:
     monkeypatch.setattr(shard_replay, "READ_BYTES", 500)
-    rng = Random(2)
+    rng = seeded_random(2)
     for _ in range(50):
         log, machine = RandomLog(rng, False), RecordingMachine(replay_all)
         log.partition.log.log_end_offset += rng.randint(0, 1)  # Compaction may have removed the last records.

@@ -23,8 +23,8 @@ from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.failing_disk import DiskFaults, FailingFiles
 from pykbroker.testing.simulated.threads import InlineThreads
 from tests.support.handlers.storage_broker import StorageBroker, append_batch, topic
-from tests.support.random_histories import fixed_task_order as fixed_task_order
 from tests.support.random_histories import run_history
+from tests.support.seeds import seeded_random
 from wire.errors import ErrorCode
 from zk.errors import ConnectionLoss
 
@@ -167,7 +167,7 @@ async def test_replicas_are_offline_exactly_while_their_disk_fails(
 ) -> None:
     monkeypatch.setattr(failed_log_dirs, "PROBE_BYTES", 100)
     async with trio.open_nursery() as nursery:
-        history = History(Random(seed), nursery)
+        history = History(seeded_random(seed), nursery)
         steps = {
             history.change_leader: 4,
             history.restart_leader: 1,
@@ -189,7 +189,7 @@ async def test_replicas_are_offline_exactly_while_their_disk_fails(
 async def test_disk_that_keeps_failing_is_probed_less_often(autojump_clock: object) -> None:
     """The interval doubles with each relapse, but not with each replica that fails, and returns after a quiet time."""
     async with trio.open_nursery() as nursery:
-        history, outages_s = History(Random(0), nursery), []
+        history, outages_s = History(seeded_random(0), nursery), []
         history.rng = Mock(random=lambda: 1)
         first, second, *_ = history.on_first_disk()
         for quiet_s in (0, 1, 1, failed_log_dirs.RELAPSE_WINDOW_S + 1):

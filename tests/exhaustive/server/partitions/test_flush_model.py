@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from pathlib import PurePosixPath
-from random import Random
 
 import pytest
 import trio
@@ -12,7 +11,7 @@ from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.threads import InlineThreads
 from tests.support.clocks import TrioClock
 from tests.support.handlers.storage_broker import StorageBroker, append_batch, topic
-from tests.support.random_histories import fixed_task_order as fixed_task_order
+from tests.support.seeds import seeded_random
 
 FLUSH_S = 1.0
 
@@ -22,7 +21,7 @@ FLUSH_S = 1.0
 async def test_producer_waits_for_a_flush_exactly_if_too_many_records_are_unflushed(
     autojump_clock: object, flush_messages: int, acks: int
 ) -> None:
-    rng, threads = Random(flush_messages), InlineThreads(lambda: FLUSH_S)
+    rng, threads = seeded_random(flush_messages), InlineThreads(lambda: FLUSH_S)
     broker = StorageBroker(PurePosixPath("/data"), files=MemoryDisk(), clock=TrioClock(), threads=threads)
     broker.set_topics(topic("t", config={"flush.messages": str(flush_messages)}))
     partition = broker.partition()

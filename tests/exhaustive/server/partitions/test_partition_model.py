@@ -29,8 +29,8 @@ from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.threads import InlineThreads
 from tests.support.batches import records_in
 from tests.support.handlers.storage_broker import StorageBroker, batch, topic
-from tests.support.random_histories import fixed_task_order as fixed_task_order
 from tests.support.random_histories import run_history
+from tests.support.seeds import seeded_random
 from wire.errors import ErrorCode
 from wire.records.batch import PREFIX, TRANSACTIONAL_BIT, read_header
 from wire.records.markers import EndMarker
@@ -378,7 +378,7 @@ class History:
 @pytest.mark.parametrize("seed", range(12))
 async def test_replica_matches_its_model(seed: int) -> None:
     async with trio.open_nursery() as nursery:
-        history = History(Random(seed), nursery)
+        history = History(seeded_random(seed), nursery)
         steps = {
             history.leader_and_isr: 4,
             history.metadata: 1,

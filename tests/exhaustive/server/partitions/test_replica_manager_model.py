@@ -24,6 +24,7 @@ from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.threads import InlineThreads
 from tests.support.handlers.storage_broker import StorageBroker, append_batch, batch, raised_code, topic_id
 from tests.support.random_histories import run_history
+from tests.support.seeds import seeded_random
 from wire.errors import ErrorCode
 
 NAMES = ("first", "second")
@@ -207,7 +208,7 @@ class History:
 
 @pytest.mark.parametrize("seed", range(8))
 async def test_broker_hosts_exactly_the_replicas_of_its_last_commands(seed: int) -> None:
-    history = History(Random(seed))
+    history = History(seeded_random(seed))
     steps = {
         history.create_topic: 3,
         history.delete_topic: 2,
@@ -226,7 +227,7 @@ async def test_broker_hosts_exactly_the_replicas_of_its_last_commands(seed: int)
 
 @pytest.mark.parametrize("epoch", range(4))
 async def test_new_controller_deletes_a_reassigned_replica_unless_the_image_is_older(epoch: int) -> None:
-    history = History(Random(0))
+    history = History(seeded_random(0))
     for state in (PartitionImage(0, 0, 2, (0,), (0,)), PartitionImage(0, 1, epoch, (1,), (1,))):
         history.publish(
             TopicImage("first", topic_id("first"), (state, state._replace(index=1)), {"retention.ms": "1"})
@@ -236,7 +237,7 @@ async def test_new_controller_deletes_a_reassigned_replica_unless_the_image_is_o
 
 
 async def test_topic_keeps_its_configuration_if_one_replica_replaces_the_only_other() -> None:
-    history = History(Random(0))
+    history = History(seeded_random(0))
     for epoch, owners in enumerate(((0, 1), (1, 0))):
         states = [PartitionImage(index, each, epoch, (each,), (each,)) for index, each in enumerate(owners)]
         history.publish(TopicImage("first", topic_id("first"), tuple(states), {"retention.ms": "1"}))

@@ -33,8 +33,8 @@ from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.threads import InlineThreads
 from tests.support.clocks import NOW_MS, TrioClock
 from tests.support.handlers.storage_broker import StorageBroker, batch, topic, topic_id
-from tests.support.random_histories import fixed_task_order as fixed_task_order
 from tests.support.random_histories import run_history
+from tests.support.seeds import seeded_random
 from wire.errors import ErrorCode
 from wire.messages.fetch import (
     EpochEndOffset,
@@ -359,7 +359,7 @@ async def test_follower_converges_with_a_faulty_leader(
     monkeypatch.setattr(fetcher_module, "LARGE_BATCH_BYTES", 2 * max_inline_bytes)
     events: Counter[str] = Counter()
     for seed in range(6):
-        history = History(Random(seed + max_inline_bytes), events)
+        history = History(seeded_random(seed + max_inline_bytes), events)
         steps = {
             history.produce: 12,
             history.respond: 12,
@@ -385,7 +385,7 @@ async def test_follower_converges_with_a_faulty_leader(
 async def test_disk_error_is_recorded_and_delays_only_its_partition(
     autojump_clock: object, monkeypatch: pytest.MonkeyPatch, operation: str, was_committed: bool
 ) -> None:
-    history = History(Random(1), Counter())
+    history = History(seeded_random(1), Counter())
     leader, partition = history.leader, history.partitions[0]
     leader.has_faults = False
     partition.flush_messages = 1
@@ -416,7 +416,7 @@ async def test_diverged_follower_continues_if_the_leader_has_deleted_up_to_its_l
     autojump_clock: object,
 ) -> None:
     """The follower's log then ends inside the leader's first batch."""
-    history = History(Random(1), Counter())
+    history = History(seeded_random(1), Counter())
     leader, log = history.leader, history.leader.logs[0]
     leader.has_faults = False
     async with trio.open_nursery() as nursery:

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from random import Random
-
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.support.cost_counters import peak_bytes
+from tests.support.seeds import seeded_random
 from tests.support.wire.malformed_messages import HUGE_DECLARED_SIZES, corrupt
 from tests.support.wire.message_samples import MESSAGES, random_object, versions
 from wire.framing import frame
@@ -18,7 +17,7 @@ from wire.tool.streams import ResponseIndex, exchanges, frames
 from wire.tool.table import error_lines, message_table
 
 APIS = [message for message in MESSAGES if message.kind in ("request", "response")]
-many = settings(max_examples=150, database=None)
+many = settings(max_examples=150)
 
 
 def check_all_outputs(decoded: Decoded, data: bytes) -> None:
@@ -38,7 +37,7 @@ def check_all_outputs(decoded: Decoded, data: bytes) -> None:
 @given(st.integers(0, 2**32 - 1))
 @many
 def test_corrupted_messages_are_decoded_as_far_as_possible(seed: int) -> None:
-    random = Random(seed)
+    random = seeded_random(seed)
     message = random.choice(APIS)
     version = random.choice(versions(message))
     assert message.key is not None

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import tracemalloc
 import zlib
-from random import Random
 from typing import Any
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.support.seeds import seeded_random
 from wire.errors import WireError
 from wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
 from wire.records import legacy
@@ -76,9 +76,9 @@ def test_batches_of_every_codec_are_expanded(codec: Codec) -> None:
 
 
 @given(st.integers(0, 2**32 - 1), st.sampled_from(list(Codec)))
-@settings(max_examples=40, database=None)
+@settings(max_examples=40)
 def test_nodes_match_the_record_parser_and_are_contiguous(seed: int, codec: Codec) -> None:
-    random = Random(seed)
+    random = seeded_random(seed)
     records = [
         Record(
             index,
@@ -142,9 +142,9 @@ def test_wrong_checksum_is_marked_and_preserved() -> None:
 
 @codecs
 @given(seed=st.integers(0, 2**32 - 1))
-@settings(max_examples=60, database=None)
+@settings(max_examples=60)
 def test_any_records_field_round_trips(codec: Codec, seed: int) -> None:
-    random = Random(seed)
+    random = seeded_random(seed)
     batch = bytearray(build_batch(RECORDS, codec=codec, attributes=CONTROL_BIT))
     for _ in range(random.randrange(1, 4)):
         batch[random.randrange(12, len(batch))] = random.choice(
@@ -195,9 +195,9 @@ def message_set(magic: int, codec: Codec) -> bytes:
 
 
 @given(seed=st.integers(0, 2**32 - 1), magic=st.sampled_from([0, 1]), codec=st.sampled_from(list(Codec)[:4]))
-@settings(max_examples=150, database=None)
+@settings(max_examples=150)
 def test_any_message_set_round_trips(seed: int, magic: int, codec: Codec) -> None:
-    random = Random(seed)
+    random = seeded_random(seed)
     data = bytearray(message_set(magic, codec))
     for _ in range(random.randrange(1, 4)):
         data[random.randrange(12, len(data))] = random.choice((0, 1, 0x7F, 0x80, 0xFF, random.randrange(256)))

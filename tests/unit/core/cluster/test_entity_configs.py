@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-from random import Random
-
 import pytest
 
 from pykbroker.core.cluster import entity_configs
 from pykbroker.core.cluster.entity_configs import Config, EntityConfigs
 from tests.support.cost_counters import at_most_lines, peak_bytes
+from tests.support.seeds import seeded_random
 
 NAMES = [f"users/{number}" for number in range(20)]
 
 
 @pytest.mark.parametrize("seed", range(20))
 def test_random_updates_match_a_dict(seed: int) -> None:
-    random = Random(seed)
+    random = seeded_random(seed)
     configs, expected = EntityConfigs(), dict[str, Config]()
     for _ in range(20):
         before, then = configs, expected

@@ -1,17 +1,16 @@
 """`changed_keys` equals a full comparison, and a change of one topic costs the same among any number of them."""
 
-import random
-
 from pykbroker.core.cluster.image import ClusterImage, PartitionImage, TopicImage
 from pykbroker.core.cluster.versioned_dict import VersionedDict, changed_keys
 from pykbroker.core.replication.replica_commands import commands_for
 from pykbroker.server.peers.control_requests import changed_topics
 from pykbroker.testing.topic_names import TopicNameVersions
 from tests.support.cost_counters import at_most_lines
+from tests.support.seeds import seeded_random
 
 
 def test_changed_keys_of_any_two_versions():
-    rng, versions, values = random.Random(1), [{}], [None, object(), object()]
+    rng, versions, values = seeded_random(1), [{}], [None, object(), object()]
     for _ in range(100):
         changes = {rng.randrange(20): rng.choice(values) for _ in range(rng.randrange(4))}
         before = rng.choice(versions[-2:])

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import random
-
 import pytest
 
 from pykbroker.core.coordinator_machine import Expire, Marker, Producer
@@ -12,6 +10,7 @@ from pykbroker.core.groups.machine import GroupMachine
 from pykbroker.core.groups.offsets import Offsets
 from pykbroker.core.groups.records import OffsetRecord, StoredOffset
 from pykbroker.core.groups.rules import GroupRules
+from tests.support.seeds import seeded_random
 
 KEYS = [("g", "t", 0), ("g", "t", 1), ("h", "t", 0)]
 
@@ -40,7 +39,7 @@ class Model:
 
 @pytest.mark.parametrize("seed", range(20))
 def test_last_committed_offset_in_log_order_wins(seed: int) -> None:
-    rng = random.Random(seed)
+    rng = seeded_random(seed)
     offsets, model = Offsets(), Model()
     for number in range(400):
         key = rng.choice(KEYS)

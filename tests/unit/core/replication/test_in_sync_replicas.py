@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import random
-
 import pytest
 
 from pykbroker.core.replication.in_sync_replicas import IsrProposal, LeaderState
+from tests.support.seeds import seeded_random
 
 LAG_MS = 1_000
 ALL = (1, 2, 3)
@@ -145,7 +144,7 @@ class History:
     """A seeded history of appends, fetches and ISR proposals whose responses are late or lost."""
 
     def __init__(self, seed: int) -> None:
-        self.rng = random.Random(seed)
+        self.rng = seeded_random(seed)
         self.leader = leader_state(ALL)
         self.ends = {1: 0, 2: 0, 3: 0}  # the actual log end offsets
         self.now_ms = 0

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-from random import Random
 from types import SimpleNamespace
 
 import pytest
@@ -11,12 +10,13 @@ import pytest
 from pykbroker.core.replication import rejected_batches
 from pykbroker.core.replication.rejected_batches import MAX_IN_FLIGHT_MS, RejectedBatches
 from pykbroker.core.replication.throttle import ReplicationThrottle
+from tests.support.seeds import seeded_random
 from wire.errors import ErrorCode
 
 
 def test_throttle_is_a_token_bucket_that_holds_one_second() -> None:
     """Bytes that were copied while there was no limit do not count against a later limit."""
-    rng = Random(1)
+    rng = seeded_random(1)
     for _ in range(100):
         throttle, now_ms, rate = ReplicationThrottle(), 0, rng.choice((0, 8, 1000))
         throttle.rate = int(str(throttle.rate))  # As if it was read from the settings.
@@ -43,7 +43,7 @@ def test_batch_gets_the_error_of_the_earliest_recent_rejection_before_it(
 ) -> None:
     """The model numbers the batches from 0, and their sequence numbers may wrap around."""
     monkeypatch.setattr(rejected_batches, "MAX_ENTRIES", 2)
-    rng, rejected, now_ms = Random(first_sequence), RejectedBatches(), 0
+    rng, rejected, now_ms = seeded_random(first_sequence), RejectedBatches(), 0
     model: dict[tuple[str, int], tuple[int, int, ErrorCode, int]] = {}
     highest: dict[tuple[str, int], int] = {}
     for _ in range(3_000):

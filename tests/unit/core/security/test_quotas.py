@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import random
-
 import pytest
 
 from pykbroker.core.security.quotas import (
@@ -17,6 +15,7 @@ from pykbroker.core.security.quotas import (
     Windows,
     resolve_quota,
 )
+from tests.support.seeds import seeded_random
 
 ALICE, APP = "alice", "app"
 EACH, USER, CLIENT = (ALICE, APP), (ALICE, ALL), (ALL, APP)
@@ -52,7 +51,7 @@ def test_steady_usage_within_the_quota_is_never_throttled() -> None:
 def test_client_that_honours_the_throttle_time_meets_its_quota() -> None:
     """The rate can be slightly higher, because usage is forgotten when its window expires."""
     for seed in range(50):
-        rng = random.Random(seed)
+        rng = seeded_random(seed)
         rate, now_ms, used, limit = Rate(WINDOWS), 0, 0.0, rng.uniform(1, 1000)
         while now_ms < 1_000_000:
             amount = limit * rng.uniform(0, 5)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from itertools import pairwise
 from typing import Any
 
@@ -32,6 +31,7 @@ from pykbroker.core.share_state.records import (
     encode,
 )
 from tests.support.core.group_driver import cluster, topic_id
+from tests.support.seeds import seeded_random
 from wire.errors import ErrorCode
 
 KEY = ShareKey("g", topic_id("t"), 0)
@@ -183,7 +183,7 @@ def test_state_is_removed_by_request_or_topic_deletion() -> None:
 
 
 def test_combined_batches_match_a_per_offset_model() -> None:
-    rng = random.Random(932)
+    rng = seeded_random(932)
     for _ in range(300):
         known: dict[int, tuple[int, int]] = {}
         batches: tuple[StateBatch, ...] = ()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from typing import Any
 
 import pytest
@@ -14,6 +13,7 @@ from pykbroker.core.sharing.acquisition import AcquireRequest, BatchSpan
 from pykbroker.core.sharing.in_flight import AcquiredRecords
 from pykbroker.core.sharing.partition import DeadLetterBatch, SharePartition
 from pykbroker.errors import ApiError
+from tests.support.seeds import seeded_random
 from wire.errors import ErrorCode
 
 SETTINGS = ShareSettings(lock_ms=1_000)
@@ -266,7 +266,7 @@ def test_start_offset_follows_the_log_start_offset() -> None:
 def test_random_histories_lose_no_record_and_redeliver_no_accepted_one() -> None:
     """Across lock expiries and leader restarts, each record has at most one holder and is finally accepted."""
     for seed in range(150):
-        rng = random.Random(seed)
+        rng = seeded_random(seed)
         leader = Leader(
             12, size=rng.choice((1, 3)), delivery_count_limit=10, max_record_locks=rng.choice((4, 100))
         )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from itertools import product
 
 import pytest
@@ -25,6 +24,7 @@ from pykbroker.core.transactions.records import Transaction, decode, encode
 from pykbroker.core.transactions.states import TxnState, diagram
 from tests.support.core.transaction_driver import ID, PARTITIONS, TransactionDriver
 from tests.support.paths import ROOT
+from tests.support.seeds import seeded_random
 from wire.errors import ErrorCode, WireError
 from wire.records.record import Record, build_batch
 
@@ -251,7 +251,7 @@ def test_partitions_are_verified_before_the_first_batch() -> None:
 def test_markers_match_the_acknowledged_outcome_in_random_histories(v2: bool) -> None:
     """The histories include retries, timeouts, producer restarts and coordinator restarts."""
     for seed in range(60):
-        rng = random.Random(seed)
+        rng = seeded_random(seed)
         driver = TransactionDriver(writes_markers=False)
         promised: dict[tuple[int, int], bool] = {}  # keyed by the producer and position of the markers
         producer = driver.new_producer()

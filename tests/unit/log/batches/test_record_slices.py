@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import random
-
 import lz4.frame
 import pytest
 
@@ -11,6 +9,7 @@ from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import CLIENT, ValidationRules, header_of, validate_batch
 from pykbroker.log.compaction.decisions import BatchFilter, OffsetMap
+from tests.support.seeds import seeded_random
 from wire.errors import ErrorCode
 from wire.records import batch as batches
 from wire.records import compression, slices
@@ -60,7 +59,7 @@ def outcome(batch, settings, search):
 
 @pytest.mark.parametrize("seed", range(4))
 def test_slices_change_no_result(seed, monkeypatch, disk, open_log) -> None:
-    rng = random.Random(seed)
+    rng = seeded_random(seed)
     log = open_log(disk)
 
     def search(stored):

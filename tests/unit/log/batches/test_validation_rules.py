@@ -24,6 +24,7 @@ from pykbroker.log.batches.validate import (
     validate_batch,
 )
 from tests.support.batches import records_in
+from tests.support.seeds import seeded_random
 from wire.errors import ErrorCode
 from wire.records import batch as batches
 from wire.records.batch import (
@@ -148,7 +149,7 @@ def check_stored_batch(case: Case, stored: bytes) -> None:
 
 
 def test_batches_are_rejected_or_stored_as_the_rules_say() -> None:
-    rng, outcomes = Random(1), Counter[ErrorCode | None]()
+    rng, outcomes = seeded_random(1), Counter[ErrorCode | None]()
     for _ in range(3_000):
         case = random_case(rng)
         if case.header.is_log_append_time and not case.settings.is_log_append_time:
@@ -166,7 +167,7 @@ def test_batch_is_slow_to_validate_exactly_if_the_work_exceeds_a_limit(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The event loop validates a batch that is not slow, so the estimate must foresee every use of a codec."""
-    rng = Random(2)
+    rng = seeded_random(2)
     calls: list[object] = []
     monkeypatch.setattr(validate, "RecordSlices", lambda *given: calls.append(0) or RecordSlices(*given))
     for _ in range(1_500):

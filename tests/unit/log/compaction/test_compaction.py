@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -26,6 +25,7 @@ from pykbroker.log.log import Log
 from pykbroker.log.segments.index import MAX_RELATIVE_OFFSET
 from tests.support.log.compacting import compact
 from tests.support.log.log_contents import key_values
+from tests.support.seeds import seeded_random
 from wire.records.batch import iterate_batches, read_header
 from wire.records.markers import EndMarker, build_marker
 from wire.records.parsing import KEY_OVERHEAD_BYTES, KeyOffsets
@@ -287,7 +287,7 @@ def test_completed_pass_survives_a_power_cut(
         roll(log)
         assert compact(log, 1000) is not None
         log.abandon()
-        after = open_log(disk.after_crash(random.Random(seed)), recovery_point=2, **COMPACT)
+        after = open_log(disk.after_crash(seeded_random(seed)), recovery_point=2, **COMPACT)
         assert key_values(after) == [(1, b"a", b"2")]
 
 
@@ -356,7 +356,7 @@ def test_full_disk_during_the_segment_swap_loses_only_that_pass(
     assert len(before) in (2, 6)
     append(log, "c=1")
     log.flush()
-    killed = open_log(disk.after_crash(random.Random(renames)), recovery_point=7, **COMPACT)
+    killed = open_log(disk.after_crash(seeded_random(renames)), recovery_point=7, **COMPACT)
     assert key_values(killed)[-3:] == [*compacted, (6, b"c", b"1")]
     disk.renames_left = None
     compact(log, 1000)

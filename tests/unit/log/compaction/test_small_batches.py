@@ -11,6 +11,7 @@ from pykbroker.log.compaction import compaction_pass
 from pykbroker.log.compaction.decisions import UncleanableError
 from pykbroker.log.log import Log
 from tests.support.log.compacting import compact
+from tests.support.seeds import seeded_random
 from wire.records.batch import HEADER_SIZE, TRANSACTIONAL_BIT, Codec, pack_header, read_header
 from wire.records.markers import EndMarker, build_marker
 from wire.records.parsing import KeyOffsets, SmallBatches
@@ -42,7 +43,7 @@ def test_shortcut_changes_no_segment(seed, budget, new_disk, open_log, monkeypat
     def run_passes() -> list[object]:
         disk = new_disk()
         log = open_log(disk, **SETTINGS)
-        append_random_batches(log, Random(seed))
+        append_random_batches(log, seeded_random(seed))
         results = []
         while job := compact(log, 1000 + len(results), budget):
             segments = [disk.read(segment.handle.path) for segment in log.segments]

@@ -6,7 +6,6 @@ import errno
 from contextlib import suppress
 from dataclasses import replace
 from itertools import count
-from random import Random
 from unittest.mock import Mock
 
 import pytest
@@ -20,6 +19,7 @@ from pykbroker.log.log import Log
 from pykbroker.testing.simulated.disk import MemoryDisk, failure
 from tests.support.log.log_contents import key_values
 from tests.support.log.log_directories import SETTINGS, TOPIC_ID, open_deferred_logs, start_log_manager
+from tests.support.seeds import seeded_random
 from wire.errors import ErrorCode
 from wire.messages.describe_log_dirs import DescribeLogDirsResult
 from wire.records.record import Record, build_batch
@@ -83,7 +83,7 @@ def log_directories(disk: MemoryDisk) -> list[str]:
 
 @pytest.mark.parametrize("seed", range(20))
 def test_moved_log_includes_concurrent_appends_truncations_and_deletions(disk: MemoryDisk, seed: int) -> None:
-    rng = Random(seed)
+    rng = seeded_random(seed)
     manager, move = begin_move(disk)
     log = move.log
     for action in rng.choices(("append", "copy", "truncate", "delete"), (6, 6, 1, 1), k=40):
@@ -109,7 +109,7 @@ def test_moved_log_includes_concurrent_appends_truncations_and_deletions(disk: M
 def test_crash_at_any_step_of_the_switch_leaves_one_complete_log(disk: MemoryDisk, topic: str) -> None:
     manager, move = begin_move(disk, topic)
     catch_up(move)
-    expected, rng, crashed = key_values(move.log), Random(0), list[MemoryDisk]()
+    expected, rng, crashed = key_values(move.log), seeded_random(0), list[MemoryDisk]()
     disk.before = lambda kind: crashed.extend((disk.after_kill(), disk.after_crash(rng)))
     move_switch.replace(manager, move, UNIQUE)
     outcomes = set()

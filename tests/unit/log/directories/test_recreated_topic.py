@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from dataclasses import replace
 from typing import Any
 
@@ -12,6 +11,7 @@ from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.log import Log
 from tests.support.log.log_contents import first_offsets
 from tests.support.log.log_directories import SETTINGS, TOPIC_ID, start_log_manager
+from tests.support.seeds import seeded_random
 from wire.records.record import Record, build_batch
 
 BATCH = build_batch([Record(0, 1000, b"k", b"v" * 30) for _ in range(10)])
@@ -98,7 +98,7 @@ def start_after_crash(manager: LogManager, disk: Any) -> Log:
 def test_new_topic_has_no_gaps_after_a_power_cut(disk: Any) -> None:
     """Whatever part of the unflushed data survives, every offset between the log's start and end is readable."""
     for seed in range(150):
-        rng = random.Random(seed)
+        rng = seeded_random(seed)
         files = type(disk)()
         manager = with_an_old_topic(files)
         log = recreate(manager)

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import random
-
 import pytest
 
 from pykbroker.log.recovery import truncation_replay
 from pykbroker.log.state.producers import ProducerStateManager
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.log.compacting import compact
+from tests.support.seeds import seeded_random
 from wire.records.batch import PREFIX, TRANSACTIONAL_BIT
 from wire.records.markers import EndMarker, build_marker
 from wire.records.record import Record, build_batch
@@ -43,7 +42,7 @@ def append_random(logs, rng, count, producers=20):
 
 @pytest.mark.parametrize("seed", range(10))
 def test_steps_do_not_change_the_result(open_log, seed):
-    rng = random.Random(seed)
+    rng = seeded_random(seed)
     settings = {"segment_bytes": rng.choice([1500, 1 << 20]), "index_interval_bytes": 100}
     logs = prepared, plain = open_log(MemoryDisk(), **settings), open_log(MemoryDisk(), **settings)
     for _ in range(4):
@@ -62,7 +61,7 @@ def test_steps_do_not_change_the_result(open_log, seed):
 @pytest.mark.parametrize("seed", range(10))
 def test_compaction_between_steps_does_not_change_the_result(open_log, seed):
     """A prepared state may have an open transaction whose marker the compaction removes."""
-    rng = random.Random(seed)
+    rng = seeded_random(seed)
     settings = COMPACTED | {"segment_bytes": 3000, "index_interval_bytes": 100}
     logs = prepared, plain = open_log(MemoryDisk(), **settings), open_log(MemoryDisk(), **settings)
     append_random(logs, rng, 60)
@@ -80,7 +79,7 @@ def test_compaction_between_steps_does_not_change_the_result(open_log, seed):
 
 @pytest.mark.parametrize("seed", range(20))
 def test_truncation_into_compacted_segments_reopens_no_earlier_transaction(open_log, seed):
-    rng = random.Random(seed)
+    rng = seeded_random(seed)
     logs = compacted, whole = open_log(MemoryDisk(), segment_bytes=600, **COMPACTED), open_log(MemoryDisk())
     for now_ms in range(10_000, 50_000, 10_000):
         append_random(logs, rng, 80, producers=3)
@@ -95,7 +94,7 @@ def test_truncation_into_compacted_segments_reopens_no_earlier_transaction(open_
 
 def test_no_call_replays_more_than_a_step(open_log, monkeypatch):
     log, counts, replay = open_log(MemoryDisk(), index_interval_bytes=100), [0], ProducerStateManager.replay
-    append_random([log], random.Random(0), 100)
+    append_random([log], seeded_random(0), 100)
 
     def count(*arguments):
         counts[-1] += 1

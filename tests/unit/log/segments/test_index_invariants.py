@@ -21,6 +21,7 @@ from pykbroker.log.segments.segment import INDEX_SUFFIX, TIME_INDEX_SUFFIX, LogS
 from pykbroker.log.state.epochs import EPOCH_FILE
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.random_histories import run_history
+from tests.support.seeds import seeded_random
 from wire.records.batch import HEADER_SIZE, MAGIC_OFFSET, iterate_batches
 from wire.records.record import Record, build_batch
 
@@ -197,7 +198,7 @@ class History:
 
 @pytest.mark.parametrize("seed", range(12))
 async def test_indexes_describe_the_batches(seed: int) -> None:
-    history = History(Random(seed))
+    history = History(seeded_random(seed))
     steps = {history.append: 20, history.truncate: 2, history.evict: 1, history.restart: 2, history.flush: 1}
     await run_history(history.rng, steps, 100, history.check)
 

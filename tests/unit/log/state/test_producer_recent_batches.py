@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from random import Random
-
 import pytest
 
 from pykbroker.config.topic_settings import TopicSettings
@@ -11,6 +9,7 @@ from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.log.log import Log
 from pykbroker.log.state.last_batches import MAX_BATCHES
 from pykbroker.testing.simulated.disk import MemoryDisk
+from tests.support.seeds import seeded_random
 from wire.records.batch import TRANSACTIONAL_BIT
 from wire.records.markers import EndMarker, build_marker
 from wire.records.record import Record, build_batch
@@ -41,7 +40,7 @@ def test_recent_batches_of_interleaved_producers_survive_a_clean_shutdown(
 @pytest.mark.parametrize("seed", range(5))
 def test_recent_batches_survive_a_clean_shutdown_after_every_step(seed: int) -> None:
     """A batch or a marker with a new epoch empties a producer's recent batches, and a restart must not restore them."""
-    rng, disk, settings = Random(seed), MemoryDisk(), TopicSettings(segment_bytes=500)
+    rng, disk, settings = seeded_random(seed), MemoryDisk(), TopicSettings(segment_bytes=500)
     log = Log.open(disk, "/t-0", "t", 0, settings, 1000)
     epochs, sequences = [0] * 3, [0] * 3
     for _ in range(40):

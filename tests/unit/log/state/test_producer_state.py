@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from collections.abc import Callable
 from typing import Any
 
@@ -12,6 +11,7 @@ from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.log.log import Log, LogAppendInfo
 from pykbroker.log.state.producers import RETRY_GRACE_MS, CorruptSnapshot, ProducerStateManager
+from tests.support.seeds import seeded_random
 from wire.errors import ErrorCode
 from wire.records.batch import CONTROL_BIT, TRANSACTIONAL_BIT, read_header
 from wire.records.record import Record, build_batch
@@ -119,7 +119,7 @@ def test_producers_have_independent_sequences(disk: Any, open_log: Callable[...,
 def test_producer_state_survives_a_restart(disk: Any, open_log: Callable[..., Log], shutdown: str) -> None:
     """Replaying the log restores the last five batches. A snapshot holds only the last one, as in Kafka."""
     log = open_log(disk, segment_bytes=700)
-    rng = random.Random(3)
+    rng = seeded_random(3)
     last: dict[int, tuple[int, int, int]] = {}
     for _ in range(80):
         producer, size = rng.randint(1, 5), rng.randint(1, 3)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import random
 import re
 import sys
 from itertools import permutations
@@ -15,6 +14,7 @@ from pykbroker.registry.schemas import InvalidSchema, Reference, parse
 from pykbroker.registry.schemas.json_schema.matching import covers_smaller_side
 from pykbroker.registry.schemas.json_schema.schema import JsonSchema, validation_error
 from pykbroker.registry.schemas.json_schema.validators import matches
+from tests.support.seeds import seeded_random
 
 DRAFT_2020 = "https://json-schema.org/draft/2020-12/schema"
 CLOSED = {"additionalProperties": False}
@@ -304,7 +304,7 @@ def test_long_chain_of_definitions_is_compared_to_its_end() -> None:
 
 
 def test_matching_agrees_with_exhaustive_search() -> None:
-    rng = random.Random(1)
+    rng = seeded_random(1)
     for _ in range(300):
         left, right = ([rng.randrange(6) for _ in range(size)] for size in (4, 5))
         edges = {(i, j) for i in range(4) for j in range(5) if rng.random() < 0.4}

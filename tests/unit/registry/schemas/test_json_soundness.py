@@ -14,6 +14,7 @@ from typing import Any
 import jsonschema_rs
 
 from pykbroker.registry.schemas import parse
+from tests.support.seeds import seeded_random
 
 PAIRS, VALUES = 1000, 300
 SCALARS = 0, 1, 2, 3, -1, 0.5, 2.25, "", "a", "ab", "abcd", True, None
@@ -85,7 +86,7 @@ class SchemaGenerator:
 
 
 def test_compatible_schema_accepts_all_old_values() -> None:
-    generator = SchemaGenerator(random.Random(3))
+    generator = SchemaGenerator(seeded_random(3))
     values = [generator.value() for _ in range(VALUES)]
     compatible = 0
     for number in range(PAIRS):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import io
 import json
 import math
-import random
 from typing import Any
 
 import fastavro
@@ -18,6 +17,7 @@ from pykbroker.registry.values.avro_reader import AvroReader, encode_value
 from pykbroker.registry.values.avro_writer import AvroWriter, JsonForm
 from pykbroker.registry.values.exact_json import parse_typed
 from tests.support.cost_counters import at_most_lines
+from tests.support.seeds import seeded_random
 
 
 def kind(schema: Any) -> AvroType:
@@ -121,7 +121,7 @@ def test_damaged_data_is_rejected(schema: Any, data: bytes) -> None:
 
 
 def test_random_values_match_fastavro() -> None:
-    rng = random.Random(2)
+    rng = seeded_random(2)
     schema: Any = {
         "type": "record",
         "name": "A",

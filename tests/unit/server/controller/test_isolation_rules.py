@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from random import Random
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -11,6 +10,7 @@ import trio
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage
 from pykbroker.server.controller import isolation_check
 from pykbroker.server.controller.isolation_check import CHECK_INTERVAL_S, IsolationCheck
+from tests.support.seeds import seeded_random
 
 
 @pytest.mark.parametrize("size", range(1, 7))
@@ -18,7 +18,10 @@ async def test_controller_resigns_after_two_checks_that_reach_a_minority(
     autojump_clock: object, size: int
 ) -> None:
     """After that, it does not resign again within the minimum interval."""
-    rng, image = Random(size), ClusterImage(brokers={each: BrokerImage(each, 1, ()) for each in range(size)})
+    rng, image = (
+        seeded_random(size),
+        ClusterImage(brokers={each: BrokerImage(each, 1, ()) for each in range(size)}),
+    )
     reached = [
         rng.randrange(size) for _ in range(200)
     ]  # The number of other brokers that respond in each check.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import random
 from collections.abc import Callable
 
 import pytest
@@ -35,6 +34,7 @@ from pykbroker.server.coordinators.shard_replay import RECORDS_PER_YIELD, replay
 from tests.support.core.group_driver import durable
 from tests.support.handlers.loop_monitor import monitor_loop
 from tests.support.handlers.memory_partition import MemoryPartition
+from tests.support.seeds import seeded_random
 from wire.records.batch import TRANSACTIONAL_BIT, read_header
 from wire.records.markers import EndMarker, build_marker
 from wire.records.record import Record as Raw
@@ -143,7 +143,7 @@ def one_by_one(read: Callable[..., bytes]) -> Callable[..., bytes]:
 @pytest.mark.parametrize("seed", range(10))
 async def test_replay_equals_applying_every_record_in_order(seed: int) -> None:
     """The log has interleaved transactions that commit, abort or stay open."""
-    rng = random.Random(seed)
+    rng = seeded_random(seed)
     partition, before = MemoryPartition(), GroupMachine(GroupRules())
     offset_keys = [("g", "t", 0), ("g", "t", 1), ("h", "t", 0)]
     for number in range(200):

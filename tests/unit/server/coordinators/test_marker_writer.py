@@ -25,7 +25,7 @@ from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.threads import InlineThreads
 from tests.support.batches import records_in
 from tests.support.handlers.storage_broker import StorageBroker, topic
-from tests.support.random_histories import fixed_task_order as fixed_task_order
+from tests.support.seeds import seeded_random
 from wire.errors import ErrorCode
 from wire.records.markers import EndMarker, read_marker
 
@@ -107,7 +107,7 @@ async def test_each_partition_gets_exactly_one_marker(
     monkeypatch.setattr(markers, "MAX_PARTITIONS_PER_REQUEST", MAX_PER_REQUEST)
     keys = [*LOCAL, *REMOTE, (OFFSETS_TOPIC, 0), ("deleted", 0)]
     monkeypatch.setattr(markers, "MAX_INLINE_MARKERS", len(keys) - seed % 2)
-    transaction = Transaction(Random(seed))
+    transaction = Transaction(seeded_random(seed))
     remaining = transaction.writer.write_inline(transaction.marker, keys)
     assert {*LOCAL} - {*remaining} == (set() if seed % 2 else {("single", 0), ("single", 1)})
     assert transaction.invalidated == [5] * (1 - seed % 2)
@@ -127,7 +127,7 @@ async def test_replaced_coordinator_sends_no_more_markers(
     autojump_clock: object, monkeypatch: pytest.MonkeyPatch, after_s: float
 ) -> None:
     monkeypatch.setattr(markers, "MAX_PARTITIONS_PER_REQUEST", MAX_PER_REQUEST)
-    transaction, keys = Transaction(Random(1)), [*REMOTE, ("single", 0)]
+    transaction, keys = Transaction(seeded_random(1)), [*REMOTE, ("single", 0)]
     transaction.is_current = after_s > 0
     with trio.fail_after(after_s + 2 * markers.MAX_BACKOFF_S):
         async with trio.open_nursery() as nursery:
@@ -140,7 +140,7 @@ async def test_replaced_coordinator_sends_no_more_markers(
 
 
 async def test_retries_back_off_exponentially_up_to_a_limit(autojump_clock: object) -> None:
-    transaction, times = Transaction(Random(0)), []
+    transaction, times = Transaction(seeded_random(0)), []
     transaction.writer._remote = AsyncMock(side_effect=lambda *_: times.append(trio.current_time()) or {})
     await transaction.writer.write(transaction.marker, REMOTE[:1], lambda: len(times) < 10)
     expected = [min(markers.INITIAL_BACKOFF_S * 2**retry, markers.MAX_BACKOFF_S) for retry in range(9)]
@@ -153,7 +153,7 @@ async def test_batches_are_full_but_within_their_limits_and_keep_the_order(
 ) -> None:
     monkeypatch.setattr(remote_transactions, "MAX_BATCH_REQUESTS", 4)
     monkeypatch.setattr(remote_transactions, "MAX_BATCH_PARTITIONS", 8)
-    rng = Random(seed)
+    rng = seeded_random(seed)
     sizes = [rng.choice((1, 1, 1, 2, 3, 4, 9)) for _ in range(60)]
     waiting: list[int] = []
     responses: dict[int, str] = {}

@@ -14,7 +14,6 @@ from pykbroker.server.coordinators.shard import ShardState
 from tests.support.clocks import BusyClock
 from tests.support.handlers.memory_partition import MemoryPartition
 from tests.support.handlers.shard_harness import ShardHarness
-from tests.support.random_histories import fixed_task_order as fixed_task_order
 from wire.errors import ErrorCode
 from wire.records.record import Record, build_batch
 

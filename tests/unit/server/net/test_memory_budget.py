@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from contextlib import asynccontextmanager
 
 import pytest
@@ -19,6 +18,7 @@ from pykbroker.server.net.stalls import STALL_MS
 from tests.support.clocks import SteppingClock, TrioClock
 from tests.support.handlers.memory_transport import MemoryPeer, frame
 from tests.support.handlers.pressured_peers import DESCRIBE, FETCH, PRODUCE, PressuredPeer, request
+from tests.support.seeds import seeded_random
 
 LIMIT = 400_000
 STALL_S = STALL_MS / 1000
@@ -207,7 +207,7 @@ async def test_pipelined_request_waits_without_the_previous_reservation(autojump
 @pytest.mark.parametrize("seed", range(4))
 async def test_random_mix_of_honest_and_stalled_peers(seed, autojump_clock):
     """Memory stays bounded, every honest request is processed once, and all memory is released at the end."""
-    rng, largest = random.Random(seed), 250_000
+    rng, largest = seeded_random(seed), 250_000
     honest, stalled = [], []
 
     def random_request():

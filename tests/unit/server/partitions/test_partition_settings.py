@@ -13,6 +13,7 @@ from pykbroker.config.topic_settings import NEVER, TopicSettings
 from pykbroker.server.partitions import partition_settings
 from pykbroker.server.partitions.partition_settings import PartitionSettings
 from tests.support.random_histories import run_history
+from tests.support.seeds import seeded_random
 
 BATCH_SIZE, NAMES = 2, ("a", "b")
 
@@ -104,7 +105,7 @@ async def test_every_open_partition_ends_up_with_the_latest_settings(
 ) -> None:
     monkeypatch.setattr(partition_settings, "UPDATE_BATCH_SIZE", BATCH_SIZE)
     monkeypatch.setattr(partition_settings, "MAX_CACHED_SETTINGS", 3)
-    history = History(Random(seed))
+    history = History(seeded_random(seed))
     steps = {
         history.open_partition: 5,
         history.close_partitions: 2,

@@ -5,7 +5,6 @@ from __future__ import annotations
 import errno
 from dataclasses import dataclass
 from pathlib import PurePosixPath
-from random import Random
 from types import SimpleNamespace
 
 import pytest
@@ -19,6 +18,7 @@ from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.threads import InlineThreads
 from tests.support.handlers.loop_monitor import monitor_loop
 from tests.support.handlers.storage_broker import NOW_MS, StorageBroker, append_batch, topic
+from tests.support.seeds import seeded_random
 
 MAX_RUNNING = 2
 
@@ -31,7 +31,7 @@ class Fetch:
 
 def test_fetches_run_in_the_order_in_which_they_got_their_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(waiters, "MAX_RUNNING_FETCHES", MAX_RUNNING)
-    rng, queue, partition = Random(1), FetchWakeupQueue(), SimpleNamespace(waiters=PartitionWaiters())
+    rng, queue, partition = seeded_random(1), FetchWakeupQueue(), SimpleNamespace(waiters=PartitionWaiters())
     fetches: list[Fetch] = []
     woken: list[Fetch] = []
     for _ in range(2_000):

@@ -11,8 +11,8 @@ from cryptography.hazmat.primitives.asymmetric import ed25519
 from jwt.algorithms import OKPAlgorithm
 
 from pykbroker.server.security.jwks import REFRESH_TIMEOUT_S, JwksCache, RefreshPolicy
-from pykbroker.testing.simulated.world import MemoryWorld
 from pykbroker.web.url_fetch import DocumentUrl
+from tests.support.seeds import seeded_world
 
 JWKS_URL = DocumentUrl("http", "localhost", 8080, "/keys")
 HOURLY = RefreshPolicy(3_600_000, 100, 10_000)
@@ -44,7 +44,7 @@ def with_keys(
     test: Callable[[JwksCache], Awaitable[None]],
     policy: RefreshPolicy = HOURLY,
 ) -> None:
-    world = MemoryWorld()
+    world = seeded_world()
 
     async def main() -> None:
         host = world.host("broker").world

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import random
-
 from hypothesis import given
 from hypothesis import strategies as st
 
 from pykbroker.testing.simulated.disk import MAX_UNDO_ENTRIES, MemoryDisk
+from tests.support.seeds import seeded_random
 
 write = st.tuples(st.just("write"), st.integers(0, 12), st.binary(min_size=1, max_size=6))
 truncate = st.tuples(st.just("truncate"), st.integers(0, 16), st.just(b""))
@@ -39,7 +38,7 @@ def test_power_cut_keeps_a_prefix_of_the_unsynced_writes(
             possible = [before]
     synced = disk.after_crash().read("/f")
     assert synced == possible[0]
-    assert disk.after_crash(random.Random(seed)).read("/f") in possible
+    assert disk.after_crash(seeded_random(seed)).read("/f") in possible
     assert disk.after_kill().read("/f") == disk.read("/f")
 
 
@@ -61,7 +60,7 @@ def test_power_cut_keeps_a_prefix_of_the_directory_changes() -> None:
         ["/d", "/d/gone", "/d/new"],
         ["/d", "/d/new"],
     ]
-    found = [all_paths(disk.after_crash(random.Random(seed))) for seed in range(50)]
+    found = [all_paths(disk.after_crash(seeded_random(seed))) for seed in range(50)]
     assert sorted(states) == sorted({tuple(paths): paths for paths in found}.values())
     disk.sync_directory("/d")
     assert all_paths(disk.after_crash()) == states[-1]

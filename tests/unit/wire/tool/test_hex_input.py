@@ -77,7 +77,7 @@ def test_hex_dumps_of_common_tools_are_read(form: str, data: bytes) -> None:
 
 
 @given(st.binary(min_size=1, max_size=100), st.sampled_from(FORMS))
-@settings(max_examples=200, database=None)
+@settings(max_examples=200)
 def test_any_bytes_round_trip_through_any_dump(data: bytes, form: str) -> None:
     assert read_hex(dump(data, form)) == data
 
@@ -115,7 +115,7 @@ def test_invalid_hex_reports_the_cause(text: str, reason: str) -> None:
 
 
 @given(st.text(alphabet="0123456789abcdef xg:|*.\n\t", max_size=200))
-@settings(max_examples=300, database=None)
+@settings(max_examples=300)
 def test_any_text_is_decoded_or_rejected(text: str) -> None:
     try:
         data = read_hex(text)

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections import Counter, deque
 from itertools import pairwise
-from random import Random
 
 import pytest
 
+from tests.support.seeds import seeded_random
 from zk.ensemble.election import FINALIZE_S, MAX_RESEND_S, MIN_RESEND_S, Election, Outbox
 from zk.ensemble.packets import Notification, PeerState
 
@@ -72,7 +72,7 @@ class Network:
 
 
 def test_latest_history_among_a_quorum_wins_after_one_wait() -> None:
-    rng, events = Random(1), Counter[str]()
+    rng, events = seeded_random(1), Counter[str]()
     for _ in range(400):
         size = rng.randint(1, 5)
         network = Network(size)

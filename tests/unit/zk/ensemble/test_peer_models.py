@@ -12,8 +12,8 @@ from unittest.mock import Mock
 import pytest
 import trio
 
-from tests.support.random_histories import fixed_task_order as fixed_task_order
 from tests.support.random_histories import run_history
+from tests.support.seeds import seeded_random
 from zk.ensemble import peer_link, peer_log
 from zk.ensemble.packets import Packet, PacketType, ProtocolError, pack
 from zk.ensemble.peer_link import PeerLink
@@ -120,7 +120,7 @@ async def test_link_delivers_everything_in_order_without_stalling(
         ("JOINED_BYTES", 50),
     ):
         monkeypatch.setattr(peer_link, name, value)
-    connection = Connection(Random(seed))
+    connection = Connection(seeded_random(seed))
     steps = {connection.arrive: 2, connection.queue: 3, connection.drain: 3, connection.resume: 2}
 
     async def run_link() -> None:
@@ -144,7 +144,7 @@ async def test_link_closes_when_the_unsent_data_exceeds_its_limit(
     monkeypatch: pytest.MonkeyPatch, already_sent: int
 ) -> None:
     monkeypatch.setattr(peer_link, "MAX_UNSENT_BYTES", 20)
-    connection = Connection(Random(0))
+    connection = Connection(seeded_random(0))
     connection.room = already_sent
     connection.link.send(bytes(20))
     connection.on_ready(False)
@@ -159,7 +159,7 @@ async def test_each_message_is_logged_once_per_interval_with_its_repetitions(
     autojump_clock: object, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(peer_log, "MAX_KEYS", 2)
-    rng, lines, history = Random(1), [], []
+    rng, lines, history = seeded_random(1), [], []
     log = RateLimitedLog(Mock(log=lambda level, text, *arguments: lines.append((level, text % arguments))))
     suppressed: dict[str, int] = {}  # For the last two distinct messages that were logged.
     for _ in range(300):

@@ -13,6 +13,7 @@ from random import Random
 
 import pytest
 
+from tests.support.seeds import seeded_random
 from zk.access import MAX_IDENTITY_BYTES, Identity
 from zk.ensemble import packets
 from zk.ensemble.packets import (
@@ -77,7 +78,7 @@ def test_constants_are_those_of_apache_zookeeper() -> None:
 
 @pytest.mark.parametrize("seed", range(5))
 def test_reader_returns_each_item_with_its_last_byte(seed: int) -> None:
-    rng = Random(seed)
+    rng = seeded_random(seed)
     items: list[tuple[Packet | bytes, bytes]] = []
     for _ in range(12):
         auth_info = tuple(Identity("ip", rng.choice(("", "ü"))) for _ in range(rng.randint(0, 2)))
