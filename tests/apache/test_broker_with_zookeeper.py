@@ -18,6 +18,7 @@ import pytest
 from pykbroker_conformance.harness.fetched import Unavailable
 from pykbroker_conformance.reference.ensemble import ZooKeeperEnsemble
 from tests.support.processes.process import ServerProcess
+from tests.support.waiting import DEADLINE_S, eventually
 
 confluent_kafka = pytest.importorskip("confluent_kafka")
 admin = pytest.importorskip("confluent_kafka.admin")
@@ -25,7 +26,6 @@ admin = pytest.importorskip("confluent_kafka.admin")
 MINUTES = float(os.environ.get("ENSEMBLE_MINUTES", "0"))
 STEPS = 20  # The steps that each client takes between two kills.
 CLIENT_TIMEOUT_S = 60
-BACKOFF_S = 0.1  # The pause after a failed request.
 PAUSE_S = 0 if MINUTES else 0.02  # The pause between two steps.
 
 
@@ -52,12 +52,10 @@ class Worker:
 
     def wait_for(self, steps: int) -> None:
         """Wait until the operation has run this many more times, or raise the error that stopped it."""
-        wanted, ends = self.times + steps, time.monotonic() + CLIENT_TIMEOUT_S
-        while self.times < wanted:
-            if self.error is not None:
-                raise self.error
-            assert time.monotonic() < ends, f"{self.name} makes no progress"
-            time.sleep(0.01)
+        wanted = self.times + steps
+        eventually(lambda: self.times >= wanted or self.error is not None, what=f"progress of {self.name}")
+        if self.error is not None:
+            raise self.error
 
     def __enter__(self) -> Worker:
         self._thread.start()
@@ -113,14 +111,16 @@ def kill_members_under_load(bootstrap: str, ensemble: ZooKeeperEnsemble) -> int:
 
     def produce() -> None:
         producer.produce("counted", str(sent[0]).encode())
-        assert producer.flush(CLIENT_TIMEOUT_S) == 0, "a record was not acknowledged"
+        assert producer.flush(DEADLINE_S) == 0, "a record was not acknowledged"
         sent[0] += 1
 
-    def read() -> None:
+    def read() -> bool:
+        """Poll once, and return whether a record arrived."""
         message = reader.poll(1)
         if message is not None:
             assert message.error() is None, message.error()
             seen.append(int(message.value()))
+        return message is not None
 
     def alter_config() -> None:
         setting[0] += 1
@@ -128,17 +128,19 @@ def kill_members_under_load(bootstrap: str, ensemble: ZooKeeperEnsemble) -> int:
             "retention.ms", str(setting[0]), incremental_operation=admin.AlterConfigOpType.SET
         )
         wanted = admin.ConfigResource(topic.restype, topic.name, incremental_configs=[entry])
-        ends = time.monotonic() + CLIENT_TIMEOUT_S
-        while True:
+        errors = []
+
+        def is_altered() -> bool:
             try:
                 administrator.incremental_alter_configs([wanted], request_timeout=CLIENT_TIMEOUT_S)[
                     wanted
                 ].result()
-                return
-            except confluent_kafka.KafkaException:
-                if time.monotonic() > ends:
-                    raise
-                time.sleep(BACKOFF_S)
+            except confluent_kafka.KafkaException as error:
+                errors.append(error)
+                return False
+            return True
+
+        eventually(is_altered, what=lambda: f"the config change, which failed with {errors[-1]}")
 
     administrator.create_topics([admin.NewTopic("counted", 1)])["counted"].result()
     reader.subscribe(["counted"])
@@ -149,9 +151,8 @@ def kill_members_under_load(bootstrap: str, ensemble: ZooKeeperEnsemble) -> int:
     ):
         workers = (first, second, third)
         kills = kill_members_in_turn(ensemble, workers)
-    ends = time.monotonic() + CLIENT_TIMEOUT_S
-    while len(seen) < sent[0] and time.monotonic() < ends:
-        read()
+    while len(seen) < sent[0]:
+        eventually(read, what=f"record {len(seen)} of {sent[0]}")
     reader.close()
     for worker in workers:
         print(f"{worker.name}: {worker.times} times, {worker.longest_s:.2f} s at most")

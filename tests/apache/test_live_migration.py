@@ -17,8 +17,9 @@ from pykbroker_conformance.harness.fetched import Unavailable
 from pykbroker_conformance.harness.process import BrokerProcess, free_port
 from pykbroker_conformance.reference.kafka import QUICK_START, jars, java_command, write_properties
 from tests.support.processes.mixed_cluster import start_zookeeper
-from tests.support.processes.process import PYKBROKER, eventually, parse_address
+from tests.support.processes.process import PYKBROKER, parse_address
 from tests.support.processes.socket_client import SocketClient
+from tests.support.waiting import DEADLINE_S, eventually
 from wire.errors import ErrorCode
 from wire.messages.alter_partition_reassignments import ReassignablePartition, ReassignableTopic
 
@@ -27,15 +28,14 @@ admin = pytest.importorskip("confluent_kafka.admin")
 
 KAFKA = "kafka-3.9.2"
 PARTITIONS = 3
-TIMEOUT_S = 90.0
 
 
 class Member(BrokerProcess):
     """A broker whose server.properties works for both Apache Kafka and pykbroker. `is_kafka` selects which starts next."""
 
     name = "member"
-    start_timeout_s = TIMEOUT_S
-    stop_timeout_s = TIMEOUT_S
+    start_timeout_s = DEADLINE_S
+    stop_timeout_s = DEADLINE_S
 
     def __init__(self, work_dir: Path, broker_id: int, zookeeper: str) -> None:
         super().__init__(work_dir)
@@ -90,7 +90,7 @@ class Writer:
             producer.produce("t", b"%d" % number, partition=number % PARTITIONS, on_delivery=self._delivered)
             self.written += 1
             producer.poll(0.1)  # A low rate leaves CPU time for the seven broker starts.
-        if left := producer.flush(TIMEOUT_S):
+        if left := producer.flush(DEADLINE_S):
             self.failures.append(f"{left} are not delivered")
 
     def _delivered(self, error: object, _message: object) -> None:
@@ -125,7 +125,7 @@ def wait_in_sync(*members: Member) -> None:
             for leader, replicas, isr in each.values()
         )
 
-    eventually(in_sync, TIMEOUT_S)
+    eventually(in_sync)
 
 
 def reassign_all(members: list[Member], replicas: list[int]) -> None:
@@ -149,7 +149,7 @@ def reassign_all(members: list[Member], replicas: list[int]) -> None:
             response = client.call("AlterPartitionReassignments", 0, topics=topics, timeout_ms=10_000)
         return response.error_code == ErrorCode.NONE
 
-    eventually(is_accepted, TIMEOUT_S)
+    eventually(is_accepted)
 
 
 def migrate(members: list[Member], new: Member, to_kafka: bool) -> list[Member]:
@@ -185,7 +185,7 @@ def read_all(servers: str) -> list[list[int]]:
     consumer.assign([confluent_kafka.TopicPartition("t", each, 0) for each in range(PARTITIONS)])
     ended = 0
     while ended < PARTITIONS:
-        message = consumer.poll(TIMEOUT_S)
+        message = consumer.poll(DEADLINE_S)
         assert message is not None, "the consumer did not reach the end of the topic"
         if message.error() is None:
             found[message.partition()].append(int(message.value()))
@@ -234,7 +234,7 @@ def test_live_cluster_migrates_from_kafka_and_back(tmp_path: Path) -> None:
         assert writer.failures == []
         assert read_all(servers) == [[*range(each, writer.written, PARTITIONS)] for each in range(PARTITIONS)]
         consumer = confluent_kafka.Consumer(group)
-        assert [each.offset for each in consumer.committed([position], timeout=TIMEOUT_S)] == [8]
+        assert [each.offset for each in consumer.committed([position], timeout=DEADLINE_S)] == [8]
         consumer.close()
     finally:
         if writer is not None:

@@ -17,8 +17,9 @@ from pykbroker_conformance.frame.acls import EVERY_ACL
 from pykbroker_conformance.harness.fetched import Unavailable
 from pykbroker_conformance.reference.kafka import ApacheKafkaWithZooKeeper
 from tests.support.processes.mixed_cluster import force_controller, start_zookeeper
-from tests.support.processes.process import TIMEOUT_S, ServerProcess, eventually, parse_address
+from tests.support.processes.process import ServerProcess, parse_address
 from tests.support.processes.socket_client import SocketClient, batch
+from tests.support.waiting import eventually
 from wire.errors import ErrorCode
 from wire.messages.alter_partition_reassignments import ReassignablePartition, ReassignableTopic
 from wire.messages.create_acls import AclCreation
@@ -58,7 +59,7 @@ def create_topic(address: tuple[str, int], topic: str) -> None:
             assert code in (ErrorCode.NONE, ErrorCode.NOT_CONTROLLER), code
             return code is ErrorCode.NONE
 
-    eventually(created, TIMEOUT_S)
+    eventually(created)
 
 
 def write(address: tuple[str, int], topic: str, partition: int) -> None:
@@ -72,7 +73,7 @@ def write(address: tuple[str, int], topic: str, partition: int) -> None:
             response = client.call("Produce", 9, acks=-1, timeout_ms=5000, topic_data=[data])
             return not response.responses[0].partition_responses[0].error_code
 
-    eventually(written, TIMEOUT_S)
+    eventually(written)
 
 
 def remove_replica_and_topic(address: tuple[str, int], topic: str, logs: Path) -> None:
@@ -83,11 +84,11 @@ def remove_replica_and_topic(address: tuple[str, int], topic: str, logs: Path) -
         response = client.call("AlterPartitionReassignments", 0, topics=topics, timeout_ms=10_000)
         assert response.error_code == 0, response
         assert response.responses[0].partitions[0].error_code == 0
-        eventually(lambda: not [*logs.glob(f"{topic}-1")], TIMEOUT_S)
+        eventually(lambda: not [*logs.glob(f"{topic}-1")])
         assert [*logs.glob(f"{topic}-0")]
         response = client.call("DeleteTopics", 5, topic_names=[topic], timeout_ms=5000)
         assert response.responses[0].error_code in (ErrorCode.NONE, ErrorCode.REQUEST_TIMED_OUT)
-        eventually(lambda: not [*logs.glob(f"{topic}-[0-2]")], TIMEOUT_S)
+        eventually(lambda: not [*logs.glob(f"{topic}-[0-2]")])
 
 
 def check_acls_are_shared(addresses: Mapping[int, tuple[str, int]]) -> None:
@@ -106,12 +107,12 @@ def check_acls_are_shared(addresses: Mapping[int, tuple[str, int]]) -> None:
             with SocketClient(addresses[broker]) as client:
                 return len(client.call("DescribeAcls", 2, **{**EVERY_ACL, "principal_filter": of}).resources)
 
-        eventually(lambda count=acl_count: [count(each) for each in BROKERS] == [2, 2, 2], TIMEOUT_S)
+        eventually(lambda count=acl_count: [count(each) for each in BROKERS] == [2, 2, 2])
         with SocketClient(addresses[(creator + 1) % 3]) as client:
             given = DeleteAclsFilter(**{**EVERY_ACL, "principal_filter": principal})
             (result,) = client.call("DeleteAcls", 2, filters=[given]).filter_results
             assert len(result.matching_acls) == 2
-        eventually(lambda count=acl_count: [count(each) for each in BROKERS] == [0, 0, 0], TIMEOUT_S)
+        eventually(lambda count=acl_count: [count(each) for each in BROKERS] == [0, 0, 0])
 
 
 @pytest.mark.timeout(400)

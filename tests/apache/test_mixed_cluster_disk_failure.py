@@ -15,8 +15,9 @@ import trio
 from pykbroker_conformance.harness.fetched import Unavailable
 from pykbroker_conformance.reference.kafka import ApacheKafkaWithZooKeeper
 from tests.support.processes.mixed_cluster import force_controller, start_zookeeper
-from tests.support.processes.process import TIMEOUT_S, ServerProcess, eventually, parse_address
+from tests.support.processes.process import ServerProcess, parse_address
 from tests.support.processes.socket_client import SocketClient, batch
+from tests.support.waiting import eventually
 from tests.support.zk.process_ensemble import open_session
 from wire.errors import ErrorCode
 from wire.messages.create_topics import CreatableReplicaAssignment, CreatableTopic
@@ -83,15 +84,13 @@ def check_failover_from_pykbroker(
 ) -> None:
     topic = f"ours-{controller}"
     create_topic(addresses[controller], topic, OURS, THEIRS)
-    eventually(lambda: write(addresses[OURS], topic) == ErrorCode.NONE, TIMEOUT_S)
+    eventually(lambda: write(addresses[OURS], topic) == ErrorCode.NONE)
     limit_file_size(ours, 0)
     assert write(addresses[OURS], topic) == ErrorCode.KAFKA_STORAGE_ERROR
-    eventually(
-        lambda: all(leader_and_isr(each, topic)[0] == THEIRS for each in addresses.values()), TIMEOUT_S
-    )
+    eventually(lambda: all(leader_and_isr(each, topic)[0] == THEIRS for each in addresses.values()))
     assert write(addresses[THEIRS], topic) == ErrorCode.NONE
     limit_file_size(ours, resource.RLIM_INFINITY)
-    eventually(lambda: leader_and_isr(addresses[THEIRS], topic)[1] == {OURS, THEIRS}, TIMEOUT_S)
+    eventually(lambda: leader_and_isr(addresses[THEIRS], topic)[1] == {OURS, THEIRS})
 
 
 @pytest.mark.timeout(400)
@@ -114,11 +113,11 @@ def test_leadership_moves_away_from_a_failed_disk(tmp_path: Path) -> None:
             check_failover_from_pykbroker(ours, addresses, controller)
 
         create_topic(addresses[OURS], "theirs", THEIRS, OURS)
-        eventually(lambda: write(addresses[THEIRS], "theirs") == ErrorCode.NONE, TIMEOUT_S)
+        eventually(lambda: write(addresses[THEIRS], "theirs") == ErrorCode.NONE)
         disk = next(each for each in theirs.disks if (each / "theirs-0").exists())
         disk.rename(tmp_path / "gone")
         disk.write_text("no directory")
-        eventually(lambda: leader_and_isr(addresses[OURS], "theirs")[0] == OURS, TIMEOUT_S)
+        eventually(lambda: leader_and_isr(addresses[OURS], "theirs")[0] == OURS)
         assert write(addresses[OURS], "theirs") == ErrorCode.NONE
     finally:
         ours.kill()
@@ -154,23 +153,21 @@ def test_kafka_broker_with_erased_disks_is_not_elected(tmp_path: Path) -> None:
             pytest.skip(str(error))
         theirs.wait_ready()
         create_topic(controller.address, "t", THEIRS, OURS)
-        eventually(lambda: write(parse_address(theirs.bootstrap), "t") == ErrorCode.NONE, TIMEOUT_S)
-        eventually(lambda: leader_and_isr(controller.address, "t")[1] == {OURS, THEIRS}, TIMEOUT_S)
+        eventually(lambda: write(parse_address(theirs.bootstrap), "t") == ErrorCode.NONE)
+        eventually(lambda: leader_and_isr(controller.address, "t")[1] == {OURS, THEIRS})
         controller.kill()  # Otherwise the replica whose session expires first would leave the ISR.
         theirs.kill9()
         ours.kill()
         trio.run(wait_for_sessions_to_expire, zookeeper)
         controller.start()
-        eventually(lambda: leader_and_isr(controller.address, "t") == (-1, {OURS, THEIRS}), TIMEOUT_S)
+        eventually(lambda: leader_and_isr(controller.address, "t") == (-1, {OURS, THEIRS}))
         for disk in theirs.disks:
             shutil.rmtree(disk)
         theirs.launch()
         theirs.wait_ready()
         ours.start()
-        eventually(lambda: leader_and_isr(controller.address, "t") == (OURS, {OURS, THEIRS}), TIMEOUT_S)
-        eventually(
-            lambda: write(ours.address, "t") == ErrorCode.NONE, TIMEOUT_S
-        )  # It may not know yet that it leads.
+        eventually(lambda: leader_and_isr(controller.address, "t") == (OURS, {OURS, THEIRS}))
+        eventually(lambda: write(ours.address, "t") == ErrorCode.NONE)  # It may not know yet that it leads.
         with SocketClient(ours.address) as client:
             topic = ListOffsetsTopic(
                 name="t", partitions=[ListOffsetsPartition(partition_index=0, timestamp=-1)]

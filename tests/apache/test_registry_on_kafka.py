@@ -9,10 +9,10 @@ import pytest
 
 from pykbroker.client.settings import ClientSettings
 from pykbroker.registry.registry import ClusterAccess, HttpListener, Registry
-from pykbroker_conformance.frame import eventually
 from pykbroker_conformance.reference.kafka import VERSIONS
 from tests.support.registry.history import record
 from tests.support.registry.rest_client import register, send
+from tests.support.waiting import eventually
 
 
 @pytest.mark.parametrize("version", VERSIONS)

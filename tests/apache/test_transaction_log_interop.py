@@ -15,19 +15,19 @@ from pykbroker_conformance.harness.fetched import Unavailable
 from pykbroker_conformance.reference.kafka import ApacheKafkaWithZooKeeper
 from tests.support.processes.mixed_cluster import start_zookeeper
 from tests.support.processes.process import ServerProcess
+from tests.support.waiting import DEADLINE_S
 
 SETTINGS = {
     "zookeeper.session.timeout.ms": "18000",
     "transaction.state.log.num.partitions": "2",
     "offsets.topic.num.partitions": "2",
 }
-TIMEOUT_S = 30
 
 
 def transactional_producer(bootstrap: str, name: str) -> Producer:
     """Return a new producer. This fences the previous one with this ID, and aborts its open transaction."""
     producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": name})
-    producer.init_transactions(TIMEOUT_S)
+    producer.init_transactions(DEADLINE_S)
     return producer
 
 
@@ -35,16 +35,16 @@ def write(producer: Producer, value: str) -> None:
     """Write a record in a new transaction, and leave the transaction open."""
     producer.begin_transaction()
     producer.produce("t", value, partition=0)
-    assert producer.flush(TIMEOUT_S) == 0
+    assert producer.flush(DEADLINE_S) == 0
 
 
 def write_transactions(bootstrap: str, broker_name: str) -> Producer:
     """Write a committed, an aborted and an open transaction, and return the producer of the open one."""
     first = transactional_producer(bootstrap, "first")
     write(first, f"committed by {broker_name}")
-    first.commit_transaction(TIMEOUT_S)
+    first.commit_transaction(DEADLINE_S)
     write(first, f"aborted by {broker_name}")
-    first.abort_transaction(TIMEOUT_S)
+    first.abort_transaction(DEADLINE_S)
     second = transactional_producer(bootstrap, "second")
     write(second, f"left open by {broker_name}")
     return second
@@ -62,7 +62,7 @@ def read_committed(bootstrap: str) -> list[str]:
     )
     consumer.assign([TopicPartition("t", 0, 0)])
     found = []
-    while (message := consumer.poll(TIMEOUT_S)) is not None and message.error() is None:
+    while (message := consumer.poll(DEADLINE_S)) is not None and message.error() is None:
         found.append((message.value() or b"").decode())
     assert message is not None, "the consumer did not reach the end of the partition"
     consumer.close()
@@ -85,7 +85,7 @@ def test_transaction_state_survives_a_move_to_kafka_and_back(tmp_path: Path) -> 
         ours.start()
         admin = AdminClient({"bootstrap.servers": ours.bootstrap})
         for created in admin.create_topics([NewTopic("t", 1, 1)]).values():
-            created.result(TIMEOUT_S)
+            created.result(DEADLINE_S)
         open_here = write_transactions(ours.bootstrap, "us")
         assert read_committed(ours.bootstrap) == ["committed by us"]
         assert ours.stop() == 0

@@ -22,7 +22,8 @@ from pykbroker.testing.kdc import Kdc
 from tests.support.paths import ROOT
 from tests.support.processes.doc_examples import check_output
 from tests.support.processes.hosts import IS_ISOLATED, Hosts, isolated
-from tests.support.processes.process import PYKBROKER, eventually
+from tests.support.processes.process import PYKBROKER
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.timeout(3600)
 

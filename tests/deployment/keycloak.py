@@ -13,7 +13,8 @@ import pytest
 from tests.support.paths import ROOT
 from tests.support.processes.doc_examples import DOCS, blocks
 from tests.support.processes.hosts import isolated
-from tests.support.processes.process import ENVIRON, eventually
+from tests.support.processes.process import ENVIRON
+from tests.support.waiting import eventually
 
 VERSION = "26.4.0"
 DOWNLOADS = ROOT / "build/deployment"
@@ -38,7 +39,7 @@ def responds(url):
 
 @pytest.mark.timeout(1800)
 @isolated
-def test_recipe_works_as_written(tmp_path, archive):
+def test_recipe_works_as_written(tmp_path, archive, monkeypatch):
     page = (DOCS / "broker/security.md").read_text()
     recipe = re.search(r"^## Enable OAuth with Keycloak.*?(?=^## )", page, re.M | re.S)[0]
     for name, content in re.findall(r"this\s+as\s+`([\w.]+)`:\s+```properties\n(.*?)```", recipe, re.S):
@@ -58,6 +59,7 @@ def test_recipe_works_as_written(tmp_path, archive):
         assert done.returncode == 0, done.stderr
         return done.stdout + done.stderr
 
+    monkeypatch.setattr("tests.support.waiting.DEADLINE_S", 900)  # Keycloak starts slowly.
     with ExitStack() as servers:
 
         def start(script, url):
@@ -65,7 +67,7 @@ def test_recipe_works_as_written(tmp_path, archive):
                 subprocess.Popen(["bash", "-c", script], cwd=tmp_path, env=environ)
             )
             servers.callback(server.terminate)
-            eventually(lambda: server.poll() is not None or responds(url), 900)
+            eventually(lambda: server.poll() is not None or responds(url))
 
         run(certificates)
         start(keycloak, "http://localhost:8080/realms/master")

@@ -20,10 +20,10 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from pykbroker.tls.dev_certificates import create_certificates
 from tests.support.processes.doc_examples import DOCS
 from tests.support.processes.hosts import NAME_SERVER, SILENT_NAME_SERVER, Hosts, isolated
-from tests.support.processes.process import ENVIRON, PYKBROKER, eventually
+from tests.support.processes.process import ENVIRON, PYKBROKER
+from tests.support.waiting import DEADLINE_S, eventually
 
 STALE_S = float(os.environ.get("STALE_S", "0"))
-TIMEOUT_S = 180
 PODS = range(3)
 *_, STATEFUL_SET = yaml.safe_load_all((DOCS / "deploy/kubernetes.yaml").read_text())
 (CONTAINER,) = STATEFUL_SET["spec"]["template"]["spec"]["containers"]
@@ -77,7 +77,7 @@ class Pods:
 
     def evict(self, pod):
         self._processes[pod].terminate()
-        assert self._processes.pop(pod).wait(TIMEOUT_S) == 0
+        assert self._processes.pop(pod).wait(DEADLINE_S) == 0
         self._hosts.pop(pod).remove()
 
     def kill_all(self):
@@ -92,7 +92,7 @@ class Pods:
         """Return the status and the text of a path on a pod's metrics port."""
         try:
             with closing(
-                HTTPConnection(self._hosts[pod].address, PORTS["metrics"], timeout=60)
+                HTTPConnection(self._hosts[pod].address, PORTS["metrics"], timeout=DEADLINE_S)
             ) as connection:
                 connection.request("GET", path)
                 response = connection.getresponse()
@@ -101,9 +101,7 @@ class Pods:
             return 0, str(error)
 
     def wait_for(self, path, *pods):
-        eventually(
-            lambda: all(self.get(each, path)[0] == 200 for each in pods or self._hosts), TIMEOUT_S, path
-        )
+        eventually(lambda: all(self.get(each, path)[0] == 200 for each in pods or self._hosts), what=path)
 
     def quorum_leader(self):
         return next(each for each in self._hosts if 'current_state="leader"' in self.get(each, "/metrics")[1])
@@ -140,12 +138,12 @@ def producing(pods, acknowledged, during):
 
     (writer := threading.Thread(target=write)).start()
     try:
-        eventually(lambda: len(reports) > 3, TIMEOUT_S)
+        eventually(lambda: len(reports) > 3)
         yield
     finally:
         stopped.set()
         writer.join()
-    assert (producer.flush(TIMEOUT_S), [error for error, _ in reports if error]) == (0, [])
+    assert (producer.flush(DEADLINE_S), [error for error, _ in reports if error]) == (0, [])
     acknowledged += [message.value() for _, message in reports]
     print(
         f"The slowest of {len(reports)} writes during {during} took {max(each.latency() for _, each in reports):.1f} s"
@@ -154,7 +152,7 @@ def producing(pods, acknowledged, during):
 
 def create_topic(pods, name, replicas):
     admin = AdminClient(pods.client_settings())
-    admin.create_topics([NewTopic(name, 3, replicas)], request_timeout=TIMEOUT_S)[name].result()
+    admin.create_topics([NewTopic(name, 3, replicas)], request_timeout=DEADLINE_S)[name].result()
 
 
 def stored_values(pods):
@@ -163,7 +161,7 @@ def stored_values(pods):
         consumer.assign([TopicPartition("orders", each, 0) for each in range(3)])
         values, ends = [], set()
         while len(ends) < 3:
-            if (message := consumer.poll(TIMEOUT_S)).error():
+            if (message := consumer.poll(DEADLINE_S)).error():
                 ends.add(message.partition())
             else:
                 values.append(message.value())
@@ -196,7 +194,7 @@ def drain(pods):
 def stop_quorum_leader_with_slow_lookups(pods):
     leader = pods.quorum_leader()
     pods.use_name_servers(SILENT_NAME_SERVER, NAME_SERVER)
-    eventually(lambda: all("takes more than" in pods.get(each, "/health")[1] for each in PODS), TIMEOUT_S)
+    eventually(lambda: all("takes more than" in pods.get(each, "/health")[1] for each in PODS))
     stopped_at = time.monotonic()
     pods.evict(leader)
     pods.wait_for(READINESS)

@@ -13,6 +13,7 @@ from kafka import KafkaProducer
 
 from pykbroker.testing import Broker, Cluster, KafkaTestWarning
 from pykbroker_conformance.clients.drivers.asyncio_runner import run_program
+from tests.support.waiting import DEADLINE_S
 
 SECURITY_MODES = [(None, True), ("PLAIN", False), ("SCRAM-SHA-256", False), ("SCRAM-SHA-512", True)]
 
@@ -20,7 +21,7 @@ SECURITY_MODES = [(None, True), ("PLAIN", False), ("SCRAM-SHA-256", False), ("SC
 def produce_with_confluent_kafka(settings: dict[str, Any]) -> None:
     producer = Producer(settings)
     producer.produce("orders", b"x")
-    assert producer.flush(30) == 0
+    assert producer.flush(DEADLINE_S) == 0
 
 
 def produce_with_kafka_python(settings: dict[str, Any]) -> None:
@@ -108,7 +109,7 @@ def test_clear_removes_client_quotas() -> None:
 def test_cluster_supports_sasl_over_tls() -> None:
     with Cluster(2, sasl="PLAIN", tls=True) as cluster:
         produce_with_confluent_kafka(cluster.client_settings())
-        assert len(cluster.leader("orders").records("orders", 1)) == 1
+        assert len(cluster.leader("orders").records("orders", 1, timeout=DEADLINE_S)) == 1
 
 
 def test_invalid_sasl_arguments_are_rejected() -> None:

@@ -12,7 +12,8 @@ from pykbroker.testing import Broker
 from pykbroker.testing.control_port.json_faults import add
 from pykbroker.testing.fault_injection.broker_faults import BROKER_FAULTS
 from pykbroker.testing.fault_injection.request_faults import REQUEST_FAULTS
-from tests.support.faults.clients import TIMEOUT_S, send
+from tests.support.faults.clients import send
+from tests.support.waiting import DEADLINE_S
 
 ARGUMENTS: dict[str, dict[str, Any]] = {
     "fail": {"error": "COORDINATOR_NOT_AVAILABLE", "api": "FindCoordinator"},
@@ -68,7 +69,7 @@ def consumer(broker: Broker) -> Consumer:
 
 def next_value(reader: Consumer) -> bytes | None:
     while True:
-        message = reader.poll(TIMEOUT_S)
+        message = reader.poll(DEADLINE_S)
         assert message is not None
         if message.error() is None:
             return message.value()
@@ -88,7 +89,8 @@ def test_records_arrive_after_a_fault(shared_broker: Broker, kind: str) -> None:
         fault = add(shared_broker.faults, kind, given)
         if fault is not None and kind in LASTING:
             if kind in REQUEST_FAULTS:
-                shared_broker.requests.wait()  # Wait until a request of the consumer has hit the fault.
+                # Wait until a request of the consumer has hit the fault.
+                shared_broker.requests.wait(timeout=DEADLINE_S)
             fault.remove()
         assert send(shared_broker, b"second", **{"reconnect.backoff.max.ms": 100}) is None
         values = {next_value(reader)}

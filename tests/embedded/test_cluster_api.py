@@ -15,9 +15,8 @@ from pykbroker_conformance.frame.broker_info import BrokerInfo
 from pykbroker_conformance.frame.kafka import Kafka
 from pykbroker_conformance.frame.share_groups import ShareMember
 from pykbroker_conformance.harness.process import free_port
+from tests.support.waiting import DEADLINE_S
 from wire.errors import ErrorCode
-
-TIMEOUT_S = 60.0
 
 
 @pytest.fixture(scope="module")
@@ -60,7 +59,7 @@ def test_wait_consumed_counts_the_partitions_of_all_brokers(cluster: Cluster, ka
     for index in elsewhere:
         assert groups.commit(kafka, "billing", topic, 1, index) == 0
     for each in (cluster, *cluster.brokers):
-        each.wait_consumed("orders", "billing", timeout=TIMEOUT_S)
+        each.wait_consumed("orders", "billing", timeout=DEADLINE_S)
         assert sum(each.groups["billing"].offsets.values()) == 2
 
 
@@ -82,7 +81,7 @@ def test_wait_assigned_returns_the_partitions_of_each_member(cluster: Cluster, p
         consumer.subscribe([name])
         while not consumer.assignment():
             consumer.poll(0.05)
-        (member,) = cluster.wait_assigned(name, members=1, timeout=TIMEOUT_S)
+        (member,) = cluster.wait_assigned(name, members=1, timeout=DEADLINE_S)
         assert (member.client_id, member.partitions) == ("reader", ((name, 0), (name, 1)))
         assert all(each.assignment(name) == [member] for each in cluster.brokers)
         with pytest.raises(TimeoutError, match="it is Stable, with 1 of 2 members and 2 partitions"):
@@ -94,7 +93,9 @@ def test_share_group_has_an_assignment(cluster: Cluster, kafka: Kafka) -> None:
     member = ShareMember(kafka, kafka.group(), topic)
     assert member.join().error_code == 0
     member.settle({topic.id: [0]})
-    assert [each.partitions for each in cluster.wait_assigned(member.group)] == [((topic.name, 0),)]
+    assert [each.partitions for each in cluster.wait_assigned(member.group, timeout=DEADLINE_S)] == [
+        ((topic.name, 0),)
+    ]
 
 
 @pytest.mark.parametrize("replicas", [1, 3])
@@ -103,10 +104,10 @@ def test_move_leader_keeps_the_records(cluster: Cluster, kafka: Kafka, replicas:
     cluster.create_topic(name, replication_factor=replicas)
     cluster.produce(name, "before")
     first = cluster.leader(name)
-    second = cluster.move_leader(name, timeout=TIMEOUT_S)
+    second = cluster.move_leader(name, timeout=DEADLINE_S)
     assert second is not first
     assert kafka.leader(name) == cluster.brokers.index(second)
-    assert cluster.move_leader(name, to=first, timeout=TIMEOUT_S) is cluster.leader(name) is first
+    assert cluster.move_leader(name, to=first, timeout=DEADLINE_S) is cluster.leader(name) is first
     assert [record.value for record in cluster.records(name)] == [b"before"]
 
 
@@ -114,7 +115,7 @@ def test_move_coordinator_keeps_the_offsets(cluster: Cluster, kafka: Kafka) -> N
     topic, group = kafka.topic(), kafka.group()
     assert groups.commit(kafka, group, topic, 5) == 0
     first = cluster.coordinator(group)
-    second = cluster.move_coordinator(group, timeout=TIMEOUT_S)
+    second = cluster.move_coordinator(group, timeout=DEADLINE_S)
     assert second is not first
     assert kafka.coordinator(group) == cluster.brokers.index(second)
     assert cluster.groups[group].offsets == {(topic.name, 0): 5}
@@ -169,7 +170,7 @@ def test_partition_without_a_running_leader_gives_no_result() -> None:
             with pytest.raises(BrokerDownError):
                 leader.records("t")
         cluster.faults.restart()
-        assert len(cluster.records("t", timeout=TIMEOUT_S)) == 1
+        assert len(cluster.records("t", timeout=DEADLINE_S)) == 1
 
 
 def test_invalid_arguments_start_no_broker() -> None:
@@ -190,7 +191,7 @@ def test_partitioner_agrees_with_the_client(kafka_broker: Broker, partitioner: s
     for key in keys:
         producer.produce("theirs", key=key)
         kafka_broker.produce("ours", None, key=key, partitioner=partitioner)
-    assert producer.flush(TIMEOUT_S) == 0
+    assert producer.flush(DEADLINE_S) == 0
     ours, theirs = (
         {each.key: each.partition for each in kafka_broker.records(name)} for name in ("ours", "theirs")
     )
@@ -258,12 +259,12 @@ def test_clear_aborts_a_transaction_whose_coordinator_moves(monkeypatch: pytest.
         producer.write(kafka.topic(), b"open")
         name = producer.transactional_id
         old, new = {0, 1, 2} - {kafka._metadata([]).controller_id}
-        cluster.move_coordinator(transactional_id=name, to=old, timeout=TIMEOUT_S)
+        cluster.move_coordinator(transactional_id=name, to=old, timeout=DEADLINE_S)
 
         def outdated_leaders(router, topic):
             monkeypatch.undo()
             leaders = router.leaders(topic)
-            cluster.move_coordinator(transactional_id=name, to=new, timeout=TIMEOUT_S)
+            cluster.move_coordinator(transactional_id=name, to=new, timeout=DEADLINE_S)
             return leaders
 
         monkeypatch.setattr(Router, "leaders", outdated_leaders)

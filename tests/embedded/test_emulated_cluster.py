@@ -9,8 +9,8 @@ from confluent_kafka import Producer
 from pykbroker.testing import Broker, Cluster
 from pykbroker_conformance.frame import admin
 from pykbroker_conformance.frame.broker_info import BrokerInfo
-from pykbroker_conformance.frame.brokers import eventually
 from pykbroker_conformance.frame.kafka import Kafka
+from tests.support.waiting import DEADLINE_S, eventually
 from wire.errors import ErrorCode
 from wire.messages.describe_quorum import DescribeQuorumRequest
 
@@ -31,11 +31,11 @@ def test_cluster_replicates_a_transaction_and_assigns_replicas_like_the_release(
     """The brokers use request versions with each other that they do not accept from clients."""
     with Cluster(3, {"min.insync.replicas": 3, "num.partitions": 3}, emulate=release) as cluster:
         producer = Producer({"bootstrap.servers": cluster.bootstrap_servers, "transactional.id": "t"})
-        producer.init_transactions(60)
+        producer.init_transactions(DEADLINE_S)
         producer.begin_transaction()
         for partition in range(3):
             producer.produce("orders", b"x", partition=partition)
-        producer.commit_transaction(60)
+        producer.commit_transaction(DEADLINE_S)
         del producer
         first, _, last = cluster.brokers
         cluster.kill(last)

@@ -8,8 +8,7 @@ import pytest
 from confluent_kafka import Producer
 
 from pykbroker.testing import Cluster
-
-TIMEOUT_S = 40.0
+from tests.support.waiting import DEADLINE_S
 
 
 def test_cluster_shutdown_logs_no_warnings(caplog: pytest.LogCaptureFixture) -> None:
@@ -28,14 +27,14 @@ def test_leader_failover_and_restart() -> None:
     with Cluster() as cluster:
         producer = Producer({"bootstrap.servers": cluster.bootstrap_servers})
         producer.produce("t", b"1")
-        assert producer.flush(TIMEOUT_S) == 0
+        assert producer.flush(DEADLINE_S) == 0
         first = cluster.leader("t")
         down = cluster.kill(first)
         producer.produce("t", b"2")
-        assert producer.flush(TIMEOUT_S) == 0
+        assert producer.flush(DEADLINE_S) == 0
         second = cluster.leader("t")
         assert second is not first
-        assert [record.value for record in second.records("t", 2)] == [b"1", b"2"]
+        assert [record.value for record in second.records("t", 2, timeout=DEADLINE_S)] == [b"1", b"2"]
         down.remove()
-        assert [record.value for record in first.records("t", 2, timeout=TIMEOUT_S)] == [b"1", b"2"]
+        assert [record.value for record in first.records("t", 2, timeout=DEADLINE_S)] == [b"1", b"2"]
     assert set(threading.enumerate()) <= before, "idle threads of earlier tests may have ended"

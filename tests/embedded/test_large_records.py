@@ -10,6 +10,7 @@ from confluent_kafka import Producer
 
 from pykbroker import cli
 from pykbroker.testing import Broker
+from tests.support.waiting import DEADLINE_S
 
 SIZE = 101 << 20  # above the default of max.decompressed.message.bytes
 
@@ -22,7 +23,7 @@ def broker() -> Iterator[Broker]:
         settings = {"compression.type": "zstd", "message.max.bytes": 2 * SIZE}
         producer = Producer(broker.client_settings() | settings)
         producer.produce("t", b"v" * SIZE, b"key")
-        assert producer.flush(60) == 0
+        assert producer.flush(DEADLINE_S) == 0
         yield broker
 
 

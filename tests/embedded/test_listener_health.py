@@ -15,7 +15,7 @@ from pykbroker.testing.kerberos import REALM, realm
 from pykbroker_conformance.harness.process import free_port
 from tests.support.identity_provider import AUDIENCE, ISSUER, IdentityProvider
 from tests.support.kerberos import needs_kerberos
-from tests.support.processes.process import eventually
+from tests.support.waiting import eventually
 
 
 @contextmanager

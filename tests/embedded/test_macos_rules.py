@@ -12,6 +12,7 @@ from pykbroker.machine import files, network
 from pykbroker.processes.standard_streams import has_reader
 from pykbroker.testing import Broker
 from pykbroker.testing.data.broker_lookup import poll
+from tests.support.waiting import DEADLINE_S
 
 fcntl = pytest.importorskip("fcntl")
 
@@ -33,7 +34,7 @@ def test_restarted_broker_accepts_more_connections_than_the_default_limit_allows
     with Broker({"socket.listen.backlog.size": 200}) as broker, ExitStack() as stack:
         broker.faults.restart()
         for _ in range(150):
-            stack.enter_context(socket.create_connection(("127.0.0.1", broker.listeners[0].port), 60))
+            stack.enter_context(socket.create_connection(("127.0.0.1", broker.listeners[0].port), DEADLINE_S))
 
         def check() -> None:
             assert len(broker._server.ports.listeners[0].connections) == 150

@@ -9,6 +9,7 @@ from pykbroker_conformance.frame import transactions
 from pykbroker_conformance.frame.broker_info import BrokerInfo
 from pykbroker_conformance.frame.kafka import Kafka
 from pykbroker_conformance.reference import race_probes
+from tests.support.waiting import DEADLINE_S
 
 DELAY_S = 10
 SLOW = {"pykbroker.races.delay.ms": DELAY_S * 1000}
@@ -21,7 +22,9 @@ def test_every_broker_of_a_cluster_learns_late_and_records_hits() -> None:
     ):
         coordinator = cluster.coordinator(transactional_id="writer")
         cluster.create_topic("orders")
-        cluster.move_leader("orders", to=cluster.brokers[coordinator is cluster.brokers[0]])
+        cluster.move_leader(
+            "orders", to=cluster.brokers[coordinator is cluster.brokers[0]], timeout=DEADLINE_S
+        )
         for each in cluster.brokers:
             each._node.run(complete_all)
         topic = kafka.wait_for_leaders("orders", 1)

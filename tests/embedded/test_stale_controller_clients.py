@@ -11,6 +11,7 @@ import trio
 import trio.testing
 
 from pykbroker.api.waiting_admin_clients import WaitingAdminClients
+from tests.support.waiting import DEADLINE_S
 
 
 class IdleConnection:
@@ -38,6 +39,6 @@ async def test_client_is_disconnected_when_the_controller_changes(in_a_thread: b
         else:
             clients.record(client, 7, 1)
         controller = 2
-        with trio.fail_after(60):
+        with trio.fail_after(DEADLINE_S):
             await closed.wait()
         nursery.cancel_scope.cancel()

@@ -11,6 +11,7 @@ from confluent_kafka import Consumer, Producer, ThrottleEvent
 from pykbroker.testing import Broker
 from tests.support.handlers.quota_requests import quota_entry
 from tests.support.processes.socket_client import SocketClient
+from tests.support.waiting import DEADLINE_S
 
 RATE = 100_000.0  # Bytes per second.
 VALUE = b"x" * 150_000
@@ -44,7 +45,7 @@ def test_kafka_python_is_throttled(broker: Broker) -> None:
 
     producer = KafkaProducer(bootstrap_servers=broker.bootstrap_servers)
     for _ in range(3):
-        producer.send("t", VALUE).get(timeout=30)
+        producer.send("t", VALUE).get(timeout=DEADLINE_S)
     assert max_throttle_ms(producer) >= 400
     producer.close()
     consumer = KafkaConsumer(
@@ -61,13 +62,13 @@ def test_librdkafka_is_throttled(broker: Broker) -> None:
     producer = Producer(common)
     for _ in range(3):
         producer.produce("t", VALUE)
-        assert producer.flush(30) == 0
+        assert producer.flush(DEADLINE_S) == 0
     assert max(event.throttle_time for event in events) >= 0.4
     events.clear()
     consumer = Consumer({**common, "group.id": "g", "auto.offset.reset": "earliest"})
     consumer.subscribe(["t"])
     for _ in range(3):
-        message = consumer.poll(30)
+        message = consumer.poll(DEADLINE_S)
         assert message is not None
         assert message.value() == VALUE
     consumer.close()

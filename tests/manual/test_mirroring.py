@@ -21,8 +21,9 @@ from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 
 from pykbroker_conformance.harness.fetched import Unavailable
 from pykbroker_conformance.reference.kafka import QUICK_START, ApacheKafka, jars, java_command
-from tests.support.processes.procedures import TIMEOUT_S, Machines, attempts
+from tests.support.processes.procedures import Machines, attempts
 from tests.support.processes.process import ENVIRON, PYKBROKER
+from tests.support.waiting import DEADLINE_S
 
 pytestmark = [
     pytest.mark.timeout(1500),
@@ -79,19 +80,19 @@ class Orders:
     def write(self, cluster: str, is_stopped: threading.Event) -> None:
         settings = {"bootstrap.servers": cluster, "transactional.id": "shop", "message.max.bytes": 3_000_000}
         producer = Producer(settings)
-        producer.init_transactions(TIMEOUT_S)
+        producer.init_transactions(DEADLINE_S)
         padding = b"x" * 1_500_000  # The first record exceeds the default limit of MirrorMaker's producer.
         while True:
             producer.begin_transaction()
             producer.produce("orders", key=b"-1", partition=0)
-            producer.flush(TIMEOUT_S)
-            producer.abort_transaction(TIMEOUT_S)
+            producer.flush(DEADLINE_S)
+            producer.abort_transaction(DEADLINE_S)
             producer.begin_transaction()
             numbers = range(len(self.committed), len(self.committed) + 30)
             for number in numbers:
                 producer.produce("orders", padding, str(number), partition=number % PARTITIONS)
                 padding = b"\xff"
-            producer.commit_transaction(TIMEOUT_S)
+            producer.commit_transaction(DEADLINE_S)
             self.committed += numbers
             if is_stopped.wait(0.5):
                 return
@@ -120,7 +121,7 @@ def consume(cluster: str, group: str, limit: int | None = None, reset: str = "er
     ) as consumer:
         consumer.subscribe(["orders"])
         while len(ended) < PARTITIONS and len(numbers) != limit:
-            message = consumer.poll(TIMEOUT_S)
+            message = consumer.poll(DEADLINE_S)
             assert message is not None
             error, partition, offset = message.error(), message.partition(), message.offset()
             assert error is None or error.code() == KafkaError._PARTITION_EOF, error
@@ -152,9 +153,8 @@ def test_cluster_migrates_from_kraft_and_back(tmp_path: Path, monkeypatch: pytes
         mirror_jars = jars("mirror-maker-4.3.1")
     except Unavailable as error:
         pytest.skip(str(error))
-    monkeypatch.setattr(
-        "tests.support.processes.procedures.TIMEOUT_S", 3 * TIMEOUT_S
-    )  # MirrorMaker starts slowly.
+    # MirrorMaker starts slowly.
+    monkeypatch.setattr("tests.support.processes.procedures.DEADLINE_S", 2 * DEADLINE_S)
     with ExitStack() as stack:
         machines = stack.enter_context(closing(Migration(tmp_path)))
         main = "org.apache.kafka.connect.mirror.MirrorMaker"
@@ -164,7 +164,7 @@ def test_cluster_migrates_from_kraft_and_back(tmp_path: Path, monkeypatch: pytes
         options = [f"--set={name}={value}" for name, value in SETTINGS.items()]
         machines.start("a", "serve", "--listen", "a:9092", "--data-dir", "/var/lib/pykbroker", *options)
         kafka = stack.enter_context(closing(ApacheKafka(tmp_path / "kafka", SETTINGS)))
-        kafka.start_timeout_s = TIMEOUT_S
+        kafka.start_timeout_s = DEADLINE_S
         kafka.start()
         machines.old, machines.new = kafka.bootstrap, machines.localize("a", "a:9092")
 

@@ -31,6 +31,7 @@ from pykbroker.tls.dev_certificates import create_certificates
 from tests.support.processes.doc_examples import DOCS, blocks, check_output
 from tests.support.processes.procedures import numbered_steps
 from tests.support.processes.process import ENVIRON
+from tests.support.waiting import DEADLINE_S
 
 DEPLOY = DOCS / "deploy"
 NODES = (1, 2, 3)
@@ -155,7 +156,7 @@ def producing(settings: dict[str, str], latencies: list[float]) -> Iterator[None
         finally:
             stopped.set()
         writer.result()
-    assert (producer.flush(120), errors) == (0, [])
+    assert (producer.flush(DEADLINE_S), errors) == (0, [])
 
 
 def stored_numbers(settings: dict[str, str]) -> list[int]:
@@ -165,7 +166,7 @@ def stored_numbers(settings: dict[str, str]) -> list[int]:
     consumer.assign([TopicPartition("orders", each, 0) for each in range(3)])
     numbers, ends = [], 0
     while ends < 3:
-        message = consumer.poll(60)
+        message = consumer.poll(DEADLINE_S)
         assert message is not None
         if message.error():
             ends += 1
@@ -265,7 +266,9 @@ def test_installation_and_rotations_lose_no_write(tmp_path: Path) -> None:
 def check_alert_metrics(machines: SystemdNodes) -> None:
     pages = ""
     for node in NODES:
-        with urlopen(f"http://127.0.0.1:{machines.ports[node, 9308]}/metrics", timeout=60) as response:
+        with urlopen(
+            f"http://127.0.0.1:{machines.ports[node, 9308]}/metrics", timeout=DEADLINE_S
+        ) as response:
             pages += response.read().decode()
     (group,) = yaml.safe_load((DEPLOY / "alerts.yml").read_text())["groups"]
     names = {name for rule in group["rules"] for name in re.findall(r"(?:kafka|pykbroker)_\w+", rule["expr"])}

@@ -13,7 +13,8 @@ from contextlib import ExitStack
 import pytest
 
 from tests.support.processes.doc_examples import DOCS, blocks
-from tests.support.processes.process import ENVIRON, eventually
+from tests.support.processes.process import ENVIRON
+from tests.support.waiting import DEADLINE_S, eventually
 
 STEP = re.compile(r"^\[(\d)\]([$>]) (.*)\n((?:(?!\[\d\]).*\n)*)", re.MULTILINE)
 COMMAND_TERMINAL = "2"  # The programs in the others keep running.
@@ -54,7 +55,12 @@ class Terminals:
     def run(self, line):
         environ = ENVIRON | {"PYKBROKER_BOOTSTRAP_SERVER": self.address}
         done = subprocess.run(
-            self.arguments(line), cwd=self.folder, env=environ, capture_output=True, text=True, timeout=120
+            self.arguments(line),
+            cwd=self.folder,
+            env=environ,
+            capture_output=True,
+            text=True,
+            timeout=DEADLINE_S,
         )
         has_only_client_logs = line.startswith("python") and done.returncode == 0
         return done.stdout if has_only_client_logs else done.stdout + done.stderr
@@ -79,7 +85,7 @@ class Terminals:
     def interrupt(self, terminal):
         with self.running.pop(terminal) as process:
             process.send_signal(signal.SIGINT)
-            process.wait(120)
+            process.wait(DEADLINE_S)
         assert "Traceback" not in self.screen(terminal)
 
     def wait_for(self, expected, read):
@@ -89,10 +95,7 @@ class Terminals:
             seen[:] = [read()]
             return matches(expected, seen[0])
 
-        try:
-            eventually(is_shown)
-        except AssertionError as error:
-            raise AssertionError(f"expected:\n{expected}\nprinted:\n{seen[0]}") from error
+        eventually(is_shown, what=lambda: f"this output:\n{expected}\nprinted:\n{seen[0]}")
         return seen[0]
 
 

@@ -15,8 +15,7 @@ import pytest
 from pykbroker.web import web_server
 from pykbroker.web.lazy_port import LazyPort
 from pykbroker.web.web_server import WebHandler, WebServer
-
-TIMEOUT_S = 60.0
+from tests.support.waiting import DEADLINE_S
 
 
 class FewConnections(WebServer):
@@ -41,7 +40,7 @@ def port() -> Iterator[LazyPort]:
 
 
 def get(url: str, path: str = "/") -> str:
-    connection = HTTPConnection(urlsplit(url).netloc, timeout=TIMEOUT_S)
+    connection = HTTPConnection(urlsplit(url).netloc, timeout=DEADLINE_S)
     try:
         connection.request("GET", path, headers={"Connection": "close"})
         found: str = json.loads(connection.getresponse().read())

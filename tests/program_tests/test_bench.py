@@ -9,13 +9,14 @@ from runpy import run_path
 import pytest
 
 from tests.support.paths import ROOT
+from tests.support.waiting import DEADLINE_S
 
 BENCH = ROOT / "bench"
 
 
 def test_every_script_can_be_imported() -> None:
     names = ", ".join(sorted(each.stem for each in BENCH.glob("*.py")))
-    subprocess.run([sys.executable, "-c", f"import {names}"], cwd=BENCH, check=True, timeout=120)
+    subprocess.run([sys.executable, "-c", f"import {names}"], cwd=BENCH, check=True, timeout=DEADLINE_S)
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the benchmarks read CPU time from /proc")

@@ -8,8 +8,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.support.processes.process import ServerProcess, eventually, parse_address
+from tests.support.processes.process import ServerProcess, parse_address
 from tests.support.processes.socket_client import SocketClient, produce_to_any
+from tests.support.waiting import DEADLINE_S, eventually
 
 KILLED = 1 if sys.platform == "win32" else -signal.SIGKILL
 """The exit code of a killed broker."""
@@ -42,8 +43,8 @@ def test_killed_broker_fails_over_and_is_restarted(tmp_path: Path) -> None:
         assert cluster.process.stdin is not None
         with cluster.process.stdin as stdin:
             stdin.write(b"\n")
-        eventually(lambda: "new leaders after" in cluster.out, 60)
-        eventually(lambda: produce_to_any(brokers, "t"), 60)
+        eventually(lambda: "new leaders after" in cluster.out)
+        eventually(lambda: produce_to_any(brokers, "t"))
         killed = re.search(r"Killed broker (\d), which led", cluster.out)
         assert killed
         assert any(
@@ -55,7 +56,7 @@ def test_killed_broker_fails_over_and_is_restarted(tmp_path: Path) -> None:
             eventually(lambda: not any(map(is_listening, brokers)))
         else:
             cluster.process.send_signal(signal.SIGINT)
-            assert cluster.process.wait(50) == 130
+            assert cluster.process.wait(DEADLINE_S) == 130
             assert not any(map(is_listening, brokers))
     finally:
         cluster.kill()

@@ -5,10 +5,12 @@ from contextlib import closing
 from confluent_kafka import Consumer, Producer, TopicPartition
 from kafka import KafkaConsumer, KafkaProducer
 
+from tests.support.waiting import DEADLINE_S
+
 
 def test_kafka_python_reads_what_it_wrote(shared_broker):
     with closing(KafkaProducer(bootstrap_servers=shared_broker.bootstrap)) as producer:
-        assert producer.send("orders", key=b"42", value=b"a book").get(120).offset == 0
+        assert producer.send("orders", key=b"42", value=b"a book").get(DEADLINE_S).offset == 0
     settings = {"group_id": "shop", "auto_offset_reset": "earliest", "enable_auto_commit": False}
     with closing(KafkaConsumer("orders", bootstrap_servers=shared_broker.bootstrap, **settings)) as consumer:
         record = next(consumer)
@@ -28,7 +30,7 @@ def test_confluent_kafka_reads_its_committed_transaction(shared_broker):
         end()
     with closing(Consumer(servers | {"group.id": "billing", "auto.offset.reset": "earliest"})) as consumer:
         consumer.subscribe(["bills"])
-        [message] = consumer.consume(1, 120)
+        [message] = consumer.consume(1, DEADLINE_S)
         assert message.value() == b"paid"
         consumer.commit(message, asynchronous=False)
         assert consumer.committed([TopicPartition("bills", 0)])[0].offset == message.offset() + 1

@@ -7,9 +7,10 @@ import json
 import os
 import shutil
 import signal
-import time
 from pathlib import Path
 from typing import Any
+
+from tests.support.waiting import eventually
 
 PATH = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
 FLAGS = [
@@ -25,7 +26,6 @@ FLAGS = [
     "--disable-dev-shm-usage",
     "--remote-debugging-pipe",
 ]
-TIMEOUT_S = 30.0
 
 
 class Page:
@@ -100,10 +100,10 @@ class Page:
 
     def wait(self, condition: str) -> None:
         """Wait until a JavaScript expression is true."""
-        deadline = time.monotonic() + TIMEOUT_S
-        while not self.run(f"Boolean({condition})"):
-            assert time.monotonic() < deadline, f"{condition}: {self.run('document.body.innerText')}"
-            self.run("new Promise(requestAnimationFrame)")
+        eventually(
+            lambda: self.run(f"Boolean({condition})"),
+            what=lambda: f"{condition}: {self.run('document.body.innerText')}",
+        )
 
     def press(self, key: str, text: str = "") -> None:
         """Press and release a key. `text` is the character that it inserts."""

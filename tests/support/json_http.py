@@ -10,15 +10,14 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from pykbroker.console.listener import ConsoleListener
-
-TIMEOUT_S = 60.0
+from tests.support.waiting import DEADLINE_S
 
 
 def request_json(
     url: str, method: str, path: str, data: str | None, headers: Mapping[str, str]
 ) -> tuple[int, Any]:
     """Return the status and the parsed body of the response."""
-    with closing(HTTPConnection(urlsplit(url).netloc, timeout=TIMEOUT_S)) as connection:
+    with closing(HTTPConnection(urlsplit(url).netloc, timeout=DEADLINE_S)) as connection:
         connection.request(method, path, data, {"Content-Type": "application/json", **headers})
         response = connection.getresponse()
         return response.status, json.loads(response.read() or b"null")

@@ -17,6 +17,7 @@ from pykbroker.client.errors import CommandError
 from pykbroker.client.record_receiver import ConsumedRecord
 from pykbroker.testing import Broker
 from tests.support.cli.fixtures import Run
+from tests.support.waiting import DEADLINE_S
 
 
 @contextmanager
@@ -55,10 +56,10 @@ def test_consumer_shares_partitions_with_other_members(run: Run, broker: Broker)
         broker.produce("orders", str(number), partition=number)
     consume = ["kafka-console-consumer", "--topic", "orders", "--group", "readers", "--from-beginning"]
     with other_member(broker) as counts:
-        assert counts.get(timeout=30) == 4
+        assert counts.get(timeout=DEADLINE_S) == 4
         own = {int(value) for value in run(*consume, "--max-messages", "2").out.split()}
         assert own in ({0, 1}, {2, 3})
-        assert [counts.get(timeout=30) for _ in range(2)] == [2, 4]
+        assert [counts.get(timeout=DEADLINE_S) for _ in range(2)] == [2, 4]
     assert broker.groups["readers"].offsets == {("orders", number): 1 for number in own}
     left = {0, 1, 2, 3} - own
     assert {int(value) for value in run(*consume, "--max-messages", "2").out.split()} == left

@@ -31,7 +31,8 @@ from pykbroker.client.record_receiver import (
 from pykbroker.client.settings import ClientSettings
 from pykbroker.testing import Broker
 from tests.support.cli.fixtures import Run
-from tests.support.processes.process import PYKBROKER, eventually
+from tests.support.processes.process import PYKBROKER
+from tests.support.waiting import DEADLINE_S, eventually
 
 FAST_REFRESH = ClientSettings({"metadata.max.age.ms": "100"})
 
@@ -107,10 +108,10 @@ def test_bounded_read_stops_despite_a_busy_producer(
     """The last offset of the range is a transaction marker, and new records keep arriving after it."""
     broker.create_topic("orders")
     producer = Producer(broker.client_settings() | {"transactional.id": "shop"})
-    producer.init_transactions(10)
+    producer.init_transactions(DEADLINE_S)
     producer.begin_transaction()
     producer.produce("orders", "a")
-    producer.commit_transaction(10)
+    producer.commit_transaction(DEADLINE_S)
 
     class ProducingReceiver(StandaloneReceiver):
         def poll(self) -> list[ConsumedRecord]:
@@ -195,7 +196,7 @@ def test_consumer_exits_when_its_output_pipe_closes(broker: Broker) -> None:
         assert process.stdout is not None
         assert process.stdout.readline() == b"a\n"
         process.stdout.close()
-        assert process.wait(60) == 1
+        assert process.wait(DEADLINE_S) == 1
         assert process.stderr is not None
         assert process.stderr.read() == b"Processed a total of 1 messages\n"
 
@@ -210,7 +211,7 @@ def test_waiting_notice_is_printed_on_a_terminal(broker: Broker) -> None:
         while b"Waiting for more records from orders. Press Ctrl-C to stop." not in printed:
             printed += os.read(keyboard, 1000)
         process.send_signal(signal.SIGINT)
-        assert process.wait(60) == 130
+        assert process.wait(DEADLINE_S) == 130
         assert process.stdout is not None
         assert process.stdout.read() == b"a\n"
     os.close(keyboard)
@@ -246,7 +247,7 @@ def test_print_properties_select_the_fields(run: Run, broker: Broker) -> None:
 def test_formatters_decode_the_internal_topics(run: Run, broker: Broker) -> None:
     broker.produce("orders", "a")
     producer = Producer(broker.client_settings() | {"transactional.id": "shop", "log_level": 0})
-    producer.init_transactions(10)
+    producer.init_transactions(DEADLINE_S)
     with member(broker, "earliest", ClientSettings({"group.protocol": "classic"})) as source:
         values(source, 1)
 
@@ -318,12 +319,12 @@ def test_partition_without_a_leader_is_reported_and_awaited(
         cluster.create_topic("solo", partitions=1, replication_factor=1)
         alive, victim = cluster.brokers
         for topic, partition, broker in ("orders", 0, alive), ("orders", 1, victim), ("solo", 0, victim):
-            cluster.move_leader(topic, partition, to=broker)
+            cluster.move_leader(topic, partition, to=broker, timeout=DEADLINE_S)
             cluster.produce(topic, f"{topic}-{partition}", partition=partition)
         fault = cluster.kill(victim)
         where = "--bootstrap-server", alive.bootstrap_servers
         describe = "kafka-topics", "--describe", "--unavailable-partitions", *where
-        eventually(lambda: len(re.findall("Topic: (orders|solo)", run_plain(*describe).out)) == 2, 60)
+        eventually(lambda: len(re.findall("Topic: (orders|solo)", run_plain(*describe).out)) == 2)
 
         done = run_plain("consume", "orders", "--stop-at-end", *where)
         assert (done.code, done.out) == (1, "orders-0\n")

@@ -20,6 +20,7 @@ from pykbroker.client.cluster import Cluster as ClusterClient
 from pykbroker.client.reassignment_requests import PartitionReassignment, list_reassignments
 from pykbroker.testing import Broker, Cluster
 from tests.support.cli.fixtures import Run
+from tests.support.waiting import eventually
 from wire.errors import ErrorCode
 from wire.messages.list_partition_reassignments import ListPartitionReassignmentsResponse
 
@@ -154,9 +155,8 @@ def test_kafka_reassign_partitions_executes_a_plan(run_plain: Run, cluster: Clus
     )
     assert is_elsewhere in run_plain(*script, "--verify").out
     assert "Successfully started partition reassignment for moving-0" in run_plain(*script, "--execute").out
-    while "is still in progress" in (output := run_plain(*script, "--verify").out):
-        pass
-    assert "Reassignment of partition moving-0 is completed." in output
+    eventually(lambda: "is still in progress" not in run_plain(*script, "--verify").out)
+    assert "Reassignment of partition moving-0 is completed." in run_plain(*script, "--verify").out
     (tmp_path / "plan.json").write_text("[]")
     assert (
         'expected something like {"version": 1, "partitions": [{"topic": "orders",'

@@ -15,6 +15,7 @@ from pykbroker.client.partitioner import murmur2
 from pykbroker.client.record_reader import RecordReader
 from pykbroker.testing import Broker
 from tests.support.cli.fixtures import Run
+from tests.support.waiting import DEADLINE_S
 
 ESCAPES = b"\x1b]0;a title\x07\x1b[31mred"
 
@@ -75,7 +76,7 @@ def test_keys_are_partitioned_like_the_java_client(run: Run, broker: Broker) -> 
     producer = Producer(broker.client_settings() | {"partitioner": "murmur2", "log_level": 0})
     for key in keys:
         producer.produce("orders", b"theirs", key.encode())
-    producer.flush(10)
+    producer.flush(DEADLINE_S)
     theirs = {record.key: record.partition for record in broker.records("orders")}
     assert {key.encode(): (murmur2(key.encode()) & 0x7FFF_FFFF) % 7 for key in keys} == theirs
     run("produce", "orders", "ours", "--key", "abc")
@@ -134,21 +135,21 @@ def test_raw_output_prints_bytes_unchanged(
 def test_only_committed_records_are_consumed(run: Run, broker: Broker) -> None:
     run("topic", "create", "orders")
     producer = Producer(broker.client_settings() | {"transactional.id": "shop", "log_level": 0})
-    producer.init_transactions(10)
+    producer.init_transactions(DEADLINE_S)
     for value, end in ((b"lost", producer.abort_transaction), (b"kept", producer.commit_transaction)):
         producer.begin_transaction()
         producer.produce("orders", value)
-        producer.flush(10)
+        producer.flush(DEADLINE_S)
         end(10)
     assert run("consume", "orders", "--stop-at-end").out == "lost\nkept\n"
     assert run("consume", "orders", "--stop-at-end", "--committed").out == "kept\n"
     producer.begin_transaction()
     producer.produce("orders", "open")
-    producer.flush(10)
+    producer.flush(DEADLINE_S)
     assert run("consume", "orders", "--stop-at-end", "--committed").out == "kept\n", (
         "an open transaction must not block the command"
     )
-    producer.abort_transaction(10)
+    producer.abort_transaction(DEADLINE_S)
 
 
 def test_records_deleted_during_a_read_are_handled(run: Run, broker: Broker, tmp_path: Path) -> None:

@@ -29,6 +29,7 @@ from pykbroker.testing import Broker
 from tests.support.chromium import PATH, Page
 from tests.support.cli.fixtures import Run
 from tests.support.json_http import call_api
+from tests.support.waiting import DEADLINE_S
 
 ORDER: dict[str, Any] = {"id": 7, "note": None, "lines": [{"name": "a book", "count": 2}]}
 AVRO = json.dumps(
@@ -111,7 +112,7 @@ def test_commands_and_serializers_read_each_other(
     assert line["decoded_value"] == shown
 
     assert run("produce", "orders", json.dumps(ORDER), option).code == 0
-    assert read(broker.records("orders", 2)[1].value, context) == value
+    assert read(broker.records("orders", 2, timeout=DEADLINE_S)[1].value, context) == value
     rejected = run("produce", "orders", '{"id": "seven"}', option)
     assert rejected.code == 1
     assert "seven" in rejected.err
@@ -135,7 +136,7 @@ def test_exported_line_with_decoded_values_imports_unchanged(
     lines = run("export", "orders", "--to=-", f"--schema-registry={registry}").out
     broker.create_topic("copy")
     assert run("import", "-", "--topic=copy", stdin=lines.encode()).code == 0
-    assert broker.records("copy", 1)[0].value == data
+    assert broker.records("copy", 1, timeout=DEADLINE_S)[0].value == data
 
 
 def test_schema_is_registered_from_a_file(run: Run, broker: Broker, registry: str, tmp_path: Path) -> None:
@@ -187,13 +188,13 @@ def test_produce_reads_what_consume_prints(
         run("produce", "copy", "--key-separator=\t", "--null=null", option, stdin=printed.encode()).code == 0
     )
     for topic in "orders", "copy":
-        assert [(each.key, each.value) for each in broker.records(topic, 2)] == [
+        assert [(each.key, each.value) for each in broker.records(topic, 2, timeout=DEADLINE_S)] == [
             (b"\0\0\0\0\1\6", b"\0\0\0\0\2\x0e" + "a\x7f\x85\u202e".encode()),
             (None, None),
         ]
     assert "--plain-key" in run("produce", "orders", '"a"', "--key=text", option).err
     assert run("produce", "orders", '"a"', "--key=text", "--plain-key", option).code == 0
-    assert broker.records("orders", 3)[2].key == b"text"
+    assert broker.records("orders", 3, timeout=DEADLINE_S)[2].key == b"text"
 
 
 SPLIT_SCHEMAS = {
@@ -277,7 +278,9 @@ def test_console_producer_finds_registered_schemas(
     assert not produce("value.schema.id=1")
     assert not produce("use.latest.version=true", "auto.register.schemas=false")
     assert client.get_subjects() == ["orders-shop.Order", "orders-value"]
-    assert [each.value for each in broker.records("orders", 3)] == [b"\0\0\0\0\1\x0e\0\0"] * 3
+    assert [each.value for each in broker.records("orders", 3, timeout=DEADLINE_S)] == [
+        b"\0\0\0\0\1\x0e\0\0"
+    ] * 3
 
 
 @pytest.fixture

@@ -7,10 +7,11 @@ import socket
 import pytest
 
 from pykbroker.client.cluster import Cluster, attempts
-from pykbroker.client.record_reader import FetchedRecord, RecordReader
+from pykbroker.client.record_reader import RecordReader
 from pykbroker.testing import Broker
 from pykbroker.testing import Cluster as Brokers
 from tests.support.cli.fixtures import Run
+from tests.support.waiting import eventually
 from wire.messages.metadata import MetadataRequest
 
 
@@ -40,9 +41,7 @@ def test_reader_fails_over_to_another_broker(run_plain: Run) -> None:
             cluster.kill(cluster.leader("orders"))
             alive = next(each.bootstrap_servers for each in cluster.brokers if each.is_running)
             assert run_plain("produce", "orders", "b", "--bootstrap-server", alive).code == 0
-            found: list[FetchedRecord] = []
-            while not found:
-                found = reader.poll()
+            found = eventually(reader.poll)
             assert [each.record.value for each in found] == [b"b"]
             if cluster.brokers[0].is_running:
                 cluster.kill(cluster.brokers[0])

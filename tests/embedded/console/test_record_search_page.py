@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import threading
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -20,8 +19,9 @@ from pykbroker.registry.values.client import RegistryClient, schema_document
 from pykbroker.registry.values.serde import Serializer
 from pykbroker.testing import Broker
 from pykbroker.web.web_server import HttpError
-from tests.support.chromium import PATH, TIMEOUT_S, Page
+from tests.support.chromium import PATH, Page
 from tests.support.cli.fixtures import Run
+from tests.support.waiting import eventually
 
 MARKUP = "<img src=x onerror=document.title='owned'>"
 LONG = 2**53 + 1  # JavaScript rounds this to 2**53.
@@ -108,10 +108,7 @@ def click(page: Page, title: str) -> None:
 def saved_records(page: Page, file: Path) -> list[Any]:
     """Wait for a download. Chromium can create the file empty, and then renames the complete one over it."""
     wait_for_text(page, "dialog code", file.name)
-    deadline = time.monotonic() + TIMEOUT_S
-    while not (file.exists() and file.stat().st_size):
-        assert time.monotonic() < deadline, f"{file.name} was not saved"
-        page.run("new Promise(requestAnimationFrame)")
+    eventually(lambda: file.exists() and file.stat().st_size, what=f"the download of {file.name}")
     return [json.loads(line) for line in file.read_text().splitlines()]
 
 

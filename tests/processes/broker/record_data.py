@@ -16,10 +16,10 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from tests.support.processes.process import ServerProcess
+from tests.support.waiting import DEADLINE_S
 
 EARLIER_DATA = Path(__file__).with_name("earlier_data")
 SETTINGS = {"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"}
-TIMEOUT_S = 10
 
 
 def fill(bootstrap: str) -> None:
@@ -37,7 +37,7 @@ def fill(bootstrap: str) -> None:
     readers.close()
     producer = Producer({**servers, "transactional.id": "shop"})
     try:
-        producer.init_transactions(TIMEOUT_S)
+        producer.init_transactions(DEADLINE_S)
     except KafkaException:
         return  # That commit does not support transactions.
     producer.begin_transaction()

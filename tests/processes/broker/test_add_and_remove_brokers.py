@@ -8,15 +8,10 @@ from pathlib import Path
 from typing import Any
 
 from pykbroker_conformance.clients import drivers
-from pykbroker_conformance.clients.traffic import (
-    PARTITIONS,
-    PROGRESS_TIMEOUT_S,
-    Traffic,
-    started,
-    wait_for_progress,
-)
-from pykbroker_conformance.frame import BrokerInfo, Kafka, eventually
+from pykbroker_conformance.clients.traffic import PARTITIONS, Traffic, started, wait_for_progress
+from pykbroker_conformance.frame import BrokerInfo, Kafka
 from pykbroker_conformance.harness.cluster import PykbrokerCluster
+from tests.support.waiting import eventually
 from wire.messages.alter_partition_reassignments import (
     AlterPartitionReassignmentsRequest,
     ReassignablePartition,
@@ -55,7 +50,7 @@ def rebalance(kafka: Kafka, brokers: list[int]) -> Counter[int]:
             sorted(current[partition].isr_nodes) == sorted(chosen) for partition, chosen in wanted.items()
         )
 
-    eventually(is_reassigned, PROGRESS_TIMEOUT_S)
+    eventually(is_reassigned)
     return Counter(broker for row in replicas(kafka).values() for broker in row.replica_nodes)
 
 

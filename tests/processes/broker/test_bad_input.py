@@ -10,8 +10,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.processes.process import ServerProcess, eventually
+from tests.support.processes.process import ServerProcess
 from tests.support.processes.socket_client import API_VERSIONS, SocketClient, batch, framed, header, request
+from tests.support.waiting import eventually
 
 LIMIT = 104857600  # socket.request.max.bytes
 TLS_HELLO = b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03" + bytes(32)

@@ -15,8 +15,9 @@ from pykbroker.cli.cluster.supervisor import known_cluster_id
 from pykbroker.log.checkpoints import format_meta_properties
 from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker_conformance.harness.process import request_shutdown
-from tests.support.processes.process import ServerProcess, eventually, parse_address
+from tests.support.processes.process import ServerProcess, parse_address
 from tests.support.processes.socket_client import SocketClient
+from tests.support.waiting import DEADLINE_S, eventually
 
 
 def process_name(pid: str) -> str:
@@ -38,7 +39,7 @@ def test_cluster_exits_if_a_broker_cannot_start(tmp_path: Path) -> None:
     cluster = ServerProcess(tmp_path, "2", settings={"num.partitions": "x"}, command="cluster")
     os.close(cluster.launch())
     try:
-        assert cluster.process.wait(50) == 78
+        assert cluster.process.wait(DEADLINE_S) == 78
     finally:
         cluster.kill()
     assert "cannot start: num.partitions=x: not a whole number" in cluster.err
@@ -61,15 +62,15 @@ def test_failed_broker_restart_is_retried_until_it_succeeds(tmp_path: Path) -> N
         assert cluster.process.stdin is not None
         with cluster.process.stdin as stdin:
             stdin.write(b"1\n")
-        eventually(lambda: any("broker 1 cannot start" in line for line in cluster.warnings_and_errors()), 60)
-        eventually(lambda: broker_count() == 1, 60)
+        eventually(lambda: any("broker 1 cannot start" in line for line in cluster.warnings_and_errors()))
+        eventually(lambda: broker_count() == 1)
         folder.unlink()
         away.rename(folder)
-        eventually(lambda: broker_count() == 2, 60)
+        eventually(lambda: broker_count() == 2)
         with SocketClient(second) as client:
             assert client.is_responsive()
         cluster.process.terminate()
-        assert cluster.process.wait(50) == (1 if sys.platform == "win32" else 0)
+        assert cluster.process.wait(DEADLINE_S) == (1 if sys.platform == "win32" else 0)
     finally:
         cluster.kill()
 
@@ -81,7 +82,7 @@ def test_brokers_do_not_inherit_the_ready_descriptor(tmp_path: Path) -> None:
         try:
             assert len(ready.read().split(",")) == 2
             request_shutdown(cluster.process)
-            assert cluster.process.wait(50) == 0
+            assert cluster.process.wait(DEADLINE_S) == 0
         finally:
             cluster.kill()
 
@@ -113,7 +114,7 @@ def test_brokers_end_when_the_cluster_command_is_killed(tmp_path: Path) -> None:
         assert len(started) == 3
         cluster.process.kill()
         cluster.wait()
-        eventually(lambda: not any(map(is_running, started)), 60)
+        eventually(lambda: not any(map(is_running, started)))
     finally:
         cluster.kill()
 
@@ -123,10 +124,10 @@ def test_sigterm_during_startup_leaves_no_broker_running(tmp_path: Path) -> None
     cluster = ServerProcess(tmp_path, "2", command="cluster")
     os.close(cluster.launch())
     try:
-        eventually(lambda: children(cluster) != [], 50)
+        eventually(lambda: children(cluster) != [])
         brokers = children(cluster)
         cluster.process.terminate()
-        assert cluster.process.wait(50) == 0
+        assert cluster.process.wait(DEADLINE_S) == 0
         assert not [each for each in brokers if Path(f"/proc/{each}").exists()]
     finally:
         cluster.kill()
@@ -136,7 +137,7 @@ def test_log_lines_of_brokers_keep_their_level(tmp_path: Path) -> None:
     cluster = ServerProcess(tmp_path, "1", "--log-level=info", command="cluster")
     try:
         cluster.start()
-        eventually(lambda: "broker 0: " in cluster.err, 50)
+        eventually(lambda: "broker 0: " in cluster.err)
         assert re.search(r"INFO +supervisor +broker 0: [a-z]", cluster.err)
         assert "ERROR" not in cluster.err
     finally:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import time
 from pathlib import Path
 
 import pytest
 
 from tests.support.processes.process import ServerProcess
 from tests.support.processes.socket_client import SocketClient
+from tests.support.waiting import eventually
 from wire.messages.offset_commit import OffsetCommitRequestPartition, OffsetCommitRequestTopic
 from wire.messages.offset_fetch import OffsetFetchRequestTopic
 
@@ -24,7 +24,6 @@ COMMIT_BYTES = 900  # The size of one commit in the log.
 COMMITS = 120
 GROUPS = ("one", "two", "three")
 PARTITIONS = 3
-TIMEOUT_S = 30
 
 
 def commit(client: SocketClient, group: str, partition: int, offset: int) -> None:
@@ -44,13 +43,9 @@ def committed(client: SocketClient, group: str) -> dict[int, int]:
 
 
 def wait_for_coordinator(client: SocketClient) -> None:
-    until = time.monotonic() + TIMEOUT_S
-    while client.call("FindCoordinator", 1, key="one", key_type=0).error_code:
-        assert time.monotonic() < until
-    while client.call(
-        "OffsetFetch", 5, group_id="one", topics=[]
-    ).error_code:  # The coordinator is still loading.
-        assert time.monotonic() < until
+    eventually(lambda: client.call("FindCoordinator", 1, key="one", key_type=0).error_code == 0)
+    # OffsetFetch fails while the coordinator is loading.
+    eventually(lambda: client.call("OffsetFetch", 5, group_id="one", topics=[]).error_code == 0)
 
 
 def log_bytes(directory: Path) -> int:
@@ -62,6 +57,16 @@ def log_bytes(directory: Path) -> int:
         except FileNotFoundError:
             continue
     return total
+
+
+def wait_for_compaction(client: SocketClient, directory: Path, expected: dict[int, int]) -> None:
+    """Wait until the log has shrunk, and check meanwhile that group "one" keeps the expected offsets."""
+
+    def is_compacted() -> bool:
+        assert committed(client, "one") == expected
+        return log_bytes(directory) <= COMMITS * COMMIT_BYTES / 2
+
+    eventually(is_compacted)
 
 
 @pytest.mark.parametrize("kill", [False, True])
@@ -83,10 +88,7 @@ def test_offsets_survive_compaction_and_restarts(
                 group, partition = GROUPS[offset % 3], offset // 3 % PARTITIONS
                 commit(client, group, partition, offset)
                 expected[group][partition] = offset
-            deadline = time.monotonic() + TIMEOUT_S
-            while log_bytes(directory) > COMMITS * COMMIT_BYTES / 2:
-                assert time.monotonic() < deadline, "the log was not compacted"
-                assert committed(client, "one") == expected["one"]
+            wait_for_compaction(client, directory, expected["one"])
             response = client.call("DeleteGroups", 1, groups_names=["three"])
             assert response.results[0].error_code == 0
             expected["three"] = dict.fromkeys(range(PARTITIONS), -1)

@@ -26,12 +26,12 @@ from pykbroker_conformance.harness.fetched import Unavailable
 from pykbroker_conformance.reference.kafka import QUICK_START, ApacheKafka, jars, java_command
 from tests.support.processes.copier_supervisor import CopierSupervisor
 from tests.support.processes.process import ServerProcess
+from tests.support.waiting import DEADLINE_S
 
 MESSAGES = int(os.environ.get("EOS_MESSAGES", "2000"))
 TRANSACTION_SIZE = 750 if MESSAGES > 10_000 else 100
 BETWEEN_KILLS = 8, 22  # A range of transaction counts.
 COPIER_KILL_PROBABILITY = 0.3
-STOP_TIMEOUT_S = 60
 
 
 class Brokers(Protocol):
@@ -82,7 +82,7 @@ class ThreeBrokers:
     def close(self) -> None:
         self._stdin.close()
         self._cluster.process.send_signal(signal.SIGTERM)
-        self._cluster.process.wait(STOP_TIMEOUT_S)
+        self._cluster.process.wait(DEADLINE_S)
 
 
 def confluent_copier(bootstrap: str, start: int) -> list[str]:
@@ -123,7 +123,7 @@ STEPS: dict[Callable[[str, int], list[str]], int] = {
 def write_input(bootstrap: str) -> None:
     admin = AdminClient({"bootstrap.servers": bootstrap})
     for future in admin.create_topics([NewTopic("in", 1), NewTopic("out", 1)]).values():
-        future.result(30)
+        future.result(DEADLINE_S)
     producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True})
     for number in range(MESSAGES):
         while True:
@@ -132,7 +132,7 @@ def write_input(bootstrap: str) -> None:
                 break
             except BufferError:
                 producer.poll(1)
-    assert producer.flush(60) == 0
+    assert producer.flush(DEADLINE_S) == 0
 
 
 def read_output(bootstrap: str) -> list[int]:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.processes.process import ServerProcess, eventually
+from tests.support.processes.process import ServerProcess
 from tests.support.processes.socket_client import (
     API_VERSIONS,
     SocketClient,
@@ -21,6 +21,7 @@ from tests.support.processes.socket_client import (
     header,
     request,
 )
+from tests.support.waiting import DEADLINE_MS, eventually
 from wire.messages.delete_topics import DeleteTopicState
 from wire.records.batch import iterate_batches, verify_crc
 
@@ -214,7 +215,9 @@ def test_large_fetch_responses_are_not_held_in_memory(
             assert client.is_responsive()
         assert shared_broker.memory_kib() - before < 12 * 1024
         topics = [DeleteTopicState(name="long")]
-        assert client.call("DeleteTopics", 6, topics=topics, timeout_ms=5000).responses[0].error_code == 0
+        assert (
+            client.call("DeleteTopics", 6, topics=topics, timeout_ms=DEADLINE_MS).responses[0].error_code == 0
+        )
         records = stalled[0].read_response("Fetch", 11).responses[0].partitions[0].records
         found = list(iterate_batches(records))
         assert [each.base_offset for _, each in found] == list(range(20))

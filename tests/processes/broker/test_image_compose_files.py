@@ -8,8 +8,7 @@ from confluent_kafka.admin import AdminClient
 
 from pykbroker_conformance.harness.process import free_port
 from tests.support.processes.process import ServerProcess, start_together
-
-TIMEOUT_S = 30
+from tests.support.waiting import DEADLINE_S, eventually
 
 
 def test_voters_form_one_cluster_and_create_the_initial_topics(tmp_path: Path) -> None:
@@ -35,10 +34,12 @@ def test_voters_form_one_cluster_and_create_the_initial_topics(tmp_path: Path) -
     with nodes[0], nodes[1]:
         start_together(*nodes)
         admin = AdminClient({"bootstrap.servers": nodes[1].bootstrap})
-        while (
-            len((metadata := admin.list_topics(timeout=TIMEOUT_S)).brokers) < 2
-            or "orders" not in metadata.topics
-        ):
-            pass
+
+        def complete_metadata():
+            metadata = admin.list_topics(timeout=DEADLINE_S)
+            is_complete = len(metadata.brokers) >= 2 and "orders" in metadata.topics
+            return metadata if is_complete else None
+
+        metadata = eventually(complete_metadata)
         assert [len(each.replicas) for each in metadata.topics["orders"].partitions.values()] == [2, 2, 2]
         assert [node.stop() for node in reversed(nodes)] == [0, 0]

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import os
 import threading
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -23,6 +22,7 @@ import pytest
 
 from pykbroker_conformance.harness.process import PykbrokerProcess
 from pykbroker_conformance.harness.proxy import DroppingProxy
+from tests.support.waiting import DEADLINE_S, eventually
 
 confluent_kafka = pytest.importorskip("confluent_kafka")
 
@@ -95,18 +95,18 @@ class CountingProducer:
         wanted = len(self.acknowledged) + more
         with self._progress:
             reached = self._progress.wait_for(
-                lambda: len(self.acknowledged) >= wanted or bool(self.errors), 20 + more / SLOWEST
+                lambda: len(self.acknowledged) >= wanted or bool(self.errors), DEADLINE_S + more / SLOWEST
             )
         assert not self.errors, self.errors[:3]
         assert reached, f"{len(self.acknowledged)} of {wanted} acknowledged, {self.sent} sent"
 
     def stop(self) -> None:
         self._stop.set()
-        self._thread.join(10)
+        self._thread.join(DEADLINE_S)
 
     def finish(self) -> None:
         self.stop()
-        assert not self._producer.flush(60), "records left without an acknowledgement"
+        assert not self._producer.flush(DEADLINE_S), "records left without an acknowledgement"
         assert not self.errors, self.errors[:3]
 
 
@@ -133,27 +133,30 @@ def create_topic(bootstrap: str) -> None:
     from confluent_kafka.admin import AdminClient, NewTopic
 
     client = AdminClient({"bootstrap.servers": bootstrap})
-    client.create_topics([NewTopic(TOPIC, PARTITIONS, 1)])[TOPIC].result(15)
+    client.create_topics([NewTopic(TOPIC, PARTITIONS, 1)])[TOPIC].result(DEADLINE_S)
 
 
 def commit(bootstrap: str, offsets: dict[int, int]) -> None:
     consumer = confluent_kafka.Consumer({"bootstrap.servers": bootstrap, "group.id": GROUP, "log_level": 0})
     places = [confluent_kafka.TopicPartition(TOPIC, p, offset) for p, offset in offsets.items()]
-    deadline = time.monotonic() + 15
-    while True:
+
+    def is_committed() -> bool:
         try:
             consumer.commit(offsets=places, asynchronous=False)
-            break
-        except confluent_kafka.KafkaException as error:  # the coordinator is still loading
-            if not error.args[0].retriable() or time.monotonic() > deadline:
-                raise
+        except confluent_kafka.KafkaException as error:
+            if error.args[0].retriable():  # The coordinator is still loading.
+                return False
+            raise
+        return True
+
+    eventually(is_committed)
     consumer.close()
 
 
 def committed(bootstrap: str) -> dict[int, int]:
     consumer = confluent_kafka.Consumer({"bootstrap.servers": bootstrap, "group.id": GROUP, "log_level": 0})
     asked = [confluent_kafka.TopicPartition(TOPIC, p) for p in range(PARTITIONS)]
-    found = consumer.committed(asked, timeout=15)
+    found = consumer.committed(asked, timeout=DEADLINE_S)
     consumer.close()
     return {place.partition: place.offset for place in found}
 
@@ -164,13 +167,15 @@ def read_all(bootstrap: str) -> list[list[Any]]:
         {"bootstrap.servers": bootstrap, "group.id": "reader", "enable.auto.commit": False, "log_level": 0}
     )
     places = [confluent_kafka.TopicPartition(TOPIC, p, 0) for p in range(PARTITIONS)]
-    ends = [consumer.get_watermark_offsets(place, timeout=10)[1] for place in places]
+    ends = [consumer.get_watermark_offsets(place, timeout=DEADLINE_S)[1] for place in places]
     consumer.assign(places)
     records: list[list[Any]] = [[] for _ in places]
-    deadline = time.monotonic() + 60 + sum(ends) / SLOWEST
     while any(len(got) < end for got, end in zip(records, ends, strict=True)):
-        assert time.monotonic() < deadline, f"read {[len(got) for got in records]} of {ends}"
-        for message in consumer.consume(10_000, 0.5):
+        messages = eventually(
+            lambda: consumer.consume(10_000, 0.5),
+            what=lambda: f"more records, after {[len(got) for got in records]} of {ends}",
+        )
+        for message in messages:
             assert message.error() is None, message.error()
             records[message.partition()].append(message)
     consumer.close()

@@ -6,11 +6,11 @@ in-memory disk to crash at chosen points.
 
 from __future__ import annotations
 
-import time
 from pathlib import Path
 
 from tests.support.processes.process import ServerProcess
 from tests.support.processes.socket_client import SocketClient
+from tests.support.waiting import eventually
 from wire.records.batch import iterate_batches
 from wire.records.record import Record, build_batch, read_records
 
@@ -25,7 +25,6 @@ SETTINGS = {
 ROUNDS = 5
 PRODUCES = 150
 KEYS = 40
-TIMEOUT_S = 30
 
 
 def produce(client: SocketClient, table: dict[bytes, bytes | None], number: int) -> None:
@@ -74,11 +73,11 @@ def test_every_acknowledged_value_survives(own_broker: ServerProcess, tmp_path: 
         own_broker.kill()
         assert not own_broker.warnings_and_errors()
     own_broker.start()
-    deadline = time.monotonic() + TIMEOUT_S
     with SocketClient(own_broker.address) as client:
-        while True:
+
+        def is_compacted() -> bool:
             found, count = read_table(client)
             assert without_tombstones(found) == without_tombstones(expected)
-            if count < number * 5 / 4:
-                break
-            assert time.monotonic() < deadline, "the log was not compacted"
+            return count < number * 5 / 4
+
+        eventually(is_compacted)

@@ -16,6 +16,7 @@ import pytest
 
 from tests.support.processes.process import ServerProcess
 from tests.support.processes.socket_client import KEYS, SocketClient, framed, header, module_of, request
+from tests.support.waiting import DEADLINE_MS, DEADLINE_S
 from wire.messages.create_topics import CreatableTopic
 from wire.runtime import uvarint
 
@@ -132,7 +133,7 @@ def test_large_request_does_not_block_other_clients(broker: ServerProcess, api: 
     version = VERSIONS[api]
     frame = request(api, version, **large_request_fields(api))
     with SocketClient(broker.address) as greedy, SocketClient(broker.address) as other:
-        greedy.sock.settimeout(40)
+        greedy.sock.settimeout(DEADLINE_S)
         assert other.is_responsive()
         greedy.send(frame)
         longest = longest_stall_s(broker, other, lambda: has_response(greedy))
@@ -181,9 +182,9 @@ def test_creating_many_partitions_does_not_block_other_clients(
         for number in range(topics)
     ]
     with SocketClient(broker.address) as greedy, SocketClient(broker.address) as other:
-        greedy.sock.settimeout(40)
+        greedy.sock.settimeout(DEADLINE_S)
         assert other.is_responsive()
-        greedy.send(request("CreateTopics", 5, topics=wanted, timeout_ms=5000))
+        greedy.send(request("CreateTopics", 5, topics=wanted, timeout_ms=DEADLINE_MS))
         longest = longest_stall_s(broker, other, lambda: has_response(greedy))
         response = greedy.read_response("CreateTopics", 5)
     assert {each.error_code for each in response.topics} == {0}

@@ -22,8 +22,8 @@ from pykbroker.config.jaas import OAUTH_MODULE
 from pykbroker.testing.broker import Broker
 from tests.support.identity_provider import AUDIENCE, ISSUER, IdentityProvider
 from tests.support.processes.process import ENVIRON, PYKBROKER
+from tests.support.waiting import DEADLINE_MS, DEADLINE_S
 
-TIMEOUT_S = 60.0
 IGNORE_KAFKA_PYTHON_WARNINGS = pytest.mark.filterwarnings("ignore:.*_text is deprecated:DeprecationWarning")
 
 
@@ -78,13 +78,13 @@ def kafka_python_settings(broker: Broker, token: Callable[[], str], **extensions
 def test_confluent_kafka_authenticates_with_a_token(broker: Broker, provider: IdentityProvider) -> None:
     producer = Producer(confluent_settings(broker, lambda: provider.token("alice")))
     producer.produce("of-confluent", b"hello")
-    assert producer.flush(TIMEOUT_S) == 0
+    assert producer.flush(DEADLINE_S) == 0
     reading = confluent_settings(
         broker, lambda: provider.token("bob"), group_id="g", auto_offset_reset="earliest"
     )
     consumer = Consumer(reading)
     consumer.subscribe(["of-confluent"])
-    record = consumer.poll(TIMEOUT_S)
+    record = consumer.poll(DEADLINE_S)
     assert record is not None
     assert record.value() == b"hello"
     consumer.close()
@@ -95,13 +95,13 @@ def test_kafka_python_authenticates_with_a_token(broker: Broker, provider: Ident
     from kafka import KafkaConsumer, KafkaProducer
 
     producer = KafkaProducer(**kafka_python_settings(broker, lambda: provider.token("alice"), traceId="1"))
-    producer.send("of-kafka-python", b"hello").get(TIMEOUT_S)
+    producer.send("of-kafka-python", b"hello").get(DEADLINE_S)
     producer.close()
     consumer = KafkaConsumer(
         "of-kafka-python",
         group_id="of-kafka-python",
         auto_offset_reset="earliest",
-        consumer_timeout_ms=TIMEOUT_S * 1000,
+        consumer_timeout_ms=DEADLINE_MS,
         **kafka_python_settings(broker, lambda: provider.token("bob")),
     )
     assert next(consumer).value == b"hello"
@@ -133,13 +133,13 @@ def test_command_authenticates_with_a_token_file(
     )
     command = [*PYKBROKER, "topic", "create", "of-a-command"]
     where = ["--bootstrap-server", broker.bootstrap_servers, "--command-config", str(settings)]
-    done = subprocess.run([*command, *where], env=ENVIRON, capture_output=True, text=True, timeout=TIMEOUT_S)
+    done = subprocess.run([*command, *where], env=ENVIRON, capture_output=True, text=True, timeout=DEADLINE_S)
     assert (done.returncode, done.stdout) == (0, "Created topic of-a-command.\n"), done.stderr
     produce = [*command[:3], "produce", "of-a-command", "a"]
-    done = subprocess.run([*produce, *where], env=ENVIRON, capture_output=True, text=True, timeout=TIMEOUT_S)
+    done = subprocess.run([*produce, *where], env=ENVIRON, capture_output=True, text=True, timeout=DEADLINE_S)
     assert (done.returncode, done.stderr) == (0, "1 record written to of-a-command\n")
     (tmp_path / "token.jwt").write_text(provider.token("alice", aud="billing"))
-    done = subprocess.run([*command, *where], env=ENVIRON, capture_output=True, text=True, timeout=TIMEOUT_S)
+    done = subprocess.run([*command, *where], env=ENVIRON, capture_output=True, text=True, timeout=DEADLINE_S)
     assert done.returncode == 69
     assert "audience" in done.stderr
 
@@ -211,4 +211,4 @@ def test_unsecured_tokens_work_as_in_the_kafka_documentation() -> None:
             "sasl.oauthbearer.config": "principal=alice",
         }
         own = {name: value for name, value in confluent_settings(broker, str).items() if name != "oauth_cb"}
-        assert AdminClient({**own, **unsecured}).list_topics(timeout=TIMEOUT_S).brokers
+        assert AdminClient({**own, **unsecured}).list_topics(timeout=DEADLINE_S).brokers

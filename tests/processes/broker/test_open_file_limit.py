@@ -5,8 +5,9 @@ from __future__ import annotations
 from contextlib import ExitStack
 from pathlib import Path
 
-from tests.support.processes.process import ServerProcess, eventually
+from tests.support.processes.process import ServerProcess
 from tests.support.processes.socket_client import SocketClient, batch
+from tests.support.waiting import DEADLINE_MS, eventually
 from wire.messages.fetch import FetchPartition, FetchTopic
 from wire.messages.produce import PartitionProduceData, TopicProduceData
 from wire.records.batch import HEADER_SIZE
@@ -27,7 +28,7 @@ def read_all(client: SocketClient) -> None:
 def write_all(client: SocketClient) -> None:
     rows = [PartitionProduceData(index=index, records=RECORDS) for index in range(PARTITIONS)]
     data = [TopicProduceData(name="t", partition_data=rows)]
-    response = client.call("Produce", 9, acks=-1, timeout_ms=60_000, topic_data=data)
+    response = client.call("Produce", 9, acks=-1, timeout_ms=DEADLINE_MS, topic_data=data)
     assert {row.error_code for row in response.responses[0].partition_responses} == {0}
 
 

@@ -25,8 +25,9 @@ from pykbroker.testing import Broker, Cluster
 from pykbroker.testing.control_port import control
 from pykbroker.testing.security import certificates
 from pykbroker_conformance.harness.process import free_port
-from tests.support.processes.process import ServerProcess, eventually
+from tests.support.processes.process import ServerProcess
 from tests.support.processes.socket_client import SocketClient
+from tests.support.waiting import DEADLINE_S, eventually
 
 Start = Callable[..., ServerProcess]
 LOOPBACK = "127.0.0.1"
@@ -74,7 +75,7 @@ def exchange(port: int, request: bytes, context: ssl.SSLContext | None = None) -
     """Return the first bytes of the response, or nothing if the server closes the connection."""
     with (
         suppress(OSError),
-        socket.create_connection((LOOPBACK, port), 30) as plain,
+        socket.create_connection((LOOPBACK, port), DEADLINE_S) as plain,
         plain if context is None else context.wrap_socket(plain, server_hostname=LOOPBACK) as stream,
     ):
         stream.sendall(request)
@@ -185,7 +186,7 @@ def test_zookeeper_quorum_and_election_ports(start: Start) -> None:
         command="zookeeper",
         environ=environ | {"ZOO_MY_ID": "2"},
     )
-    eventually(lambda: b"Mode: follower" in exchange(ports[0][2], b"srvr"), 60)
+    eventually(lambda: b"Mode: follower" in exchange(ports[0][2], b"srvr"))
     assert all(is_loopback_only(port) for own in ports for port in own)
     assert "TLS applies only to the client port" in second.err
     assert (second.work_dir / "data" / "myid").read_text() == "2\n"

@@ -21,6 +21,7 @@ from pykbroker.testing.simulated.threads import InlineThreads
 from pykbroker_conformance.harness.process import pass_descriptor, request_shutdown, shutdown_popen_arguments
 from tests.support.paths import ROOT
 from tests.support.processes.process import ENVIRON, ServerProcess
+from tests.support.waiting import DEADLINE_S
 
 
 def test_broker_starts_when_stdout_is_a_broken_pipe(tmp_path: Path) -> None:
@@ -45,7 +46,7 @@ def test_broker_starts_when_stdout_is_a_broken_pipe(tmp_path: Path) -> None:
     with open(ready_fd) as ready:
         assert ready.readline()
     request_shutdown(broker)
-    assert broker.wait(30) == 0
+    assert broker.wait(DEADLINE_S) == 0
 
 
 @pytest.mark.skipif(not os.path.exists("/dev/full"), reason="needs /dev/full")
@@ -66,7 +67,7 @@ def test_broker_starts_when_its_standard_streams_are_full_or_closed(tmp_path: Pa
     files = [os.readlink(f"/proc/{broker.pid}/fd/{number}") for number in range(3)]
     assert not [file for file in files if file.startswith(str(tmp_path))]
     broker.send_signal(signal.SIGTERM)
-    assert broker.wait(30) == 0
+    assert broker.wait(DEADLINE_S) == 0
 
 
 def test_ready_descriptor_may_be_a_broken_pipe_but_not_closed() -> None:

@@ -16,6 +16,7 @@ from pykbroker.tls.dev_certificates import create_certificates
 from pykbroker_conformance.clients.drivers.asyncio_runner import run_program
 from pykbroker_conformance.harness.process import free_port
 from tests.support.processes.process import ENVIRON, PYKBROKER, ServerProcess
+from tests.support.waiting import DEADLINE_S
 
 MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
 PASSWORD = 'alice-hunter2 "\\;='
@@ -25,7 +26,6 @@ SETTINGS = {
     "sasl.jaas.config": f"{PLAIN_MODULE} required user_alice='{PASSWORD.replace(chr(92), chr(92) * 2)}';",
     "pykbroker.create.users": f'admin="{ADMIN_PASSWORD}"',
 }
-TIMEOUT_S = 30
 
 
 @pytest.fixture(scope="module")
@@ -72,7 +72,7 @@ def run_user_command(
         input=stdin,
         capture_output=True,
         text=True,
-        timeout=TIMEOUT_S,
+        timeout=DEADLINE_S,
         check=False,
     )
     return done.returncode, done.stdout, done.stderr
@@ -90,10 +90,10 @@ def test_librdkafka_authenticates(broker: ServerProcess, mechanism: str) -> None
     topic = f"librdkafka-{mechanism}"
     producer = Producer(credentials)
     producer.produce(topic, b"a record")
-    assert producer.flush(TIMEOUT_S) == 0
+    assert producer.flush(DEADLINE_S) == 0
     consumer = Consumer(credentials | {"group.id": topic, "auto.offset.reset": "earliest"})
     consumer.subscribe([topic])
-    record = consumer.poll(TIMEOUT_S)
+    record = consumer.poll(DEADLINE_S)
     consumer.close()
     assert record is not None
     assert record.value() == b"a record"
@@ -119,7 +119,7 @@ def test_kafka_python_authenticates(broker: ServerProcess, mechanism: str) -> No
     }
     topic = f"kafka-python-{mechanism}"
     producer = KafkaProducer(**credentials)
-    producer.send(topic, b"a record").get(timeout=TIMEOUT_S)
+    producer.send(topic, b"a record").get(timeout=DEADLINE_S)
     producer.close()
     # Without a group, it can stall for minutes if it learns of the topic before it requests its metadata.
     consumer = KafkaConsumer(topic, group_id=topic, auto_offset_reset="earliest", **credentials)
@@ -157,7 +157,7 @@ def test_aiokafka_authenticates_over_tls(broker: ServerProcess, mechanism: str) 
         finally:
             await rejected.stop()
 
-    run_program(asyncio.wait_for(main(), 2 * TIMEOUT_S))
+    run_program(asyncio.wait_for(main(), DEADLINE_S))
 
 
 def test_user_command_lists_adds_and_removes_credentials(broker: ServerProcess) -> None:
@@ -209,7 +209,7 @@ def test_passwords_appear_in_no_response_log_or_data_file(broker: ServerProcess)
     resource = ConfigResource(ConfigResource.Type.BROKER, "0")
     admin = AdminClient(credentials)
     (described,) = admin.describe_configs([resource]).values()
-    assert "sasl.jaas.config" in described.result(TIMEOUT_S)
+    assert "sasl.jaas.config" in described.result(DEADLINE_S)
     assert "hunter2" not in str({name: entry.value for name, entry in described.result().items()})
     assert "hunter2" not in broker.out + broker.err
     files = [path for path in Path(broker.data_dir).rglob("*") if path.is_file()]

@@ -24,6 +24,7 @@ from cryptography.x509 import load_pem_x509_certificate
 
 from pykbroker.tls.dev_certificates import create_certificates
 from tests.support.processes.process import ENVIRON, ServerProcess
+from tests.support.waiting import DEADLINE_S
 
 SECRETS = {
     "store": "planted-store-password",
@@ -85,7 +86,7 @@ def client(folder: Path, broker: ServerProcess, user: str, password: str, mechan
 def response_or_error(future: Any) -> str:
     """Return the response or the error."""
     try:
-        return repr(future.result(30))
+        return repr(future.result(DEADLINE_S))
     except KafkaException as error:
         return str(error)
 
@@ -101,7 +102,7 @@ def test_running_broker_reveals_no_secret(tmp_path: Path) -> None:
         [described] = admin.describe_configs([resource]).values()
         responses = [
             f"{name}={entry.value} {[each.value for each in entry.synonyms.values()]}"
-            for name, entry in described.result(30).items()
+            for name, entry in described.result(DEADLINE_S).items()
         ]
         assert len(responses) > 200
         for value in (f'{PLAIN} user_admin="{SECRETS["dynamic"]}" broken"', SECRETS["dynamic"]):
@@ -112,7 +113,7 @@ def test_running_broker_reveals_no_secret(tmp_path: Path) -> None:
         info = ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096)
         wanted = UserScramCredentialUpsertion("bob", info, SECRETS["later"].encode())
         responses += map(response_or_error, admin.alter_user_scram_credentials([wanted]).values())
-        client(tmp_path, broker, "bob", SECRETS["later"], "SCRAM-SHA-256").list_topics(timeout=30)
+        client(tmp_path, broker, "bob", SECRETS["later"], "SCRAM-SHA-256").list_topics(timeout=DEADLINE_S)
         for mechanism in ("PLAIN", "SCRAM-SHA-256"):
             wrong = client(tmp_path, broker, "alice", SECRETS["typo"], mechanism)
             with pytest.raises(KafkaException) as refused:
@@ -138,7 +139,9 @@ def test_running_broker_reveals_no_secret(tmp_path: Path) -> None:
 def test_startup_error_reveals_no_secret(tmp_path: Path, name: str, value: str) -> None:
     file = saved(tmp_path, settings(tmp_path) | {name: value})
     command = [sys.executable, "-m", "pykbroker", "serve", "--config", str(file), "--log-level", "debug"]
-    done = subprocess.run(command, cwd=tmp_path, env=ENVIRON, capture_output=True, text=True, timeout=120)
+    done = subprocess.run(
+        command, cwd=tmp_path, env=ENVIRON, capture_output=True, text=True, timeout=DEADLINE_S
+    )
     assert done.returncode == 78, done.stderr
     assert done.stderr.splitlines()[-1].startswith("pykbroker: ")
     assert secrets_in(done.stdout + done.stderr) == []

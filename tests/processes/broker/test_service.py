@@ -19,6 +19,7 @@ from pykbroker.cli.serve import log_advertising_hint
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.tls.dev_certificates import create_certificates
 from tests.support.processes.process import ENVIRON, PYKBROKER
+from tests.support.waiting import DEADLINE_S
 
 if sys.platform != "linux":
     pytest.skip("these need Linux's sessions, users and /proc", allow_module_level=True)
@@ -54,7 +55,7 @@ def server(
 
 def wait_ready(process: subprocess.Popen[str]) -> None:
     assert process.stdout is not None
-    assert "is ready" in process.stdout.readline(), process.communicate(timeout=60)
+    assert "is ready" in process.stdout.readline(), process.communicate(timeout=DEADLINE_S)
 
 
 @pytest.mark.parametrize("command", ["serve", "zookeeper"])
@@ -62,13 +63,13 @@ def test_service_notifies_systemd_and_survives_sighup(tmp_path: Path, command: s
     name = f"pykbroker-{os.getpid()}-{command}"
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.bind(f"\0{name}")
-        systemd.settimeout(60)
+        systemd.settimeout(DEADLINE_S)
         with server(tmp_path, command, "--listen", "127.0.0.1:0", NOTIFY_SOCKET=f"@{name}") as process:
             assert systemd.recv(100) == b"READY=1"
             wait_ready(process)
             process.send_signal(signal.SIGHUP)
             process.send_signal(signal.SIGINT)
-            process.communicate(timeout=60)
+            process.communicate(timeout=DEADLINE_S)
             assert process.returncode == 128 + signal.SIGINT
 
 
@@ -100,7 +101,7 @@ def test_log_lines_in_a_pipe_have_dates(tmp_path: Path) -> None:
     with server(tmp_path, "serve", "--listen", "127.0.0.1:0", "--emulate", "4.0") as process:
         wait_ready(process)
         process.terminate()
-        assert re.match(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3} ", process.communicate(timeout=60)[1])
+        assert re.match(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3} ", process.communicate(timeout=DEADLINE_S)[1])
 
 
 @pytest.mark.parametrize(
@@ -151,7 +152,7 @@ def test_server_takes_over_a_volume_owned_by_root_and_drops_privileges(volume: P
             wait_ready(process)
             assert f"Uid:\t{uid}\t{uid}\t{uid}\t{uid}\n" in Path(f"/proc/{process.pid}/status").read_text()
             process.terminate()
-            assert "ERROR" not in process.communicate(timeout=60)[1]
+            assert "ERROR" not in process.communicate(timeout=DEADLINE_S)[1]
             assert process.returncode == 0
         assert {each.stat().st_uid for each in (volume / "data").rglob("*")} == {uid}
     assert (volume / "broker.pem").stat().st_uid == 0
@@ -164,7 +165,7 @@ def test_foreign_directory_is_not_taken_over(volume: Path) -> None:
     with server(
         volume, "serve", "--listen", "127.0.0.1:0", "--set", "log.dirs=photos", PYKBROKER_RUN_AS=f"{USER}:0"
     ) as process:
-        assert "it contains cat.jpg" in process.communicate(timeout=60)[1]
+        assert "it contains cat.jpg" in process.communicate(timeout=DEADLINE_S)[1]
     assert [(each.name, each.stat().st_uid) for each in sorted(volume.rglob("*"))] == [
         ("photos", 0),
         ("cat.jpg", 0),
@@ -174,4 +175,4 @@ def test_foreign_directory_is_not_taken_over(volume: Path) -> None:
 @as_root
 def test_malformed_user_stops_startup(tmp_path: Path) -> None:
     with server(tmp_path, "serve", "--listen", "127.0.0.1:0", PYKBROKER_RUN_AS="kafka") as process:
-        assert "PYKBROKER_RUN_AS=kafka: not UID:GID" in process.communicate(timeout=60)[1]
+        assert "PYKBROKER_RUN_AS=kafka: not UID:GID" in process.communicate(timeout=DEADLINE_S)[1]

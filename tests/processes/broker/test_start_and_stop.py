@@ -7,8 +7,9 @@ from pathlib import Path
 import trio
 
 from pykbroker.machine.files import DiskFiles
-from tests.support.processes.process import ServerProcess, eventually
+from tests.support.processes.process import ServerProcess
 from tests.support.processes.socket_client import SocketClient, batch
+from tests.support.waiting import eventually
 from zk.embedded import EmbeddedStore
 
 

@@ -11,8 +11,9 @@ from pykbroker.config.jaas import PLAIN_MODULE
 from pykbroker.errors import ExitCode
 from pykbroker.tls import dev_certificates
 from pykbroker_conformance.harness.process import free_port
-from tests.support.processes.process import ServerProcess, eventually, start_together
+from tests.support.processes.process import ServerProcess, start_together
 from tests.support.processes.socket_client import SocketClient, four_letter_word, produce_to_any
+from tests.support.waiting import eventually
 
 ROLES = {1: "broker,controller", 2: "broker,controller", 3: "controller"}
 
@@ -73,14 +74,14 @@ def test_secured_cluster_survives_the_loss_of_each_kind_of_node(tmp_path: Path) 
             with SocketClient(nodes[2].address) as client:
                 return client.create_topic(topic, replicas=replicas) == 0
 
-        eventually(lambda: create("before", replicas=2), 60)
+        eventually(lambda: create("before", replicas=2))
         assert not any(map(responds_without_authentication, nodes.values()))
         nodes[1].kill()
-        eventually(lambda: create("after"), 60)
-        eventually(lambda: produce_to_any(brokers[1:], "before"), 60)
+        eventually(lambda: create("after"))
+        eventually(lambda: produce_to_any(brokers[1:], "before"))
         nodes[1].start()
         nodes[3].kill()
-        eventually(lambda: create("without-the-third"), 60)
+        eventually(lambda: create("without-the-third"))
     finally:
         for node in nodes.values():
             node.kill()
@@ -95,7 +96,7 @@ def test_broker_joins_a_single_voter(tmp_path: Path, roles: str, is_secured: boo
         voter.start()
         broker.start()
         with SocketClient(broker.address) as client:
-            eventually(lambda: client.create_topic("t", replicas=len(roles.split(","))) == 0, 60)
+            eventually(lambda: client.create_topic("t", replicas=len(roles.split(","))) == 0)
         assert responds_without_authentication(voter) != is_secured
     finally:
         broker.kill()

@@ -16,6 +16,7 @@ from pykbroker.api.served_versions import BY_KEY
 from pykbroker.server.net.connection import ProtocolError
 from tests.support.processes.process import ServerProcess
 from tests.support.processes.socket_client import SocketClient, batch, fetch_fields
+from tests.support.waiting import DEADLINE_S
 from wire import check
 from wire.errors import WireError
 from wire.schema import Field, Int32, Message
@@ -80,13 +81,13 @@ def use_librdkafka(bootstrap: str) -> None:
     )
     for number in range(10):
         producer.produce("librdkafka", value=b"%d" % number)
-    assert producer.flush(20) == 0
+    assert producer.flush(DEADLINE_S) == 0
     consumer = Consumer(
         {"bootstrap.servers": bootstrap, "group.id": "librdkafka", "auto.offset.reset": "earliest"}
     )
     try:
         consumer.subscribe(["librdkafka"])
-        found = consumer.consume(10, timeout=20)
+        found = consumer.consume(10, timeout=DEADLINE_S)
         assert [each.value() for each in found] == [b"%d" % number for number in range(10)]
         consumer.commit(asynchronous=False)
     finally:
@@ -99,7 +100,7 @@ def use_kafka_python(bootstrap: str) -> None:
     with closing(KafkaProducer(bootstrap_servers=bootstrap)) as producer:
         for number in range(10):
             producer.send("kafka-python", b"%d" % number)
-        producer.flush(20)
+        producer.flush(DEADLINE_S)
     consumer = KafkaConsumer(
         "kafka-python", bootstrap_servers=bootstrap, group_id="kafka-python", auto_offset_reset="earliest"
     )

@@ -12,6 +12,7 @@ from pykbroker.config.paths import DEFAULT_DATA_DIR, layout_of
 from pykbroker.errors import ExitCode
 from pykbroker.machine.files import DiskFiles
 from tests.support.processes.process import ENVIRON, PYKBROKER
+from tests.support.waiting import DEADLINE_S
 
 LISTEN = "--listen=127.0.0.1:0"
 STORE = ["zk/version-2/log.1"]
@@ -79,7 +80,7 @@ def test_directory_of_the_other_command_is_refused(
     create_files(tmp_path, names + STORE)
     before = sorted(tmp_path.rglob("*"))
     command = [*PYKBROKER, *arguments, f"--data-dir={tmp_path}"]
-    done = subprocess.run(command, env=ENVIRON, capture_output=True, text=True, timeout=120)
+    done = subprocess.run(command, env=ENVIRON, capture_output=True, text=True, timeout=DEADLINE_S)
     assert done.returncode == ExitCode.CONFIG
     assert advice in done.stderr
     assert sorted(tmp_path.rglob("*")) == before

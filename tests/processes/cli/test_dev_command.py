@@ -17,9 +17,9 @@ from pykbroker.testing.control_port.dev import DevPlan
 from pykbroker.testing.simulated.client import Client
 from tests.support.json_http import request_json
 from tests.support.paths import ROOT
-from tests.support.processes.process import ServerProcess, eventually
+from tests.support.processes.process import ServerProcess
+from tests.support.waiting import DEADLINE_S, eventually
 
-TIMEOUT_S = 30.0
 COMMAND = [sys.executable, "-m", "pykbroker", "dev"]
 COMPOSE = ROOT / "docs/container/compose.yaml"
 
@@ -57,7 +57,7 @@ def test_control_option_defaults_to_port_9090(monkeypatch: pytest.MonkeyPatch) -
 
 @pytest.mark.parametrize("setting", ["num.partitions=x", "listeners=EXTERNAL://:9093"])
 def test_invalid_setting_exits_with_a_configuration_error(setting: str) -> None:
-    done = subprocess.run([*COMMAND, "--set", setting], capture_output=True, text=True, timeout=TIMEOUT_S)
+    done = subprocess.run([*COMMAND, "--set", setting], capture_output=True, text=True, timeout=DEADLINE_S)
     assert done.returncode == 78
     assert done.stderr.startswith(f"pykbroker: {setting.partition('=')[0]}=")
 
@@ -84,5 +84,5 @@ sys.exit(main(["dev", "--port", "0", "--console", "0"]))
 
 
 def test_sigterm_right_after_startup_stops_the_command() -> None:
-    done = subprocess.run([sys.executable, "-c", SIGTERM_DURING_WAIT], timeout=TIMEOUT_S)
+    done = subprocess.run([sys.executable, "-c", SIGTERM_DURING_WAIT], timeout=DEADLINE_S)
     assert done.returncode == 0

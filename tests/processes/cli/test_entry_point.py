@@ -14,6 +14,7 @@ from pykbroker import cli
 from pykbroker.config.kerberos import KEYTAB_EXAMPLE
 from pykbroker.config.loading import load
 from pykbroker.errors import ExitCode
+from tests.support.waiting import DEADLINE_S
 
 
 def run(*arguments: str, cwd: Path, **environ: str) -> subprocess.CompletedProcess[str]:
@@ -25,7 +26,7 @@ def run(*arguments: str, cwd: Path, **environ: str) -> subprocess.CompletedProce
         env=clean | environ,
         capture_output=True,
         text=True,
-        timeout=30,
+        timeout=DEADLINE_S,
         check=False,
     )
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-from tests.support.faults.clients import TIMEOUT_S
-from tests.support.processes.process import PYKBROKER, ServerProcess, eventually
+from tests.support.processes.process import PYKBROKER, ServerProcess
+from tests.support.waiting import DEADLINE_S, eventually
 
 
 def test_fault_command_controls_a_dev_broker(tmp_path: Path) -> None:
@@ -19,7 +19,7 @@ def test_fault_command_controls_a_dev_broker(tmp_path: Path) -> None:
 
         def run_fault(*arguments: str) -> subprocess.CompletedProcess[str]:
             full_command = [*PYKBROKER, "fault", "--control", control, *arguments]
-            return subprocess.run(full_command, capture_output=True, text=True, timeout=TIMEOUT_S)
+            return subprocess.run(full_command, capture_output=True, text=True, timeout=DEADLINE_S)
 
         added = run_fault("add", "fail", "error=NOT_LEADER_OR_FOLLOWER", "api=Produce", "nth=3")
         assert (

@@ -14,7 +14,8 @@ from pykbroker_conformance.reference.kafka import QUICK_START, ApacheKafka, jars
 from tests.support.kerberos import needs_kerberos
 from tests.support.paths import ROOT
 from tests.support.processes.doc_examples import check_output
-from tests.support.processes.process import PYKBROKER, ServerProcess, eventually
+from tests.support.processes.process import PYKBROKER, ServerProcess
+from tests.support.waiting import eventually
 
 pytestmark = needs_kerberos
 

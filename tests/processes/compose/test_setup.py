@@ -18,6 +18,7 @@ from pykbroker.testing.stack.running import Stack
 from pykbroker.testing.stack.setup import WAY_OUT, run_setup
 from tests.support.paths import ROOT
 from tests.support.run.compose import Load
+from tests.support.waiting import DEADLINE_S
 
 KAFKA = """
 kafka:
@@ -49,7 +50,9 @@ def running(load: Load, *texts: str, files: dict[str, str] | None = None) -> Ite
 
 
 def partitions(stack: Stack) -> dict[str, int]:
-    topics = AdminClient({"bootstrap.servers": stack.bootstrap_servers}).list_topics(timeout=60).topics
+    topics = (
+        AdminClient({"bootstrap.servers": stack.bootstrap_servers}).list_topics(timeout=DEADLINE_S).topics
+    )
     return {name: len(topic.partitions) for name, topic in topics.items()}
 
 
@@ -79,7 +82,7 @@ def test_commands_apply_wherever_they_are(load: Load, caplog: pytest.LogCaptureF
         assert [each.value for each in stack.brokers["kafka"].records("init")] == [b"seed"]
         admin = AdminClient({"bootstrap.servers": stack.bootstrap_servers})
         (configs,) = admin.describe_configs([ConfigResource("topic", "init")]).values()
-        assert configs.result(60)["retention.ms"].value == "1234"
+        assert configs.result(DEADLINE_S)["retention.ms"].value == "1234"
     assert not [each for each in caplog.messages if each.startswith(("kafka:", "init:"))]
 
 

@@ -19,7 +19,6 @@ from pykbroker.assembly.broker import Broker as Server
 from pykbroker.run.docker import service_process
 from pykbroker.run.docker.container import Container
 from pykbroker.run.docker.session import Session
-from tests.support.processes.process import eventually
 from tests.support.run.containers import (
     APACHE,
     API_VERSIONS,
@@ -36,6 +35,7 @@ from tests.support.run.containers import (
     state,
     values,
 )
+from tests.support.waiting import eventually
 
 
 @pytest.mark.parametrize(

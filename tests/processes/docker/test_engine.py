@@ -18,8 +18,9 @@ from pykbroker.cli import run as run_command
 from pykbroker.run.docker import uploads
 from pykbroker.run.docker.images import Images, Kind
 from pykbroker.run.docker.session import Session
-from tests.support.processes.process import PYKBROKER, eventually
+from tests.support.processes.process import PYKBROKER
 from tests.support.run.containers import APACHE, WAITING, archive, start, state
+from tests.support.waiting import eventually
 
 RUN = [*PYKBROKER, "run"]
 

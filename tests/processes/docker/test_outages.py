@@ -8,7 +8,6 @@ from docker.errors import APIError
 from docker.models.containers import Container
 
 from pykbroker.run.docker.session import Session
-from tests.support.processes.process import eventually
 from tests.support.run.containers import (
     APACHE,
     API_VERSIONS,
@@ -25,6 +24,7 @@ from tests.support.run.containers import (
     state,
     values,
 )
+from tests.support.waiting import eventually
 
 
 def test_volume_keeps_records_until_it_is_removed(session: Session, client: DockerClient) -> None:

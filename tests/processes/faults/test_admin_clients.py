@@ -12,7 +12,7 @@ from kafka.admin import NewTopic as KafkaPythonTopic
 
 from tests.support.processes.cluster import ProcessCluster
 from tests.support.processes.network_proxy import ZOOKEEPER
-from tests.support.processes.process import eventually
+from tests.support.waiting import eventually
 from zk.client import ClientStore
 
 

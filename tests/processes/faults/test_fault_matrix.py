@@ -10,6 +10,7 @@ Afterwards all replicas must be in sync and byte for byte identical.
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack
 from itertools import count
@@ -22,8 +23,8 @@ from tests.support.faults.history_check import MAX_REPORTED
 from tests.support.processes.cluster import BROKERS, ProcessCluster
 from tests.support.processes.faults import FAULTS, Victim
 from tests.support.processes.network_proxy import ZOOKEEPER
-from tests.support.processes.process import eventually
 from tests.support.processes.workload import RecordingConsumer, RecordingProducer, read_partitions, violations
+from tests.support.waiting import eventually
 
 MESSAGES = int(os.environ.get("FAULT_MESSAGES", "0"))
 DEFAULT_MESSAGES = 400
@@ -35,8 +36,6 @@ ALL = [(victim, name) for name in FAULTS for victim in VICTIMS]
 PARTITIONS = 4
 TRAFFIC_S = 12  # The time that writing MESSAGES records takes without a fault.
 MIN_RECORDS_PER_SECOND = 300
-WRITE_TIMEOUT_S = 60.0
-SYNC_TIMEOUT_S = 120.0
 
 topics = count(1)
 
@@ -97,7 +96,7 @@ def test_clients_continue_and_lose_nothing_during_a_fault(
 
 def run_case(cluster: ProcessCluster, victim: str, fault: str, messages: int) -> str:
     """Run one case, and return a summary of its timings. An AssertionError lists all violations."""
-    eventually(cluster.is_in_sync, SYNC_TIMEOUT_S)
+    eventually(cluster.is_in_sync)
     topic, names = create_topic(cluster)
     with RecordingConsumer(cluster.bootstrap, topic, topic) as consumer:
         with RecordingProducer(
@@ -106,27 +105,27 @@ def run_case(cluster: ProcessCluster, victim: str, fault: str, messages: int) ->
 
             def wait_for_progress() -> float:
                 before = [*producer.sent]
-                return eventually(
-                    lambda: not producer.stalled_partitions(before),
-                    WRITE_TIMEOUT_S,
-                    "writes to all partitions",
-                )
+                started = time.monotonic()
+                eventually(lambda: not producer.stalled_partitions(before), what="writes to all partitions")
+                return time.monotonic() - started
 
             def write(total: int) -> None:
-                eventually(lambda: producer.total >= total, SYNC_TIMEOUT_S)
+                eventually(lambda: producer.total >= total)
 
             wait_for_progress()
             write(messages // 3)
             with FAULTS[fault](Victim(cluster, names[victim], wait_for_progress)):
                 paused_s = wait_for_progress()
                 write(producer.total + messages // 3)
-            recovery_s = eventually(cluster.is_in_sync, SYNC_TIMEOUT_S, "all replicas to be in sync")
+            fault_ended = time.monotonic()
+            eventually(cluster.is_in_sync, what="all replicas to be in sync")
+            recovery_s = time.monotonic() - fault_ended
             wait_for_progress()
             write(messages)
         stored = [*read_partitions(cluster.bootstrap, topic, PARTITIONS)]
         ends = {index: records[-1][0] + 1 for index, records in enumerate(stored)}
-        eventually(lambda: consumer.committed == ends, SYNC_TIMEOUT_S, "the group to consume all records")
-    eventually(cluster.is_in_sync, SYNC_TIMEOUT_S)
+        eventually(lambda: consumer.committed == ends, what="the group to consume all records")
+    eventually(cluster.is_in_sync)
     problems = [
         *violations(topic, producer, consumer, stored),
         *cluster.replica_differences(topic, PARTITIONS),

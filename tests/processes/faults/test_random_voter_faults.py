@@ -27,9 +27,9 @@ from tests.support.processes.cluster import BROKERS, VOTER_SESSION_S, VoterClust
 from tests.support.processes.copier_supervisor import CopierSupervisor
 from tests.support.processes.faults import FAULTS, Victim
 from tests.support.processes.probes import METADATA, MetadataProbe, ProduceProbe, Progress
-from tests.support.processes.process import eventually
 from tests.support.processes.socket_client import SocketClient
 from tests.support.processes.workload import RecordingConsumer, RecordingProducer, read_partitions, violations
+from tests.support.waiting import eventually
 
 FAULT_COUNT = int(os.environ.get("FAULT_COUNT", "0"))
 SEED = int(os.environ.get("SEED", "1"))
@@ -48,7 +48,6 @@ NODE_FAULTS = (
 GRACE_S = 2.0
 COPY_TIMEOUT_S = 300.0  # The time for copying the remaining records at the end.
 SHORT_S, LONG_S = 2.0, VOTER_SESSION_S + 4
-RECOVERY_TIMEOUT_S = 90.0
 PARTITIONS, RECORDS_PER_SECOND = 3, 60
 TRANSACTION_SIZE = 500
 NEVER = 1 << 60
@@ -115,16 +114,14 @@ def inject_fault(
 
     def wait_for_progress() -> None:
         since = time.monotonic()
-        eventually(
-            lambda: progress.has_progressed(since),
-            RECOVERY_TIMEOUT_S,
-            "writes and metadata changes to resume",
-        )
+        eventually(lambda: progress.has_progressed(since), what="writes and metadata changes to resume")
 
     with FAULTS[fault](Victim(cluster, name, wait_for_progress, LONG_S if is_long else SHORT_S)):
         if is_long:
             wait_for_progress()
-    recovery_s = eventually(cluster.is_healthy, RECOVERY_TIMEOUT_S, "all nodes to catch up")
+    fault_ended = time.monotonic()
+    eventually(cluster.is_healthy, what="all nodes to catch up")
+    recovery_s = time.monotonic() - fault_ended
     wait_for_progress()
     longest = progress.longest_stalls()
     waited = ", ".join(f"{what} {longest_s:.1f} s" for what, longest_s in longest.items())
@@ -157,7 +154,7 @@ def test_random_voter_faults_lose_nothing_and_stall_briefly(tmp_path: Path) -> N
         topics += [NewTopic(each.altered_topic, 1) for each in changes]
         for created in cluster.admin.create_topics(topics).values():
             created.result()
-        eventually(cluster.is_healthy, RECOVERY_TIMEOUT_S)
+        eventually(cluster.is_healthy)
         problems: list[str] = []
         late: list[str] = []
         with RecordingConsumer(cluster.bootstrap, "t", "readers") as consumer:
@@ -172,22 +169,18 @@ def test_random_voter_faults_lose_nothing_and_stall_briefly(tmp_path: Path) -> N
                     working.enter_context(ProduceProbe(address, written, progress))
                 eventually(
                     lambda: all(each.has_created_topic_and_user for each in changes),
-                    RECOVERY_TIMEOUT_S,
-                    "a metadata change on every node",
+                    what="a metadata change on every node",
                 )
                 eventually(
                     lambda: consumer.committed and not producer.stalled_partitions([0] * PARTITIONS),
-                    RECOVERY_TIMEOUT_S,
-                    "all clients to make progress",
+                    what="all clients to make progress",
                 )
                 for name, fault, is_long in choose_faults(random.Random(SEED)):
                     late += inject_fault(cluster, progress, name, fault, is_long)
             stored = [*read_partitions(cluster.bootstrap, "t", PARTITIONS)]
             ends = {index: records[-1][0] + 1 for index, records in enumerate(stored)}
-            eventually(
-                lambda: consumer.committed == ends, RECOVERY_TIMEOUT_S, "the group to consume all records"
-            )
-        eventually(cluster.is_healthy, RECOVERY_TIMEOUT_S)
+            eventually(lambda: consumer.committed == ends, what="the group to consume all records")
+        eventually(cluster.is_healthy)
         problems += violations("t", producer, consumer, stored)
         problems += cluster.replica_differences("t", PARTITIONS)
         problems += cluster.tracebacks()

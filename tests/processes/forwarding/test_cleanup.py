@@ -13,16 +13,15 @@ from pykbroker.run.docker.server import Request
 from pykbroker.run.docker.session import Session
 from pykbroker.run.forwarding.ownership import IMAGE_LABEL
 from pykbroker.run.forwarding.upstream import Upstream
-from tests.support.processes.process import eventually
 from tests.support.run.containers import connect, host_port, start
 from tests.support.run.forwarding import Run, forwarding_process, forwarding_to, names, replace_route
 from tests.support.run.podman import imitate_podman
 from tests.support.run.route_table import send
+from tests.support.waiting import DEADLINE_S, eventually
 
 VOLUME = "f" * 64  # It looks like an anonymous one.
 FOREIGN = {"foreign-container", "foreign-network", VOLUME}
 LABELS = {"project": "shop"}
-WAIT_S = 100
 
 
 @pytest.fixture(autouse=True, params=["docker", "podman"])
@@ -153,7 +152,7 @@ def test_killed_run_is_cleaned_up_including_an_unfinished_request(upstream: Sess
     def create_late(request: Request) -> None:
         labels = request.json()["Labels"]
         has_arrived.set()
-        may_finish.wait(WAIT_S)
+        may_finish.wait(DEADLINE_S)
         upstream.engine.create_volume("late", labels)
         has_finished.set()
 
@@ -163,8 +162,8 @@ def test_killed_run_is_cleaned_up_including_an_unfinished_request(upstream: Sess
         replace_route(upstream, "/volumes/create", create_late)
         with Upstream(endpoint).connect() as connection:
             connection.sendall(b"POST /volumes/create HTTP/1.1\r\n\r\n")
-            assert has_arrived.wait(WAIT_S)
-    eventually(lambda: names(upstream) == FOREIGN, WAIT_S)
+            assert has_arrived.wait(DEADLINE_S)
+    eventually(lambda: names(upstream) == FOREIGN)
     may_finish.set()
-    assert has_finished.wait(WAIT_S)
-    eventually(lambda: names(upstream) == FOREIGN, WAIT_S)
+    assert has_finished.wait(DEADLINE_S)
+    eventually(lambda: names(upstream) == FOREIGN)

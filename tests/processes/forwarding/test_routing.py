@@ -15,8 +15,7 @@ from pykbroker.run.docker.server import Request
 from pykbroker.run.docker.session import Session
 from tests.support.run.containers import APACHE, API_VERSIONS, archive, connect, host_port, start
 from tests.support.run.forwarding import REAL, Run, forwarding_to, names, replace_route
-
-WAIT_S = 100
+from tests.support.waiting import DEADLINE_S
 
 
 def test_containers_run_in_the_engine_of_their_image(
@@ -66,7 +65,7 @@ def test_bodies_are_streamed_and_credentials_are_not_logged(
 
     def context() -> Iterator[bytes]:
         yield b"first"
-        assert has_begun.wait(WAIT_S)
+        assert has_begun.wait(DEADLINE_S)
         yield b"second"
 
     def build(request: Request) -> object:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
@@ -16,9 +15,7 @@ from pykbroker.testing import Broker
 from tests.support.processes.process import ServerProcess
 from tests.support.registry.history import record
 from tests.support.registry.rest_client import send
-
-TIMEOUT_S = 120.0
-POLL_INTERVAL_S = 0.1
+from tests.support.waiting import eventually
 
 
 class RegistryProcess(ServerProcess):
@@ -48,25 +45,25 @@ def test_failover_loses_no_schema_and_assigns_no_id_twice(
 ) -> None:
     ids: dict[int, int] = {}
     with registries(kafka_broker, 3, tmp_path) as instances, ThreadPoolExecutor(writers) as threads:
-        deadline = time.monotonic() + TIMEOUT_S
 
         def write(number: int) -> None:
             """Try each registry in turn until one accepts the schema, as a client with several URLs does."""
             body = {"schema": record(f"R{number}")}
-            for each in islice(cycle(instances), number % 3, None):
+            in_turn = islice(cycle(instances), number % 3, None)
+
+            def is_accepted() -> bool:
                 with suppress(OSError, HTTPException):
-                    status, response = send(each.url, "POST", f"/subjects/s{number}/versions", body)
+                    status, response = send(next(in_turn).url, "POST", f"/subjects/s{number}/versions", body)
                     if status == 200:
                         ids[number] = response["id"]
-                        return
+                        return True
                     assert status >= 500, response
-                assert time.monotonic() < deadline
-                time.sleep(POLL_INTERVAL_S)
+                return False
+
+            eventually(is_accepted)
 
         def wait(count: int) -> None:
-            while len(ids) < count:
-                assert time.monotonic() < deadline
-                time.sleep(POLL_INTERVAL_S)
+            eventually(lambda: len(ids) >= count, what=f"{count} schemas")
 
         futures = [threads.submit(write, number) for number in range(writers)]
         wait(writers // 10)

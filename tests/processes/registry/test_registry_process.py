@@ -18,8 +18,8 @@ from pykbroker.cli.registry_process import RegistryProcess
 from pykbroker.testing import Broker
 from pykbroker.tls.dev_certificates import create_certificates
 from pykbroker_conformance.harness.process import free_port
-from tests.support.json_http import TIMEOUT_S
 from tests.support.registry.rest_client import register, send
+from tests.support.waiting import DEADLINE_S
 
 SCHEMA = {"schema": '"int"'}
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
@@ -36,7 +36,7 @@ def running(*arguments: str, **variables: str) -> Iterator[subprocess.Popen[str]
             yield process
         finally:
             process.terminate()
-            print(*process.communicate(timeout=TIMEOUT_S))  # pytest shows the log if the test fails.
+            print(*process.communicate(timeout=DEADLINE_S))  # pytest shows the log if the test fails.
 
 
 def ready_line(process: subprocess.Popen[str]) -> str:
@@ -119,7 +119,7 @@ def test_cluster_with_sasl_needs_client_settings_for_its_registry(tmp_path: Path
         f"--set=listener.name.sasl_plaintext.plain.sasl.jaas.config={jaas}",
     )
     with running(*arguments) as process:
-        assert process.wait(TIMEOUT_S) == 78
+        assert process.wait(DEADLINE_S) == 78
         assert process.stderr is not None
         assert process.stderr.read().endswith("set PYKBROKER_COMMAND_CONFIG=FILE\n")
     assert not (tmp_path / "data").exists()
@@ -133,7 +133,7 @@ def test_cluster_with_sasl_needs_client_settings_for_its_registry(tmp_path: Path
 def test_registry_error_stops_the_broker_before_it_starts(tmp_path: Path) -> None:
     arguments = serve(tmp_path, free_port(), {"listeners": f"PLAINTEXT://127.0.0.1:{free_port()}"})
     with running(*arguments, SCHEMA_REGISTRY_AUTHENTICATION_METHOD="BASIC") as process:
-        assert process.wait(TIMEOUT_S) == 78
+        assert process.wait(DEADLINE_S) == 78
         assert process.stderr is not None
         assert process.stderr.readlines()[-1].startswith(
             "pykbroker: SCHEMA_REGISTRY_AUTHENTICATION_METHOD=BASIC: "
@@ -153,7 +153,7 @@ def test_registry_waits_for_a_broker_that_starts_later() -> None:
 def test_registry_gives_up_after_the_timeout() -> None:
     arguments = "registry", "--port=0", f"--bootstrap-server=127.0.0.1:{free_port()}"
     with running(*arguments, SCHEMA_REGISTRY_CUB_KAFKA_TIMEOUT="0") as process:
-        assert process.wait(TIMEOUT_S) == 69
+        assert process.wait(DEADLINE_S) == 69
 
 
 @pytest.mark.skipif(

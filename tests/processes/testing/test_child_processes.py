@@ -11,7 +11,8 @@ from collections.abc import Iterator
 import pytest
 
 from pykbroker.testing import Broker
-from tests.support.faults.clients import TIMEOUT_S, send
+from tests.support.faults.clients import send
+from tests.support.waiting import DEADLINE_S
 
 
 @pytest.fixture
@@ -35,7 +36,7 @@ def test_forked_program_keeps_no_port_or_connection(broker: Broker) -> None:
             theirs.send(str(error))
         theirs.recv()
 
-    with socket.create_connection((host, int(port)), TIMEOUT_S) as client:
+    with socket.create_connection((host, int(port)), DEADLINE_S) as client:
         broker.produce("t", b"before")  # By now the broker has accepted the connection.
         forked = fork.Process(target=program)
         forked.start()
@@ -44,7 +45,7 @@ def test_forked_program_keeps_no_port_or_connection(broker: Broker) -> None:
         assert client.recv(1) == b""
         assert send(broker, b"after") is None
     ours.send(None)
-    forked.join(TIMEOUT_S)
+    forked.join(DEADLINE_S)
 
 
 PROGRAM = """

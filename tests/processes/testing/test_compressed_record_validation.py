@@ -13,6 +13,7 @@ from pykbroker.testing import Broker, Cluster
 from pykbroker.testing.simulated.client import Client
 from tests.support.paths import ROOT
 from tests.support.processes.process import PYKBROKER, ServerProcess, parse_address
+from tests.support.waiting import DEADLINE_S
 from wire.errors import ErrorCode
 from wire.messages.metadata import MetadataRequestTopic
 from wire.messages.produce import PartitionProduceData, TopicProduceData
@@ -69,4 +70,4 @@ def test_run_rejects_malformed_compressed_records() -> None:
         "print(produce_compressed_twice(os.environ['KAFKA_BOOTSTRAP_SERVERS']))"
     )
     command = [*PYKBROKER, "run", "--", sys.executable, "-c", program]
-    assert int(subprocess.check_output(command, cwd=ROOT, timeout=60)) == ErrorCode.INVALID_RECORD
+    assert int(subprocess.check_output(command, cwd=ROOT, timeout=DEADLINE_S)) == ErrorCode.INVALID_RECORD

@@ -5,6 +5,8 @@ import sys
 
 import pytest
 
+from tests.support.waiting import DEADLINE_S
+
 pytest_plugins = ["pytester"]
 
 
@@ -43,7 +45,7 @@ def test_run_explains_a_failure() -> None:
     program = MISSING_WAIT + "import os; create_and_list(os.environ['KAFKA_BOOTSTRAP_SERVERS'])"
     run = [sys.executable, "-m", "pykbroker", "run", "--races", "--set", "pykbroker.races.delay.ms=10000"]
     done = subprocess.run(
-        [*run, "--", sys.executable, "-c", program], capture_output=True, text=True, timeout=120
+        [*run, "--", sys.executable, "-c", program], capture_output=True, text=True, timeout=DEADLINE_S
     )
     assert done.returncode == 1
     pytest.LineMatcher(done.stderr.splitlines()).fnmatch_lines(

@@ -6,12 +6,16 @@ import json
 import subprocess
 import sys
 
+from tests.support.waiting import DEADLINE_S
 from tests.support.wire.message_samples import MESSAGES
 
 
 def test_schema_prints_all_declarations_as_json() -> None:
     output = subprocess.run(
-        [sys.executable, "-m", "wire", "schema", "--json"], check=True, timeout=60, capture_output=True
+        [sys.executable, "-m", "wire", "schema", "--json"],
+        check=True,
+        timeout=DEADLINE_S,
+        capture_output=True,
     ).stdout
     printed = json.loads(output)["messages"]
     assert [message["name"] for message in printed] == [message.name for message in MESSAGES]

@@ -9,6 +9,7 @@ from confluent_kafka import Consumer
 
 from pykbroker.testing import Broker
 from tests.support.cli.fixtures import Run
+from tests.support.waiting import DEADLINE_S
 
 
 @contextmanager
@@ -18,7 +19,7 @@ def active_consumer(broker: Broker, group: str, **more: str) -> Iterator[Consume
     reader = Consumer(broker.client_settings() | settings | more)
     reader.subscribe(["orders"])
     try:
-        assert reader.poll(10) is not None
+        assert reader.poll(DEADLINE_S) is not None
         yield reader
     finally:
         reader.close()

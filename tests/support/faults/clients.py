@@ -10,17 +10,16 @@ from confluent_kafka import KafkaError, Producer
 from pykbroker.testing import Broker
 from pykbroker.testing.control_port.control import ControlPort
 from tests.support.json_http import request_json
-
-TIMEOUT_S = 30.0
+from tests.support.waiting import DEADLINE_MS, DEADLINE_S
 
 
 def send(broker: Broker, value: bytes, **settings: object) -> str | None:
     """Produce a record to topic "t", and return the name of the delivery error, or None."""
     errors: list[KafkaError | None] = []
-    defaults = {"bootstrap.servers": broker.bootstrap_servers, "message.timeout.ms": 20_000}
+    defaults = {"bootstrap.servers": broker.bootstrap_servers, "message.timeout.ms": DEADLINE_MS}
     producer = Producer(defaults | settings)
     producer.produce("t", value, on_delivery=lambda error, _: errors.append(error))
-    producer.flush(TIMEOUT_S)
+    assert producer.flush(DEADLINE_S) == 0
     (error,) = errors
     return None if error is None else error.name()
 

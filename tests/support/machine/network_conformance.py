@@ -13,6 +13,7 @@ from pykbroker.machine.clock import SystemClock
 from pykbroker.machine.network import ListeningSocket, Network
 from pykbroker.machine.poller import Poller
 from pykbroker.machine.transport import Transport
+from tests.support.waiting import DEADLINE_S
 
 HOST = "127.0.0.1"
 
@@ -107,7 +108,7 @@ class ReadyCallback:
 
     async def until(self, found: Callable[[], object]) -> None:
         """Wait until `found` returns true, checking it after each callback as a connection does."""
-        with trio.fail_after(10):
+        with trio.fail_after(DEADLINE_S):
             while not found():
                 await self._event.wait()
                 self._event = trio.Event()

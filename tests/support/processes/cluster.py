@@ -16,8 +16,9 @@ from confluent_kafka.admin import AdminClient
 from pykbroker_conformance.harness.process import free_port
 from tests.support.processes import faulty_disk_main
 from tests.support.processes.network_proxy import CLIENTS, ZOOKEEPER, NetworkProxy
-from tests.support.processes.process import ServerProcess, eventually, start_together
+from tests.support.processes.process import ServerProcess, start_together
 from tests.support.processes.socket_client import SocketClient, four_letter_word
+from tests.support.waiting import eventually
 
 BROKERS = ("0", "1", "2")
 VOTER_SESSION_S = 9.0  # The default of broker.session.timeout.ms.

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from tests.support.paths import ROOT
 from tests.support.processes.process import ENVIRON
+from tests.support.waiting import DEADLINE_S
 
 DOCS = ROOT / "docs"
 
@@ -25,6 +26,8 @@ def commands_in(text: str) -> list[list[str]]:
 
 def check_output(folder: Path, *command: str) -> str:
     """Run a command that must succeed, and return its output."""
-    done = subprocess.run(command, cwd=folder, env=ENVIRON, capture_output=True, text=True, timeout=120)
+    done = subprocess.run(
+        command, cwd=folder, env=ENVIRON, capture_output=True, text=True, timeout=DEADLINE_S
+    )
     assert done.returncode == 0, done.stderr[-2000:]
     return done.stdout

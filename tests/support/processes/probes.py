@@ -16,8 +16,9 @@ from itertools import count
 from typing import Any
 
 from tests.support.processes.background import BackgroundThread
-from tests.support.processes.process import TIMEOUT_S, parse_address
+from tests.support.processes.process import parse_address
 from tests.support.processes.socket_client import SocketClient, batch
+from tests.support.waiting import DEADLINE_S
 from wire.messages.alter_user_scram_credentials import ScramCredentialUpsertion
 from wire.messages.create_topics import CreatableTopic, CreatableTopicConfig
 from wire.messages.delete_topics import DeleteTopicState
@@ -154,7 +155,7 @@ class MetadataProbe(Probe):
     @property
     def timeout_s(self) -> float:
         """A long timeout before the faults begin. On a busy machine, each timed-out topic would slow down the next."""
-        return REQUEST_TIMEOUT_S if self.has_created_topic_and_user else TIMEOUT_S
+        return REQUEST_TIMEOUT_S if self.has_created_topic_and_user else DEADLINE_S
 
     def _record_result(self, code: int) -> bool:
         if code == 0:

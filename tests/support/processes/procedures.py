@@ -21,8 +21,8 @@ from typing import NamedTuple
 from pykbroker.cli.manual import find_page
 from pykbroker_conformance.harness.process import free_port
 from tests.support.processes.process import ENVIRON, PYKBROKER, ServerProcess
+from tests.support.waiting import DEADLINE_S
 
-TIMEOUT_S = 120
 ADDRESS = re.compile(r"(?:\b(?P<host>[a-ez]|localhost|127\.0\.0\.1)|(?<=//)):(?P<port>9092|9093|9308|2181)\b")
 STAND_INS = f"""
 pykbroker() {{ {shlex.join(PYKBROKER)} "$@"; }}
@@ -149,7 +149,7 @@ class Machines:
                 env=ENVIRON,
                 capture_output=True,
                 text=True,
-                timeout=TIMEOUT_S,
+                timeout=DEADLINE_S,
                 check=False,
             )
             if result.returncode == 0 and matches(expected or [], result.stdout):
@@ -177,6 +177,6 @@ def attempts() -> Iterator[None]:
     """Yield until the timeout. The pauses grow, because an attempt takes CPU time from the servers that it waits for."""
     started = time.monotonic()
     yield
-    while (waited_s := time.monotonic() - started) < TIMEOUT_S:
+    while (waited_s := time.monotonic() - started) < DEADLINE_S:
         time.sleep(min(max(0.2, waited_s / 3), 3))
         yield

@@ -8,8 +8,7 @@ import re
 import signal
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from itertools import pairwise
 from pathlib import Path
@@ -18,6 +17,7 @@ from typing import Self, TextIO
 import pytest
 
 from pykbroker_conformance.harness.process import pass_descriptor, request_shutdown, shutdown_popen_arguments
+from tests.support.waiting import DEADLINE_S
 
 PYKBROKER = (sys.executable, "-m", "pykbroker")
 # The environment for child processes: no settings meant for another broker, and bytecode caching enabled.
@@ -26,7 +26,6 @@ ENVIRON = {
     for name, value in os.environ.items()
     if not name.startswith("KAFKA_") and name != "PYTHONDONTWRITEBYTECODE"
 }
-TIMEOUT_S = 60.0  # It only has to catch hangs, and a busy machine can be ten times slower than an idle one.
 LOG_LINE = re.compile(r"^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d\d\d (DEBUG|INFO|WARNING|ERROR) +(\S+)  (.*)$")
 
 # The option --znodes sets this to the HOST:PORT of a ZooKeeper, for all brokers that are not configured with one.
@@ -154,7 +153,7 @@ class ServerProcess:
 
     def wait(self) -> int:
         """Wait for the process to exit, and return its exit code."""
-        code = self.process.wait(TIMEOUT_S)
+        code = self.process.wait(DEADLINE_S)
         if self.process.stdin is not None:
             self.process.stdin.close()
         return code
@@ -225,18 +224,3 @@ def start_together(*servers: ServerProcess) -> None:
 def parse_address(text: str) -> tuple[str, int]:
     host, _, port = text.rpartition(":")
     return host, int(port)
-
-
-def eventually(
-    condition: Callable[[], object], timeout_s: float = TIMEOUT_S, what: str = "the condition"
-) -> float:
-    """Poll until `condition` is true, and return the seconds that this took.
-
-    The interval grows, because each poll may take CPU time from the process that the test is waiting for.
-    """
-    started = time.monotonic()
-    while not condition():
-        waited_s = time.monotonic() - started
-        assert waited_s < timeout_s, f"timed out after {timeout_s:.0f} s waiting for {what}"
-        time.sleep(min(max(0.005, waited_s / 10), 0.2))
-    return time.monotonic() - started

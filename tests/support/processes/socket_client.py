@@ -11,7 +11,8 @@ from typing import Any
 
 from pykbroker.testing.simulated.client import BY_NAME, messages
 from pykbroker_conformance.harness.rawwire import read_exactly
-from tests.support.processes.process import TIMEOUT_S, parse_address
+from tests.support.processes.process import parse_address
+from tests.support.waiting import DEADLINE_MS, DEADLINE_S
 from wire.headers import build_request_header, parse_response_header
 from wire.messages.create_topics import CreatableTopic
 from wire.messages.fetch import FetchPartition, FetchTopic
@@ -52,7 +53,7 @@ class SocketClient:
     def __init__(self, address: tuple[str, int], receive_buffer_bytes: int | None = None) -> None:
         family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
         self.sock = socket.socket(family, socket.SOCK_STREAM)
-        self.sock.settimeout(TIMEOUT_S)
+        self.sock.settimeout(DEADLINE_S)
         if receive_buffer_bytes is not None:
             self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer_bytes)
         try:
@@ -111,13 +112,18 @@ class SocketClient:
     def create_topic(self, name: str, partitions: int = 1, replicas: int = 1) -> int:
         """Send CreateTopics, and return the error code."""
         topic = CreatableTopic(name=name, num_partitions=partitions, replication_factor=replicas)
-        return int(self.call("CreateTopics", 5, topics=[topic], timeout_ms=5000).topics[0].error_code)
+        return int(self.call("CreateTopics", 5, topics=[topic], timeout_ms=DEADLINE_MS).topics[0].error_code)
 
     def produce(self, topic: str, records: bytes, acks: int = -1, transactional_id: str | None = None) -> Any:
         """Produce to partition 0, and return that partition's response."""
         data = TopicProduceData(name=topic, partition_data=[PartitionProduceData(index=0, records=records)])
         response = self.call(
-            "Produce", 9, acks=acks, timeout_ms=5000, topic_data=[data], transactional_id=transactional_id
+            "Produce",
+            9,
+            acks=acks,
+            timeout_ms=DEADLINE_MS,
+            topic_data=[data],
+            transactional_id=transactional_id,
         )
         return response.responses[0].partition_responses[0]
 

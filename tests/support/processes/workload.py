@@ -6,7 +6,6 @@ must recover from every fault by itself, so any delivery error is a violation.
 
 from __future__ import annotations
 
-import time
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -18,11 +17,11 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Produ
 from pykbroker_conformance.faults.clients import offset_of
 from tests.support.faults.history_check import History, describe_anomalies, value_of
 from tests.support.processes.background import BackgroundThread
+from tests.support.waiting import DEADLINE_S, eventually
 
 STEP_S = 0.02
 MAX_IN_FLIGHT = 2000  # Per partition. Records that wait for a leader stay in the client's memory.
 CONSUME_BATCH = 500
-TIMEOUT_S = 120.0
 QUIET = {"log_level": 0}
 COMMON = QUIET | {"socket.timeout.ms": 10_000}
 """By default, librdkafka waits for a minute before it abandons a silent broker."""
@@ -61,7 +60,7 @@ class RecordingProducer(BackgroundThread):
             self._producer.poll(0)
         if self._has_failed:
             self._producer.purge()
-        self._producer.flush(TIMEOUT_S)
+        self._producer.flush(DEADLINE_S)
 
     def _send(self, index: int) -> None:
         for number in range(self.sent[index], self.sent[index] + self._per_step):
@@ -155,10 +154,13 @@ def read_partitions(bootstrap: str, topic: str, partitions: int) -> Iterator[lis
     try:
         for index in range(partitions):
             consumer.assign([TopicPartition(topic, index, 0)])
-            until, found, at_end = time.monotonic() + TIMEOUT_S, [], False
+            found = []
+            at_end = False
             while not at_end:
-                assert time.monotonic() < until, f"the consumer did not reach the end of {topic}-{index}"
-                for message in consumer.consume(CONSUME_BATCH, 0.2):
+                messages = eventually(
+                    lambda: consumer.consume(CONSUME_BATCH, 0.2), what=f"the end of {topic}-{index}"
+                )
+                for message in messages:
                     if message.error() is None:
                         found.append((message.offset(), message.value()))
                     at_end |= is_partition_eof(message)

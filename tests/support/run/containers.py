@@ -10,7 +10,7 @@ from docker.models.containers import Container
 
 from pykbroker.run.docker.session import Session
 from pykbroker.testing.stack.broker import StackBroker
-from tests.support.processes.process import eventually
+from tests.support.waiting import eventually
 
 APACHE, CONFLUENT, REDPANDA = "apache/kafka:3.9.1", "confluentinc/cp-kafka:7.6.0", "redpandadata/redpanda"
 ZOOKEEPER = "zookeeper:3.9"

@@ -13,20 +13,19 @@ from pykbroker_conformance.harness.process import BrokerProcess, free_port
 from pykbroker_conformance.reference.ensemble import TIMES, Member
 from pykbroker_conformance.reference.kafka import write_properties
 from tests.support.processes.process import ServerProcess
+from tests.support.waiting import DEADLINE_S
 from tests.support.zk.subtree import read_subtree
 from zk.client import ClientStore
 from zk.data import Stat
 from zk.errors import NodeExists
 from zk.store import Store
 
-TIMEOUT_S = 120  # Long enough for a busy machine.
-
 
 @asynccontextmanager
 async def open_session(servers: str, timeout_ms: int = 10_000) -> AsyncIterator[ClientStore]:
-    """Provide a client of server processes, for at most TIMEOUT_S."""
+    """Provide a client of server processes, for at most DEADLINE_S."""
     store = ClientStore(servers, timeout_ms=timeout_ms, random_bytes=os.urandom)
-    with trio.fail_after(TIMEOUT_S):
+    with trio.fail_after(DEADLINE_S):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(store.run)
             yield store

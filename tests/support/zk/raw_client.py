@@ -6,6 +6,7 @@ from typing import Any
 
 import trio
 
+from tests.support.waiting import DEADLINE_S
 from tests.support.zk.standalone_server import StandaloneServer
 from wire.framing import FrameReader
 from zk import proto, schemas
@@ -28,7 +29,7 @@ class RawClient:
 
     async def frame(self) -> bytes | None:
         """Return the next packet, or None if the server has closed the connection."""
-        with trio.fail_after(20):
+        with trio.fail_after(DEADLINE_S):
             while (frame := next(iter(self._reader), None)) is None:
                 try:
                     data = await self.stream.receive_some(65536)

@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 import trio
 
+from tests.support.waiting import DEADLINE_S
 from zk.data import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, Acl, EventType, KeeperState, Perms, WatchEvent
 from zk.errors import (
     BadArguments,
@@ -48,7 +49,7 @@ class WatchRecorder:
 
     async def take(self) -> tuple[EventType, str | None]:
         """Wait for an event, check that it is the only one, and return its type and path."""
-        with trio.fail_after(60):
+        with trio.fail_after(DEADLINE_S):
             await self._arrived.wait()
         (event,) = self.events
         self.events, self._arrived = [], trio.Event()

@@ -18,6 +18,7 @@ from pykbroker.server.partitions import cold_reads
 from pykbroker.server.partitions.offset_lookups import MAX_TIMESTAMP
 from tests.support.handlers.fetch_requests import fetch, fetch_topic, only_partition, partitions_of
 from tests.support.handlers.storage_broker import StorageBroker, append_batch, topic, values
+from tests.support.waiting import DEADLINE_S
 
 VALUES = [b"%5000d" % number for number in range(30)]  # nine in each segment
 
@@ -116,7 +117,7 @@ async def test_partitions_are_loaded_concurrently(broker, monkeypatch):
         append_batch(broker.partition("wide", index), b"v")
     barrier = threading.Barrier(threads)
     arrivals = []
-    monkeypatch.setattr(page_cache, "load", lambda *arguments: arrivals.append(barrier.wait(60)))
+    monkeypatch.setattr(page_cache, "load", lambda *arguments: arrivals.append(barrier.wait(DEADLINE_S)))
     response = await fetch(broker, *(fetch_topic("wide", index) for index in range(count)))
     assert [values(each.records) for each in partitions_of(response)] == [[b"v"]] * count
     assert len(arrivals) >= count

@@ -18,6 +18,7 @@ from pykbroker.client.cluster import Cluster
 from pykbroker.client.record_chunks import RecordChunk
 from pykbroker.testing import Broker
 from tests.support.cli.fixtures import Run
+from tests.support.waiting import DEADLINE_S
 from wire.records.batch import TRANSACTIONAL_BIT, Codec, read_header
 from wire.records.json_lines import record_from_json, to_json_line
 from wire.records.markers import EndMarker, build_marker
@@ -50,12 +51,12 @@ def fill_orders(broker: Broker) -> None:
         broker.produce("orders", value, key=key, headers=headers, timestamp_ms=timestamp)
     settings = {"transactional.id": "shop", "compression.type": "zstd", "log_level": 0}
     producer = Producer(broker.client_settings() | settings)
-    producer.init_transactions(10)
+    producer.init_transactions(DEADLINE_S)
     for end in (producer.abort_transaction, producer.commit_transaction):
         producer.begin_transaction()
         for _, timestamp, key, value, _ in UNUSUAL_RECORDS:
             producer.produce("orders", value, key, 2, timestamp=timestamp)
-        producer.flush(10)
+        producer.flush(DEADLINE_S)
         end(10)
 
 

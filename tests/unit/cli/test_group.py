@@ -21,6 +21,7 @@ from pykbroker.client.offset_target import Target, disambiguate, parse_target
 from pykbroker.testing import Broker
 from tests.support.cli.fixtures import Run
 from tests.support.cli.groups import active_consumer, create_lagging_group
+from tests.support.waiting import DEADLINE_S, eventually
 from wire.messages.streams_group_heartbeat import (
     StreamsGroupHeartbeatRequest,
     Subtopology,
@@ -295,14 +296,13 @@ def test_share_group_is_described_and_reset(run: Run, broker: Broker) -> None:
     first, second = [confluent_kafka.ShareConsumer(broker.client_settings() | settings) for _ in range(2)]
     first.subscribe(["orders"])
     second.subscribe(["orders"])
-    while not first.poll(0.1) and not second.poll(0.1):
-        pass
+    eventually(lambda: first.poll(0.1) or second.poll(0.1))
     while len(broker.groups["workers"].members) < 2:
         first.poll(0.1)
         second.poll(0.1)
     first.commit_sync()
     second.commit_sync()
-    broker.wait_consumed("orders", "workers")
+    broker.wait_consumed("orders", "workers", timeout=DEADLINE_S)
     (shown,) = run("group", "describe", "workers", "--output", "json").json
     assert (shown["state"], shown["assignor"], len(shown["members"])) == ("Stable", "simple", 2)
     (row,) = shown["partitions"]

@@ -7,6 +7,7 @@ from confluent_kafka import Producer
 
 from pykbroker.testing import Broker
 from tests.support.cli.fixtures import CommandResult, Run
+from tests.support.waiting import DEADLINE_S
 
 
 def rows(done: CommandResult) -> list[dict[str, str]]:
@@ -19,10 +20,10 @@ def test_open_transaction_is_listed_and_can_be_aborted(
 ) -> None:
     broker.produce("orders", "a book")
     producer = Producer(broker.client_settings() | {"transactional.id": "shop", "log_level": 0})
-    producer.init_transactions(10)
+    producer.init_transactions(DEADLINE_S)
     producer.begin_transaction()
     producer.produce("orders", "open")
-    producer.flush(10)
+    producer.flush(DEADLINE_S)
     (listed,) = rows(run("kafka-transactions", "list"))
     assert (listed["TransactionalId"], listed["TransactionState"]) == ("shop", "Ongoing")
     (described,) = rows(run("kafka-transactions", "describe", "--transactional-id", "shop"))
@@ -52,10 +53,10 @@ def test_transaction_is_terminated_by_its_id(run: Run, broker: Broker) -> None:
         for name in ("shop", "till")
     ]
     for producer in producers:
-        producer.init_transactions(10)
+        producer.init_transactions(DEADLINE_S)
         producer.begin_transaction()
         producer.produce("orders", "open")
-        producer.flush(10)
+        producer.flush(DEADLINE_S)
     listed = rows(run("kafka-transactions", "list", "--transactional-id-pattern", "s.*"))
     assert [each["TransactionalId"] for each in listed] == ["shop"]
     hanging = ["kafka-transactions", "find-hanging", "--broker-id", "0", "--max-transaction-timeout", "-1"]

@@ -10,6 +10,8 @@ from pathlib import Path
 
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
+from tests.support.waiting import DEADLINE_S
+
 RECORDING = Path(__file__).with_suffix(".json")
 TOPIC_SETTINGS = """
     delete.retention.ms=-5 delete.retention.ms=-05 retention.ms=-2 retention.ms=week retention.ms= retention.bytes=1.5
@@ -45,7 +47,7 @@ def observe(address: str, has_groups: bool) -> dict[str, str]:
                 ]
                 resource = ConfigResource(kind, names[kind], incremental_configs=entries)
                 futures = admin.incremental_alter_configs([resource], validate_only=True)
-            error = next(iter(futures.values())).exception(60)
+            error = next(iter(futures.values())).exception(DEADLINE_S)
             found[f"{kind} {text}"] = (
                 f"{error.args[0].name()}: {error.args[0].str()}" if error else "accepted"
             )

@@ -13,7 +13,7 @@ from pykbroker.config.jaas import PLAIN_MODULE
 from pykbroker.config.loading import NamedOptions, load
 from pykbroker.errors import ConfigError
 from pykbroker.testing import Broker
-from tests.support.processes.process import eventually
+from tests.support.waiting import DEADLINE_S, eventually
 
 JAAS = f'{PLAIN_MODULE} required user_alice="hunter2";'
 MIXED = "listeners=PLAINTEXT://:1,SSL://:2,SASL_PLAINTEXT://:3"
@@ -146,5 +146,5 @@ def test_test_broker_warns_about_static_and_dynamic_settings(
         [done] = admin.incremental_alter_configs(
             [ConfigResource("broker", "0", incremental_configs=[entry])]
         ).values()
-        done.result(30)
-        eventually(lambda: f"The dynamic setting {name} has no effect" in caplog.text, 30)
+        done.result(DEADLINE_S)
+        eventually(lambda: f"The dynamic setting {name} has no effect" in caplog.text)

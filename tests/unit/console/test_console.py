@@ -30,9 +30,8 @@ from pykbroker.testing import Broker
 from pykbroker.testing.control_port.broker_pool import BrokerPool
 from tests.support.cli.fixtures import Run
 from tests.support.json_http import call_api
+from tests.support.waiting import DEADLINE_S
 from wire.records.record import Record
-
-TIMEOUT_S = 30.0
 
 
 def positions(response: Any) -> list[tuple[int, int]]:
@@ -351,13 +350,13 @@ def test_slow_request_does_not_block_others(
 
     def wait(*_: object) -> dict[str, str]:
         entered.set()
-        assert released.wait(TIMEOUT_S)
+        assert released.wait(DEADLINE_S)
         return {}
 
     monkeypatch.setattr("pykbroker.console.routes.GET_ROUTES", {**GET_ROUTES, "topic": wait})
     slow = threading.Thread(target=call_api, args=(console, "/api/topic"))
     slow.start()
-    assert entered.wait(TIMEOUT_S)
+    assert entered.wait(DEADLINE_S)
     assert call_api(console, "/api/topics")[0] == 200
     released.set()
     slow.join()
@@ -429,7 +428,7 @@ def test_additional_test_broker_has_its_own_console_path(broker: Broker) -> None
 
 def test_dev_console_allows_writes(broker: Broker) -> None:
     url = open_console("0", broker, None)
-    connection = HTTPConnection(url.partition("://")[2], timeout=TIMEOUT_S)
+    connection = HTTPConnection(url.partition("://")[2], timeout=DEADLINE_S)
     connection.request("POST", "/api/create-topic", '{"name": "t"}', {"Content-Type": "application/json"})
     assert connection.getresponse().status == 200
     connection.close()

@@ -18,6 +18,7 @@ from pykbroker.machine.threads import Threads, Worker, WorkerThreads
 from pykbroker.machine.world import real_world
 from pykbroker.testing.clock import VirtualClock
 from pykbroker.testing.simulated.threads import InlineThreads
+from tests.support.waiting import DEADLINE_S
 
 
 async def check_threads(threads: Threads) -> None:
@@ -109,7 +110,7 @@ async def test_worker_reports_results_in_order_on_the_loop_thread() -> None:
         nursery.start_soon(poller.run)
         for work in (threading.get_ident, fail, threading.get_ident):
             worker.start(work, done)
-        with trio.fail_after(20):
+        with trio.fail_after(DEADLINE_S):
             await all_reported.wait()
         worker.start(fail, done)
         worker.close()

@@ -20,6 +20,7 @@ from pykbroker_conformance.frame.kafka import Kafka, produce_request
 from pykbroker_conformance.frame.records import batch
 from pykbroker_conformance.reference import race_probes
 from tests.support.paths import ROOT
+from tests.support.waiting import DEADLINE_S
 from wire.errors import ErrorCode
 
 DELAY_S = 10
@@ -122,12 +123,12 @@ def test_consumer_at_latest_skips_a_record_until_it_has_a_position(broker: Broke
     with closing(Consumer(broker.client_settings() | {"group.id": group})) as consumer:
         broker.clock.advance(seconds=DELAY_S)
         consumer.assign([TopicPartition(topic.name, 0)])
-        broker.requests.wait("ListOffsets", timeout=60)
+        broker.requests.wait("ListOffsets", timeout=DEADLINE_S)
         broker.produce(topic.name, "skipped")
         broker.clock.advance(seconds=DELAY_S)
-        broker.requests.wait("Fetch", timeout=60)
+        broker.requests.wait("Fetch", timeout=DEADLINE_S)
         broker.produce(topic.name, "received")
-        assert consumer.consume(1, 60)[0].value() == b"received"
+        assert consumer.consume(1, DEADLINE_S)[0].value() == b"received"
     assert broker.race_hits[-1][:2] == (Race.CONSUMER_POSITION, "ListOffsets")
 
 
@@ -173,7 +174,7 @@ def test_later_batch_does_not_overtake_a_rejected_one(broker: Broker, kafka: Kaf
 def test_records_without_acknowledgment_are_not_lost(broker: Broker, kafka: Kafka) -> None:
     topic = race_probes.create(kafka)
     kafka.connection().send(produce_request(topic, batch(b"x"), acks=0), 9, expects_response=False)
-    assert len(broker.records(topic.name, 1)) == 1
+    assert len(broker.records(topic.name, 1, timeout=DEADLINE_S)) == 1
 
 
 def test_settings_that_protect_records_apply_at_once(broker: Broker, kafka: Kafka) -> None:

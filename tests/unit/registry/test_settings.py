@@ -28,8 +28,8 @@ from pykbroker.registry.settings import (
 )
 from pykbroker.testing import Broker
 from pykbroker.tls.dev_certificates import DevCertificates, create_certificates
-from tests.support.json_http import TIMEOUT_S
 from tests.support.registry.rest_client import JSON, register, send
+from tests.support.waiting import DEADLINE_S
 
 SECRET = "planted-secret"
 JAAS = f'org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="{SECRET}";'
@@ -71,7 +71,7 @@ def post_over_tls(url: str, certificates: DevCertificates, client: str | None) -
     context = ssl.create_default_context(cafile=certificates.ca)
     if client is not None:
         context.load_cert_chain(client)
-    connection = HTTPSConnection(urlsplit(url).netloc, timeout=TIMEOUT_S, context=context)
+    connection = HTTPSConnection(urlsplit(url).netloc, timeout=DEADLINE_S, context=context)
     try:
         connection.request("POST", "/subjects/orders/versions", json.dumps({"schema": '"int"'}), JSON)
         return json.loads(connection.getresponse().read())
@@ -283,7 +283,7 @@ def test_mutual_tls_is_enforced_and_used_to_forward_writes(
 def test_expect_100_continue_gets_a_response_before_the_body(kafka_broker: Broker) -> None:
     with (
         registry(kafka_broker) as opened,
-        socket.create_connection(opened.identity[:2], TIMEOUT_S) as client,
+        socket.create_connection(opened.identity[:2], DEADLINE_S) as client,
     ):
         client.sendall(b"POST /subjects/a HTTP/1.1\r\nContent-Length: 2\r\nExpect: 100-continue\r\n\r\n")
         assert client.recv(100).startswith(b"HTTP/1.1 100 Continue")

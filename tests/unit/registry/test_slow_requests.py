@@ -14,9 +14,9 @@ from pykbroker.registry import schemas
 from pykbroker.registry.decisions import request_cache
 from pykbroker.registry.decisions.loader import LARGE_LENGTH
 from pykbroker.testing import Broker
-from tests.support.json_http import TIMEOUT_S
 from tests.support.registry.history import record
 from tests.support.registry.rest_client import register, send
+from tests.support.waiting import DEADLINE_S
 
 LARGE_NAME = "A" * LARGE_LENGTH
 
@@ -31,10 +31,10 @@ class Gate:
     def pause(self) -> None:
         self.calls += 1
         self._entered.release()
-        assert self._permits.acquire(timeout=TIMEOUT_S)
+        assert self._permits.acquire(timeout=DEADLINE_S)
 
     def wait_for_call(self) -> None:
-        assert self._entered.acquire(timeout=TIMEOUT_S)
+        assert self._entered.acquire(timeout=DEADLINE_S)
 
     def open(self, calls: int = 1) -> None:
         self._permits.release(calls)

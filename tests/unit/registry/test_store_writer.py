@@ -14,9 +14,9 @@ from pykbroker.registry.registry import ClusterAccess, HttpListener, Registry
 from pykbroker.registry.store_reader import FIRST_PRODUCER_ID, WRITER
 from pykbroker.registry.store_writer import LAST_EPOCH
 from pykbroker.testing import Broker
-from tests.support.json_http import TIMEOUT_S
 from tests.support.registry.history import record
 from tests.support.registry.rest_client import register, send
+from tests.support.waiting import DEADLINE_MS, DEADLINE_S
 from wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
 from wire.records.record import Record, build_batch
 
@@ -39,7 +39,7 @@ class TwoLeaders:
             for name in ("first", "second")
         )
         for registry in self.first, self.second:
-            registry.ready(TIMEOUT_S)
+            registry.ready(DEADLINE_S)
 
 
 @pytest.fixture
@@ -54,7 +54,7 @@ def test_paused_writer_is_fenced(two: TwoLeaders) -> None:
     with ThreadPoolExecutor() as threads:
         with two.broker.faults.on(api="Produce", client_id="first").hold():
             late = threads.submit(register, two.first.url, "late", record("Late"))
-            two.broker.requests.wait("Produce", client_id="first", count=3)
+            two.broker.requests.wait("Produce", client_id="first", count=3, timeout=DEADLINE_S)
             assert register(two.second.url, "b", record("B")) == 2
         assert late.result() == 3
     rejected = [request for request in two.broker.requests.of("Produce", client_id="first") if request.errors]
@@ -66,10 +66,11 @@ def test_second_writer_of_an_epoch_moves_to_the_next(kafka_broker: Broker) -> No
     with ExitStack() as stack, ThreadPoolExecutor() as threads:
         with kafka_broker.faults.on(api="Fetch", client_id="second").hold():
             two = TwoLeaders(kafka_broker, stack)
-            kafka_broker.requests.wait("Fetch", client_id="second")  # It has fetched the end offset.
+            # The second registry has fetched the end offset.
+            kafka_broker.requests.wait("Fetch", client_id="second", timeout=DEADLINE_S)
             assert register(two.first.url, "a", record("A")) == 1
             other = threads.submit(register, two.second.url, "b", record("B"))
-            kafka_broker.requests.wait("Produce", client_id="second")
+            kafka_broker.requests.wait("Produce", client_id="second", timeout=DEADLINE_S)
         assert other.result() == 2
     repeated, begun, stored = kafka_broker.requests.of("Produce", client_id="second")
     assert not any(request.errors for request in (repeated, begun, stored))
@@ -96,7 +97,7 @@ def test_last_epoch_switches_to_the_next_producer_id(two: TwoLeaders) -> None:
     )
     topic = TopicProduceData(name=TOPIC, partition_data=[PartitionProduceData(records=batch)])
     with ClusterAccess(two.broker.bootstrap_servers, ClientSettings({})).connect() as cluster:
-        request = ProduceRequest(acks=-1, timeout_ms=1000, topic_data=[topic])
+        request = ProduceRequest(acks=-1, timeout_ms=DEADLINE_MS, topic_data=[topic])
         response = cluster.send(request)
         assert response.responses[0].partition_responses[0].error_code == 0
         assert register(two.first.url, "a", record("A")) == 1

@@ -15,6 +15,7 @@ from pykbroker.registry.records import TOPIC, Version, serialize_key, serialize_
 from pykbroker.registry.registry import ClusterAccess, HttpListener, Registry
 from pykbroker.testing import Broker
 from tests.support.registry.rest_client import register, send
+from tests.support.waiting import DEADLINE_S
 
 
 def registry_of(broker: Broker) -> Registry:
@@ -29,7 +30,7 @@ def test_registry_serves_reads_while_another_client_creates_the_topic_first(kafk
     with registry_of(kafka_broker) as registry:
         with kafka_broker.faults.on(api="CreateTopics", client_id="registry").hold():
             assert send(registry.url, "GET", "/subjects") == (200, [])
-            kafka_broker.requests.wait("CreateTopics", client_id="registry")
+            kafka_broker.requests.wait("CreateTopics", client_id="registry", timeout=DEADLINE_S)
             assert TOPIC not in kafka_broker.topics
             kafka_broker.create_topic(TOPIC, 1, config={"cleanup.policy": "compact"})
         assert register(registry.url, "orders", '"int"') == 1

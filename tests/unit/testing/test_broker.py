@@ -27,11 +27,10 @@ from pykbroker.errors import ApiError, StartError
 from pykbroker.machine.network import SocketNetwork
 from pykbroker.testing import Broker
 from pykbroker.testing.simulated.client import Client
+from tests.support.waiting import DEADLINE_S
 from wire.errors import ErrorCode
 from wire.messages.join_group import JoinGroupRequestProtocol
 from wire.messages.offset_commit import OffsetCommitRequestPartition, OffsetCommitRequestTopic
-
-TIMEOUT_S = 30.0
 
 
 @pytest.fixture
@@ -45,7 +44,7 @@ def produce(broker: Broker, *values: bytes) -> None:
     producer = Producer({"bootstrap.servers": broker.bootstrap_servers})
     for value in values:
         producer.produce("t", value, partition=0)
-    assert producer.flush(TIMEOUT_S) == 0
+    assert producer.flush(DEADLINE_S) == 0
 
 
 def consume(broker: Broker, count: int) -> list[bytes | None]:
@@ -59,7 +58,7 @@ def consume(broker: Broker, count: int) -> list[bytes | None]:
     consumer = Consumer(settings)
     try:
         consumer.subscribe(["t"])
-        messages = consumer.consume(count, TIMEOUT_S)
+        messages = consumer.consume(count, DEADLINE_S)
         assert [message.error() for message in messages] == [None] * count
         consumer.commit(asynchronous=False)
         return [message.value() for message in messages]
@@ -111,8 +110,8 @@ def test_records_and_wait_consumed_wait_and_time_out(broker: Broker) -> None:
         broker.wait_consumed("t", "g", timeout=0.01)
     worker = threading.Thread(target=lambda: (produce(broker, b"1"), consume(broker, 1)))
     worker.start()
-    assert [record.value for record in broker.records("t", 1, timeout=TIMEOUT_S)] == [b"1"]
-    broker.wait_consumed("t", "g", timeout=TIMEOUT_S)
+    assert [record.value for record in broker.records("t", 1, timeout=DEADLINE_S)] == [b"1"]
+    broker.wait_consumed("t", "g", timeout=DEADLINE_S)
     worker.join()
 
 
@@ -134,13 +133,13 @@ def test_timeout_mentions_a_blocked_event_loop(broker: Broker) -> None:
 
 def test_aborted_and_open_transactions_are_left_out(broker: Broker) -> None:
     producer = Producer({"bootstrap.servers": broker.bootstrap_servers, "transactional.id": "x"})
-    producer.init_transactions(TIMEOUT_S)
+    producer.init_transactions(DEADLINE_S)
     for value, end in ((b"1", producer.commit_transaction), (b"2", producer.abort_transaction), (b"3", None)):
         producer.begin_transaction()
         producer.produce("t", value)
-        producer.flush(TIMEOUT_S)
+        producer.flush(DEADLINE_S)
         if end is not None:
-            end(TIMEOUT_S)
+            end(DEADLINE_S)
     assert values(broker) == [b"1"]
     assert [record.value for record in broker.records("t", uncommitted=True)] == [b"1", b"2", b"3"]
     with pytest.raises(TimeoutError, match=r"1 of 2 records are in t.*; 2 more belong to open or aborted"):
@@ -186,7 +185,7 @@ def test_clear_resets_the_broker_and_keeps_clients(broker: Broker) -> None:
     producer = Producer({"bootstrap.servers": broker.bootstrap_servers})
     for _ in range(2):
         producer.produce("t", b"x")
-        assert producer.flush(TIMEOUT_S) == 0
+        assert producer.flush(DEADLINE_S) == 0
         assert consume(broker, 1) == [b"x"]
         broker.clock.advance(days=1)
         broker.clear()
@@ -246,7 +245,10 @@ def test_calls_fail_while_the_broker_is_down(broker: Broker) -> None:
         for ask in (lambda: broker.records("t"), lambda: broker.produce("t", "x"), lambda: broker.groups):
             with pytest.raises(ValueError, match="the broker is down"):
                 ask()
-        for wait in (lambda: broker.records("t", 1, timeout=0), lambda: broker.wait_consumed("t", "g", 0)):
+        for wait in (
+            lambda: broker.records("t", 1, timeout=0),
+            lambda: broker.wait_consumed("t", "g", 0, timeout=DEADLINE_S),
+        ):
             with pytest.raises(TimeoutError, match="the broker is down"):
                 wait()
     assert len(broker.records("t")) == 1
@@ -269,7 +271,7 @@ def test_kill_fails_a_pending_call(broker: Broker) -> None:
             await trio.testing.wait_all_tasks_blocked()
             await supervisor.kill()
 
-    broker._call(killed_meanwhile, timeout=TIMEOUT_S)
+    broker._call(killed_meanwhile, timeout=DEADLINE_S)
     broker.faults.restart()
 
 
@@ -297,7 +299,7 @@ def test_failed_restart_leaves_the_broker_down(broker: Broker) -> None:
 def test_waiting_for_records_survives_a_restart(broker: Broker) -> None:
     with ThreadPoolExecutor() as threads:
         with broker.faults.down():
-            waits = threads.submit(broker.records, "t", 1, timeout=TIMEOUT_S)
+            waits = threads.submit(broker.records, "t", 1, timeout=DEADLINE_S)
             with pytest.raises(TimeoutError):  # This gives the other wait time to begin.
                 waits.result(0.05)
         broker.produce("t", "x")
@@ -381,14 +383,14 @@ def test_settings_must_be_a_dict() -> None:
 
 def test_wait_consumed_ignores_a_trailing_transaction_marker(broker: Broker) -> None:
     producer = Producer({"bootstrap.servers": broker.bootstrap_servers, "transactional.id": "shop"})
-    producer.init_transactions(TIMEOUT_S)
+    producer.init_transactions(DEADLINE_S)
     producer.begin_transaction()
     producer.produce("t", b"paid")
-    producer.commit_transaction(TIMEOUT_S)
+    producer.commit_transaction(DEADLINE_S)
     with pytest.raises(TimeoutError, match="no such group"):
         broker.wait_consumed("t", "g", timeout=0.1)
     assert consume(broker, 1) == [b"paid"]
-    broker.wait_consumed("t", "g")
+    broker.wait_consumed("t", "g", timeout=DEADLINE_S)
 
 
 def test_renew_restarts_at_the_same_address(broker: Broker) -> None:
@@ -413,23 +415,23 @@ def test_clock_advance_causes_no_duplicates(broker: Broker) -> None:
     consumer = Consumer(settings | {"heartbeat.interval.ms": 100, "session.timeout.ms": 6000})
     try:
         consumer.subscribe(["t"])
-        assert [message.value() for message in consumer.consume(2, TIMEOUT_S)] == [b"1", b"2"]
+        assert [message.value() for message in consumer.consume(2, DEADLINE_S)] == [b"1", b"2"]
         consumer.commit(asynchronous=False)
         broker.clock.advance(days=30)
         assert broker.groups["g"].offsets == {("t", 0): 2}
         broker.produce("t", b"3")
-        assert [message.value() for message in consumer.consume(1, TIMEOUT_S)] == [b"3"]
+        assert [message.value() for message in consumer.consume(1, DEADLINE_S)] == [b"3"]
     finally:
         consumer.close()
 
 
 def test_transactional_producer_survives_clear(broker: Broker) -> None:
     producer = Producer({"bootstrap.servers": broker.bootstrap_servers, "transactional.id": "shop"})
-    producer.init_transactions(TIMEOUT_S)
+    producer.init_transactions(DEADLINE_S)
     for number in range(3):
         producer.begin_transaction()
         producer.produce("t", b"%d" % number)
-        producer.commit_transaction(TIMEOUT_S)
+        producer.commit_transaction(DEADLINE_S)
         assert values(broker) == [b"%d" % number]
         broker.clear()
 

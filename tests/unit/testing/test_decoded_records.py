@@ -14,6 +14,7 @@ import pytest
 
 from pykbroker.testing import Broker
 from pykbroker.testing.security import certificates
+from tests.support.waiting import DEADLINE_S
 
 INT = b'{"schema": "\\"int\\""}'
 SEVEN = b"\0\0\0\0\x01\x0e"
@@ -39,7 +40,7 @@ def test_records_are_decoded_on_request(protection: dict[str, Any]) -> None:
     with Broker(**protection) as broker:
         register(broker)
         broker.produce("orders", b"\0\0\0\0\x01\x0e", key="a")
-        (found,) = broker.records("orders", 1, decoded=True)
+        (found,) = broker.records("orders", 1, decoded=True, timeout=DEADLINE_S)
         assert (found.key, found.value, found.offset) == ("a", 7, 0)
         broker.produce("orders", b"\0\0\0\0\x02\x0e")
         with pytest.raises(

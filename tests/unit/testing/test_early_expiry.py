@@ -6,13 +6,14 @@ import pytest
 from confluent_kafka import Producer
 
 from pykbroker.testing import Broker, KafkaTestWarning
+from tests.support.waiting import DEADLINE_S
 
 
 def produce_between_advances(broker, last_days, **arguments):
     broker.clock.advance(days=6)
     producer = Producer(broker.client_settings())
     producer.produce("orders", "new", **{name: value() for name, value in arguments.items()})
-    assert producer.flush(30) == 0
+    assert producer.flush(DEADLINE_S) == 0
     broker.clock.advance(days=last_days)
     return len(broker.records("orders"))
 

@@ -8,6 +8,7 @@ import pytest
 from confluent_kafka import Producer
 
 from pykbroker.testing import Broker
+from tests.support.waiting import DEADLINE_S
 
 
 @pytest.fixture
@@ -26,7 +27,7 @@ def send(producer: Producer, value: str, timestamp_ms: int) -> None:
     producer.produce(
         "orders", value, timestamp=timestamp_ms, on_delivery=lambda error, _: errors.append(error)
     )
-    producer.flush(60)
+    producer.flush(DEADLINE_S)
     assert errors == [None]
 
 

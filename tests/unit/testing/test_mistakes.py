@@ -11,12 +11,13 @@ from pykbroker.errors import ApiError
 from pykbroker.testing import Broker, KafkaTestWarning
 from pykbroker.testing.filter_fields import filterable_fields
 from pykbroker.testing.requests import APIS
+from tests.support.waiting import DEADLINE_S
 
 
 def send(broker: Broker) -> None:
     producer = Producer(broker.client_settings() | {"acks": 1})
     producer.produce("orders", "x")
-    assert producer.flush(60) == 0
+    assert producer.flush(DEADLINE_S) == 0
 
 
 MISTAKES: dict[str, Callable[[Broker], object]] = {
@@ -72,17 +73,20 @@ def test_wait_consumed_names_the_cause(kafka_broker: Broker, reset: str, cause: 
     settings = {"group.id": "billing", "auto.offset.reset": reset, "enable.auto.commit": False}
     with closing(Consumer(kafka_broker.client_settings() | settings)) as consumer:
         consumer.assign([TopicPartition("orders", 0)])
-        kafka_broker.requests.wait("Fetch", timeout=60)
+        kafka_broker.requests.wait("Fetch", timeout=DEADLINE_S)
         with pytest.raises(TimeoutError, match=cause):
             kafka_broker.wait_consumed("orders", "billing", timeout=0)
         consumer.commit(offsets=[TopicPartition("orders", 0, 1)], asynchronous=False)
-    kafka_broker.wait_consumed("orders", "billing")
+    kafka_broker.wait_consumed("orders", "billing", timeout=DEADLINE_S)
     assert len(kafka_broker.find_mistakes()) == (reset == "latest")
 
 
 def test_refused_connection_is_an_effect(kafka_broker: Broker) -> None:
     address = "127.0.0.1", kafka_broker.listeners[0].port
-    with kafka_broker.faults.refuse_connections(), socket.create_connection(address, 60) as connection:
+    with (
+        kafka_broker.faults.refuse_connections(),
+        socket.create_connection(address, DEADLINE_S) as connection,
+    ):
         assert connection.recv(1) == b""
     assert kafka_broker.find_mistakes() == []
 
@@ -96,6 +100,6 @@ def test_timeouts_name_the_missing_step_of_a_client(kafka_broker: Broker, kafka_
         kafka_broker.wait_consumed(kafka_topic, "billing", timeout=0)
     with closing(Consumer(kafka_broker.client_settings() | {"group.id": "billing"})) as consumer:
         consumer.subscribe(["missing"])
-        kafka_broker.requests.wait("FindCoordinator", timeout=60)
+        kafka_broker.requests.wait("FindCoordinator", timeout=DEADLINE_S)
         with pytest.raises(TimeoutError, match="check that its topics exist"):
             kafka_broker.wait_assigned("billing", timeout=0)

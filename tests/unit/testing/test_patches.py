@@ -10,6 +10,7 @@ from confluent_kafka import Producer
 
 from pykbroker.testing import Broker
 from pykbroker.testing.patches import GreenThreadsError
+from tests.support.waiting import DEADLINE_S
 
 
 def test_broker_ignores_patched_time_and_sockets(monkeypatch):
@@ -26,7 +27,7 @@ def test_broker_ignores_patched_time_and_sockets(monkeypatch):
             broker.faults.restart()
             producer = Producer(broker.client_settings())
             producer.produce("orders", "from a client")
-            assert producer.flush(30) == 0
+            assert producer.flush(DEADLINE_S) == 0
             broker.produce("orders", "from the test")
             assert [each.timestamp_ms > began_ms - 60_000 for each in broker.records("orders")] == [
                 True,

@@ -30,6 +30,7 @@ from pykbroker.traffic.recording import (
 from tests.support.cli.fixtures import Run
 from tests.support.traffic.running_tap import RunningTap
 from tests.support.traffic.sample_messages import exchange, request, response
+from tests.support.waiting import DEADLINE_S
 from wire.framing import LENGTH_BYTES
 from wire.messages.join_group import (
     JoinGroupRequest,
@@ -55,17 +56,17 @@ def test_transaction_and_group_are_replayed(broker: Broker, run: Run, tmp_path: 
     tapped = RunningTap(broker.bootstrap_servers, listener=recorder)
     settings = {"bootstrap.servers": tapped.address, "log_level": 0}
     producer = Producer(settings | {"transactional.id": "shop"})
-    producer.init_transactions(60)
+    producer.init_transactions(DEADLINE_S)
     for value, end in ((b"lost", producer.abort_transaction), (b"kept", producer.commit_transaction)):
         producer.begin_transaction()
         producer.produce("orders", value, partition=1)
-        producer.flush(60)
+        producer.flush(DEADLINE_S)
         end(60)
     consumer = Consumer(
         settings | {"group.id": "readers", "auto.offset.reset": "earliest", "fetch.wait.max.ms": 10}
     )
     consumer.subscribe(["orders"])
-    read = [message.value() for message in consumer.consume(51, 60)]
+    read = [message.value() for message in consumer.consume(51, DEADLINE_S)]
     assert read[-1] == b"kept"
     consumer.commit(asynchronous=False)
     consumer.close()

@@ -13,6 +13,7 @@ import trio
 from pykbroker.machine.files import DiskFiles
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.clocks import TickingClock
+from tests.support.waiting import DEADLINE_S
 from tests.support.zk.standalone_server import run_inline
 from tests.support.zk.store_conformance import CHECKS, StoreCheck, WatchRecorder
 from tests.support.zk.subtree import read_subtree
@@ -105,7 +106,7 @@ async def test_background_writes_are_flushed_by_run_or_by_a_later_durable_write(
     async with trio.open_nursery() as nursery:
         nursery.start_soon(store.database.run)
         await store.create("/a")
-        with trio.fail_after(60):
+        with trio.fail_after(DEADLINE_S):
             while store.database.statistics().durable_zxid < store.database.statistics().zxid:
                 await trio.lowlevel.checkpoint()
         nursery.cancel_scope.cancel()
@@ -313,7 +314,7 @@ async def test_snapshot_that_does_not_fit_on_the_disk_loses_nothing() -> None:
     async with trio.open_nursery() as nursery:
         nursery.start_soon(store.database.run)
         await store.create("/last")
-        with trio.fail_after(60):
+        with trio.fail_after(DEADLINE_S):
             while store.database.statistics().snapshot_failures == 0:
                 await trio.lowlevel.checkpoint()
         nursery.cancel_scope.cancel()

@@ -12,6 +12,7 @@ import trio
 import trio.testing
 
 from pykbroker.testing.simulated.disk import MemoryDisk, failure
+from tests.support.waiting import DEADLINE_S
 from tests.support.zk.raw_client import RawClient, connect_raw, create
 from tests.support.zk.standalone_server import standalone_server
 from zk import proto, schemas
@@ -100,7 +101,7 @@ async def test_watcher_gets_flushed_events_while_later_writes_wait_for_the_next_
                     Create(f"/{number}"), client.session_id
                 )  # The next fsync covers this write.
                 gate.release()
-                with trio.fail_after(20):
+                with trio.fail_after(DEADLINE_S):
                     _, _, _, body = await watcher.reply()
                 assert schemas.WatcherEvent.parse(0, body)[0].path == f"/{number - 1}"
         finally:
@@ -129,7 +130,7 @@ async def test_received_requests_are_processed_during_an_fsync(
             b"".join(proto.request_packet(xid, Op.CREATE, body) for xid in range(50))
         )
         try:
-            with trio.fail_after(20):
+            with trio.fail_after(DEADLINE_S):
                 while standalone.database.tree.nodes["/"].cversion < 50:
                     await trio.lowlevel.checkpoint()
         finally:

@@ -20,11 +20,12 @@ from docker.errors import APIError
 from pykbroker.run.docker.session import Session, serve_docker
 from pykbroker.run.forwarding.discovery import check_engine
 from pykbroker.run.forwarding.routes import forwarding
-from tests.support.processes.process import PYKBROKER, eventually
+from tests.support.processes.process import PYKBROKER
 from tests.support.run.client_programs import run
 from tests.support.run.containers import APACHE
 from tests.support.run.forwarding import client_of
 from tests.support.run.route_table import documented_routes, send
+from tests.support.waiting import eventually
 
 HERE = Path(__file__).parent
 pytestmark = pytest.mark.timeout(1800)
@@ -183,4 +184,4 @@ def test_twenty_runs_leave_nothing(engine: DockerClient) -> None:
             else:
                 assert process.wait() == 0
                 duration_s = time.monotonic() - started
-    eventually(lambda: objects(engine) == before, 120)
+    eventually(lambda: objects(engine) == before)

@@ -13,12 +13,12 @@ from pykbroker.config.loading import load
 from pykbroker.errors import ApiError, ConfigError
 from pykbroker.testing import Broker
 from pykbroker_conformance.frame.broker_info import BrokerInfo
-from pykbroker_conformance.frame.brokers import eventually
 from pykbroker_conformance.frame.connection import Closed, Connection
 from pykbroker_conformance.frame.exchanges import Trace
 from pykbroker_conformance.frame.kafka import Kafka
 from pykbroker_conformance.frame.messages import make
 from pykbroker_conformance.harness.rawwire import parse_address
+from tests.support.waiting import eventually
 from wire.errors import ErrorCode
 from wire.messages.add_raft_voter import AddRaftVoterRequest
 from wire.messages.api_versions import ApiVersionsRequest

@@ -15,7 +15,7 @@ from pykbroker.containers.planning.plan import Plan
 from pykbroker.containers.service import Service
 from pykbroker.errors import StartError
 from pykbroker.testing.stack.running import Stack
-from tests.support.processes.process import eventually
+from tests.support.waiting import DEADLINE_S, eventually
 
 TLS = "{enabled: true, cert_file: /tls/cert.pem, key_file: /tls/key.pem%s}"
 
@@ -64,7 +64,7 @@ def test_kafka_and_registry_use_tls_and_passwords(tmp_path: Path) -> None:
         eventually(lambda: "_schemas" in stack.brokers["redpanda"].topics, what="the schemas topic")
         security = {"security.protocol": "SSL", "ssl.ca.location": str(tmp_path / "ca.pem")}
         admin = AdminClient({"bootstrap.servers": stack.bootstrap_servers, **security})
-        assert "_schemas" in admin.list_topics(timeout=60).topics
+        assert "_schemas" in admin.list_topics(timeout=DEADLINE_S).topics
         del admin
         assert [each.protocol for each in stack.brokers["redpanda"].listeners] == ["SSL", "SASL_PLAINTEXT"]
 

@@ -34,6 +34,7 @@ from pykbroker.testing.simulated.threads import InlineThreads
 from tests.support.clocks import TrioClock
 from tests.support.handlers.memory_transport import EchoService, frame
 from tests.support.handlers.tls_listener import BROKER_KEY_STORE, TRUSTED_CA
+from tests.support.waiting import DEADLINE_S
 
 on_both_listeners = pytest.mark.parametrize("kind", ["broker", "controller"])
 
@@ -95,7 +96,7 @@ class Server:
             async for data in stream:
                 await stream.send_all(data)
 
-        with trio.fail_after(60):
+        with trio.fail_after(DEADLINE_S):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self.poller.run)
                 if isinstance(self.listener, Listener):

@@ -7,6 +7,7 @@ from confluent_kafka import Producer
 
 from pykbroker.machine.network import reaches_listener
 from pykbroker.testing import Broker
+from tests.support.waiting import DEADLINE_S
 
 needs_ipv6 = pytest.mark.skipif(not reaches_listener("", "::1"), reason="this machine has no IPv6 loopback")
 
@@ -15,7 +16,7 @@ def produce_from(broker: Broker, host: str) -> str:
     """Produce a record, and return the client's address as the broker sees it."""
     producer = Producer({"bootstrap.servers": f"{host}:{broker.listeners[0].port}"})
     producer.produce("orders", "x")
-    assert producer.flush(60) == 0
+    assert producer.flush(DEADLINE_S) == 0
     return broker.requests.of("Produce")[-1].peer.rpartition(":")[0]
 
 

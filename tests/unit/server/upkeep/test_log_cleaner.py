@@ -22,6 +22,7 @@ from pykbroker.server.upkeep.file_deleter import FileDeleter
 from pykbroker.server.upkeep.log_cleaner import LogCleaner
 from pykbroker.testing.simulated.threads import InlineThreads
 from tests.support.handlers.storage_broker import NOW_MS, StorageBroker, topic
+from tests.support.waiting import DEADLINE_S
 from wire.records.batch import iterate_batches
 from wire.records.record import Record, build_batch, read_records
 
@@ -83,7 +84,7 @@ def cleaner_of(broker: StorageBroker) -> LogCleaner:
 
 async def until(condition: Any) -> None:
     """Poll a condition in real time, because worker threads do not follow virtual time."""
-    with trio.fail_after(60):
+    with trio.fail_after(DEADLINE_S):
         while not condition():  # noqa: ASYNC110  files and log lines have no event to wait for
             await trio.sleep(0.01)
 
@@ -233,7 +234,7 @@ async def test_pass_is_aborted_when_no_longer_needed(
     broker.set_topics(topic("t", config={**COMPACT, "segment.bytes": "100000"}))
     table = fill(broker.partition("t"), 500)
     cleaner = cleaner_of(broker)
-    with trio.fail_after(60):
+    with trio.fail_after(DEADLINE_S):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(cleaner.run)
             await until(lambda: cleaner._busy)

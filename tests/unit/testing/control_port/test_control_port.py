@@ -19,7 +19,8 @@ from pykbroker.testing import Broker
 from pykbroker.testing.control_port import broker_pool, routes
 from pykbroker.testing.control_port.control import ControlPort
 from pykbroker.web.web_server import MAX_BODY_BYTES, MAX_CONNECTIONS, MAX_HEADER_BYTES
-from tests.support.faults.clients import TIMEOUT_S, control_request, send
+from tests.support.faults.clients import control_request, send
+from tests.support.waiting import DEADLINE_S
 from wire.framing import frame
 from wire.headers import build_request_header
 
@@ -174,7 +175,7 @@ def test_additional_brokers_are_independent(broker: Broker, control: ControlPort
     assert started[2]["control"] == f"{control.url}/brokers/org.shop.Test$3"
     producer = Producer({"bootstrap.servers": started[2]["bootstrap_servers"]})
     producer.produce("t", b"x")
-    assert producer.flush(TIMEOUT_S) == 0
+    assert producer.flush(DEADLINE_S) == 0
     paths = [urlsplit(each["control"]).path for each in started]
     assert control_request(control, "GET", f"{paths[2]}/topics")[1] == [
         {"name": "t", "partitions": 3, "config": {}}
@@ -211,14 +212,14 @@ def test_additional_broker_supports_sasl_and_tls(control: ControlPort) -> None:
     )
     assert control_request(control, "GET", f"{path}/client_settings?user=bob")[0] == 400
     _, settings = control_request(control, "GET", f"{path}/client_settings")
-    assert AdminClient(settings).list_topics(timeout=TIMEOUT_S).topics == {}
+    assert AdminClient(settings).list_topics(timeout=DEADLINE_S).topics == {}
 
 
 @contextmanager
 def connected(bootstrap_servers: str) -> Iterator[None]:
     """Keep a connection open that is idle after its first request."""
     host, _, port = bootstrap_servers.partition(":")
-    with socket.create_connection((host, int(port)), TIMEOUT_S) as sock:
+    with socket.create_connection((host, int(port)), DEADLINE_S) as sock:
         sock.sendall(frame([build_request_header(API_VERSIONS, 0, 1, "idle")]))
         assert sock.recv(1)
         yield
@@ -306,7 +307,7 @@ def test_requests_from_web_pages_are_rejected(control: ControlPort) -> None:
 
 def send_raw(control: ControlPort, data: bytes) -> bytes:
     """Send raw bytes, and return everything that the port sends until it closes the connection."""
-    with socket.create_connection(("127.0.0.1", control.port), TIMEOUT_S) as sock:
+    with socket.create_connection(("127.0.0.1", control.port), DEADLINE_S) as sock:
         sock.sendall(data)
         sock.shutdown(socket.SHUT_WR)
         with sock.makefile("rb") as response:
@@ -352,7 +353,7 @@ def test_chunked_body_is_accepted_and_validated(control: ControlPort, body: byte
 
 def test_response_is_sent_in_one_write(control: ControlPort) -> None:
     """On a persistent connection, a delayed ACK would hold back a second write for 40 ms."""
-    with socket.create_connection(("127.0.0.1", control.port), TIMEOUT_S) as sock:
+    with socket.create_connection(("127.0.0.1", control.port), DEADLINE_S) as sock:
         for _ in range(3):
             sock.sendall(f"GET /faults HTTP/1.1\r\nHost: localhost:{control.port}\r\n\r\n".encode())
             assert sock.recv(10_000).endswith(b"\r\n\r\n[]\n")
@@ -360,7 +361,7 @@ def test_response_is_sent_in_one_write(control: ControlPort) -> None:
 
 def test_idle_connections_are_evicted_at_the_connection_limit(control: ControlPort) -> None:
     address = ("127.0.0.1", control.port)
-    held = [socket.create_connection(address, TIMEOUT_S) for _ in range(MAX_CONNECTIONS)]
+    held = [socket.create_connection(address, DEADLINE_S) for _ in range(MAX_CONNECTIONS)]
     for _ in range(2):
         assert control_request(control, "GET", "/health")[0] == 200
     assert held[0].recv(1) == b""
@@ -375,7 +376,7 @@ def test_idle_connections_are_evicted_at_the_connection_limit(control: ControlPo
 )
 def test_stalled_requests_do_not_block_others(control: ControlPort, partial_request: bytes) -> None:
     address = ("127.0.0.1", control.port)
-    held = [socket.create_connection(address, TIMEOUT_S) for _ in range(MAX_CONNECTIONS)]
+    held = [socket.create_connection(address, DEADLINE_S) for _ in range(MAX_CONNECTIONS)]
     for sock in held:
         sock.sendall(partial_request.replace(b"%d", b"%d" % control.port))
     for _ in range(2 * MAX_CONNECTIONS):

@@ -11,7 +11,8 @@ import pytest
 from confluent_kafka import Consumer, KafkaException, Producer
 
 from pykbroker.testing import Broker
-from tests.support.faults.clients import TIMEOUT_S, send, stored_values
+from tests.support.faults.clients import send, stored_values
+from tests.support.waiting import DEADLINE_S
 
 
 @pytest.fixture
@@ -69,10 +70,10 @@ def test_refuse_connections_closes_new_connections_and_disconnect_closes_old_one
     host, _, port = broker.bootstrap_servers.partition(":")
     with socket.create_connection((host, int(port))) as old, broker.faults.refuse_connections():
         with socket.create_connection((host, int(port))) as new:
-            new.settimeout(TIMEOUT_S)
+            new.settimeout(DEADLINE_S)
             assert new.recv(1) == b""
         broker.faults.disconnect()
-        old.settimeout(TIMEOUT_S)
+        old.settimeout(DEADLINE_S)
         assert old.recv(1) == b""
     assert send(broker, b"x") is None
 
@@ -105,10 +106,10 @@ def test_slow_disk_delays_the_acknowledgement_until_the_clock_advances(broker: B
         producer = Producer({"bootstrap.servers": broker.bootstrap_servers})
         producer.produce("t", b"x")
         producer.poll(0)
-        broker.requests.wait("Produce")
+        broker.requests.wait("Produce", timeout=DEADLINE_S)
         assert producer.flush(0) == 1
         broker.clock.advance(hours=2)
-        assert producer.flush(TIMEOUT_S) == 0
+        assert producer.flush(DEADLINE_S) == 0
 
 
 class Member:
@@ -159,13 +160,13 @@ def test_rebalance_and_expire_session_make_members_rejoin(broker: Broker) -> Non
 def test_fence_producer_makes_the_commit_fail_fatally(broker: Broker) -> None:
     broker.create_topic("t")
     producer = Producer({"bootstrap.servers": broker.bootstrap_servers, "transactional.id": "x"})
-    producer.init_transactions(TIMEOUT_S)
+    producer.init_transactions(DEADLINE_S)
     producer.begin_transaction()
     producer.produce("t", b"never committed")
-    producer.flush(TIMEOUT_S)
+    producer.flush(DEADLINE_S)
     broker.faults.fence_producer("x")
     with pytest.raises(KafkaException) as caught:
-        producer.commit_transaction(TIMEOUT_S)
+        producer.commit_transaction(DEADLINE_S)
     assert caught.value.args[0].fatal()
     assert stored_values(broker) == []
 
@@ -193,12 +194,12 @@ def test_broker_with_a_data_dir_supports_restart_but_not_power_cut(
 
 def test_disk_latency_ends_with_the_fault(broker: Broker) -> None:
     broker.create_topic("t", config={"flush.messages": "1"})
-    slow = broker.faults.disk_slow(10 * TIMEOUT_S)
+    slow = broker.faults.disk_slow(10 * DEADLINE_S)
     sending = threading.Thread(target=send, args=(broker, b"x"))
     sending.start()
-    broker.requests.wait("Produce", timeout=TIMEOUT_S)
+    broker.requests.wait("Produce", timeout=DEADLINE_S)
     slow.remove()
-    assert broker.records("t", 1, timeout=TIMEOUT_S)
+    assert broker.records("t", 1, timeout=DEADLINE_S)
     sending.join()
 
 
@@ -207,5 +208,5 @@ def test_slow_disk_does_not_delay_shutdown(broker: Broker) -> None:
     broker.faults.disk_slow(3600)
     stopping = threading.Thread(target=broker.stop, daemon=True)
     stopping.start()
-    stopping.join(TIMEOUT_S)
+    stopping.join(DEADLINE_S)
     assert not stopping.is_alive()

@@ -13,7 +13,8 @@ from kafka import KafkaConsumer, KafkaProducer
 
 from pykbroker.testing import Broker
 from pykbroker_conformance.clients.drivers.asyncio_runner import run_program
-from tests.support.faults.clients import TIMEOUT_S, stored_values
+from tests.support.faults.clients import stored_values
+from tests.support.waiting import DEADLINE_S
 
 GROUP = {"group.id": "g", "auto.offset.reset": "earliest", "enable.auto.commit": False}
 
@@ -38,15 +39,15 @@ def test_librdkafka_consumer_keeps_its_partitions(broker: Broker, protocol: str)
     lost: list[object] = []
     consumer = Consumer(GROUP | {"bootstrap.servers": broker.bootstrap_servers, "group.protocol": protocol})
     consumer.subscribe(["t"], on_revoke=lambda _, partitions: lost.append(partitions))
-    [first] = consumer.consume(1, TIMEOUT_S)
+    [first] = consumer.consume(1, DEADLINE_S)
     consumer.commit(message=first, asynchronous=False)
     advance_days(broker)
     assert broker.groups["g"].state == "Stable"
-    [second] = consumer.consume(1, TIMEOUT_S)
+    [second] = consumer.consume(1, DEADLINE_S)
     consumer.commit(message=second, asynchronous=False)
     assert (second.value(), lost) == (b"two", [])
     consumer.close()
-    broker.wait_consumed("t", "g")
+    broker.wait_consumed("t", "g", timeout=DEADLINE_S)
 
 
 def test_kafka_python_consumer_continues(broker: Broker) -> None:
@@ -63,7 +64,7 @@ def test_kafka_python_consumer_continues(broker: Broker) -> None:
     assert next(consumer).value == b"two"
     consumer.commit()
     consumer.close()
-    broker.wait_consumed("t", "g")
+    broker.wait_consumed("t", "g", timeout=DEADLINE_S)
 
 
 def test_aiokafka_consumer_and_open_transaction_continue(broker: Broker) -> None:
@@ -86,7 +87,7 @@ def test_aiokafka_consumer_and_open_transaction_continue(broker: Broker) -> None
                 await producer.send_and_wait("bills", b"three")
 
     run_program(main())
-    broker.wait_consumed("t", "g")
+    broker.wait_consumed("t", "g", timeout=DEADLINE_S)
     assert [record.value for record in broker.records("bills")] == [b"two", b"three"]
 
 
@@ -96,26 +97,26 @@ def test_producers_keep_their_transactions_and_sequences(broker: Broker) -> None
     shop = Producer(settings | {"transactional.id": "shop"})
     idle = Producer(settings | {"transactional.id": "idle"})
     for producer in shop, idle:
-        producer.init_transactions(TIMEOUT_S)
+        producer.init_transactions(DEADLINE_S)
         producer.begin_transaction()
         producer.produce("bills", "one")
-    idle.commit_transaction(TIMEOUT_S)
+    idle.commit_transaction(DEADLINE_S)
     idempotent = Producer(settings | {"enable.idempotence": True})
     kafka_python = KafkaProducer(bootstrap_servers=broker.bootstrap_servers, acks="all")
     for number in range(2):
         idempotent.produce("sums", f"{number}")
-        idempotent.flush(TIMEOUT_S)
-        kafka_python.send("sums", b"%d" % number).get(TIMEOUT_S)
+        idempotent.flush(DEADLINE_S)
+        kafka_python.send("sums", b"%d" % number).get(DEADLINE_S)
         advance_days(broker)
     idle.begin_transaction()
     idle.produce("bills", "two")
-    idle.commit_transaction(TIMEOUT_S)
+    idle.commit_transaction(DEADLINE_S)
     shop.produce("bills", "two")
-    shop.commit_transaction(TIMEOUT_S)
+    shop.commit_transaction(DEADLINE_S)
     idempotent.produce("sums", "2")
-    kafka_python.send("sums", b"2").get(TIMEOUT_S)
+    kafka_python.send("sums", b"2").get(DEADLINE_S)
     kafka_python.close()
-    assert idempotent.flush(TIMEOUT_S) == 0
+    assert idempotent.flush(DEADLINE_S) == 0
     assert [record.value for record in broker.records("bills")][-2:] == [b"two", b"two"]
 
 
@@ -140,9 +141,9 @@ def test_sasl_session_does_not_expire() -> None:
         broker.produce("t", "one")
         consumer = Consumer(GROUP | broker.client_settings())
         consumer.subscribe(["t"])
-        assert len(consumer.consume(1, TIMEOUT_S)) == 1
+        assert len(consumer.consume(1, DEADLINE_S)) == 1
         advance_days(broker)
-        [second] = consumer.consume(1, TIMEOUT_S)
+        [second] = consumer.consume(1, DEADLINE_S)
         consumer.commit(message=second, asynchronous=False)
         consumer.close()
 
@@ -151,7 +152,7 @@ def test_consumer_survives_a_clock_jump_right_after_a_restart(broker: Broker) ->
     """The client has not reconnected yet when the clock jumps."""
     consumer = Consumer(GROUP | {"bootstrap.servers": broker.bootstrap_servers})
     consumer.subscribe(["t"])
-    [first] = consumer.consume(1, TIMEOUT_S)
+    [first] = consumer.consume(1, DEADLINE_S)
     broker.faults.restart()
     broker.clock.advance(days=1)
     consumer.commit(message=first, asynchronous=False)
@@ -165,10 +166,10 @@ def expire(broker: Broker) -> None:
 def test_abort_times_out_if_it_cannot_be_written(broker: Broker, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pykbroker.testing.fault_injection.broker_faults.ABORT_TIMEOUT_S", 0.1)
     producer = Producer({"bootstrap.servers": broker.bootstrap_servers, "transactional.id": "shop"})
-    producer.init_transactions(TIMEOUT_S)
+    producer.init_transactions(DEADLINE_S)
     producer.begin_transaction()
     producer.produce("bills", "never")
-    producer.flush(TIMEOUT_S)
+    producer.flush(DEADLINE_S)
     with broker.faults.disk_full(), pytest.raises(TimeoutError, match=r"shop has not ended after 0\.1 s"):
         expire(broker)
 
@@ -180,15 +181,15 @@ def test_expire_transaction_and_fence_producer_abort_the_open_transaction(
     with pytest.raises(ValueError, match="no producer with the transactional ID shop"):
         end(broker)
     producer = Producer({"bootstrap.servers": broker.bootstrap_servers, "transactional.id": "shop"})
-    producer.init_transactions(TIMEOUT_S)
+    producer.init_transactions(DEADLINE_S)
     if end is expire:
         with pytest.raises(ValueError, match="shop has no open transaction"):
             end(broker)
     producer.begin_transaction()
     producer.produce("bills", "never")
-    producer.flush(TIMEOUT_S)
+    producer.flush(DEADLINE_S)
     end(broker)
     broker.produce("bills", "next")
     assert [record.value for record in broker.records("bills")] == [b"next"]
     with pytest.raises(KafkaException):
-        producer.commit_transaction(TIMEOUT_S)
+        producer.commit_transaction(DEADLINE_S)

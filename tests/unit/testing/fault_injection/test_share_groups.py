@@ -9,6 +9,7 @@ import pytest
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
 
 from pykbroker.testing import Broker
+from tests.support.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.skipif(
     not hasattr(confluent_kafka, "ShareConsumer"), reason="this version of the client has no share groups"
@@ -60,7 +61,7 @@ def test_group_is_reported_and_its_member_recovers_from_group_faults(broker: Bro
     try:
         member.poll_until(lambda: member.values == [b"x"])
         member.consumer.commit_sync()
-        broker.wait_consumed("t", "g")
+        broker.wait_consumed("t", "g", timeout=DEADLINE_S)
         group = broker.groups["g"]
         assert (group.state, group.members, group.offsets) == ("Stable", ("member",), {("t", 0): 1})
         broker.faults.rebalance("g")
