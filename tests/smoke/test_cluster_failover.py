@@ -39,7 +39,7 @@ def test_killed_broker_fails_over_and_is_restarted(tmp_path: Path) -> None:
             controller = client.call("Metadata", 12, topics=None).controller_id
         with SocketClient(parse_address(brokers[controller])) as client:
             assert client.create_topic("t", replicas=2) == 0
-        assert produce_to_any(brokers, "t")
+        eventually(lambda: produce_to_any(brokers, "t"))
         assert cluster.process.stdin is not None
         with cluster.process.stdin as stdin:
             stdin.write(b"\n")
@@ -47,10 +47,8 @@ def test_killed_broker_fails_over_and_is_restarted(tmp_path: Path) -> None:
         eventually(lambda: produce_to_any(brokers, "t"))
         killed = re.search(r"Killed broker (\d), which led", cluster.out)
         assert killed
-        assert any(
-            f"broker {killed[1]}, which exited with code {KILLED}" in line
-            for line in cluster.warnings_and_errors()
-        )
+        restart_notice = f"broker {killed[1]}, which exited with code {KILLED}"
+        eventually(lambda: any(restart_notice in line for line in cluster.warnings_and_errors()))
         if sys.platform == "win32":  # Its brokers exit shortly after it, however it ends.
             cluster.process.kill()
             eventually(lambda: not any(map(is_listening, brokers)))

@@ -244,6 +244,12 @@ def test_print_properties_select_the_fields(run: Run, broker: Broker) -> None:
     assert "without Java, the only formatters are" in run(*read, "--formatter", "my.Formatter").err
 
 
+def test_console_consumer_stops_at_its_timeout(run: Run, broker: Broker) -> None:
+    broker.produce("orders", "a")
+    done = run("kafka-console-consumer", "--topic", "orders", "--from-beginning", "--timeout-ms", "100")
+    assert done.out == "a\n"
+
+
 def test_formatters_decode_the_internal_topics(run: Run, broker: Broker) -> None:
     broker.produce("orders", "a")
     producer = Producer(broker.client_settings() | {"transactional.id": "shop", "log_level": 0})
@@ -252,7 +258,8 @@ def test_formatters_decode_the_internal_topics(run: Run, broker: Broker) -> None
         values(source, 1)
 
     def read(topic: str, formatter: str) -> list[dict[str, dict[str, object]]]:
-        command = ["kafka-console-consumer", "--topic", topic, "--from-beginning", "--timeout-ms", "500"]
+        count = len(broker.records(topic))
+        command = ["kafka-console-consumer", "--topic", topic, "--from-beginning", f"--max-messages={count}"]
         done = run(*command, "--formatter", f"org.apache.kafka.tools.consumer.{formatter}")
         return [json.loads(line) for line in done.out.splitlines()]
 

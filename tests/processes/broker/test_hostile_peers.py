@@ -264,12 +264,14 @@ def test_only_idle_connections_are_closed(own_broker: ServerProcess) -> None:
     """For connections.max.idle.ms, a delayed Fetch is not idle, and a partial request is not activity."""
     own_broker.arguments += ["--set=connections.max.idle.ms=1500"]
     own_broker.start()
+    # Create the topic first, because that can take longer than the other connections may be idle.
+    with SocketClient(own_broker.address) as client:
+        assert client.create_topic("idle") == 0
     with (
         SocketClient(own_broker.address) as waiting,
         SocketClient(own_broker.address) as idle,
         SocketClient(own_broker.address) as slow,
     ):
-        waiting.create_topic("idle")
         waiting.send(request("Fetch", 11, **fetch_fields("idle", 0, 4000)))
         slow.send(API_VERSIONS[:5])
         assert idle.is_responsive()

@@ -22,7 +22,7 @@ from pykbroker.config.jaas import OAUTH_MODULE
 from pykbroker.testing.broker import Broker
 from tests.support.identity_provider import AUDIENCE, ISSUER, IdentityProvider
 from tests.support.processes.process import ENVIRON, PYKBROKER
-from tests.support.waiting import DEADLINE_MS, DEADLINE_S
+from tests.support.waiting import DEADLINE_MS, DEADLINE_S, eventually
 
 IGNORE_KAFKA_PYTHON_WARNINGS = pytest.mark.filterwarnings("ignore:.*_text is deprecated:DeprecationWarning")
 
@@ -117,8 +117,12 @@ def test_expired_token_is_rejected(broker: Broker, provider: IdentityProvider) -
     client = AdminClient(settings)
     with pytest.raises(KafkaException):
         client.list_topics(timeout=5)
-    client.poll(1)
-    assert any("invalid_token" in each or "expired" in each for each in errors), errors
+
+    def has_reported_the_cause() -> bool:
+        client.poll(0)
+        return any("invalid_token" in each or "expired" in each for each in errors)
+
+    eventually(has_reported_the_cause, what=lambda: f"an error about the token in {errors}")
 
 
 def test_command_authenticates_with_a_token_file(

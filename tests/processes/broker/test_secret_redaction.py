@@ -24,7 +24,7 @@ from cryptography.x509 import load_pem_x509_certificate
 
 from pykbroker.tls.dev_certificates import create_certificates
 from tests.support.processes.process import ENVIRON, ServerProcess
-from tests.support.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S, eventually
 
 SECRETS = {
     "store": "planted-store-password",
@@ -119,9 +119,10 @@ def test_running_broker_reveals_no_secret(tmp_path: Path) -> None:
             with pytest.raises(KafkaException) as refused:
                 wrong.list_topics(timeout=3)
             responses.append(str(refused.value))
+        # The last client keeps connecting after its request has timed out.
+        eventually(lambda: "authentication as 'alice' failed" in broker.err)
     finally:
         broker.stop()
-    assert "authentication as 'alice' failed" in broker.err
     assert secrets_in("\n".join([broker.out, broker.err, *responses])) == []
 
 

@@ -10,6 +10,7 @@ from pykbroker.client.cluster import Cluster
 from pykbroker.client.config_requests import TOPIC as KIND
 from pykbroker.client.config_requests import describe_configs
 from pykbroker.client.settings import ClientSettings
+from pykbroker.machine.clock import SystemClock
 from pykbroker.registry import store_writer
 from pykbroker.registry.records import TOPIC, Version, serialize_key, serialize_value
 from pykbroker.registry.registry import ClusterAccess, HttpListener, Registry
@@ -65,10 +66,17 @@ def test_error_names_the_fix_if_the_policy_cannot_be_changed(kafka_broker: Broke
 def test_rejected_write_reports_the_cause(
     kafka_broker: Broker, monkeypatch: pytest.MonkeyPatch, code: str, expected: str
 ) -> None:
+    class WriterClock(SystemClock):
+        """A class that only the writer uses, so that the test can replace its time."""
+
+    def one_timeout_per_attempt(_clock: WriterClock) -> int:
+        return len(kafka_broker.requests.of("Produce")) * store_writer.WRITE_TIMEOUT_MS
+
+    monkeypatch.setattr(store_writer, "SystemClock", WriterClock)
     with registry_of(kafka_broker) as registry:
         register(registry.url, "orders", '"int"')
         with monkeypatch.context() as patched, kafka_broker.faults.on(api="Produce").fail(code):
-            patched.setattr(store_writer, "WRITE_TIMEOUT_MS", 1)
+            patched.setattr(WriterClock, "monotonic_ms", one_timeout_per_attempt)
             status, response = send(registry.url, "POST", "/subjects/bills/versions", {"schema": '"long"'})
             assert status == 500
             assert expected in response["message"]

@@ -27,7 +27,7 @@ from pykbroker.errors import ApiError, StartError
 from pykbroker.machine.network import SocketNetwork
 from pykbroker.testing import Broker
 from pykbroker.testing.simulated.client import Client
-from tests.support.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_MS, DEADLINE_S
 from wire.errors import ErrorCode
 from wire.messages.join_group import JoinGroupRequestProtocol
 from wire.messages.offset_commit import OffsetCommitRequestPartition, OffsetCommitRequestTopic
@@ -245,10 +245,7 @@ def test_calls_fail_while_the_broker_is_down(broker: Broker) -> None:
         for ask in (lambda: broker.records("t"), lambda: broker.produce("t", "x"), lambda: broker.groups):
             with pytest.raises(ValueError, match="the broker is down"):
                 ask()
-        for wait in (
-            lambda: broker.records("t", 1, timeout=0),
-            lambda: broker.wait_consumed("t", "g", 0, timeout=DEADLINE_S),
-        ):
+        for wait in (lambda: broker.records("t", 1, timeout=0), lambda: broker.wait_consumed("t", "g", 0)):
             with pytest.raises(TimeoutError, match="the broker is down"):
                 wait()
     assert len(broker.records("t")) == 1
@@ -412,7 +409,7 @@ def test_clock_advance_causes_no_duplicates(broker: Broker) -> None:
         "group.id": "g",
         "auto.offset.reset": "earliest",
     }
-    consumer = Consumer(settings | {"heartbeat.interval.ms": 100, "session.timeout.ms": 6000})
+    consumer = Consumer(settings | {"heartbeat.interval.ms": 100, "session.timeout.ms": DEADLINE_MS})
     try:
         consumer.subscribe(["t"])
         assert [message.value() for message in consumer.consume(2, DEADLINE_S)] == [b"1", b"2"]
@@ -453,7 +450,11 @@ def test_stale_commit_is_rejected_after_clear(broker: Broker) -> None:
                 while (await client.request("FindCoordinator", 3, key="g", key_type=0)).error_code:
                     pass
                 protocols = [JoinGroupRequestProtocol(name="range", metadata=b"")]
-                more = {"session_timeout_ms": 10_000, "protocol_type": "consumer", "protocols": protocols}
+                more = {
+                    "session_timeout_ms": DEADLINE_MS,
+                    "protocol_type": "consumer",
+                    "protocols": protocols,
+                }
                 response = await client.request("JoinGroup", 3, group_id="g", member_id="", **more)
                 joined.update(member_id=response.member_id, generation_id=response.generation_id)
                 assert (await client.request("SyncGroup", 3, group_id="g", **joined)).error_code == 0

@@ -8,6 +8,7 @@ import pytest
 import trio
 import trio.testing
 
+from tests.support.waiting import DEADLINE_MS
 from tests.support.zk.standalone_server import standalone_server
 from tests.support.zk.store_conformance import CHECKS, StoreCheck, WatchRecorder
 from zk.client import parse_connect
@@ -22,7 +23,7 @@ from zk.operations import CloseSession
 async def test_client_passes_the_store_contract(store_check: StoreCheck, chroot: str) -> None:
     async with standalone_server() as standalone:
         await standalone.database.connect().ensure_paths([f"{chroot}/root"])
-        await store_check(standalone.client(chroot), "/root")
+        await store_check(standalone.client(chroot, timeout_ms=DEADLINE_MS), "/root")
 
 
 def test_connect_string_is_parsed_as_in_kafka() -> None:
@@ -181,8 +182,8 @@ async def test_connection_loss_fails_writes_in_flight_and_retries_reads(autojump
 
 async def test_credentials_grant_access_and_are_resent_after_a_reconnect() -> None:
     async with standalone_server() as standalone:
-        owner = standalone.client(credentials=[Credential("digest", b"me:secret")])
-        stranger = standalone.client()
+        owner = standalone.client(credentials=[Credential("digest", b"me:secret")], timeout_ms=DEADLINE_MS)
+        stranger = standalone.client(timeout_ms=DEADLINE_MS)
         await owner.create("/mine", b"x", acl=(Acl(Perms.ALL, "auth", ""),))
         assert (await owner.get("/mine"))[0] == b"x"
         standalone.network.cut()

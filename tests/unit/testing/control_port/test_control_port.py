@@ -359,6 +359,13 @@ def test_response_is_sent_in_one_write(control: ControlPort) -> None:
             assert sock.recv(10_000).endswith(b"\r\n\r\n[]\n")
 
 
+@pytest.fixture
+def no_idle_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Leave eviction as the only reason for the port to close a connection."""
+    monkeypatch.setattr("pykbroker.web.web_server.WebHandler.timeout", 2 * DEADLINE_S)
+
+
+@pytest.mark.usefixtures("no_idle_timeout")
 def test_idle_connections_are_evicted_at_the_connection_limit(control: ControlPort) -> None:
     address = ("127.0.0.1", control.port)
     held = [socket.create_connection(address, DEADLINE_S) for _ in range(MAX_CONNECTIONS)]
@@ -374,6 +381,7 @@ def test_idle_connections_are_evicted_at_the_connection_limit(control: ControlPo
 @pytest.mark.parametrize(
     "partial_request", [b"GET /health HTTP/1.1\r\nHost: ", CHUNKED + b"Host: localhost:%d\r\n\r\n1"]
 )
+@pytest.mark.usefixtures("no_idle_timeout")
 def test_stalled_requests_do_not_block_others(control: ControlPort, partial_request: bytes) -> None:
     address = ("127.0.0.1", control.port)
     held = [socket.create_connection(address, DEADLINE_S) for _ in range(MAX_CONNECTIONS)]
