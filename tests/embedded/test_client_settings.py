@@ -26,7 +26,7 @@ def produce_with_confluent_kafka(settings: dict[str, Any]) -> None:
 
 def produce_with_kafka_python(settings: dict[str, Any]) -> None:
     producer = KafkaProducer(**settings)
-    producer.send("orders", b"x").get(30)
+    producer.send("orders", b"x").get(DEADLINE_S)
     producer.close()
 
 

@@ -31,6 +31,7 @@ from pykbroker.testing import Broker
 from pykbroker.testing.kdc import Kdc
 from pykbroker.testing.kerberos import realm
 from tests.support.kerberos import needs_kerberos
+from tests.support.waiting import DEADLINE_S
 from wire.messages.create_delegation_token import CreateDelegationTokenRequest
 
 pytestmark = needs_kerberos
@@ -45,7 +46,7 @@ def produce(target, user=None):
     with closing(
         KafkaProducer(**target.client_settings("kafka-python", user=user), enable_idempotence=False)
     ) as producer:
-        return producer.send("orders", b"a book").get(60).offset
+        return producer.send("orders", b"a book").get(DEADLINE_S).offset
 
 
 def address_of(broker):
