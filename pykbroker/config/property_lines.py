@@ -46,6 +46,14 @@ def escaped_line(name: str, value: str, variable: str) -> PropertyLine:
     return PropertyLine(name, "".join(ESCAPES.get(char, char) for char in value), variable)
 
 
+def escape_for_java(text: str) -> str:
+    r"""Write the non-ASCII characters of a properties file as \uXXXX, because Java reads the file as Latin-1.
+
+    Characters above U+FFFF stay, because `parse_properties` does not join surrogate pairs.
+    """
+    return re.sub(r"[\x80-\uffff]", lambda found: f"\\u{ord(found[0]):04x}", text)
+
+
 def parse_lines(lines: Iterable[PropertyLine]) -> tuple[dict[str, str], dict[str, str]]:
     """Parse the lines, and return the value and the variable of each setting. The last line for a name wins."""
     values, variables = {}, {}

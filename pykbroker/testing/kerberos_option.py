@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Mapping
 
-from pykbroker.config.property_lines import escaped_line
+from pykbroker.config.property_lines import escape_for_java, escaped_line
 from pykbroker.errors import ConfigError
 from pykbroker.testing.security import Security, client_settings, kerberos_realm, make_security
 from pykbroker.text.words import parse_list
@@ -34,7 +34,8 @@ def write_client_files(security: Security, bootstrap: str) -> tuple[dict[str, st
         settings = client_settings(bootstrap, security, "java", user)
         del settings["bootstrap.servers"]  # It would override PYKBROKER_BOOTSTRAP_SERVER.
         with open(kdc.path(user, "properties"), "w", encoding="utf-8") as file:
-            file.writelines(f"{escaped_line(name, value, OPTION)}\n" for name, value in settings.items())
+            for name, value in settings.items():
+                file.write(escape_for_java(f"{escaped_line(name, value, OPTION)}\n"))
     variables = kerberos_realm().held_variables() | {
         "PYKBROKER_COMMAND_CONFIG": kdc.path(next(iter(security.users)), "properties"),
         "PYKBROKER_KERBEROS_DIR": kdc.folder,

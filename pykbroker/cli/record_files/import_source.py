@@ -21,6 +21,7 @@ from pykbroker.cli.record_files.segment_files import read_segments
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.record_chunks import RecordChunk, to_chunks
 from pykbroker.machine.clock import SystemClock
+from pykbroker.processes.programs import quote_argument
 from pykbroker.text.json_text import parse_json, parse_json_stream
 from pykbroker.text.lines import InputLines, decode_lines
 from pykbroker.text.paths import parse_path
@@ -103,7 +104,7 @@ def read_records_file(
     name = "standard input" if path == "-" else path
     for magic, tool in DECOMPRESSORS.items():
         if head.startswith(magic):
-            hint = f"`{tool} {path} | pykbroker import - --topic {topic}` reads it"
+            hint = f"`{tool} {quote_argument(path)} | pykbroker import - --topic {topic}` reads it"
             raise CommandError(f"{name}: it is compressed; {hint}")
     for magic, reason in UNSUPPORTED_FORMATS.items():
         if head.startswith(magic):

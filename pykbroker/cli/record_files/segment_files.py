@@ -19,6 +19,7 @@ from typing import IO
 from pykbroker.client.errors import CommandError
 from pykbroker.client.record_chunks import RecordChunk
 from pykbroker.client.record_reader import RecordReader
+from pykbroker.processes.programs import quote_argument
 from wire.errors import WireError
 from wire.records.batch import (
     CODEC_MASK,
@@ -187,7 +188,7 @@ def stored_batches(path: str) -> Iterator[bytes]:
                     f"{path}: not a log segment, or corrupt at byte {position}: {error}"
                 ) from error
             if size is None or size > remaining:
-                hint = f"`truncate -s {position} {path}` keeps the complete batches"
+                hint = f"`truncate -s {position} {quote_argument(path)}` keeps the complete batches"
                 raise CommandError(f"{path}: it ends in the middle of a batch; {hint}")
             yield head + file.read(size - len(head))
             position += size

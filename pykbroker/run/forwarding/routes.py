@@ -8,6 +8,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from urllib.parse import parse_qs, urlencode
 
+from pykbroker.processes.programs import quote_argument
 from pykbroker.run.docker.config import member
 from pykbroker.run.docker.routes import pulled_image
 from pykbroker.run.docker.server import Request, RouteTable
@@ -134,7 +135,8 @@ def use_image_files(forwarder: Forwarder, request: Request, *names: str) -> None
             raise HttpError(
                 501,
                 f"pykbroker replaces the image {name} and never downloads it, so the engine lacks its layers; "
-                f"get them with `docker -H {forwarder.upstream.endpoint} pull`, and use the image's name",
+                f"get them with `docker -H {quote_argument(forwarder.upstream.endpoint)} pull`,"
+                " and use the image's name",
             )
     relay(request, forwarder.upstream)
 
