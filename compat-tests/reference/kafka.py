@@ -15,6 +15,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
+from pykbroker.config.property_lines import escape_for_java
 from pykbroker_conformance.harness.fetched import Unavailable, build_lock, cache_dir, run_build_step
 from pykbroker_conformance.harness.process import BrokerProcess, StartFailed, free_port
 from pykbroker_conformance.harness.rawwire import connect
@@ -128,7 +129,8 @@ def java_command(jars_dir: Path, options: list[str], main: str, *arguments: str)
 
 
 def write_properties(path: Path, settings: dict[str, str]) -> Path:
-    path.write_text("".join(f"{name}={value}\n" for name, value in settings.items()))
+    text = "".join(f"{name}={value}\n" for name, value in settings.items())
+    path.write_text(escape_for_java(text), encoding="utf-8")
     return path
 
 

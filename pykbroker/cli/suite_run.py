@@ -66,7 +66,7 @@ def run(plan: SuitePlan) -> int:
         plan.reports = files
         results, code = run_pytest(pytest_arguments(plan, suite, chosen))
         if results is not None and printed:
-            click.echo(Path(printed[0]).read_text())
+            click.echo(Path(printed[0]).read_text(encoding="utf-8"))
         elif results is not None:
             from pykbroker_conformance.frame.report.verdict import terminal_summary  # noqa: PLC0415
 

@@ -31,4 +31,4 @@ def write_json(results: Results, path: Path) -> None:
 def write_html(results: Results, path: Path) -> None:
     from pykbroker_conformance.frame.report.page import page
 
-    path.write_text(page(results))
+    path.write_text(page(results), encoding="utf-8")
