@@ -106,7 +106,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--emulate", metavar="VERSION", help="make pykbroker emulate this Kafka release, such as 3.9"
     )
     group.addoption(
-        "--races", action="store_true", help="start pykbroker with --races, for the client scenarios"
+        "--races", action="store_true", help="start pykbroker with --races, to find missing waits"
     )
     group.addoption("--construct", action="store_true", help="start pykbroker with pykbroker.codec=construct")
     group.addoption("--peer", choices=sorted(PEERS), help="start another Kafka-compatible broker")

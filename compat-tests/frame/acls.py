@@ -96,6 +96,11 @@ def with_acls(kafka: Kafka, *rows: Any) -> Iterator[None]:
     finally:
         request = DeleteAclsRequest(filters=[acl_filter(DeleteAclsFilter, **fields) for fields in filters])
         kafka.request(request, highest(DeleteAclsRequest))
+    # Until a broker has dropped an ACL of a shared resource, that ACL also applies to the next case.
+    shared = [_exact_filter(row) for row in rows if row.resource_type == CLUSTER or row.resource_name == "*"]
+    for node in kafka.nodes:
+        for fields in shared:
+            eventually(lambda n=node, g=fields: not describe_acls(kafka, version=version, to=n, **g))
 
 
 def _exact_filter(row: Any) -> dict[str, Any]:

@@ -50,12 +50,19 @@ def node(kafka: Kafka) -> str:
 def changed(kafka: Kafka, kind: int, name: str, key: str, value: str) -> Iterator[Any]:
     """SET the config, yield the response entry, and restore the resource's own value on exit."""
     source = {BROKER: DYNAMIC_BROKER if name else DYNAMIC_DEFAULT_BROKER}.get(kind)
-    own = [each.value for each in describe(kafka, kind, name, [key]).configs if each.config_source == source]
+
+    def own_values() -> list[str | None]:
+        configs = describe(kafka, kind, name, [key]).configs
+        return [each.value for each in configs if each.config_source == source]
+
+    own = own_values()
     row = alter(kafka, kind, name, (key, SET, value))
     try:
         yield row
     finally:
         alter(kafka, kind, name, (key, SET, own[0]) if own else (key, DELETE, None))
+    # The next case would otherwise take this case's value for the broker's own.
+    eventually(lambda: own_values() == own)
 
 
 def overridden(before: list[tuple[str, int]], *dynamic: tuple[str, int]) -> list[tuple[str, int]]:

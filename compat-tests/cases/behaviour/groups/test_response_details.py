@@ -10,7 +10,7 @@ from pykbroker_conformance.frame import consumer_groups as consumers
 from pykbroker_conformance.frame import share_groups as shares
 from pykbroker_conformance.frame import streams_groups as streams
 from pykbroker_conformance.frame.acls import READ
-from pykbroker_conformance.frame.admin import CONFIG_APIS, GROUP_CONFIG, TOPIC, entry, override
+from pykbroker_conformance.frame.admin import CONFIG_APIS, GROUP_CONFIG, TOPIC, override, wait_value
 from pykbroker_conformance.frame.groups import commit, committed, stable
 from pykbroker_conformance.frame.share_groups import (
     ACCEPT,
@@ -334,7 +334,7 @@ def test_internal_topics_of_a_topology(kafka: Kafka) -> None:
     ]
     for each, key, value in (store, "cleanup.policy", "compact"), (repartition, "retention.ms", "-1"):
         assert [(row.key, row.value) for row in each.topic_configs] == [(key, value)]
-        assert entry(kafka, TOPIC, each.name, key).value == value
+        wait_value(kafka, TOPIC, each.name, key, value)
 
 
 # Kafka rejects task offsets and instance IDs until 4.4, which also added version 1.
