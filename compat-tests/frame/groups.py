@@ -15,6 +15,7 @@ from typing import Any
 
 from pykbroker_conformance.frame.brokers import Topic, eventually
 from pykbroker_conformance.frame.kafka import Kafka
+from pykbroker_conformance.frame.polling import SHORT_TIMEOUT_MS
 from pykbroker_conformance.frame.setup_steps import setup_step
 from wire.errors import ErrorCode
 from wire.messages.describe_groups import DescribeGroupsRequest
@@ -35,7 +36,7 @@ from wire.messages.offset_fetch import (
 from wire.messages.sync_group import SyncGroupRequest, SyncGroupRequestAssignment
 
 SESSION_MS = 30_000
-SHORT_REBALANCE_MS = 1000  # Expires soon, but not while a busy machine is still forming the group.
+SHORT_REBALANCE_MS = SHORT_TIMEOUT_MS
 LAST_COMMIT_BY_NAME = 9
 FIRST_BATCHED_FETCH = 8
 

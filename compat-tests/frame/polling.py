@@ -15,6 +15,9 @@ from pykbroker_conformance.frame.report.source_text import parse_file
 T = TypeVar("T")
 DEFAULT_TIMEOUT_S = 15.0
 
+SHORT_TIMEOUT_MS = 2000
+"""A timeout of the broker that a case waits for, but that must not expire while a busy machine still prepares the case."""
+
 
 class NeverTrue(AssertionError):
     """A condition stayed false. `comparison` is its source and last operands, if it is an `==`."""

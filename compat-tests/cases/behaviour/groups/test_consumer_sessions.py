@@ -8,6 +8,7 @@ from typing import Any
 from pykbroker_conformance.frame import Kafka, Setting, case, eventually
 from pykbroker_conformance.frame.consumer_groups import LEAVE_STATIC, NEW_GROUPS, Consumer, described, joined
 from pykbroker_conformance.frame.groups import Member, lasting_group, subscription
+from pykbroker_conformance.frame.polling import SHORT_TIMEOUT_MS
 from wire.errors import ErrorCode
 from wire.messages.consumer_group_describe import ConsumerGroupDescribeRequest
 from wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
@@ -78,7 +79,7 @@ def test_a_session_expires(kafka: Kafka) -> None:
     """A member that sends no heartbeat within the session timeout is removed, and the other members get its partitions."""
     topic, group = (
         kafka.topic(partitions=2),
-        group_of(kafka, heartbeat_interval_ms=300, session_timeout_ms=2000),
+        group_of(kafka, heartbeat_interval_ms=300, session_timeout_ms=SHORT_TIMEOUT_MS),
     )
     first = joined(kafka, topic, group=group)
     assert eventually(lambda: first.heartbeat().heartbeat_interval_ms == 300)  # the configs are applied
@@ -92,7 +93,10 @@ def test_a_session_expires(kafka: Kafka) -> None:
 @case(ConsumerGroupHeartbeatRequest, **CASE)
 def test_static_member_expires_after_temporary_leave(kafka: Kafka) -> None:
     """A static member that left with epoch -2 is removed if it does not rejoin within the session timeout."""
-    topic, group = kafka.topic(), group_of(kafka, heartbeat_interval_ms=300, session_timeout_ms=1000)
+    topic, group = (
+        kafka.topic(),
+        group_of(kafka, heartbeat_interval_ms=300, session_timeout_ms=SHORT_TIMEOUT_MS),
+    )
     member = joined(kafka, topic, group=group, instance=kafka.name("instance"))
     assert eventually(lambda: member.heartbeat().heartbeat_interval_ms == 300)  # the configs are applied
     member.leave(LEAVE_STATIC)

@@ -6,6 +6,7 @@ import pytest
 
 from pykbroker_conformance.frame import Kafka, Setting, case, eventually
 from pykbroker_conformance.frame.groups import Member, described, emptied, joined, lasting_group, stable
+from pykbroker_conformance.frame.polling import SHORT_TIMEOUT_MS
 from wire.errors import ErrorCode
 from wire.messages.heartbeat import HeartbeatRequest
 
@@ -114,7 +115,7 @@ def test_heartbeat_of_a_pending_member(kafka: Kafka) -> None:
 )
 def test_a_session_expires(kafka: Kafka) -> None:
     """A member that sends no heartbeat within its session timeout is removed, and the group rebalances."""
-    first, second = stable(kafka, 2, session_timeout_ms=1000)
+    first, second = stable(kafka, 2, session_timeout_ms=SHORT_TIMEOUT_MS)
     second.session_timeout_ms = 0
     assert eventually(lambda: first.heartbeat() == ErrorCode.REBALANCE_IN_PROGRESS)
     assert second.heartbeat() == ErrorCode.UNKNOWN_MEMBER_ID
@@ -131,10 +132,10 @@ def test_a_session_expires(kafka: Kafka) -> None:
 )
 def test_heartbeats_keep_a_session(kafka: Kafka) -> None:
     """Each heartbeat resets the member's session timeout."""
-    (member,) = stable(kafka, session_timeout_ms=1000)
+    (member,) = stable(kafka, session_timeout_ms=SHORT_TIMEOUT_MS)
     for _ in range(8):
         assert member.heartbeat() == 0
-        assert member.connection.silent(0.25)
+        assert member.connection.silent(SHORT_TIMEOUT_MS / 1000 / 4)
     assert member.heartbeat() == 0
 
 
@@ -147,11 +148,11 @@ def test_heartbeats_keep_a_session(kafka: Kafka) -> None:
 )
 def test_session_does_not_expire_during_a_join(kafka: Kafka) -> None:
     """A member's session does not expire while the member waits for a JoinGroup response."""
-    first, second = stable(kafka, 2, session_timeout_ms=1000)
+    first, second = stable(kafka, 2, session_timeout_ms=SHORT_TIMEOUT_MS)
     first.send_join()
     for _ in range(6):
         assert second.heartbeat() in (0, ErrorCode.REBALANCE_IN_PROGRESS)
-        assert first.connection.silent(0.25)
+        assert first.connection.silent(SHORT_TIMEOUT_MS / 1000 / 4)
     second.join()
     assert first.receive_join().error_code == 0
     assert {row.member_id for row in first.joined.members} == {first.id, second.id}

@@ -17,6 +17,7 @@ from pykbroker_conformance.frame.groups import (
     subscription,
     synced,
 )
+from pykbroker_conformance.frame.polling import SHORT_TIMEOUT_MS
 from wire.errors import ErrorCode
 from wire.messages.join_group import JoinGroupRequest
 from wire.messages.sync_group import SyncGroupRequest
@@ -345,7 +346,7 @@ def test_the_rebalance_timeout(kafka: Kafka) -> None:
 )
 def test_version_0_waits_for_the_session_timeout(kafka: Kafka) -> None:
     """In v0, which has no rebalance timeout, the session timeout serves as the rebalance timeout."""
-    first, second = stable(kafka, 2, session_timeout_ms=1000)
+    first, second = stable(kafka, 2, session_timeout_ms=SHORT_TIMEOUT_MS)
     first.send_join()
     second.notices_rebalance()
     assert eventually(lambda: second.heartbeat() == ErrorCode.UNKNOWN_MEMBER_ID)

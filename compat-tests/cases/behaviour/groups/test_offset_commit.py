@@ -17,6 +17,7 @@ from pykbroker_conformance.frame.groups import (
     joined,
     stable,
 )
+from pykbroker_conformance.frame.polling import SHORT_TIMEOUT_MS
 from wire.errors import ErrorCode
 from wire.messages.offset_commit import (
     OffsetCommitRequest,
@@ -203,10 +204,10 @@ def test_an_old_generation_before_the_sync(kafka: Kafka) -> None:
 def test_commits_keep_the_session(kafka: Kafka) -> None:
     """A commit resets the member's session timeout, as a heartbeat does."""
     topic = kafka.topic()
-    (member,) = stable(kafka, session_timeout_ms=1000)
+    (member,) = stable(kafka, session_timeout_ms=SHORT_TIMEOUT_MS)
     for offset in range(8):
         assert member.commit(topic, offset) == 0
-        assert member.connection.silent(0.25)
+        assert member.connection.silent(SHORT_TIMEOUT_MS / 1000 / 4)
     assert member.heartbeat() == 0
 
 

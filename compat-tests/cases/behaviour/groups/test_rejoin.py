@@ -126,14 +126,14 @@ def test_a_member_changes_its_protocols(kafka: Kafka) -> None:
 @case(JoinGroupRequest, versions="latest", feature=FEATURE, why="ClassicGroup.rebalanceTimeoutMs")
 def test_the_longest_rebalance_timeout_counts(kafka: Kafka) -> None:
     """A rebalance uses the largest rebalance timeout of the group's members."""
-    (first,) = stable(kafka, rebalance_timeout_ms=100)
+    (first,) = stable(kafka, rebalance_timeout_ms=HURRIED_MS)
     second = Member(kafka, first.group, rebalance_timeout_ms=20_000)
     second.send_join()
     first.notices_rebalance()
     first.join(), second.receive_join()
     first.sync({}), second.sync()
     first.send_join()
-    assert first.connection.silent(0.4)
+    assert first.connection.silent(HURRIED_MS / 1000 + 0.3)
     second.join()
     assert first.receive_join().error_code == 0
 

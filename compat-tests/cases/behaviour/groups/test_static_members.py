@@ -15,6 +15,7 @@ from pykbroker_conformance.frame.groups import (
     stable,
     subscription,
 )
+from pykbroker_conformance.frame.polling import SHORT_TIMEOUT_MS
 from wire.errors import ErrorCode
 from wire.messages.heartbeat import HeartbeatRequest
 from wire.messages.join_group import JoinGroupRequest
@@ -281,7 +282,9 @@ def test_a_static_member_may_miss_a_rebalance(kafka: Kafka) -> None:
 def test_the_session_of_a_static_member_expires(kafka: Kafka) -> None:
     """A static member that sends no heartbeat within its session timeout is removed, and the group rebalances."""
     (leader,) = stable(kafka)
-    follower = Member(kafka, leader.group, instance=kafka.name("instance"), session_timeout_ms=1000)
+    follower = Member(
+        kafka, leader.group, instance=kafka.name("instance"), session_timeout_ms=SHORT_TIMEOUT_MS
+    )
     settle(leader, follower)
     assert eventually(lambda: leader.heartbeat() == ErrorCode.REBALANCE_IN_PROGRESS)
     assert follower.heartbeat() == ErrorCode.UNKNOWN_MEMBER_ID
@@ -297,7 +300,7 @@ def test_the_session_of_a_static_member_expires(kafka: Kafka) -> None:
 def test_restart_with_a_shorter_session_timeout(kafka: Kafka) -> None:
     """A static member that restarts with a shorter session timeout is removed after that timeout."""
     leader, follower = pair(kafka)
-    again = restarted(follower, session_timeout_ms=1000)
+    again = restarted(follower, session_timeout_ms=SHORT_TIMEOUT_MS)
     assert again.join().error_code == 0
     again.heartbeat()  # Kafka applies the new timeout from the next heartbeat on.
     assert leader.notices_rebalance()

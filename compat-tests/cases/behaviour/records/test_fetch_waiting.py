@@ -10,6 +10,7 @@ import pytest
 
 from pykbroker_conformance.frame import Connection, Kafka, batch, case, produce_request, records_in
 from pykbroker_conformance.frame.partitions import fetch_of, fetch_partition, part, unknown_topic
+from pykbroker_conformance.frame.polling import SHORT_TIMEOUT_MS
 from wire.errors import ErrorCode
 from wire.messages.delete_topics import DeleteTopicsRequest, DeleteTopicState
 from wire.messages.fetch import FetchRequest
@@ -149,10 +150,11 @@ def test_min_bytes_count_over_all_partitions(kafka: Kafka, version: int) -> None
 def test_other_partitions_do_not_wake(kafka: Kafka, version: int) -> None:
     """An append to a partition that is not in the request does not complete a waiting fetch."""
     topic = kafka.topic(2)
-    connection = waiting(kafka, version, fetch_of((topic, fetch_partition(0)), max_wait_ms=700))
+    started_s = time.monotonic()
+    connection = waiting(kafka, version, fetch_of((topic, fetch_partition(0)), max_wait_ms=SHORT_TIMEOUT_MS))
     kafka.produce(topic, b"a", partition=1)
-    assert connection.silent(0.2)
     assert len(part(connection.receive(), topic).records) == 0
+    assert time.monotonic() - started_s > 0.9 * SHORT_TIMEOUT_MS / 1000
 
 
 @case(FetchRequest, versions="latest", feature=FEATURE, why=WHY, also=ALSO)

@@ -8,6 +8,7 @@ import pytest
 
 from pykbroker_conformance.frame import Kafka, Setting, Topic, case, eventually
 from pykbroker_conformance.frame.groups import committed, fetched
+from pykbroker_conformance.frame.polling import SHORT_TIMEOUT_MS
 from pykbroker_conformance.frame.transactions import (
     TRANSACTION_APIS,
     Producer,
@@ -23,7 +24,6 @@ from wire.messages.txn_offset_commit import TxnOffsetCommitRequest
 
 WHY = "KIP-98; TransactionCoordinator.abortTimedOutTransactions"
 TIMELY = (Setting("transaction.abort.timed.out.transaction.cleanup.interval.ms", at_most=1000),)
-SHORT_MS = 200
 
 timely = partial(
     case,
@@ -38,7 +38,7 @@ timely = partial(
 
 def timed_out(kafka: Kafka) -> tuple[Topic, Producer]:
     """Write one batch in a transaction, wait until it times out, and return the topic and the producer."""
-    topic, producer = kafka.topic(), transactional(kafka, timeout_ms=SHORT_MS)
+    topic, producer = kafka.topic(), transactional(kafka, timeout_ms=SHORT_TIMEOUT_MS)
     producer.write(topic, b"a")
     producer.wait_state("CompleteAbort")
     return topic, producer
@@ -47,7 +47,7 @@ def timed_out(kafka: Kafka) -> tuple[Topic, Producer]:
 @timely()
 def test_a_transaction_that_is_left_open(kafka: Kafka) -> None:
     """When a transaction times out, the coordinator aborts it and bumps the producer epoch."""
-    topic, producer = kafka.topic(), transactional(kafka, timeout_ms=SHORT_MS)
+    topic, producer = kafka.topic(), transactional(kafka, timeout_ms=SHORT_TIMEOUT_MS)
     producer.write(topic, b"a")
     row = producer.wait_state("CompleteAbort")
     assert row.producer_epoch == producer.epoch + 1
@@ -109,7 +109,7 @@ def test_a_new_start_after_the_timeout(kafka: Kafka) -> None:
 def test_offsets_of_a_transaction_that_timed_out(kafka: Kafka) -> None:
     """A timeout discards the transaction's pending offsets, and OffsetFetch with require_stable succeeds again."""
     topic, group = kafka.topic(), kafka.group()
-    producer = transactional(kafka, timeout_ms=SHORT_MS)
+    producer = transactional(kafka, timeout_ms=SHORT_TIMEOUT_MS)
     assert producer.add_offsets(group) == 0
     assert producer.commit_offset(group, topic, 5) in (0, ErrorCode.INVALID_PRODUCER_EPOCH)
     producer.wait_state("CompleteAbort")
@@ -128,7 +128,7 @@ def test_idle_producer_does_not_time_out(kafka: Kafka) -> None:
     topic, idle, busy = (
         kafka.topic(),
         transactional(kafka, timeout_ms=1),
-        transactional(kafka, timeout_ms=SHORT_MS),
+        transactional(kafka, timeout_ms=SHORT_TIMEOUT_MS),
     )
     busy.write(topic, b"a")
     busy.wait_state("CompleteAbort")
