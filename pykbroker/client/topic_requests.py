@@ -108,7 +108,10 @@ def auto_create_unless_typo(cluster: Cluster, name: str) -> bool:
     """Like `auto_create`, but raise NotFound if the name looks like a misspelling of an existing topic."""
     if topic_exists(cluster, name):
         return True
-    if any(is_typo(name, topic.name or "") for topic in all_topics(cluster)):
+    existing_names = [topic.name or "" for topic in all_topics(cluster)]
+    if name in existing_names:
+        return True  # Another client has just created it.
+    if any(is_typo(name, existing) for existing in existing_names):
         raise unknown_topic_error(cluster, name)
     return auto_create(cluster, name)
 

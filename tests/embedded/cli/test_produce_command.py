@@ -10,6 +10,7 @@ from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import CommandError
 from pykbroker.client.librdkafka import is_at_least
 from pykbroker.client.record_sender import OutgoingRecord, RecordSender
+from pykbroker.client.topic_lookup import all_topics
 from pykbroker.testing import Broker
 from tests.support.cli.fixtures import Run
 
@@ -67,6 +68,16 @@ def test_topic_is_auto_created_unless_its_name_looks_like_a_typo(run: Run, broke
     assert run("produce", "orders-2", "a").code == 0
     assert "did you mean orders?" in run("produce", "order", "a").err
     assert sorted(broker.topics) == ["orders", "orders-2"]
+
+
+def test_topic_that_another_client_has_just_created_is_not_a_typo(run, broker, monkeypatch):
+    def create_and_list(cluster):
+        broker.create_topic("orders")
+        return all_topics(cluster)
+
+    broker.create_topic("order")
+    monkeypatch.setattr("pykbroker.client.topic_requests.all_topics", create_and_list)
+    assert run("produce", "orders", "a").code == 0
 
 
 def test_console_producer_accepts_the_options_of_kafka(run: Run, broker: Broker) -> None:
