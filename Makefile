@@ -12,6 +12,10 @@ T ?=
 # The slow tier waits more than it computes, so two workers per CPU take half as long as one. More than eight do not help.
 WORKERS ?= $(shell $(PYTHON) -c 'import os; print(min(8, 2 * (os.cpu_count() or 1)))')
 
+# All random choices of the tests derive from this number (tests/support/seeds.py).
+SEED ?= 0
+export SEED
+
 # Many containers set this variable. Each process that a test starts would then compile all of its imports again.
 export PYTHONDONTWRITEBYTECODE :=
 
@@ -28,17 +32,17 @@ N ?= 3
 cluster: $(VENV)/.run ## Start a local cluster of N brokers
 	@$(BIN)/pykbroker cluster $(N) $(ARGS)
 
-PYTEST = $(BIN)/python -m pytest -q -n $(WORKERS) --dist worksteal
+PYTEST = PYTHONHASHSEED=$(SEED) $(BIN)/python -m pytest -q -n $(WORKERS) --dist worksteal
 # The fast tier is limited by the CPU. Each worker collects all tests, and faulthandler's timer starts a thread for each test.
 FAST_WORKERS = $(shell $(PYTHON) -c 'import os; print(min(8, 1 + (os.cpu_count() or 1)))')
 FAST_TIER = --tier=fast -o faulthandler_timeout=0
 
-# CASE_VERSIONS=all is the former way to run both tiers.
+# CASE_VERSIONS=all is the former way to run all tiers.
 test: WORKERS = $(FAST_WORKERS)
 test: $(VENV)/.test ## Run the fast tier, or with T=PATH every test in that path
 	@$(PYTEST) $(or $(T),$(if $(filter all,$(CASE_VERSIONS)),,$(FAST_TIER))) $(ARGS)
 
-test-all: $(VENV)/.test ## Run both tiers (Java 17, Maven)
+test-all: $(VENV)/.test ## Run all tiers (Java 17, Maven)
 	@$(PYTEST) $(T) $(ARGS)
 
 check: $(VENV)/.test ## Check formatting, lint, types and import layers
@@ -79,8 +83,11 @@ quick: WORKERS = $(FAST_WORKERS)
 quick: $(VENV)/.test ## Run only the unit tests
 	@$(PYTEST) $(FAST_TIER) $(or $(T),tests/unit) $(ARGS)
 
-test-slow: $(VENV)/.test ## Run the tests that `make test` leaves out (Java 17, Maven)
+test-slow: $(VENV)/.test ## Run the slow tier, which .ci/run adds to `make test` (Java 17, Maven)
 	@$(PYTEST) --tier=slow $(T) $(ARGS)
+
+test-long: $(VENV)/.test ## Run the long tier, which .ci/full adds (Java 17, Maven)
+	@$(PYTEST) --tier=long $(T) $(ARGS)
 
 # The frameworks in docs/testing/testing.md and docs/testing/asyncio.md pin their own dependencies, so they get a separate environment.
 examples: build/examples/.installed ## Test the manual's examples that need frameworks
@@ -131,11 +138,9 @@ test-macos: $(VENV)/.test ## Test the fixtures on Linux, with an emulation of ma
 	@PYTHONPATH="$(CURDIR)/tests/programs/macos" $(BIN)/python -m pytest -q $(T) $(ARGS)
 
 # The fixtures, the log, the state machines and crash recovery. Many other tests assume POSIX.
-# The run is repeated only if Wine's own server has exited.
-WINDOWS_TESTS = tests/programs/wine.sh -m pytest -q -n 2 -p no:cacheprovider $(T) $(ARGS)
 test-windows: T = @tests/programs/windows_tests.txt
 test-windows: $(VENV)/.test check-windows ## Test the Windows build of Python in Wine
-	@$(WINDOWS_TESTS) || { [ $$? = 75 ] && $(WINDOWS_TESTS); }
+	@tests/programs/wine.sh -m pytest -q -n 2 -p no:cacheprovider $(T) $(ARGS)
 
 check-windows: $(VENV)/.test ## Find calls that Windows lacks
 	@mkdir -p .mypy_cache/types && ln -sfn ../../compat-tests .mypy_cache/types/pykbroker_conformance
@@ -158,6 +163,12 @@ compat-reference: $(VENV)/.test ## Run the conformance suite against Apache Kafk
 
 compat-construct: $(VENV)/.test ## Run the conformance suite against pykbroker with pykbroker.codec=construct
 	@$(COMPAT) -q --construct $(ARGS)
+
+# A case that forgets to wait for a change fails here every time. The workers mostly wait for the delayed changes.
+compat-races: WORKERS = 10
+compat-races: T = compat-tests/cases
+compat-races: $(VENV)/.test ## Run the conformance cases, or those in T=PATH, against pykbroker with --races
+	@$(PYTEST) $(T) --races $(ARGS)
 
 # For example: make compat-installed ARGS="cluster kafka-4.4.0 --times 2"
 compat-installed: $(VENV)/.test ## Run the wheel's `pykbroker conformance HOST:PORT` against brokers with stock settings
@@ -237,9 +248,8 @@ faults: $(VENV)/.test ## Inject twelve kinds of fault into real processes
 
 # Kill, pause or isolate a random node of a three-voter cluster, FAULT_COUNT times in a row. SEED determines the choices.
 FAULT_COUNT ?= $(or $(TROUBLES),100)
-SEED ?= 1
 voter-faults: $(VENV)/.test ## Inject random faults into a cluster of three voters
-	@FAULT_COUNT=$(FAULT_COUNT) SEED=$(SEED) $(LONG) tests/processes/faults/test_random_voter_faults.py $(ARGS)
+	@FAULT_COUNT=$(FAULT_COUNT) $(LONG) tests/processes/faults/test_random_voter_faults.py $(ARGS)
 
 # The image needs root, buildah, debootstrap, kcat and Kerberos, and Keycloak needs Java 17 and Maven.
 test-deployment: T = tests/deployment/test_*.py tests/deployment/image.py tests/deployment/keycloak.py

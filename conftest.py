@@ -13,35 +13,36 @@ from pathlib import Path
 import pytest
 
 from tests import skips
-from tests.tiers import BY_VERSION, FAST, SLOW, tier_of_path, tier_of_test
+from tests.tiers import FAST, LONG, MARKER, SLOW, may_contain, with_tiers
 
 pytest_plugins = ["tests.environment", "tests.seeding"]
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
-        "--tier", choices=(FAST, SLOW), help="run only the tests of this tier; write it with `=`"
+        "--tier", choices=(FAST, SLOW, LONG), help="run only the tests of this tier; write it with `=`"
     )
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", MARKER)
     # Workers, and the pytest runs that tests start, must not inherit the variable.
     if os.environ.pop(skips.VARIABLE, ""):
         config.pluginmanager.register(skips.SkipCheck())
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Do not even import the folders of the other tier."""
+    """Do not even import the files of the other tiers."""
     tier = config.getoption("--tier")
-    return True if tier and tier_of_path(collection_path) not in (tier, BY_VERSION, None) else None
+    return True if tier and not may_contain(collection_path, tier) else None
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     if tier := config.getoption("--tier"):
         selected, others = [], []
-        for item in items:
-            (selected if tier_of_test(item) == tier else others).append(item)
+        for item, its_tier in with_tiers(items):
+            (selected if its_tier == tier else others).append(item)
         config.hook.pytest_deselected(items=others)
         items[:] = selected
 

@@ -65,8 +65,8 @@ def repeat_command(config: pytest.Config, test: str) -> str:
     python = sys.executable.removeprefix(f"{config.invocation_params.dir}{os.sep}")
     words += [python, "-m", "pytest", config.cwd_relative_nodeid(test)]
     for argument in map(str, config.invocation_params.args):
-        selects_files = argument in config.args or argument.startswith("@")
-        if not selects_files:
+        selects_tests = argument in config.args or argument.startswith(("@", "--tier="))
+        if not selects_tests:
             words.append(argument)
     if config.getoption("numprocesses", None):
         words.append("-n0")

@@ -1,24 +1,30 @@
-"""The tier of each test, which its folder decides. docs/development/test-suite.md describes the folders.
+"""The tier of each test, which its folder and the marker `slower` decide. See docs/development/test-suite.md.
 
-`make test` runs the fast tier, and `make test-slow` the slow one. Each test is in exactly one of them.
+`make test` runs the fast tier, `make test-slow` the slow one, and `make test-long` the long one. Each test is in exactly
+one of them.
 """
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from functools import cache
 from pathlib import Path
 
 import pytest
 
 from tests.support.paths import ROOT
 
-FAST, SLOW = "fast", "slow"
-BY_VERSION = "by version"
-"""A conformance case is fast in the newest request version that it covers, unless it is declared as slow."""
+FAST = "fast"
+SLOW = "slow"
+LONG = "long"
+NEXT_TIER = {FAST: SLOW, SLOW: LONG}
+
+MARKER = "slower(keep=0): move a test to the next tier, except for its first `keep` parameter sets"
 
 FOLDERS = {
     "tests/unit": FAST,
     "tests/smoke": FAST,
-    "compat-tests/cases": BY_VERSION,
     "tests/exhaustive": SLOW,
     "tests/simulated_clusters": SLOW,
     "tests/embedded": SLOW,
@@ -29,23 +35,43 @@ FOLDERS = {
     "tests/repository": SLOW,
     "tests/conformance_suite": SLOW,
     "tests/program_tests": SLOW,
+    "compat-tests/cases": SLOW,
     "compat-tests/clients": SLOW,
 }
 
 
+@cache
 def tier_of_path(path: Path) -> str | None:
     """Return the entry of `FOLDERS` that applies to a file or folder of this checkout, if there is one."""
     return FOLDERS.get("/".join(path.parts[len(ROOT.parts) :][:2]))
 
 
-def tier_of_test(item: pytest.Item) -> str:
-    """Return FAST or SLOW, or raise pytest.UsageError if the test is in no tier."""
-    tier = tier_of_path(item.path)
-    if tier is None:
-        raise pytest.UsageError(
-            f"{item.nodeid} is in no tier: move it into a folder that tests/tiers.py lists"
-        )
-    if tier == BY_VERSION:
-        check = item.callspec.params["check"]
-        return FAST if check.is_newest and not check.case.slow else SLOW
-    return tier
+def may_contain(path: Path, tier: str) -> bool:
+    """Return whether pytest has to collect a file or folder to find the tests of a tier."""
+    own_tier = tier_of_path(path)
+    if own_tier in (tier, None):
+        return True
+    if NEXT_TIER[own_tier] != tier:
+        return False
+    return path.suffix != ".py" or b"mark.slower" in path.read_bytes()
+
+
+def with_tiers(items: Iterable[pytest.Item]) -> Iterator[tuple[pytest.Item, str]]:
+    """Yield each test with its tier, or raise pytest.UsageError if one is in no tier."""
+    parameter_sets: Counter[str] = Counter()
+    for item in items:
+        tier = tier_of_path(item.path)
+        if tier is None:
+            raise pytest.UsageError(
+                f"{item.nodeid} is in no tier: move it into a folder that tests/tiers.py lists"
+            )
+        if marker := item.get_closest_marker("slower"):
+            if not may_contain(item.path, NEXT_TIER[tier]):
+                raise pytest.UsageError(
+                    f"{item.nodeid} is in no tier: write `pytest.mark.slower` in its own file"
+                )
+            function = item.nodeid.partition("[")[0]
+            parameter_sets[function] += 1
+            if parameter_sets[function] > marker.kwargs.get("keep", 0):
+                tier = NEXT_TIER[tier]
+        yield item, tier

@@ -154,6 +154,7 @@ def our_result(case: list[str]) -> Any:
     return [[each.type, each.path, each.detail] for each in reader.incompatibilities(writers[0])]
 
 
+@pytest.mark.slower
 def test_texts_and_incompatibilities_match_the_java_library() -> None:
     generator = SchemaGenerator(seeded_random(1))
     cases = [[text] for text in EDGE_CASES]

@@ -66,6 +66,7 @@ class Worker:
         self._thread.join()
 
 
+@pytest.mark.slower
 def test_broker_survives_the_loss_of_each_ensemble_member(tmp_path: Path) -> None:
     ensemble = ZooKeeperEnsemble(tmp_path / "zookeeper")
     broker = ServerProcess(tmp_path / "broker")

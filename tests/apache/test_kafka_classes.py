@@ -111,6 +111,7 @@ def run_in_kafka(release: str, jobs: list[dict[str, Any]]) -> list[dict[str, Any
         pytest.skip(str(reason))
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize("release", [CURRENT, OLD])
 def test_kafka_reads_the_same_values_and_writes_the_same_bytes(release: str) -> None:
     wanted = cases(release)
@@ -119,11 +120,13 @@ def test_kafka_reads_the_same_values_and_writes_the_same_bytes(release: str) -> 
     assert wrong[:5] == []
 
 
+@pytest.mark.slower
 def test_every_defined_version_is_compared() -> None:
     compared = {(case.defined.name, case.defined.version) for release in EXCLUDED for case in cases(release)}
     assert compared == {(each.name, each.version) for release in EXCLUDED for each in defined(release)}
 
 
+@pytest.mark.slower
 def test_comparison_detects_differences() -> None:
     (each,) = (each for each in defined(CURRENT) if (each.name, each.version) == ("FetchRequest", 12))
     right = FetchRequest(max_wait_ms=5, topics=[FetchTopic(topic="t")])
@@ -144,6 +147,7 @@ def test_comparison_detects_differences() -> None:
     assert "missing" in results[-1]
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize("release", [CURRENT, OLD])
 def test_definition_tables_match_the_jars(release: str) -> None:
     try:
@@ -157,6 +161,7 @@ def test_definition_tables_match_the_jars(release: str) -> None:
     assert json.loads(text)["messages"] == theirs
 
 
+@pytest.mark.slower
 def test_scripts_name_exception_classes_that_kafka_has() -> None:
     try:
         (jar,) = jars(f"kafka-{CURRENT}").glob("kafka-clients-*")

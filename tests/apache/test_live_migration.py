@@ -196,6 +196,7 @@ def read_all(servers: str) -> list[list[int]]:
     return found
 
 
+@pytest.mark.slower
 @pytest.mark.timeout(600)
 def test_live_cluster_migrates_from_kafka_and_back(tmp_path: Path) -> None:
     try:

@@ -93,6 +93,7 @@ def check_failover_from_pykbroker(
     eventually(lambda: leader_and_isr(addresses[THEIRS], topic)[1] == {OURS, THEIRS})
 
 
+@pytest.mark.slower
 @pytest.mark.timeout(400)
 def test_leadership_moves_away_from_a_failed_disk(tmp_path: Path) -> None:
     zookeeper = start_zookeeper(tmp_path)
@@ -135,6 +136,7 @@ async def wait_for_sessions_to_expire(zookeeper: ServerProcess) -> None:
             await changed.wait()
 
 
+@pytest.mark.slower
 @pytest.mark.timeout(400)
 def test_kafka_broker_with_erased_disks_is_not_elected(tmp_path: Path) -> None:
     """Both replicas were offline, and the empty one returns first."""

@@ -42,6 +42,7 @@ class Writer:
                 self._tried += 1
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize("kinds", ["ours ours ours", *MIXED])
 async def test_no_acknowledged_write_is_lost_when_each_server_is_killed_in_turn(
     kinds: str, tmp_path: Path

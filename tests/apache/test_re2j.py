@@ -93,6 +93,7 @@ def random_texts(random: Random) -> list[str]:
     return ["".join(random.choices(ALPHABET, k=random.randint(1, 5))) for _ in range(20)]
 
 
+@pytest.mark.slower
 def test_generated_expressions_match_the_same_texts() -> None:
     random = seeded_random(1)
     jobs = [[random_expression(random, 2), *SHORT_TEXTS, *random_texts(random)] for _ in range(ROUNDS)]
@@ -101,6 +102,7 @@ def test_generated_expressions_match_the_same_texts() -> None:
     assert len(selective) > ROUNDS / 2
 
 
+@pytest.mark.slower
 def test_random_syntax_is_valid_in_the_same_cases() -> None:
     random = seeded_random(2)
     jobs = []
@@ -112,6 +114,7 @@ def test_random_syntax_is_valid_in_the_same_cases() -> None:
     assert len(jobs) / 5 < results.count(None) < len(jobs) * 4 / 5
 
 
+@pytest.mark.slower
 def test_named_classes_have_the_same_members() -> None:
     classes = [rf"\p{{{name}}}" for name in sorted(UNICODE_CLASSES)]
     classes += [f"[{name}]" for name in POSIX_CLASSES]
@@ -122,12 +125,14 @@ def test_named_classes_have_the_same_members() -> None:
     assert None not in compare(jobs)
 
 
+@pytest.mark.slower
 def test_the_same_letters_differ_only_in_case() -> None:
     letters = {*RARE_CASE_VARIANTS, *"aiIıİéǄǅǆ"}  # noqa: RUF001
     letters |= {variant for each in letters for variant in each.casefold() + each.casefold().upper()}
     compare([[f"(?i)[{letter}]", *sorted(letters)] for letter in sorted(letters)])
 
 
+@pytest.mark.slower
 def test_large_expressions_are_valid() -> None:
     names = ["eu.shop.orders", "orders.t0499.eu", "orders.t9999.eu"]
     expressions = [

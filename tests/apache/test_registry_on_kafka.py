@@ -15,6 +15,7 @@ from tests.support.registry.rest_client import register, send
 from tests.support.waiting import eventually
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize("version", VERSIONS)
 def test_concurrent_leaders_assign_no_id_twice_on_apache_kafka(version: str, tmp_path: Path) -> None:
     with VERSIONS[version](tmp_path) as kafka, ExitStack() as stack:

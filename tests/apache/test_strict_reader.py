@@ -86,6 +86,7 @@ READERS: dict[str, Callable[[list[bytes]], list[str]]] = {
 }
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize("client", CLIENTS)
 def test_client_agrees_with_the_strict_reader(client: str) -> None:
     samples = {name: each for name, each in SAMPLES.items() if each.failing_client in (None, client)}

@@ -69,6 +69,7 @@ def read_committed(bootstrap: str) -> list[str]:
     return found
 
 
+@pytest.mark.slower
 @pytest.mark.timeout(240)
 def test_transaction_state_survives_a_move_to_kafka_and_back(tmp_path: Path) -> None:
     zookeeper = start_zookeeper(tmp_path)

@@ -53,6 +53,7 @@ async def connected(server: ZooKeeperServer, chroot: str = "") -> AsyncIterator[
             nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize("store_check", CHECKS, ids=lambda check: check.__name__)
 async def test_client_passes_the_store_contract_on_apache_zookeeper(
     server: ZooKeeperServer, store_check: StoreCheck
@@ -64,6 +65,7 @@ async def test_client_passes_the_store_contract_on_apache_zookeeper(
         await store_check(store, "/root")
 
 
+@pytest.mark.slower
 async def test_data_directory_moves_from_apache_zookeeper_and_back(tmp_path: Path) -> None:
     theirs = ZooKeeperServer(tmp_path / "apache", "3.9.3")
     data = tmp_path / "apache" / "data"
@@ -93,6 +95,7 @@ async def test_data_directory_moves_from_apache_zookeeper_and_back(tmp_path: Pat
         theirs.close()
 
 
+@pytest.mark.slower
 async def test_copy_metadata_moves_a_cluster_between_apache_servers(tmp_path: Path) -> None:
     """The first copy goes to a running server, and the second into the directory of a stopped one."""
     first, second = (ZooKeeperServer(tmp_path / name, "3.9.3") for name in ("first", "second"))
@@ -137,6 +140,7 @@ class PykbrokerZooKeeper(ServerProcess):
         self.kill()
 
 
+@pytest.mark.slower
 def test_apache_kafka_runs_on_our_server_and_pykbroker_takes_over_its_cluster(tmp_path: Path) -> None:
     ours = PykbrokerZooKeeper(tmp_path / "zookeeper", command="zookeeper")
     kafka = ApacheKafkaWithZooKeeper(tmp_path / "kafka", {"zookeeper.session.timeout.ms": "18000"})

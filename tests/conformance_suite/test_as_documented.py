@@ -32,12 +32,14 @@ def test_all_partitions(kafka):
 '''
 
 
+@pytest.mark.slower
 def test_classic_groups_run_without_an_option(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     selection = ["groups/test_heartbeat.py", "-k", "generation or empty_group", "--workers=1"]
     assert as_documented.main(["--times=2", f"--reports={tmp_path}", "--", *selection]) == 0
     assert capfd.readouterr().out.count("Passing areas: groups.") == 2
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize(("needs", "code"), [("()", 1), ("(ClusterChanges(),)", 0)])
 def test_undeclared_cluster_change_fails_ci(tmp_path: Path, needs: str, code: int) -> None:
     file = tmp_path / "test_election.py"

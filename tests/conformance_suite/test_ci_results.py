@@ -23,6 +23,7 @@ CASES = (
 )
 
 
+@pytest.mark.slower
 def test_failed_step_is_reported_once_and_a_written_file_makes_the_run_pass(tmp_path: Path) -> None:
     def run(*options: str) -> subprocess.CompletedProcess[str]:
         command = [sys.executable, "-m", "pykbroker", "conformance", broker.bootstrap_servers, *CASES]

@@ -104,6 +104,7 @@ def test_each_node_gets_its_id_and_the_ports_of_all(tmp_path: Path) -> None:
     assert len({*data}) == 3
 
 
+@pytest.mark.slower
 @pytest.mark.skipif(sys.platform == "win32", reason="the example is a shell script")
 def test_example_script_starts_a_cluster() -> None:
     script = ROOT / "compat-tests" / "examples" / "start-pykbroker.sh"

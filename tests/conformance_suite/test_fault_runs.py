@@ -49,6 +49,7 @@ def conformance(folder: Path, *arguments: str) -> subprocess.CompletedProcess[st
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
 
 
+@pytest.mark.slower
 def test_pykbroker_passes_and_its_history_can_be_checked_again(tmp_path: Path) -> None:
     run = conformance(tmp_path, "--faults", "--start", BROKER, "--minutes", "0", "--seed", "1")
     assert run.returncode == 0, run.stdout + run.stderr

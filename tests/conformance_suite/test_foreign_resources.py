@@ -119,6 +119,7 @@ def run_suite(broker: Broker, *arguments: str) -> int:
     return int(passed[1].replace(",", ""))
 
 
+@pytest.mark.slower
 @pytest.mark.timeout(1500)
 def test_whole_suite_leaves_the_cluster_unchanged(broker: Broker, kafka: Kafka) -> None:
     before = state_of(broker, kafka)

@@ -55,6 +55,7 @@ def test_page_is_current() -> None:
     assert (ROOT / "docs" / "generated" / "conformance-inventory.md").read_text() == page.page()
 
 
+@pytest.mark.slower
 def test_measurement_credits_only_what_a_case_checks(tmp_path: Path) -> None:
     """The case checks the error of an unknown topic. It reads the response's base_offset too, but accepts any."""
     case, measured = tmp_path / "cases" / "test_it.py", tmp_path / "measured.json"

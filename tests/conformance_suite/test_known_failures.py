@@ -36,6 +36,7 @@ def test_prefix_of_the_reason_decides_how_a_check_runs(reason: str, strict: bool
     assert [(each.kwargs["strict"], each.kwargs["run"]) for each in marks] == [(strict, run)]
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("options", [["--workers=1"], ["--workers=2", "--quick"]], ids=" ".join)
 def test_line_that_matches_no_check_is_reported(tmp_path: Path, options: list[str]) -> None:
     file = "cases/behaviour/groups/test_offset_commit.py"

@@ -137,6 +137,7 @@ def run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
     return folder, done.stdout
 
 
+@pytest.mark.slower
 def test_terminal_summary_counts(run: tuple[Path, str]) -> None:
     assert SUMMARY in run[1]
     assert re.search(

@@ -16,6 +16,7 @@ CASES = [
 ]
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("options", ["--data-dir fixed", "--data-dir fixed --set broker.rack={data}"])
 def test_cases_for_a_new_broker_are_skipped(options, tmp_path) -> None:
     command = f"{quote_argument(sys.executable)} -m pykbroker serve --listen 127.0.0.1:{{port}} {options}"

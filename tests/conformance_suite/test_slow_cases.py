@@ -26,6 +26,7 @@ def verdicts(tmp_path: Path, *arguments: str) -> dict[str, str]:
     return {each["id"].partition("::")[2].partition("[")[0]: each["verdict"] for each in checks}
 
 
+@pytest.mark.slower
 def test_suite_starts_a_broker_with_the_profile(tmp_path: Path) -> None:
     assert verdicts(tmp_path, "pytest", FILE, *SELECTION, "--report-json") == {
         WITH_PROFILE: "pass",

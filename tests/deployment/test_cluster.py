@@ -205,6 +205,7 @@ def stop_quorum_leader_with_slow_lookups(pods):
     pods.use_name_servers(NAME_SERVER)
 
 
+@pytest.mark.slower
 @pytest.mark.timeout(900)
 @isolated
 def test_cluster_survives_a_drain_slow_lookups_and_a_full_outage(tmp_path):

@@ -36,6 +36,7 @@ def without_quorum(settings: str) -> str:
     return re.sub(r"(?m)^(process\.roles|controller\.).*\n|,CONTROLLER://:9093", "", settings)
 
 
+@pytest.mark.slower
 def test_voters_are_added_removed_and_replaced(machines: Machines) -> None:
     start_cluster(machines, cluster_settings())
     machines.follow("quorum.md", "Replace a voter's disk")
@@ -58,6 +59,7 @@ def test_one_broker_is_backed_up_and_restored(machines: Machines, store: str) ->
     assert consumed_values(machines) == ["first"]
 
 
+@pytest.mark.slower
 def test_cluster_is_restored_from_its_newest_backup(machines: Machines) -> None:
     start_cluster(machines, cluster_settings())
     machines.run("a", f"pykbroker topic create deleted {BOOTSTRAP}")
@@ -77,6 +79,7 @@ def test_cluster_is_restored_from_its_newest_backup(machines: Machines) -> None:
     assert "The quorum has formed from backups" in machines.logs()
 
 
+@pytest.mark.slower
 def test_stray_logs_are_restored_on_every_broker(machines: Machines) -> None:
     start_cluster(machines, cluster_settings())
     machines.stop("a")
@@ -94,6 +97,7 @@ def test_stray_logs_are_restored_on_every_broker(machines: Machines) -> None:
     assert consumed_values(machines) == ["first", "second"]
 
 
+@pytest.mark.slower
 def test_cluster_moves_from_zookeeper_to_a_quorum(machines: Machines) -> None:
     machines.start("z", "zookeeper", "--listen", "z:2181", "--data-dir", "/var/lib/pykbroker/zk")
     start_cluster(machines, without_quorum(cluster_settings()) + "zookeeper.connect=z:2181/kafka\n")

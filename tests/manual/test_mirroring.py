@@ -147,6 +147,7 @@ def description(machines: Migration, cluster: str) -> tuple[str, list[list[str]]
     return machines.pykbroker("acl list", cluster), sorted(settings)
 
 
+@pytest.mark.slower
 def test_cluster_migrates_from_kraft_and_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     try:
         jars(ApacheKafka.artifact)

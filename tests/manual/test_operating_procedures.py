@@ -79,6 +79,7 @@ def damage_and_repair_replica(machines: Machines) -> None:
     assert segment.read_bytes() == intact
 
 
+@pytest.mark.slower
 def test_cluster_is_upgraded_operated_and_rolled_back(tmp_path: Path) -> None:
     lookup = subprocess.run(["git", "cat-file", "-e", PREVIOUS], cwd=DOCS, capture_output=True, check=False)
     if lookup.returncode:

@@ -199,10 +199,12 @@ def test_upgrade_is_tested_from_every_earlier_release() -> None:
     assert versions <= RELEASES.keys(), "add the commit of each release to docs/compatibility.md"
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.timeout(900)
 @needs_linux_tools
-@pytest.mark.parametrize("commit", RELEASES.values(), ids=RELEASES)
-def test_rolling_upgrade_and_rollback_lose_no_write(tmp_path: Path, commit: str) -> None:
+@pytest.mark.parametrize("version", list(reversed(RELEASES)))
+def test_rolling_upgrade_and_rollback_lose_no_write(tmp_path: Path, version: str) -> None:
+    commit = RELEASES[version]
     if subprocess.run(
         ["git", "cat-file", "-e", commit], cwd=DOCS, capture_output=True, check=False
     ).returncode:

@@ -40,6 +40,7 @@ def blocks(language: str) -> list[str]:
     return re.findall(rf"^```{language}\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("options", COMMANDS)
 def test_command_serves_a_round_trip(options: str, tmp_path: Path) -> None:
     port = str(free_port())

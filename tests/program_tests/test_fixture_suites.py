@@ -29,12 +29,14 @@ def python(*arguments):
     return subprocess.run([sys.executable, *arguments], cwd=ROOT, capture_output=True, text=True)
 
 
+@pytest.mark.slower
 def test_generated_suites_see_what_the_model_says():
     done = python("-m", "tests.programs.fixture_suites", "--suites", "100", "--seed", "1")
     assert done.returncode == 0, done.stdout + done.stderr
     assert done.stdout.splitlines()[-1].startswith("100 suites")
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize(
     ("scope", "kind", "thread", "function", "finding"),
     [

@@ -1,7 +1,7 @@
 """Every test is in exactly one tier, unit tests start no process or cluster, and CI skips only the listed tests."""
 
+import re
 import shutil
-import subprocess
 import sys
 
 import pytest
@@ -11,8 +11,6 @@ from tests.support.paths import ROOT
 from tests.tiers import tier_of_path
 
 pytest_plugins = ["pytester"]
-
-CASES = "compat-tests/cases/behaviour/metadata/test_metadata.py"
 
 
 @pytest.fixture
@@ -29,13 +27,6 @@ def checkout(pytester):
         (pytester.path / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / name, pytester.path / name)
     return pytester
-
-
-def collected(*arguments):
-    command = [sys.executable, "-m", "pytest", "-q", "--collect-only", *arguments]
-    return [
-        line for line in subprocess.check_output(command, cwd=ROOT, text=True).splitlines() if "::" in line
-    ]
 
 
 def test_every_test_file_is_in_a_tier():
@@ -56,17 +47,34 @@ def test_folders_of_unit_tests_mirror_the_source():
     ] == []
 
 
-def test_tiers_divide_the_versions_of_each_case():
-    everything, fast, slow = (
-        collected(CASES),
-        collected(CASES, "--tier=fast"),
-        collected(CASES, "--tier=slow"),
-    )
-    assert sorted(fast + slow) == sorted(everything)
-    assert {each.partition("[")[0] for each in fast} == {each.partition("[")[0] for each in everything}
-    assert any(each.endswith("[v0]") for each in slow)
+@pytest.mark.parametrize(
+    ("tier", "expected"),
+    [
+        ("fast", ["unit plain", "unit seeds[0]"]),
+        ("slow", ["processes plain", "processes seeds[0]", "unit marked", "unit seeds[1]"]),
+        ("long", ["processes marked", "processes seeds[1]"]),
+    ],
+)
+def test_marker_moves_a_test_to_the_next_tier(checkout, tier, expected):
+    source = """
+        import pytest
+
+        def test_plain(): pass
+
+        @pytest.mark.slower
+        def test_marked(): pass
+
+        @pytest.mark.slower(keep=1)
+        @pytest.mark.parametrize("seed", range(2))
+        def test_seeds(seed): pass
+    """
+    checkout.makepyfile(**{"tests/unit/test_unit": source, "tests/processes/test_processes": source})
+    result = checkout.runpytest_subprocess(f"--tier={tier}", "--collect-only", "-q")
+    found = re.findall(r"test_(\w+).py::test_(.+)", str(result.stdout))
+    assert [f"{folder} {name}" for folder, name in found] == expected
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("tier", ["fast", "slow"])
 def test_test_outside_the_tiers_stops_the_run(checkout, tier):
     checkout.makepyfile(**{"tests/new/test_one": "def test_one(): pass"})
@@ -114,6 +122,7 @@ def test_unit_test_with_a_process_or_a_cluster_fails(checkout):
     )
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("workers", ["-n0", "-n1"])
 @pytest.mark.parametrize(
     ("source", "is_listed"),

@@ -62,6 +62,7 @@ async def test_node_that_cannot_join_names_the_lookup(nodes, caplog):
         nodes.heal()
 
 
+@pytest.mark.slower(keep=2)
 @pytest.mark.parametrize("has_topic", [True, False])
 @pytest.mark.parametrize("moved", range(3))
 @on_voting_cluster(METRICS)

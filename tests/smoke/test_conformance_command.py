@@ -8,6 +8,21 @@ import sys
 
 from tests.support.processes.process import PYKBROKER
 
+SAMPLE = (
+    "metadata/test_api_versions.py",
+    "admin/test_delete_topics.py",
+    "records/test_produce_and_fetch.py",
+    "groups/test_offset_commit.py::test_any_offset",
+    "transactions/test_transactional_produce.py",
+)
+
+
+def test_broker_passes_a_sample_of_the_cases(shared_broker) -> None:
+    words = [*PYKBROKER, "conformance", shared_broker.bootstrap, "--quick", "--workers=1", *SAMPLE]
+    done = subprocess.run(words, capture_output=True, text=True)
+    assert "matches Apache Kafka" in done.stdout, done.stderr
+    assert done.returncode == 0, done.stdout
+
 
 def test_start_option_runs_a_restartable_broker() -> None:
     """The start command may be a shell script."""

@@ -68,6 +68,7 @@ def token_of_new_realm(name, keytab, offset="+0"):
     return bytes.fromhex(subprocess.check_output(command, cwd=ROOT, text=True))
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize(
     ("offset", "cause"),
     [("-2d", "Ticket expired"), ("-1h", "Clock skew too great"), ("+1h", "not yet valid")],

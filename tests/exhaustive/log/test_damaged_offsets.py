@@ -42,6 +42,7 @@ def recovered(disk, offset, wrong_offset, recovery_point):
     return Log.open(disk, PATH, "t", 0, SETTINGS, 0, recovery_point=recovery_point)
 
 
+@pytest.mark.slower(keep=10)
 @pytest.mark.parametrize("offsets", LAYOUTS, ids=str)
 def test_wrong_offset_of_a_flushed_batch_removes_no_batch(offsets):
     disk = killed_log(offsets)

@@ -267,6 +267,7 @@ class History:
         assert self.failing.disk.open_files == 0
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("part", range(3))
 def test_log_with_disk_errors_matches_a_log_without(part: int) -> None:
     failures = 0

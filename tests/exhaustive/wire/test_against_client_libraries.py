@@ -20,7 +20,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.seeds import seeded_random
+from tests.support.seeds import SEED
 from tests.support.wire.kafka_definitions import CURRENT, OLD, defined
 from tests.support.wire.message_samples import MESSAGES, random_object, versions
 from wire import schema
@@ -180,7 +180,7 @@ def test_kio_reads_the_same_values_and_writes_the_same_bytes() -> None:
     kio = pytest.importorskip("kio.serial")
     missing = set()
     for message in MESSAGES:
-        random = seeded_random(message.key)
+        random = Random(f"{SEED} {message.name}")
         for version in versions(message):
             cls = kio_class(message, version)
             if cls is None or (message.name, version) in NEW_IN_KAFKA_4_4:
@@ -222,7 +222,7 @@ def test_kafka_python_reads_the_same_values_and_writes_the_same_bytes() -> None:
     missing = set()
     for message in MESSAGES:
         cls = classes.get(message.name)
-        random = seeded_random(message.key)
+        random = Random(f"{SEED} {message.name}")
         for version in versions(message):
             if cls is None or not cls.min_version <= version <= cls.max_version:
                 missing.add((message.name, version))

@@ -22,6 +22,7 @@ def outcome(parse: Any, version: int, data: Any) -> Any:
         return WireError
 
 
+@pytest.mark.slower(keep=130)
 @every_message
 def test_generated_and_reference_parsers_agree_on_truncated_and_corrupted_input(
     message: Message, random: Random

@@ -31,6 +31,7 @@ pytestmark = pytest.mark.skipif(
 )
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("target", FRAMES)
 def test_mutated_frames_are_parsed_or_rejected(target: str) -> None:
     """The fuzzer runs in its own process, so that its memory can be measured. A failure prints how to reproduce it."""

@@ -117,6 +117,7 @@ class Process:
         return recovered
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("seed", range(8))
 def test_every_acknowledged_write_and_snapshot_is_recoverable(
     seed: int, monkeypatch: pytest.MonkeyPatch

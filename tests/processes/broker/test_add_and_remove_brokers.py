@@ -7,6 +7,8 @@ from collections import Counter
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from pykbroker_conformance.clients import drivers
 from pykbroker_conformance.clients.traffic import PARTITIONS, Traffic, started, wait_for_progress
 from pykbroker_conformance.frame import BrokerInfo, Kafka
@@ -54,6 +56,7 @@ def rebalance(kafka: Kafka, brokers: list[int]) -> Counter[int]:
     return Counter(broker for row in replicas(kafka).values() for broker in row.replica_nodes)
 
 
+@pytest.mark.slower
 def test_clients_lose_nothing_when_brokers_are_added_and_removed(tmp_path: Path) -> None:
     settings = {"offsets.topic.num.partitions": "3", "group.initial.rebalance.delay.ms": "0"}
     with PykbrokerCluster(tmp_path, settings) as cluster, contextlib.ExitStack() as stack:

@@ -45,6 +45,7 @@ def test_cluster_exits_if_a_broker_cannot_start(tmp_path: Path) -> None:
     assert "cannot start: num.partitions=x: not a whole number" in cluster.err
 
 
+@pytest.mark.slower
 def test_failed_broker_restart_is_retried_until_it_succeeds(tmp_path: Path) -> None:
     """The other brokers keep running meanwhile."""
     cluster = ServerProcess(tmp_path, "2", "--kill-one", command="cluster", stdin=subprocess.PIPE)

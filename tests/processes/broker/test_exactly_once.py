@@ -155,6 +155,7 @@ def read_output(bootstrap: str) -> list[int]:
             found.append(int(message.value() or b""))
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.timeout(0 if MESSAGES > 10_000 else 240)
 @pytest.mark.parametrize(
     ("brokers", "copier"),

@@ -7,6 +7,7 @@ import re
 from contextlib import ExitStack, closing
 from pathlib import Path
 
+import pytest
 from confluent_kafka import Producer
 
 from pykbroker.config.jaas import KERBEROS_MODULE
@@ -58,6 +59,7 @@ def write(producer):
     return message.offset()
 
 
+@pytest.mark.slower
 def test_no_write_fails_through_two_ticket_lifetimes_and_a_rotation(tmp_path):
     with closing(Kdc("NODES.TEST", LIFETIME_S)) as kdc, ExitStack() as stack:
         keytab = kdc.add_service("nodes", PRINCIPAL)

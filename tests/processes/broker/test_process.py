@@ -16,6 +16,7 @@ from tests.support.processes.process import ServerProcess
 NEEDS_SIGNALS = pytest.mark.skipif(sys.platform == "win32", reason="Windows cannot send signals to a process")
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize(
     ("name", "exit_code"),
     [

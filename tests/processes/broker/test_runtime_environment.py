@@ -78,6 +78,7 @@ def test_ready_descriptor_may_be_a_broken_pipe_but_not_closed() -> None:
         report_ready(writer, "localhost:9092")  # The first call closed it.
 
 
+@pytest.mark.slower(keep=3)
 @pytest.mark.skipif(not os.path.exists("/dev/full"), reason="needs /dev/full")
 @pytest.mark.parametrize(
     ("command", "streams", "code"),

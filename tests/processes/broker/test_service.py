@@ -133,6 +133,7 @@ def volume() -> Iterator[Path]:
         yield Path(directory)
 
 
+@pytest.mark.slower(keep=1)
 @as_root
 @pytest.mark.parametrize(
     "arguments",

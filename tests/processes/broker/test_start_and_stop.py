@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
 import trio
 
 from pykbroker.machine.files import DiskFiles
@@ -42,6 +43,7 @@ def test_unreadable_partition_and_unknown_directories_do_not_affect_other_partit
         assert client.fetch("bad").high_watermark == 1
 
 
+@pytest.mark.slower
 def test_startup_on_a_full_disk_exits_without_a_traceback(own_broker: ServerProcess) -> None:
     """The file size limit rises in steps, so that each write to the metadata log is the first to fail once."""
     own_broker.start()

@@ -87,6 +87,7 @@ def test_secured_cluster_survives_the_loss_of_each_kind_of_node(tmp_path: Path) 
             node.kill()
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize(("roles", "is_secured"), [("controller", True), ("broker,controller", False)])
 def test_broker_joins_a_single_voter(tmp_path: Path, roles: str, is_secured: bool) -> None:
     voter, broker = create_nodes(

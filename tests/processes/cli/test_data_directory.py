@@ -39,6 +39,7 @@ def create_files(folder: Path, names: list[str]) -> None:
         (folder / name).touch()
 
 
+@pytest.mark.slower(keep=2)
 @pytest.mark.parametrize(
     ("arguments", "name"),
     [

@@ -30,9 +30,11 @@ print(producer.send("orders", b"a book").get(60).offset, os.environ["PYKBROKER_K
 
 def test_run_gives_the_command_a_ticket_and_removes_the_realm(tmp_path):
     options = "--kerberos", "--brokers", "2"
-    offset, folder = check_output(
-        tmp_path, *PYKBROKER, "run", *options, "--", sys.executable, "-c", PRODUCER
-    ).split()
+    offset, folder = (
+        check_output(tmp_path, *PYKBROKER, "run", *options, "--", sys.executable, "-c", PRODUCER)
+        .strip()
+        .split(maxsplit=1)
+    )
     assert offset == "0"
     eventually(lambda: not Path(folder).exists())
 
@@ -42,7 +44,7 @@ def test_java_client_authenticates_as_the_second_user(tmp_path):
         java = java_command(jars(ApacheKafka.artifact), QUICK_START, "org.apache.kafka.tools.TopicCommand")
     except Unavailable as reason:
         pytest.skip(f"without the Java client: {reason}")
-    script = '"$@" --bootstrap-server $KAFKA_BOOTSTRAP_SERVERS --command-config $PYKBROKER_KERBEROS_DIR/bob.properties'
+    script = '"$@" --bootstrap-server $KAFKA_BOOTSTRAP_SERVERS --command-config "$PYKBROKER_KERBEROS_DIR/bob.properties"'
     acls = "--set=authorizer.class.name=kafka.security.authorizer.AclAuthorizer", "--set=super.users=User:bob"
     command = "sh", "-c", script, "sh", *java, "--create", "--topic", "orders"
     assert "Created topic" in check_output(

@@ -167,6 +167,7 @@ def test_no_process_outlives_run(is_killed: bool) -> None:
         assert process.stdout.read() == ""  # the pipe ends when the last process that has it does
 
 
+@pytest.mark.slower(keep=1)
 @posix_only
 @pytest.mark.parametrize("name", ["SIGTERM", "SIGINT", "SIGHUP"])
 def test_signal_reaches_the_command_while_the_broker_still_runs(name: str) -> None:

@@ -10,6 +10,7 @@ from tests.processes.docker.api_sequences import Engine, Generator
 from tests.processes.docker.docker_answers import RECORDING, SEEDS, observations
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize("seeds", [SEEDS[:16], SEEDS[16:]])
 def test_sequences_have_dockers_results(session: Session, seeds: range) -> None:
     recorded = json.loads(gzip.decompress(RECORDING.read_bytes()))

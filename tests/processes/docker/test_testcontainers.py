@@ -7,6 +7,7 @@ import pytest
 from tests.support.run.client_programs import java, run
 
 
+@pytest.mark.slower
 @pytest.mark.timeout(900)
 def test_java_modules_start_unchanged(certificates: Path) -> None:
     passed, errors = run(*java("java", "Latest"), certificates)

@@ -29,10 +29,10 @@ from tests.support.processes.faults import FAULTS, Victim
 from tests.support.processes.probes import METADATA, MetadataProbe, ProduceProbe, Progress
 from tests.support.processes.socket_client import SocketClient
 from tests.support.processes.workload import RecordingConsumer, RecordingProducer, read_partitions, violations
+from tests.support.seeds import seeded_random
 from tests.support.waiting import eventually
 
 FAULT_COUNT = int(os.environ.get("FAULT_COUNT", "0"))
-SEED = int(os.environ.get("SEED", "1"))
 DEFAULT_CASES = [("killed", False)]
 """This case does not wait for a session to expire."""
 NODE_FAULTS = (
@@ -138,6 +138,7 @@ def inject_fault(
     ]
 
 
+@pytest.mark.slower
 @pytest.mark.timeout(0 if FAULT_COUNT else 240)
 def test_random_voter_faults_lose_nothing_and_stall_briefly(tmp_path: Path) -> None:
     with ExitStack() as stack:
@@ -175,7 +176,7 @@ def test_random_voter_faults_lose_nothing_and_stall_briefly(tmp_path: Path) -> N
                     lambda: consumer.committed and not producer.stalled_partitions([0] * PARTITIONS),
                     what="all clients to make progress",
                 )
-                for name, fault, is_long in choose_faults(random.Random(SEED)):
+                for name, fault, is_long in choose_faults(seeded_random(1)):
                     late += inject_fault(cluster, progress, name, fault, is_long)
             stored = [*read_partitions(cluster.bootstrap, "t", PARTITIONS)]
             ends = {index: records[-1][0] + 1 for index, records in enumerate(stored)}

@@ -86,6 +86,7 @@ def test_borrowed_anonymous_volume_stays(upstream: Session, direct: DockerClient
     assert names(upstream) == FOREIGN | {volume}
 
 
+@pytest.mark.slower(keep=8)
 @pytest.mark.parametrize(
     ("filters", "removed"),
     [

@@ -39,6 +39,7 @@ def registries(broker: Broker, count: int, work_dir: Path) -> Iterator[list[Regi
         yield instances
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize("writers", [100, 1000])
 def test_failover_loses_no_schema_and_assigns_no_id_twice(
     kafka_broker: Broker, writers: int, tmp_path: Path

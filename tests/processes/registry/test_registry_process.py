@@ -56,6 +56,7 @@ def basic(credentials: str) -> str:
     return f"Basic {b64encode(credentials.encode()).decode()}"
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("command", ["serve", "cluster"])
 def test_registry_listens_when_the_broker_is_ready_and_exits_with_it(command: str, tmp_path: Path) -> None:
     port = free_port()

@@ -229,6 +229,7 @@ def test_comment_after_a_setting_is_rejected(tmp_path: Path) -> None:
         settings_of(cast("pytest.Config", config))
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("name", ["kafka_broker", "kafka_cluster", "kafka_session_broker", "kafka_topic"])
 def test_own_fixture_with_one_of_our_names_is_left_alone(pytester, name):
     pytester.makepyfile(f"""

@@ -301,6 +301,7 @@ def test_looks_up(kafka_broker):
 """
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("option", ["kafka_emulate=", "kafka_emulate=4.4"])
 def test_failure_report_explains_a_topic_that_was_only_looked_up(pytester, option):
     result = run(pytester, AUTO_CREATION, option)
@@ -320,6 +321,7 @@ def test_address(kafka_broker, number):
 """
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("workers", ["-n0", "-n2"])
 def test_address_is_exported_before_conftest(pytester, workers):
     """Each process creates the topic, which would fail on the broker of another."""
@@ -330,6 +332,7 @@ def test_address_is_exported_before_conftest(pytester, workers):
     result.assert_outcomes(passed=4)
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize(
     ("options", "message"),
     [

@@ -195,6 +195,7 @@ def test_order_arrives_once(received, kafka_broker, number):
 """
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize(
     "consumer", ["confluent classic", "confluent consumer", "kafka_python classic", "aiokafka classic"]
 )

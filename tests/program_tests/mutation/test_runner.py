@@ -33,6 +33,7 @@ print(failure and failure.test)
 """
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize(
     ("mutated", "detected_by"), [("value + 2", "test_second.py::test_three"), ("2 * value", "None")]
 )

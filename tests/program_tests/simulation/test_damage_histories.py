@@ -8,6 +8,7 @@ from pykbroker.core.cluster.image import ClusterImage
 from tests.programs.simulation.damage.history import outcome
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("seed", range(1, 14))
 def test_history_passes(seed):
     assert outcome(seed).failure is None

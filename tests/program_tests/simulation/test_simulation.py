@@ -8,6 +8,8 @@ import subprocess
 import sys
 from dataclasses import replace
 
+import pytest
+
 from tests.programs.simulation.__main__ import command_for, options
 from tests.programs.simulation.fault_kinds import KINDS
 from tests.programs.simulation.plans import plan_of
@@ -30,12 +32,14 @@ def start_simulation(
     )
 
 
+@pytest.mark.slower
 def test_first_seeds_pass() -> None:
     with start_simulation("--seeds", "1-3", "--jobs", "1") as process:
         out, err = process.communicate()
     assert process.returncode == 0, out + err
 
 
+@pytest.mark.slower
 def test_seed_is_deterministic() -> None:
     """A run depends neither on memory addresses, nor on string hashes, nor on the seeds that ran before it.
 

@@ -123,6 +123,7 @@ def is_shared_by_all_logs(path: str) -> bool:
     return path.count("/") == 3 or path.startswith("/data/zk")
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("clean", [True, False])
 @pytest.mark.parametrize("damage", DAMAGES)
 def test_damaged_file_does_not_affect_other_partitions(damage: str, clean: bool) -> None:

@@ -62,6 +62,7 @@ def reserves(cluster):
     ]
 
 
+@pytest.mark.slower(keep=6)
 @pytest.mark.parametrize("acks", [-1, 1])
 @pytest.mark.parametrize("segment_bytes", [SMALL_SEGMENT_BYTES, LARGE_SEGMENT_BYTES])
 @pytest.mark.parametrize("means", MEANS)
@@ -104,6 +105,7 @@ async def test_leader_that_does_not_know_its_high_watermark_frees_the_disks(worl
         await assert_writes_resume(cluster, 20)
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize("is_killed", [False, True])
 @pytest.mark.parametrize("layout", ["single", "voters"])
 @in_world(delay_s=0.001, within_s=2000)

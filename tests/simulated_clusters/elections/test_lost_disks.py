@@ -164,6 +164,7 @@ async def test_manually_deleted_log_is_replicated_again(cluster: Cluster) -> Non
     assert await cluster.consume("t") == VALUES
 
 
+@pytest.mark.slower(keep=4)
 @pytest.mark.parametrize("removed", ["/t-0/", "/t-0/0"])
 @pytest.mark.parametrize("victim", [0, 1, 2])
 @pytest.mark.parametrize(("age_s", "away_s"), [(0, 10), (10, 100)])

@@ -23,6 +23,7 @@ async def write_through(nodes: VotingCluster, healthy: list[int], topic: str) ->
         await trio.sleep(0.1)
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("faulty", IDS)
 @pytest.mark.parametrize("direction", ["send", "receive"])
 @on_voting_cluster()

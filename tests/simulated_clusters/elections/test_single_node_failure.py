@@ -87,6 +87,7 @@ async def inject_and_recover(cluster: Cluster, fault: str, victim: int, rng: ran
         await cluster.start(victim)
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("seed", range(8))
 def test_writes_resume_promptly_after_any_single_node_fault(seed: int) -> None:
     rng = seeded_random(seed)

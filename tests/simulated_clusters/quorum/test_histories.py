@@ -13,6 +13,7 @@ FIRST, _, LAST = os.environ.get("SEEDS", "1-16").partition("-")
 SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_history_keeps_the_invariants(seed: int) -> None:
     assert run(derived_seed(seed)).acknowledged

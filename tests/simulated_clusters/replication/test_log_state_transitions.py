@@ -162,6 +162,7 @@ async def reassign(log: LogWithState) -> None:
     await log.wait_for_isr(0)
 
 
+@pytest.mark.slower(keep=3)
 @pytest.mark.parametrize("segment_ms", [10**15, 1], ids=["one segment", "many segments"])
 @pytest.mark.parametrize(
     "transition",

@@ -52,6 +52,7 @@ async def partitions_after_restart(world: MemoryWorld) -> int:
         return len(topics["t"].partitions) if "t" in topics else 0
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("power_cut", [False, True])
 @pytest.mark.parametrize("api", ["CreateTopics", "DeleteTopics"])
 def test_topic_exists_completely_or_not_at_all_after_a_crash(api: str, power_cut: bool) -> None:

@@ -68,6 +68,7 @@ def crashed_disks(topic: str, power_cut: bool) -> tuple[list[MemoryDisk], str]:
     return world.run(main)
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("power_cut", [False, True])
 @pytest.mark.parametrize("topic", ["t", "t" * 249], ids=["short name", "long name"])
 def test_log_is_complete_and_in_one_directory_after_a_crash(topic: str, power_cut: bool) -> None:

@@ -118,6 +118,7 @@ async def check_newest_state(cluster: Cluster) -> None:
     assert await cluster.consume("recreated") == [b"new"]
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("order", [*permutations(IDS), None], ids=str)
 @on_cluster(AUTHORIZER | UNLIMITED_RETENTION)
 async def test_newest_copy_wins_in_any_order(cluster: Cluster, order: tuple[int, ...] | None) -> None:
@@ -154,6 +155,7 @@ async def test_changes_during_the_recovery_outlast_later_reports(
         ]
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("with_metadata", [(), (0,), (0, 1), IDS], ids=str)
 @on_voting_cluster(AUTHORIZER)
 async def test_newest_backup_of_the_voters_wins(nodes: VotingCluster, with_metadata: tuple[int, ...]) -> None:
@@ -245,6 +247,7 @@ async def test_newest_copy_does_not_delete_a_topic_that_its_broker_had_not_loade
     assert await cluster.consume("t") == [b"a"]
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("order", [(0, 1, 2), (2, 1, 0)], ids=str)
 @pytest.mark.parametrize("has_metadata", [True, False])
 @on_voting_cluster()

@@ -98,6 +98,7 @@ async def read_paths(store: ClientStore) -> list[str]:
     return [path for path, (data, _) in (await tree(store)).items() if data and "untouched" not in path]
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("damage", MALFORMED_DATA)
 @on_cluster()
 async def test_running_cluster_tolerates_malformed_znodes(cluster: Cluster, damage: str) -> None:
@@ -114,6 +115,7 @@ async def test_running_cluster_tolerates_malformed_znodes(cluster: Cluster, dama
             assert await cluster.consume("t") == [b"a"], path
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("damage", ["garbage", "other ranges"])
 @on_cluster()
 async def test_brokers_start_with_a_malformed_znode(cluster: Cluster, damage: str) -> None:

@@ -506,6 +506,7 @@ async def test_sessions_from_a_backup_do_not_count_as_live_brokers(cluster: Clus
         await cluster.wait_until_in_sync(each)
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("order", [(0, 1, 2), (2, 0, 1), (0, 2, 1)])
 @on_cluster(UNLIMITED_RETENTION)
 async def test_recovery_does_not_wait_for_a_broker_with_an_empty_disk(

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
+import pytest
 import trio
 
 from pykbroker.testing.simulated.client import Client
@@ -67,6 +68,7 @@ async def observe_clients(cluster: Cluster, partitions: int) -> AsyncIterator[se
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slower
 @on_cluster(delay_s=0.001)
 async def test_clients_are_unaffected_when_all_sessions_expire(cluster: Cluster) -> None:
     await cluster.create_topic("t", 3)

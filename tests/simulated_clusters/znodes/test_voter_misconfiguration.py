@@ -26,6 +26,7 @@ async def start_failing(nodes: VotingCluster, node: int, message: str) -> None:
         await nodes.new_broker(node).run(lambda: None)
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("keeps_logs", [True, False], ids=["whole volume", "metadata only"])
 @on_voting_cluster()
 async def test_volume_of_another_cluster_is_rejected(

@@ -174,6 +174,7 @@ async def test_metadata_lost_on_all_nodes_is_recovered_from_the_logs(nodes: Clus
     assert await nodes.consume("t") == [b"a"]
 
 
+@pytest.mark.slower(keep=1)
 @on_voting_cluster()
 @pytest.mark.parametrize("empty", IDS)
 async def test_cluster_id_setting_recovers_from_losing_all_metadata_and_one_nodes_logs(
@@ -243,6 +244,7 @@ async def test_former_voter_starts_standalone_only_after_recover(nodes: Cluster)
         assert "t" in broker.metadata.image.topics
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("victim", IDS)
 @on_voting_cluster()
 async def test_clock_jump_on_any_node_expires_no_records(nodes: Cluster, victim: int) -> None:

@@ -244,6 +244,7 @@ def test_authorized_operations_come_from_the_authorizer() -> None:
     run_with_faults(main, authorizer)
 
 
+@pytest.mark.slower
 def test_large_request_is_split_into_allowed_and_denied_topics() -> None:
     """A request this large is authorized in a worker thread."""
 

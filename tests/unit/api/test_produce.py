@@ -466,6 +466,7 @@ def test_duplicate_batch_also_waits_for_replication(broker: StorageBroker) -> No
     assert broker.partition().log_end_offset == 1
 
 
+@pytest.mark.slower
 async def test_slow_validation_runs_off_the_event_loop(broker: StorageBroker) -> None:
     """The request has a batch with many records, a compressed one, a plain one and a corrupt one."""
     broker.set_topics(topic("t"), topic("u", config={"cleanup.policy": "compact"}), topic("v"), topic("w"))
@@ -529,6 +530,7 @@ def test_large_batch_that_cannot_be_appended_is_rejected_before_validation(
     assert only_partition(rejected).error_code == code
 
 
+@pytest.mark.slower
 async def test_highly_compressed_batch_is_validated_off_the_event_loop(
     broker: StorageBroker,
 ) -> None:

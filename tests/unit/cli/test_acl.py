@@ -167,6 +167,7 @@ def test_kafka_acls_reads_its_confirmation_from_a_pipe(run: Run) -> None:
     assert not rules(run)
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize("may_write_elsewhere", [False, True])
 def test_read_only_user_can_consume_and_produce_names_the_missing_permission(
     may_write_elsewhere: bool, run_plain: Run

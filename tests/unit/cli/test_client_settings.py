@@ -60,6 +60,7 @@ def test_unknown_setting_is_reported_with_a_suggestion(run: Run, broker: Broker,
     ]
 
 
+@pytest.mark.slower
 def test_certificate_verification_can_be_disabled(run_plain: Run, tmp_path: Path) -> None:
     config_file = tmp_path / "client.properties"
     config_file.write_text("security.protocol=SSL\nenable.ssl.certificate.verification=false\n")

@@ -60,6 +60,7 @@ def fill_orders(broker: Broker) -> None:
         end(10)
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("target", ["orders.jsonl", "orders.parquet", "backup/"])
 def test_export_and_import_preserve_records(target: str, run: Run, broker: Broker, tmp_path: Path) -> None:
     if target.endswith(".parquet"):

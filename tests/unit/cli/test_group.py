@@ -126,6 +126,7 @@ def test_commit_beyond_the_log_end_is_reported(run: Run, broker: Broker) -> None
     assert "1 partition ends before the committed offset of group readers: records were lost" in shown.err
 
 
+@pytest.mark.slower
 def test_describe_shows_the_consumer_of_each_partition(run: Run, broker: Broker) -> None:
     create_lagging_group(run, broker)
     with active_consumer(broker, "readers") as first:
@@ -183,6 +184,7 @@ def test_reset_distinguishes_offsets_from_times(run: Run, broker: Broker) -> Non
     assert disambiguate(parse_target("offset:20260201", "--to"), ends) == Target(offset=20_260_201)
 
 
+@pytest.mark.slower
 def test_reset_of_many_partitions_uses_several_commits(run: Run, broker: Broker) -> None:
     broker.create_topic("wide", partitions=MAX_OFFSETS_PER_COMMIT + 1)
     broker.requests.clear()

@@ -29,6 +29,7 @@ def leaf_commands(group: click.Group, context: click.Context) -> Iterator[click.
             yield from leaf_commands(command, click.Context(command, context, name))
 
 
+@pytest.mark.slower
 def test_help_examples_of_each_command_parse(monkeypatch: pytest.MonkeyPatch) -> None:
     """Click parses each example, but does not run it."""
     context = click.Context(commands, info_name="pykbroker")

@@ -156,6 +156,7 @@ def test_unclear_table_is_rejected_with_the_reason(import_file, text, expected):
     assert (expected in stderr, records) == (True, []), stderr
 
 
+@pytest.mark.slower
 def test_generated_tables_survive_a_round_trip_through_the_csv_module() -> None:
     pieces = ["word", "é", "7", " ", ",", ", ", ";", "\t", "|", '"', "\n", "\n\n", "a, b, c\n" * 20]
     for seed in range(500):

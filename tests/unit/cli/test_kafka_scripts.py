@@ -38,6 +38,7 @@ def lines_of(text: str) -> list[str]:
     return [" ".join(VARYING.sub("ID", line).split()) for line in lines if line.strip()]
 
 
+@pytest.mark.slower
 def test_output_matches_the_recorded_kafka_scripts(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(FILE.parent)
     recorded = re.findall(r"^\$ (.*)\n((?:  .*\n)*)", FILE.read_text(), re.MULTILINE)

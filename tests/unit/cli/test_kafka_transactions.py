@@ -15,6 +15,7 @@ def rows(done: CommandResult) -> list[dict[str, str]]:
     return [dict(zip(headers, line, strict=True)) for line in lines]
 
 
+@pytest.mark.slower
 def test_open_transaction_is_listed_and_can_be_aborted(
     run: Run, broker: Broker, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -20,6 +20,7 @@ def test_page_in_a_directory_is_found_with_or_without_the_directory(run_plain: R
     assert run_plain("manual", "--path", name).out == f"{ROOT / 'docs' / 'generated' / 'settings.md'}\n"
 
 
+@pytest.mark.slower
 def test_every_page_of_the_index_is_found_by_its_link(run_plain: Run) -> None:
     links = set(re.findall(r"\]\(([\w./-]+)[#)]", (ROOT / "docs/README.md").read_text(encoding="utf-8")))
     assert "../compat-tests/README.md" in links
@@ -62,6 +63,7 @@ def test_unknown_page_or_section_is_reported(run_plain: Run, name: str, message:
     assert message in done.err
 
 
+@pytest.mark.slower
 def test_every_page_that_a_message_names_exists(run_plain: Run) -> None:
     source = "".join(file.read_text(encoding="utf-8") for file in (ROOT / "pykbroker").rglob("*.py"))
     names = set(re.findall(r"`pykbroker manual ([\w#/-]+)`", source))

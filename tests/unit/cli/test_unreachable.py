@@ -90,6 +90,7 @@ def test_plaintext_port_is_recognized_by_a_tls_client(run: Run, tmp_path: Path) 
     assert "_ssl.c" not in done.err
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize("certificate", ["missing", "untrusted"])
 def test_rejected_client_certificate_is_explained(run_plain: Run, tmp_path: Path, certificate: str) -> None:
     trusted, other = (create_certificates(str(tmp_path / name)) for name in ("trusted", "other"))

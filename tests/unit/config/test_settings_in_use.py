@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
 from pykbroker.config.broker import SYNONYM_GROUPS
 from pykbroker.config.setting import Table
 from pykbroker.config.settings_document import page
@@ -71,6 +73,7 @@ def test_every_setting_that_the_code_reads_is_marked_as_used() -> None:
     assert {name for name in read if BROKER[name].handling != "used"} == set()
 
 
+@pytest.mark.slower
 def test_every_setting_marked_as_used_is_read() -> None:
     """A setting that the code never reads would silently have no effect."""
     code = _code()

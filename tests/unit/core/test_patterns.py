@@ -106,6 +106,7 @@ def test_cached_names_share_their_yields() -> None:
     assert 10 <= sum(count_yields(pattern.matches("a" * 40)) for _ in range(1000)) <= 50
 
 
+@pytest.mark.slower
 def test_cache_is_bounded_in_memory(monkeypatch) -> None:
     """The texts reach 2 ** 10 different states."""
     monkeypatch.setattr(patterns, "MAX_CACHE_BYTES", 20_000)

@@ -237,6 +237,7 @@ def test_close_flushes_all_segments(disk: Any, open_log: Callable[..., Log]) -> 
     assert log.failure is None
 
 
+@pytest.mark.slower
 def test_large_producer_snapshot_is_not_written_at_every_roll(
     disk: Any, open_log: Callable[..., Log]
 ) -> None:

@@ -19,10 +19,12 @@ from tests.support.machine.network_conformance import check_network
 from tests.support.machine.transport_conformance import check_transport
 
 
+@pytest.mark.slower
 def test_socket_network_meets_the_contract() -> None:
     trio.run(check_network, SocketNetwork())
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize("delay", [None, lambda start, end: 0.05])
 def test_memory_network_meets_the_contract(delay: Callable[[str, str], float] | None) -> None:
     network = MemoryNetwork(delay)
@@ -93,6 +95,7 @@ def test_delayed_data_arrives_in_order() -> None:
     run(main)
 
 
+@pytest.mark.slower
 def test_partition_blocks_data_and_connections_until_it_heals() -> None:
     async def main() -> None:
         network = MemoryNetwork()

@@ -294,6 +294,7 @@ async def test_probe_succeeds_at_the_connection_limit(world: MemoryWorld) -> Non
             await stream.aclose()
 
 
+@pytest.mark.slower
 @in_world()
 async def test_client_that_does_not_read_is_disconnected(world: MemoryWorld) -> None:
     network = world.host("client").world.network

@@ -76,6 +76,7 @@ def test_change_is_incomplete_until_the_delay_has_passed(race: Race, broker: Bro
         assert broker.race_hits[earlier:] == []
 
 
+@pytest.mark.slower
 def test_without_races_no_probe_sees_the_old_state() -> None:
     with Broker(SETTINGS) as broker, client_of(broker) as kafka:
         counts = race_probes.count_races(kafka, attempts=1, busy_attempts=0)
@@ -84,6 +85,7 @@ def test_without_races_no_probe_sees_the_old_state() -> None:
     assert broker.race_hits == []
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize(("version", "mode"), [("3.9", "zookeeper"), ("4.4", "kraft")])
 def test_emulation_has_only_the_races_of_its_release(version: str, mode: str) -> None:
     settings = SETTINGS | (KRAFT if mode == "kraft" else {}) | {"group.consumer.assignment.interval.ms": 0}

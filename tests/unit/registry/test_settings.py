@@ -171,6 +171,7 @@ def test_command_config_that_cannot_be_enforced_stops_startup(client: dict[str, 
         read_settings({}, CommandLine(command_config=ClientSettings(client)))
 
 
+@pytest.mark.slower
 def test_options_cannot_turn_security_off(tmp_path: Path, certificates: DevCertificates) -> None:
     with pytest.raises(StartError, match="contradicts --no-authentication"):
         read_settings(
@@ -246,6 +247,7 @@ def test_credentials_for_the_brokers_come_from_the_jaas_file(tmp_path: Path) -> 
     )
 
 
+@pytest.mark.slower
 @pytest.mark.kafka(sasl="SCRAM-SHA-256", tls=True)
 def test_kafkastore_settings_reach_a_secured_broker(kafka_broker: Broker) -> None:
     client = kafka_broker.client_settings("java")
@@ -257,6 +259,7 @@ def test_kafkastore_settings_reach_a_secured_broker(kafka_broker: Broker) -> Non
         assert register(opened.url, "orders", '"int"') == 1
 
 
+@pytest.mark.slower
 def test_mutual_tls_is_enforced_and_used_to_forward_writes(
     kafka_broker: Broker, certificates: DevCertificates
 ) -> None:

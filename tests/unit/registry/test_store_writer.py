@@ -48,6 +48,7 @@ def two(kafka_broker: Broker) -> Iterator[TwoLeaders]:
         yield TwoLeaders(kafka_broker, stack)
 
 
+@pytest.mark.slower
 def test_paused_writer_is_fenced(two: TwoLeaders) -> None:
     """The first registry's record with ID 2 is in flight when the second registry assigns that ID."""
     assert register(two.first.url, "a", record("A")) == 1
@@ -61,6 +62,7 @@ def test_paused_writer_is_fenced(two: TwoLeaders) -> None:
     assert [request.errors for request in rejected] == [("INVALID_PRODUCER_EPOCH",)]
 
 
+@pytest.mark.slower
 def test_second_writer_of_an_epoch_moves_to_the_next(kafka_broker: Broker) -> None:
     """The second registry has not read the first one's NOOP, and begins the same term."""
     with ExitStack() as stack, ThreadPoolExecutor() as threads:
@@ -76,6 +78,7 @@ def test_second_writer_of_an_epoch_moves_to_the_next(kafka_broker: Broker) -> No
     assert not any(request.errors for request in (repeated, begun, stored))
 
 
+@pytest.mark.slower
 def test_write_with_lost_response_is_not_repeated(two: TwoLeaders) -> None:
     register(two.first.url, "a", record("A"))
     two.broker.faults.on(api="Produce", client_id="first", times=1).cut_after()
@@ -106,6 +109,7 @@ def test_last_epoch_switches_to_the_next_producer_id(two: TwoLeaders) -> None:
     assert register(two.second.url, "b", record("B")) == 2
 
 
+@pytest.mark.slower
 def test_concurrent_leaders_assign_no_id_twice(two: TwoLeaders) -> None:
     with ThreadPoolExecutor(16) as threads:
         registries = [two.first, two.second] * 30

@@ -25,6 +25,7 @@ def frequent_thread_switches() -> Iterator[None]:
     sys.setswitchinterval(before)
 
 
+@pytest.mark.slower
 @pytest.mark.usefixtures("frequent_thread_switches")
 def test_reader_sees_no_half_applied_record() -> None:
     subjects = Subjects()

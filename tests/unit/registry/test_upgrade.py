@@ -39,6 +39,7 @@ def assert_registrations_unchanged(url: str) -> None:
         assert send(url, "GET", f"/schemas/guids/{old['guid']}")[1]["schema"] == old["schema"]
 
 
+@pytest.mark.slower
 def test_schemas_keep_their_ids_versions_and_guids(url: str) -> None:
     assert_registrations_unchanged(url)
     assert send(url, "GET", "/subjects?deletedOnly=true")[1] == ["soft"]

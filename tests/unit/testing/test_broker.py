@@ -131,6 +131,7 @@ def test_timeout_mentions_a_blocked_event_loop(broker: Broker) -> None:
     trio.run(wait)
 
 
+@pytest.mark.slower
 def test_aborted_and_open_transactions_are_left_out(broker: Broker) -> None:
     producer = Producer({"bootstrap.servers": broker.bootstrap_servers, "transactional.id": "x"})
     producer.init_transactions(DEADLINE_S)
@@ -181,6 +182,7 @@ def test_clock_advance_runs_compaction(broker: Broker) -> None:
     assert values(broker) == [b"2", b"3"]
 
 
+@pytest.mark.slower
 def test_clear_resets_the_broker_and_keeps_clients(broker: Broker) -> None:
     producer = Producer({"bootstrap.servers": broker.bootstrap_servers})
     for _ in range(2):
@@ -378,6 +380,7 @@ def test_settings_must_be_a_dict() -> None:
         Broker(wrong)
 
 
+@pytest.mark.slower
 def test_wait_consumed_ignores_a_trailing_transaction_marker(broker: Broker) -> None:
     producer = Producer({"bootstrap.servers": broker.bootstrap_servers, "transactional.id": "shop"})
     producer.init_transactions(DEADLINE_S)
@@ -400,6 +403,7 @@ def test_renew_restarts_at_the_same_address(broker: Broker) -> None:
     assert values(broker) == [b"y"]
 
 
+@pytest.mark.slower
 def test_clock_advance_causes_no_duplicates(broker: Broker) -> None:
     """Offsets of a group with members never expire."""
     broker.create_topic("t", config={"retention.ms": -1})
@@ -422,6 +426,7 @@ def test_clock_advance_causes_no_duplicates(broker: Broker) -> None:
         consumer.close()
 
 
+@pytest.mark.slower
 def test_transactional_producer_survives_clear(broker: Broker) -> None:
     producer = Producer({"bootstrap.servers": broker.bootstrap_servers, "transactional.id": "shop"})
     producer.init_transactions(DEADLINE_S)
@@ -472,6 +477,7 @@ def test_stale_commit_is_rejected_after_clear(broker: Broker) -> None:
     trio.run(main)
 
 
+@pytest.mark.slower
 def test_coordinator_failure_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     """A client would retry forever without reporting it."""
     with Broker({"offsets.topic.replication.factor": 3}) as broker:

@@ -35,6 +35,7 @@ def register(broker: Broker, subject: str = "orders-value") -> None:
         assert response.status == 200
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize("protection", [{}, {"sasl": "PLAIN", "tls": True, "users": {"alice": "pass word"}}])
 def test_records_are_decoded_on_request(protection: dict[str, Any]) -> None:
     with Broker(**protection) as broker:

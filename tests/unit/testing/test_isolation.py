@@ -36,6 +36,7 @@ def outcome(broker: Broker) -> tuple[list[bytes], str]:
     return [each.value for each in broker.records("orders")], warnings
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize("is_idempotent", [False, True])
 def test_leaked_records_are_discarded_and_the_producer_keeps_working(
     broker: Broker, is_idempotent: bool

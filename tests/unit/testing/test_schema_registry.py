@@ -22,6 +22,7 @@ def test_registry_starts_on_demand(kafka_broker: Broker) -> None:
     assert len(kafka_broker.requests) == 0
 
 
+@pytest.mark.slower
 def test_clear_empties_the_registry(kafka_broker: Broker) -> None:
     url = kafka_broker.schema_registry_url
     for text in '"int"', '"string"':
@@ -30,6 +31,7 @@ def test_clear_empties_the_registry(kafka_broker: Broker) -> None:
         assert send(url, "GET", "/subjects") == (200, [])
 
 
+@pytest.mark.slower
 def test_registry_survives_a_restart(kafka_broker: Broker) -> None:
     url = kafka_broker.schema_registry_url
     register(url, "orders", '"int"')
@@ -58,6 +60,7 @@ def test_registry_hangs_fault_blocks_requests(kafka_broker: Broker) -> None:
         assert registering.result() == 1
 
 
+@pytest.mark.slower
 @pytest.mark.kafka(sasl="SCRAM-SHA-512", tls=True, users={"a": "p@ss:word"})
 def test_registry_has_the_security_of_the_broker(kafka_broker: Broker) -> None:
     url = urlsplit(kafka_broker.schema_registry_url)

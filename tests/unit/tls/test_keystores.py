@@ -183,6 +183,7 @@ def test_private_key_files_are_readable_only_by_their_owner(certificates: DevCer
         )
 
 
+@pytest.mark.slower
 def test_existing_development_ca_is_reused(tmp_path: Path) -> None:
     """Clients that trust the first certificate also trust a later one for another name."""
     before = Path(create_certificates(str(tmp_path)).ca).read_bytes()

@@ -126,6 +126,7 @@ def test_key_below_the_minimum_size_stops_startup(tmp_path: Path, monkeypatch: p
         listener_tls(keystore_location=write_store(tmp_path, WEAK_BROKER))
 
 
+@pytest.mark.slower
 @pytest.mark.filterwarnings("ignore:DSA is deprecated")
 def test_dsa_key_stops_startup(tmp_path: Path) -> None:
     """OpenSSL would load the key, but then share no cipher suite with any client."""

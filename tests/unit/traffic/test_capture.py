@@ -125,6 +125,7 @@ def test_file_that_is_not_a_capture_is_rejected(run_plain: Run, tmp_path: Path) 
         parse_segment(next(read_packets(BytesIO(pcap(147, [b"x"])))))
 
 
+@pytest.mark.slower
 def test_damaged_capture_raises_only_invalid_capture_error(capsys: pytest.CaptureFixture[str]) -> None:
     """It is decoded as far as possible."""
     printer = Printer(View())

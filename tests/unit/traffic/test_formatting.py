@@ -134,6 +134,7 @@ OPEN = {
 }
 
 
+@pytest.mark.slower
 def test_secrets_are_hidden() -> None:
     """Every bytes field is either declared public or hidden, and so are config values."""
     for key, (sent, received) in apis().items():

@@ -47,6 +47,7 @@ def recorder_into(path: Path, notices: list[str], max_bytes: int = 1_000_000) ->
     return Recorder(path.open("wb"), max_bytes, notices.append)
 
 
+@pytest.mark.slower
 def test_transaction_and_group_are_replayed(broker: Broker, run: Run, tmp_path: Path) -> None:
     """The broker is empty again, and assigns different IDs and offsets."""
     path, notices = tmp_path / "shop.recording", []
@@ -146,6 +147,7 @@ def test_members_rejoin_when_the_new_broker_forms_other_generations(run: Run, tm
     assert (done.code, done.out) == (0, ""), done.out
 
 
+@pytest.mark.slower
 def test_pauses_between_requests_are_kept(run: Run, tmp_path: Path) -> None:
     write_metadata_recording(tmp_path / "slow", 0, 600)
     began = time.monotonic()

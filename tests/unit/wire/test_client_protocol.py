@@ -37,6 +37,7 @@ def test_request_has_correlation_id_and_client_id() -> None:
     assert FindCoordinatorRequest.parse(VERSION, data, LENGTH_BYTES + start)[0].key == "readers"
 
 
+@pytest.mark.slower
 @given(st.lists(st.text(max_size=40), max_size=6), st.lists(st.integers(0, 90), max_size=30))
 @settings(max_examples=200)
 def test_responses_survive_any_split(hosts: list[str], cuts: list[int]) -> None:

@@ -11,6 +11,7 @@ from wire.errors import FrameError
 from wire.framing import FrameReader, describe_foreign_protocol, frame
 
 
+@pytest.mark.slower
 @given(st.lists(st.binary(max_size=40), max_size=8), st.lists(st.integers(1, 60), max_size=30))
 @settings(max_examples=200)
 def test_frames_survive_any_split(bodies: list[bytes], cuts: list[int]) -> None:

@@ -25,6 +25,7 @@ from zk.proto import Flags, Op
 pytestmark = pytest.mark.usefixtures("each_transport")
 
 
+@pytest.mark.slower
 async def test_pipelined_requests_get_ordered_responses_and_share_fsyncs(tmp_path: Path) -> None:
     async with standalone_server(directory=tmp_path) as standalone:
         clients = [await connect_raw(standalone) for _ in range(8)]
@@ -190,6 +191,7 @@ async def test_event_for_many_watchers_is_sent_in_small_batches(monkeypatch: pyt
             assert (await client.reply())[0] == proto.XID_EVENT
 
 
+@pytest.mark.slower
 async def test_session_expires_with_more_ephemerals_than_fit_into_one_transaction(
     autojump_clock: Any,
 ) -> None:

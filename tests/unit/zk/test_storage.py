@@ -142,6 +142,7 @@ def test_corrupt_snapshot_falls_back_to_the_previous_one_and_the_log() -> None:
         assert again.recovery.bad_snapshots[0].startswith("snapshot.6: ")
 
 
+@pytest.mark.slower
 def test_snapshot_with_any_corrupt_byte_is_not_loaded(stored: StoredTree) -> None:
     stored.storage.write_snapshot(stored.snapshot())
     raw = stored.disk.contents()[f"{DATA}/snapshot.5"]

@@ -153,6 +153,7 @@ class Generator:
         return start + self._block(2, length=8)
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("shell", ["sh", "bash"])
 def test_generated_scripts_make_the_same_calls(shell: str, tmp_path: Path) -> None:
     if os.name == "nt" or shutil.which(shell) is None:
@@ -178,6 +179,7 @@ def test_generated_scripts_make_the_same_calls(shell: str, tmp_path: Path) -> No
         assert interpreted(script, str(root), shell) == expected, f"seed {seed}:\n{script}\n{real.stderr}"
 
 
+@pytest.mark.slower
 @pytest.mark.skipif(sys.platform != "linux", reason="the images have GNU's utilities and a current bash")
 def test_scripts_from_bashs_grammar_agree_or_are_refused() -> None:
     results = Counter(compare(generate(derived_seed(seed))) for seed in range(5 * SCRIPTS))

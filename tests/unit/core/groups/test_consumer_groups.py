@@ -265,6 +265,7 @@ def test_regex_does_not_match_unauthorized_topics() -> None:
     assert a.owned == {topic_id("ab"): {0}}
 
 
+@pytest.mark.slower
 def test_oversized_subscription_is_rejected_without_side_effects() -> None:
     """The member's record would not fit into a batch."""
     driver = ConsumerGroupDriver(t=1)

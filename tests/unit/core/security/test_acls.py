@@ -91,6 +91,7 @@ def is_allowed(model: Model, principal: str, host: str, operation: int, kind: in
     return any(each.permission == ALLOW and each.operation in sufficient for each in matching)
 
 
+@pytest.mark.slower
 @given(changes)
 def test_additions_and_removals_match_a_set_model(
     updates: list[tuple[bool, ResourcePattern, list[AclEntry]]],
@@ -100,6 +101,7 @@ def test_additions_and_removals_match_a_set_model(
     assert {(pattern, entry) for pattern, rows in acls.find(AclFilter()) for entry in rows} == model
 
 
+@pytest.mark.slower
 @given(
     changes,
     st.sampled_from(["a", "abcd", "b", "c"]),
@@ -120,6 +122,7 @@ def test_decision_combines_all_matching_acls(
             )
 
 
+@pytest.mark.slower
 @given(changes, st.sampled_from(PRINCIPALS[:2]), st.booleans())
 def test_authorization_by_resource_type_matches_the_model(
     updates: list[tuple[bool, ResourcePattern, list[AclEntry]]], principal: str, default_allow: bool
@@ -168,6 +171,7 @@ filters = st.builds(
 )
 
 
+@pytest.mark.slower
 @given(changes, filters)
 def test_filter_finds_the_matching_acls(
     updates: list[tuple[bool, ResourcePattern, list[AclEntry]]], wanted: AclFilter

@@ -97,6 +97,7 @@ def test_malformed_mapping_rule_is_rejected(rules: str) -> None:
         parse_rules(rules)
 
 
+@pytest.mark.slower
 def test_mapping_rules_do_not_backtrack_catastrophically() -> None:
     """The first subject would take `re` years."""
     name_of = parse_rules(r"RULE:^CN=((\w+)+)!$/$1/,DEFAULT")

@@ -57,6 +57,7 @@ def test_invalid_server_signature_is_rejected(last: bytes) -> None:
         scram.evaluate_challenge(last)
 
 
+@pytest.mark.slower
 @given(
     st.lists(st.binary(max_size=60) | st.from_regex(rb"r=fyko\w*,s=[\w=]*,i=\d+", fullmatch=True), max_size=3)
 )

@@ -128,6 +128,7 @@ def ownership_error(stored: Transaction, producer: Producer) -> ErrorCode:
     return CONCURRENT if stored.state in PREPARED else OK
 
 
+@pytest.mark.slower
 def test_only_the_owner_adds_and_verifies_partitions() -> None:
     for (stored, producer), partition in product(cases(), (ADDED, OTHER)):
         error, expected = ownership_error(stored, producer), stored

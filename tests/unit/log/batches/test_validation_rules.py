@@ -148,6 +148,7 @@ def check_stored_batch(case: Case, stored: bytes) -> None:
     assert found.max_timestamp == max(each.timestamp for each in records)
 
 
+@pytest.mark.slower
 def test_batches_are_rejected_or_stored_as_the_rules_say() -> None:
     rng, outcomes = seeded_random(1), Counter[ErrorCode | None]()
     for _ in range(3_000):
@@ -163,6 +164,7 @@ def test_batches_are_rejected_or_stored_as_the_rules_say() -> None:
     assert min(outcomes.values()) >= 20, outcomes
 
 
+@pytest.mark.slower
 def test_batch_is_slow_to_validate_exactly_if_the_work_exceeds_a_limit(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -95,6 +95,7 @@ def start_after_crash(manager: LogManager, disk: Any) -> Log:
     return start_log_manager(disk).logs["t", 0]
 
 
+@pytest.mark.slower
 def test_new_topic_has_no_gaps_after_a_power_cut(disk: Any) -> None:
     """Whatever part of the unflushed data survives, every offset between the log's start and end is readable."""
     for seed in range(150):

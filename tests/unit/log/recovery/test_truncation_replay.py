@@ -58,6 +58,7 @@ def test_steps_do_not_change_the_result(open_log, seed):
         assert prepared.producers.ongoing == plain.producers.ongoing
 
 
+@pytest.mark.slower(keep=2)
 @pytest.mark.parametrize("seed", range(10))
 def test_compaction_between_steps_does_not_change_the_result(open_log, seed):
     """A prepared state may have an open transaction whose marker the compaction removes."""
@@ -77,6 +78,7 @@ def test_compaction_between_steps_does_not_change_the_result(open_log, seed):
     assert prepared.producers.encode() == plain.producers.encode()
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("seed", range(20))
 def test_truncation_into_compacted_segments_reopens_no_earlier_transaction(open_log, seed):
     rng = seeded_random(seed)

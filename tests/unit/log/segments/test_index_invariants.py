@@ -196,6 +196,7 @@ class History:
             check_indexes(self.disk, segment, self.interruptions)
 
 
+@pytest.mark.slower(keep=2)
 @pytest.mark.parametrize("seed", range(12))
 async def test_indexes_describe_the_batches(seed: int) -> None:
     history = History(seeded_random(seed))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -54,6 +55,7 @@ commands = st.one_of(
 )
 
 
+@pytest.mark.slower
 @given(st.lists(commands, max_size=30))
 def test_topic_restores_the_state(sequence: list[Any]) -> None:
     history = History()

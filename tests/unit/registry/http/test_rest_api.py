@@ -260,6 +260,7 @@ def test_wrong_content_type_origin_and_protocol_are_rejected(client: Client) -> 
         assert b"error_code" in stream.recv(10_000)
 
 
+@pytest.mark.slower
 def test_stalled_uploads_do_not_block_other_clients(client: Client) -> None:
     """The oldest stalled uploads are closed when the limit is exceeded. Small requests need no slot."""
     host, port = client.url.removeprefix("http://").split(":")

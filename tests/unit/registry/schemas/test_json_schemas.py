@@ -284,6 +284,7 @@ def test_id_of_draft_4_does_not_hide_a_change_in_draft_7() -> None:
     assert differences(schema(STRING), schema(NUMBER)) == ["TYPE_CHANGED #/items/items"]
 
 
+@pytest.mark.slower
 def test_long_one_of_can_be_edited_reordered_and_extended() -> None:
     old = [{"const": f"C{number}", "title": f"Country {number}"} for number in range(1000)]
     retitled = [each | {"title": "Other"} for each in old]

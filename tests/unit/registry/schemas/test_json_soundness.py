@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import Any
 
 import jsonschema_rs
+import pytest
 
 from pykbroker.registry.schemas import parse
 from tests.support.seeds import seeded_random
@@ -85,6 +86,7 @@ class SchemaGenerator:
         return self._rng.choice(SCALARS)
 
 
+@pytest.mark.slower
 def test_compatible_schema_accepts_all_old_values() -> None:
     generator = SchemaGenerator(seeded_random(3))
     values = [generator.value() for _ in range(VALUES)]

@@ -30,6 +30,7 @@ def test_shared_references_are_followed_once(kind: str, text: str, name: str) ->
     assert schema.normalized
 
 
+@pytest.mark.slower
 def test_repeated_declarations_do_not_expand_their_references() -> None:
     big = ",".join(f'{{"name": "f{each}", "type": "int"}}' for each in range(2000))
     first = f'{{"type": "record", "name": "B", "fields": [{big}]}}'

@@ -200,6 +200,7 @@ WIDE = (
 ZEROS = '{"type": "array", "items": {"type": "bytes", "logicalType": "decimal", "precision": 2000, "scale": 2000}}'
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize(
     ("schema_type", "text", "data"),
     [("PROTOBUF", WIDE, b"\0" + b"\x0a\0" * 2000), ("AVRO", ZEROS, b"\x80\xf1\x04" + bytes(40_001))],

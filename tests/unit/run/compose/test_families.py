@@ -300,6 +300,7 @@ OAUTH_JAAS = (
 )
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize("variables", [ALICE, f"{WITH_OAUTH}, {OAUTH_JAAS}"])
 def test_bitnami_users_need_no_jaas_file(
     load: Load, variables: str, caplog: pytest.LogCaptureFixture

@@ -38,6 +38,7 @@ def redpanda(folder: Path, config: str) -> Iterator[Stack]:
         stack.stop()
 
 
+@pytest.mark.slower
 def test_kafka_and_registry_use_tls_and_passwords(tmp_path: Path) -> None:
     config = f"""
     redpanda: {{kafka_api_tls: [{TLS % ""}]}}
@@ -69,6 +70,7 @@ def test_kafka_and_registry_use_tls_and_passwords(tmp_path: Path) -> None:
         assert [each.protocol for each in stack.brokers["redpanda"].listeners] == ["SSL", "SASL_PLAINTEXT"]
 
 
+@pytest.mark.slower
 def test_registry_requires_a_client_certificate(tmp_path: Path) -> None:
     tls = TLS % ", require_client_auth: true, truststore_file: /tls/ca.pem"
     with redpanda(tmp_path, f"schema_registry: {{schema_registry_api_tls: [{tls}]}}") as stack:

@@ -319,6 +319,7 @@ async def test_failed_write_changes_neither_the_store_nor_the_image(tmp_path: Pa
         assert set(cluster.image.topics) == {"t", "u"}
 
 
+@pytest.mark.slower
 async def test_partly_written_large_topic_is_hidden_until_it_is_completed(tmp_path: Path) -> None:
     disk = MemoryDisk()
     async with start_controller(tmp_path, files=disk) as cluster:

@@ -13,6 +13,7 @@ from pykbroker.server.controller.isolation_check import CHECK_INTERVAL_S, Isolat
 from tests.support.seeds import seeded_random
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("size", range(1, 7))
 async def test_controller_resigns_after_two_checks_that_reach_a_minority(
     autojump_clock: object, size: int

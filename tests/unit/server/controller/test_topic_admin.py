@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
 import trio
 
 from pykbroker.core.cluster.image import TopicImage
@@ -108,6 +109,7 @@ async def test_request_above_the_partition_limit_is_rejected_entirely(tmp_path: 
         assert [error_code_of(each) for each in results] == [ErrorCode.POLICY_VIOLATION] * 2
 
 
+@pytest.mark.slower
 async def test_a_large_topic_takes_several_transactions_and_can_be_deleted_again(tmp_path: Path) -> None:
     async with start_controller(tmp_path) as cluster:
         await create_topics(cluster, NewTopic("large", 1500, 1))
@@ -179,6 +181,7 @@ async def test_deleted_topic_leaves_no_znodes(tmp_path: Path) -> None:
         assert again.config == {}
 
 
+@pytest.mark.slower
 async def test_deletion_on_a_full_disk_hides_the_topics_and_completes_later(tmp_path: Path) -> None:
     """The topics leave the image at once, although their znodes cannot be removed yet."""
     disk = MemoryDisk()

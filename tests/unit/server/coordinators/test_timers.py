@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -14,6 +15,7 @@ steps = st.one_of(
 )
 
 
+@pytest.mark.slower
 @given(st.lists(steps, max_size=40))
 @settings(max_examples=100)
 def test_timers_fire_once_each_at_the_time_last_set(script: list[tuple[str, int, int]]) -> None:

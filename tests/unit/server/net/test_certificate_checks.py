@@ -112,6 +112,7 @@ def test_replacement_is_accepted(steps: list[dict[str, str]]) -> None:
         assert tls.context is not before
 
 
+@pytest.mark.slower
 def test_certificate_that_is_not_valid_yet_is_loaded_when_it_is(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -56,6 +56,7 @@ def client_certificate(
     return trustme.LeafCert(private_key, certificate.public_bytes(Encoding.PEM), [issuer.bytes()])
 
 
+@pytest.mark.slower
 def test_trusted_ca_may_be_marked_for_servers_and_all_other_checks_remain(caplog) -> None:
     server, client = (
         x509.ExtendedKeyUsage([each])

@@ -43,6 +43,7 @@ async def stall_in_requests(connect, count, key=PRODUCE, size=200_000):
     return peers
 
 
+@pytest.mark.slower
 async def test_senders_at_ten_times_the_limit_all_get_their_response(autojump_clock):
     async with limited() as connect, trio.open_nursery() as nursery:
         peers = [connect() for _ in range(20)]
@@ -100,6 +101,7 @@ async def test_modest_request_passes_large_ones(autojump_clock):
         assert trio.current_time() < 1
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("upload_bytes", [100_000, 400_000, 1_000_000])
 async def test_slow_uploads_of_any_size_leave_room_for_a_smaller_request(upload_bytes, autojump_clock):
     limit = 8_000_000
@@ -132,6 +134,7 @@ async def test_large_request_does_not_starve_behind_endless_smaller_ones(autojum
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slower
 async def test_single_bytes_are_no_progress_but_a_slow_link_is(autojump_clock):
     async with limited() as connect, trio.open_nursery() as nursery:
         slow, dripping = connect(), connect()
@@ -204,6 +207,7 @@ async def test_pipelined_request_waits_without_the_previous_reservation(autojump
         assert [peer.served for peer in uploaders + pipeliners] == [1, 1, 2, 2]
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("seed", range(4))
 async def test_random_mix_of_honest_and_stalled_peers(seed, autojump_clock):
     """Memory stays bounded, every honest request is processed once, and all memory is released at the end."""

@@ -100,6 +100,7 @@ def client_hello() -> bytes:
     return hello.read()
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize("drips", [False, True])
 def test_stalled_handshakes_are_closed_only_for_waiting_clients(drips, monkeypatch, caplog) -> None:
     monkeypatch.setattr(pending_connections, "MAX_SLOTS", 5)
@@ -138,6 +139,7 @@ def test_stalled_handshakes_are_closed_only_for_waiting_clients(drips, monkeypat
     run_on_virtual_time(main)
 
 
+@pytest.mark.slower
 def test_clients_that_pause_in_the_handshake_connect(monkeypatch: pytest.MonkeyPatch) -> None:
     """There are three times as many as slots, and each round trip takes four seconds."""
     monkeypatch.setattr(pending_connections, "MAX_SLOTS", 5)
@@ -152,6 +154,7 @@ def test_clients_that_pause_in_the_handshake_connect(monkeypatch: pytest.MonkeyP
     run_on_virtual_time(main)
 
 
+@pytest.mark.slower
 def test_simultaneous_handshakes_queue(monkeypatch: pytest.MonkeyPatch) -> None:
     """Only a handshake whose client stalls is evicted."""
     monkeypatch.setattr(pending_connections, "MAX_SLOTS", 5)
@@ -165,6 +168,7 @@ def test_simultaneous_handshakes_queue(monkeypatch: pytest.MonkeyPatch) -> None:
     run_on_virtual_time(main)
 
 
+@pytest.mark.slower
 def test_pending_connections_are_evicted() -> None:
     """Connections that send nothing must not use up max.connections."""
 
@@ -228,6 +232,7 @@ def test_sasl_client_keeps_its_handshake_slot_until_it_has_authenticated(monkeyp
     run_on_virtual_time(main)
 
 
+@pytest.mark.slower
 def test_new_certificates_need_no_restart(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     """A replaced file is reloaded, and an invalid file is ignored."""
     other = trustme.CA(key_type=KEY_TYPE)

@@ -241,6 +241,7 @@ def test_empty_log_with_another_topic_id_is_deleted(broker: StorageBroker, tmp_p
     assert not any(name.endswith("-stray") for name in names), names
 
 
+@pytest.mark.slower
 def test_one_flipped_bit_in_partition_metadata_does_not_empty_a_partition(
     broker: StorageBroker, tmp_path: Path
 ) -> None:

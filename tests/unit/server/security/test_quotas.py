@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from pykbroker.core.security.quotas import Windows
 from pykbroker.server.security.quotas import MAX_CLIENTS, ClientQuotas
 from pykbroker.server.security.recent_cache import RecentCache
@@ -73,6 +75,7 @@ def test_legacy_quota_values_are_tolerated() -> None:
     assert client_quotas.account("c", "", 0).produce is None
 
 
+@pytest.mark.slower
 def test_invented_client_ids_use_bounded_memory() -> None:
     client_quotas = quotas(
         {"clients/<default>": {PRODUCER_RATE: "10"}, "clients/" + "x" * 500: {PRODUCER_RATE: "1"}}

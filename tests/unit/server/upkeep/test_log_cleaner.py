@@ -248,6 +248,7 @@ async def test_pass_is_aborted_when_no_longer_needed(
         assert not names(tmp_path / "log0/t-0", ".cleaned")
 
 
+@pytest.mark.slower
 async def test_concurrent_passes_are_limited_by_cleaner_threads(broker: StorageBroker) -> None:
     config = {"log.cleaner.io.max.bytes.per.second": "10.0", "log.cleaner.threads": "2"}
     broker.config = BrokerConfig(config)

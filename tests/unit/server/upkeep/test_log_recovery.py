@@ -114,6 +114,7 @@ async def test_records_appended_after_a_recovery_are_recovered_too(broker):
     assert broker.partition("t", 2).log_end_offset == 4
 
 
+@pytest.mark.slower
 async def test_long_recovery_logs_its_progress(broker, caplog, autojump_clock):
     caplog.set_level(logging.INFO)
 

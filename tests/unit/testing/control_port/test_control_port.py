@@ -164,6 +164,7 @@ def test_record_listing_is_limited(
     assert (status, "use a consumer" in response["error"]) == (413, True)
 
 
+@pytest.mark.slower
 def test_additional_brokers_are_independent(broker: Broker, control: ControlPort) -> None:
     """Ten brokers start concurrently, as they would for parallel test classes."""
     given = [{"name": f"org.shop.Test${n}", "settings": {"num.partitions": n}} for n in range(1, 11)]
@@ -378,6 +379,7 @@ def test_idle_connections_are_evicted_at_the_connection_limit(control: ControlPo
         sock.close()
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize(
     "partial_request", [b"GET /health HTTP/1.1\r\nHost: ", CHUNKED + b"Host: localhost:%d\r\n\r\n1"]
 )

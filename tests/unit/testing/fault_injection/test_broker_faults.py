@@ -139,6 +139,7 @@ class Member:
             self.consumer.poll(0.05)
 
 
+@pytest.mark.slower
 def test_rebalance_and_expire_session_make_members_rejoin(broker: Broker) -> None:
     broker.produce("t", b"x")
     member = Member(broker)

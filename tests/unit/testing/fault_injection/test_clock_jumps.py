@@ -34,6 +34,7 @@ def advance_days(broker: Broker) -> None:
     broker.produce("t", "two")
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
 def test_librdkafka_consumer_keeps_its_partitions(broker: Broker, protocol: str) -> None:
     lost: list[object] = []
@@ -50,6 +51,7 @@ def test_librdkafka_consumer_keeps_its_partitions(broker: Broker, protocol: str)
     broker.wait_consumed("t", "g", timeout=DEADLINE_S)
 
 
+@pytest.mark.slower
 def test_kafka_python_consumer_continues(broker: Broker) -> None:
     consumer = KafkaConsumer(
         "t",
@@ -91,6 +93,7 @@ def test_aiokafka_consumer_and_open_transaction_continue(broker: Broker) -> None
     assert [record.value for record in broker.records("bills")] == [b"two", b"three"]
 
 
+@pytest.mark.slower
 def test_producers_keep_their_transactions_and_sequences(broker: Broker) -> None:
     """An open transaction, a transactional ID that is idle for a month, and sequence numbers all survive."""
     settings = {"bootstrap.servers": broker.bootstrap_servers}
@@ -136,6 +139,7 @@ def test_share_consumer_keeps_its_acquired_records(broker: Broker) -> None:
     assert set(found) == {b"taken"}
 
 
+@pytest.mark.slower
 def test_sasl_session_does_not_expire() -> None:
     with Broker({"connections.max.reauth.ms": 60_000}, sasl="SCRAM-SHA-256") as broker:
         broker.produce("t", "one")
@@ -174,6 +178,7 @@ def test_abort_times_out_if_it_cannot_be_written(broker: Broker, monkeypatch: py
         expire(broker)
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize("end", [expire, lambda broker: broker.faults.fence_producer("shop")])
 def test_expire_transaction_and_fence_producer_abort_the_open_transaction(
     broker: Broker, end: Callable[[Broker], None]

@@ -45,6 +45,7 @@ class Member:
                 self.values.append(message.value())
 
 
+@pytest.mark.slower
 def test_group_is_reported_and_its_member_recovers_from_group_faults(broker: Broker) -> None:
     broker.produce("t", b"x")
     member = Member(broker)

@@ -190,6 +190,7 @@ def test_cluster_state_faults_return_kafkas_errors() -> None:
     run_with_faults(main)
 
 
+@pytest.mark.slower
 def test_delay_faults_take_the_given_time() -> None:
     async def main(target: BrokerWithFaults) -> None:
         async def appended_after(seconds: float) -> int:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -13,6 +14,7 @@ truncate = st.tuples(st.just("truncate"), st.integers(0, 16), st.just(b""))
 fsync = st.tuples(st.just("fsync"), st.just(0), st.just(b""))
 
 
+@pytest.mark.slower
 @given(st.lists(write | truncate | fsync, max_size=12), st.integers(0, 2**32))
 def test_power_cut_keeps_a_prefix_of_the_unsynced_writes(
     steps: list[tuple[str, int, bytes]], seed: int

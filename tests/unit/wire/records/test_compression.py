@@ -47,6 +47,7 @@ def test_low_and_high_compression_levels_round_trip(codec: Codec) -> None:
         assert decompress(codec, compress(codec, TEXT, level)) == TEXT
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("codec", COMPRESSED)
 def test_decompression_bomb_is_stopped_at_the_limit(codec: Codec) -> None:
     """64 MiB of zeros compress by a factor of up to 32,000. See CVE-2023-34455."""

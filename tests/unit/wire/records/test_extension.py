@@ -18,6 +18,7 @@ from wire.records.record import Record, build_batch
 ONE_RECORD = read_header(build_batch([Record(0, 0, None, None)]))
 
 
+@pytest.mark.slower
 def test_extension_and_plain_python_agree_on_hostile_records() -> None:
     assert 300 < fuzz(parsing, seed=1, cases=1500) < 1200
 

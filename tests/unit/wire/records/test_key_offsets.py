@@ -54,6 +54,7 @@ def test_keys_with_the_same_hash_stay_distinct(page_bytes, monkeypatch) -> None:
     assert offsets.get(b"ca") == -1
 
 
+@pytest.mark.slower
 def test_map_stays_within_the_memory_that_the_cleaner_counts() -> None:
     keys = [b"%036d" % number for number in range(3000)]
     offsets = KeyOffsets()
@@ -61,6 +62,7 @@ def test_map_stays_within_the_memory_that_the_cleaner_counts() -> None:
     assert sum(map(len, keys)) < allocated < offsets.size
 
 
+@pytest.mark.slower
 def test_long_keys_are_stored_in_small_allocations() -> None:
     keys = [b"%02000d" % number for number in range(2000)]
     offsets = KeyOffsets()

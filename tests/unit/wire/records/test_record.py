@@ -39,6 +39,7 @@ def test_varint_longer_than_ten_bytes_is_rejected() -> None:
         read_varint(b"\xff" * 20, 0, 20)
 
 
+@pytest.mark.slower
 @settings(max_examples=60)
 @given(st.lists(records, min_size=1, max_size=30), st.sampled_from(list(Codec)), st.integers(0, 2**40))
 def test_records_round_trip_in_every_codec(listed: list[Record], codec: Codec, base_offset: int) -> None:

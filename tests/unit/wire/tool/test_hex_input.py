@@ -114,6 +114,7 @@ def test_invalid_hex_reports_the_cause(text: str, reason: str) -> None:
         read_hex(text)
 
 
+@pytest.mark.slower
 @given(st.text(alphabet="0123456789abcdef xg:|*.\n\t", max_size=200))
 @settings(max_examples=300)
 def test_any_text_is_decoded_or_rejected(text: str) -> None:
