@@ -5,12 +5,14 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 2 * * *"
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
@@ -39,7 +41,7 @@ jobs:
 
   ci:
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: ${{ github.event_name == 'schedule' && 240 || 60 }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -56,3 +58,5 @@ jobs:
       - name: Allow the user namespaces of tests/deployment
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
+      - if: ${{ github.event_name == 'schedule' && !cancelled() }}
+        run: .ci/full
