@@ -216,7 +216,8 @@ async def test_earlier_response_does_not_confirm_replicas_that_joined_the_isr_la
             cluster.host(each).crash()
             cluster.kill(each)
     await trio.sleep(13)
-    assert {leader, controller} < {*cluster.partition("t").replicas}
+    # The hanging broker has not learned of the reassignment.
+    assert {leader, controller} < {*cluster.partition("t", known_by=controller).replicas}
     assert await cluster.consume("t") == VALUES
 
 
