@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import count
+
 import pytest
 import trio
 
@@ -59,21 +61,39 @@ async def test_metadata_is_copied_from_zookeeper_to_a_directory_and_back(cluster
 async def test_interrupted_copy_can_be_repeated(cluster: Cluster) -> None:
     await cluster.create_topic("t", replicas=1)
     await cluster.stop(0)
-    world, rng, attempts = cluster.host(0).world, seeded_random(1), 0
+    world = cluster.host(0).world
+    rng = seeded_random(1)
     await copy(ZOOKEEPER, "/kept", world, DEFAULTS)
     expected = await data_below(cluster)
-    while True:
-        attempts += 1
-        with trio.move_on_after(rng.random() * attempts / 20) as scope:
-            await copy("/kept", f"{ZOOKEEPER}/moved", world, DEFAULTS)
-        if not scope.cancelled_caught:
+    await copy("/kept", f"{ZOOKEEPER}/complete", world, DEFAULTS)
+    complete = await data_below(cluster, "/complete")
+    assert COPY_BEGUN not in complete
+    assert {"/cluster/id", "/brokers/topics/t"} <= complete.keys()
+    assert complete.items() <= expected.items()
+
+    async def exists(path: str) -> bool:
+        async with znode_client(cluster) as store:
+            return await store.exists(path) is not None
+
+    partial_copies = 0
+    # Interrupt a copy during each of its round trips.
+    for round_trips in count():
+        chroot = f"/moved{round_trips}"
+        with trio.move_on_after(0.005 + round_trips * 0.02) as first_attempt:
+            await copy("/kept", ZOOKEEPER + chroot, world, DEFAULTS)
+        if await exists(chroot + COPY_BEGUN):
+            partial_copies += 1
+            assert not await exists(f"{chroot}/cluster/id")
+            # Interrupt the next attempt too, which begins by deleting the partial copy.
+            with trio.move_on_after(rng.random()):
+                await copy("/kept", ZOOKEEPER + chroot, world, DEFAULTS)
+        # A copy that is interrupted after it has sent its last write is already complete.
+        if not await exists(f"{chroot}/cluster/id"):
+            await copy("/kept", ZOOKEEPER + chroot, world, DEFAULTS)
+        assert await data_below(cluster, chroot) == complete
+        if not first_attempt.cancelled_caught:
             break
-        assert "/moved/cluster/id" not in await data_below(cluster)
-    assert attempts > 3
-    moved = await data_below(cluster, "/moved")
-    assert COPY_BEGUN not in moved
-    assert {"/cluster/id", "/brokers/topics/t"} <= moved.keys()
-    assert moved == {path: data for path, data in expected.items() if path in moved}
+    assert partial_copies >= 2  # One has only the marker, and one has znodes too.
 
 
 @on_cluster(brokers=1)
