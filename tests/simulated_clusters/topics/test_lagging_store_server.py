@@ -2,16 +2,11 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
-
 import pytest
-import trio
 
-from pykbroker.core.cluster import znodes
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.support.world.decorators import in_world
 from tests.support.world.voters import VotingCluster
-from zk.errors import NoNode
 
 SETTINGS = {"cleanup.policy": "compact", "segment.bytes": "1000"}
 
@@ -23,10 +18,7 @@ async def test_new_topic_has_its_configs_on_a_broker_with_a_lagging_voter(
 ) -> None:
     """Otherwise the broker would apply delete retention to a compacted topic."""
     async with VotingCluster.running(world) as cluster:
-        while cluster.controller != 1:
-            with suppress(NoNode):
-                await cluster.brokers[1].store.delete(znodes.CONTROLLER)
-            await trio.sleep(1)
+        await cluster.elect_controller(1)
         # Node 0 receives the commits of node 2 late.
         world.network.delay = lambda start, end: 1.0 if (start, end) == ("b2", "b0") else 0.001
         await cluster.create_topic("t", settings=SETTINGS)

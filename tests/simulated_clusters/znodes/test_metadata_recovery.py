@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -31,7 +30,6 @@ from wire.messages.create_topics import CreatableTopic, CreatableTopicConfig
 from wire.messages.delete_topics import DeleteTopicState
 from wire.messages.incremental_alter_configs import AlterableConfig, AlterConfigsResource
 from wire.records.record import Record, build_batch
-from zk.errors import NoNode
 
 
 async def write_as_new_producer(host: Host, value: bytes) -> int:
@@ -376,18 +374,13 @@ async def test_running_brokers_accept_a_store_with_lower_zxids(
     await cluster.create_topic("t")
     await cluster.produce("t", b"1")
     await trio.sleep(100)
-    # The metadata is lost. Force elections until the same broker is the controller again.
+    # The metadata is lost. The same broker becomes the controller again.
     cluster.kill_store(MemoryDisk())
     await cluster.start_store()
     await trio.sleep(30)
     await cluster.wait_until_in_sync("t")
     assert "Registering again" not in caplog.text
-    async with znode_client(cluster) as store:
-        with trio.fail_after(300):
-            while cluster.controller != controller:
-                with suppress(NoNode):
-                    await store.delete("/controller")
-                await trio.sleep(1)
+    await cluster.elect_controller(controller)
     # It readmits a broker whose last shutdown had a higher epoch.
     cluster.kill(others[0])
     await cluster.wait_until(lambda: others[0] not in cluster.isr("t"))

@@ -8,13 +8,16 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 from itertools import chain, count
 from typing import Any, Self
+from unittest.mock import patch
 
 import trio
 import trio.lowlevel
 
 from pykbroker.assembly.broker import Broker
 from pykbroker.core.cluster.image import EMPTY_MAP, PartitionImage
+from pykbroker.core.cluster.znodes import CONTROLLER
 from pykbroker.errors import ExitCode, StartError
+from pykbroker.server.cluster import controller_election
 from pykbroker.server.cluster.broker_stores import open_database, serve_brokers
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.testing.simulated.client import Client
@@ -32,6 +35,7 @@ from wire.messages.metadata import MetadataRequestTopic
 from wire.records.record import Record, build_batch
 from zk.database import Database
 from zk.server import Server
+from zk.store import Store
 
 SETTINGS = {
     "zookeeper.connect": "zk:2181",
@@ -369,6 +373,27 @@ class Cluster:
         await self.reassign(topic, leader, *self.others(leader))
         await self.wait_until(lambda: self.partition(topic, known_by=leader).leader == leader, 400)
         return leader
+
+    async def elect_controller(self, broker_id: int) -> None:
+        """Make this broker the controller without a restart, and wait until all brokers know it.
+
+        The other brokers abstain, because one with a shorter path to the quorum leader could win every election.
+        """
+        try_elect = controller_election.try_elect
+
+        async def elect_or_abstain(store: Store, candidate: int, *arguments: int) -> Any:
+            if candidate == broker_id:
+                return await try_elect(store, candidate, *arguments)
+            await trio.sleep(0.1)
+            return None
+
+        def is_elected() -> bool:
+            return all(each.metadata.image.controller_id == broker_id for each in self.brokers.values())
+
+        with patch.object(controller_election, "try_elect", elect_or_abstain):
+            if not is_elected():
+                await self.brokers[broker_id].store.delete(CONTROLLER)
+            await self.wait_until(is_elected)
 
     # Inspection. These methods read the brokers' memory and send no requests.
 
