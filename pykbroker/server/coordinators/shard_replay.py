@@ -3,7 +3,8 @@
 Replay reads up to the log end offset, and yields to other tasks between reads. For most machines only the last record
 of each key matters, so only that one is decoded: an uncompacted log may have very many per key. A transactional record
 takes effect at its commit marker, unless a later record has committed the same key by then. Records of open
-transactions are passed to the machine with their producer.
+transactions are passed to the machine with their producer. If such a record's key was deleted and then committed again,
+the machine never sees the tombstone: the offset is correct, but counts as unstable until that transaction ends.
 
 Any client with write access to the topic can add foreign records. Replay skips a batch or record that it cannot read or
 apply, so that all other groups remain available. It logs one line with the count and the first error.

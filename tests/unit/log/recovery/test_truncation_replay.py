@@ -85,7 +85,10 @@ def test_truncation_into_compacted_segments_reopens_no_earlier_transaction(open_
     logs = compacted, whole = open_log(MemoryDisk(), segment_bytes=600, **COMPACTED), open_log(MemoryDisk())
     for now_ms in range(10_000, 50_000, 10_000):
         append_random(logs, rng, 80, producers=3)
-        assert compact(compacted, now_ms, stable_offset=min(whole.producers.ongoing, default=None))
+        # No pass is due while an early transaction stays open.
+        while not compact(compacted, now_ms, stable_offset=min(whole.producers.ongoing, default=None)):
+            assert whole.producers.ongoing
+            append_random(logs, rng, 10, producers=3)
     while compacted.log_end_offset > 50:
         compacted.truncate_to(compacted.log_end_offset - rng.randint(1, 20))
         whole.truncate_to(compacted.log_end_offset)
