@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Iterator
 from fnmatch import fnmatchcase
@@ -67,30 +68,32 @@ DOWNLOADING_TESTS = (
 )
 """The tests that download packages. They keep the caller's proxy, except for loopback addresses."""
 
+SAVED_PROXIES = "CALLERS_PROXY_VARIABLES"
+"""The environment variable in which the workers inherit the hidden proxy variables, as JSON."""
+
 
 def is_hidden(name: str) -> bool:
     patterns = [pattern for patterns in HIDDEN.values() for pattern in patterns]
     return name not in TEST_OPTIONS and any(fnmatchcase(name, pattern) for pattern in patterns)
 
 
-def pytest_configure(config: pytest.Config) -> None:
-    if config.getoption("bootstrap", None):
-        return  # The caller's own broker may need the caller's credentials.
-    for name in list(filter(is_hidden, os.environ)):
-        del os.environ[name]
-
-
-PROXY_VARIABLES = [name for name in os.environ if name.lower().endswith("_proxy")]
+def hide_callers_variables() -> None:
+    """Remove the variables from this process. Call this before importing a module that copies the environment."""
+    proxies = {name: value for name, value in os.environ.items() if name.lower().endswith("_proxy")}
+    for name in list(os.environ):
+        if name in proxies or is_hidden(name):
+            del os.environ[name]
+    if proxies:
+        direct_hosts = proxies.get("no_proxy") or proxies.get("NO_PROXY") or ""
+        if direct_hosts != "*":
+            proxies["no_proxy"] = f"localhost,127.0.0.1,::1,{direct_hosts}".rstrip(",")
+        os.environ[SAVED_PROXIES] = json.dumps(proxies)
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         if item.nodeid.startswith(DOWNLOADING_TESTS):
-            direct_hosts = os.environ.get("no_proxy") or os.environ.get("NO_PROXY") or "localhost"
-            if PROXY_VARIABLES and direct_hosts != "*":
-                patch.setenv("no_proxy", f"{direct_hosts},localhost,127.0.0.1,::1")
-        else:
-            for name in PROXY_VARIABLES:
-                patch.delenv(name)
+            for name, value in json.loads(os.environ.get(SAVED_PROXIES, "{}")).items():
+                patch.setenv(name, value)
         return (yield)

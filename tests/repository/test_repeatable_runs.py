@@ -99,6 +99,7 @@ def test_callers_variables_are_hidden_and_only_downloads_use_the_proxy(checkout,
     offline = """
         import os, urllib.request
         assert "KAFKA_NUM_PARTITIONS" not in os.environ
+        assert "https_proxy" not in os.environ
         assert "PYKBROKER_KILL_ROUNDS" in os.environ
 
         def test_offline():
@@ -112,4 +113,5 @@ def test_callers_variables_are_hidden_and_only_downloads_use_the_proxy(checkout,
             assert urllib.request.proxy_bypass_environment("127.0.0.1:8081")
     """
     checkout.makepyfile(**{"tests/unit/test_offline": offline, "tests/apache/test_downloading": downloading})
+    shutil.copy(ROOT / "tests/conftest.py", checkout.path / "tests")
     checkout.runpytest_subprocess("-n1").assert_outcomes(passed=2)

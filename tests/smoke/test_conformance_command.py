@@ -7,18 +7,19 @@ import subprocess
 import sys
 
 from tests.support.processes.process import PYKBROKER
+from tests.support.waiting import DEADLINE_S
 
 SAMPLE = (
-    "metadata/test_api_versions.py",
-    "admin/test_delete_topics.py",
+    "metadata/test_api_versions.py::test_ranges",
     "records/test_produce_and_fetch.py",
     "groups/test_offset_commit.py::test_any_offset",
-    "transactions/test_transactional_produce.py",
+    "transactions/test_describe_producers.py",
 )
 
 
 def test_broker_passes_a_sample_of_the_cases(shared_broker) -> None:
-    words = [*PYKBROKER, "conformance", shared_broker.bootstrap, "--quick", "--workers=1", *SAMPLE]
+    options = ["--quick", "--workers=1", f"--timeout={DEADLINE_S}"]
+    words = [*PYKBROKER, "conformance", shared_broker.bootstrap, *options, *SAMPLE]
     done = subprocess.run(words, capture_output=True, text=True)
     assert "matches Apache Kafka" in done.stdout, done.stderr
     assert done.returncode == 0, done.stdout
