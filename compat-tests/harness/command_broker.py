@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 import socket
 import subprocess
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import IO, NamedTuple
 
@@ -20,8 +19,6 @@ PORT, PORTS, PROXY_PORT = "{port}", "{ports}", "{proxy_port}"
 PLACEHOLDER = re.compile(r"\{(port|data|id|ports|peer_ports|proxy_port)\}")
 RETRY_INTERVAL_S = 0.02
 LAUNCHER = re.compile(r"((ba|da|k|z|pw)?sh|powershell|env|exec|py|python[\d.]*|node|ruby|perl|java)(\.exe)?")
-POSIX_SHELL = re.compile(r"(a|ba|da|k|z)?sh(\.exe)?")
-SCRIPT_OPTION = re.compile(r"-[a-z]*c[a-z]*")
 OPTIONS_WITH_VALUE = "-cp", "-classpath", "--class-path", "-o", "-W", "-X"
 
 
@@ -29,22 +26,11 @@ def broker_name(words: Sequence[str]) -> str:
     """Return a name for reports: that of the command's program, or of the script that an interpreter runs."""
     name = os.path.basename(words[0])
     for index, word in enumerate(words[1:] if LAUNCHER.fullmatch(name) else (), 1):
-        if words[index - 1] == "-c" or _is_script_next(words[:index]):
+        if words[index - 1] == "-c":
             return broker_name(["sh", *_script_words(word)]) if name.endswith("sh") else name
         if not word.startswith("-") and "=" not in word and words[index - 1] not in OPTIONS_WITH_VALUE:
             return broker_name(words[index:])
     return name
-
-
-def _is_script_next(words: Sequence[str]) -> bool:
-    """Return whether a shell runs the argument that follows these words, as after `env A=1 bash -ec`."""
-    if not words or not SCRIPT_OPTION.fullmatch(words[-1]):
-        return False
-    for index in reversed(range(len(words))):
-        is_option_value = index > 0 and re.fullmatch(r"-[a-z]*o", words[index - 1])  # -o pipefail
-        if not words[index].startswith("-") and not is_option_value:
-            return POSIX_SHELL.fullmatch(os.path.basename(words[index])) is not None
-    return False
 
 
 def _script_words(script: str) -> list[str]:
@@ -52,29 +38,6 @@ def _script_words(script: str) -> list[str]:
         return split_command(script)
     except ValueError:  # A comment or a here-document can contain a single quote.
         return script.split()
-
-
-def _fill_placeholders(argument: str, values: Mapping[str, str], is_script: bool) -> str:
-    """Replace the placeholders. In a shell script, quote each value that the script does not quote itself."""
-
-    def replacement(found: re.Match[str]) -> str:
-        value = values[found[1]]
-        needs_quotes = is_script and _ends_unquoted(argument[: found.start()])
-        return shlex.quote(value) if needs_quotes else value
-
-    return PLACEHOLDER.sub(replacement, argument)
-
-
-def _ends_unquoted(script: str) -> bool:
-    """Return whether the end of this part of a script is certainly outside of quotes."""
-    # shlex does not know here-documents, command substitutions and comments, in which quotes follow other rules.
-    if any(syntax in script for syntax in ("<<", "$(", "`", "#")):
-        return False
-    try:
-        shlex.split(script)
-    except ValueError:
-        return False
-    return True
 
 
 class NodePorts(NamedTuple):
@@ -130,10 +93,7 @@ class CommandBroker(BrokerProcess):
         }
         proxies = self._ports.proxies
         values["proxy_port"] = str(proxies[self._node_id - 1]) if proxies else values["port"]
-        return [
-            _fill_placeholders(argument, values, is_script=_is_script_next(self._arguments[:index]))
-            for index, argument in enumerate(self._arguments)
-        ]
+        return [PLACEHOLDER.sub(lambda found: values[found[1]], argument) for argument in self._arguments]
 
     def _launch(self, log: IO[bytes]) -> subprocess.Popen[bytes]:
         process = super()._launch(log)

@@ -18,7 +18,7 @@ needs_shell = pytest.mark.skipif(sys.platform == "win32", reason="the example is
 
 
 @needs_shell
-@pytest.mark.parametrize("shell", ["sh -c", "bash -ec", "env A=1 bash -o pipefail -c"])
+@pytest.mark.parametrize("shell", ["sh -c", "env A=1 bash -o pipefail -c"])
 @pytest.mark.parametrize(
     "script",
     [
@@ -37,8 +37,6 @@ def test_broker_name_is_not_cut_at_a_space(shell: str, script: str) -> None:
     "words",
     [
         ["printf", "%s", "{data}"],
-        ["sh", "-c", "printf %s {data}"],
-        ["sh", "-ec", 'data={data}; printf %s "$data"'],
         ["sh", "-c", "printf %s '{data}'"],
         ["sh", "-c", 'printf %s "{data}"'],
         ["sh", "-c", 'printf %s "$(printf %s "{data}")"'],

@@ -28,7 +28,7 @@ def test_broker_passes_a_sample_of_the_cases(shared_broker) -> None:
 def test_start_option_runs_a_restartable_broker() -> None:
     """The start command may be a shell script."""
     serve = (
-        f"{shlex.quote(sys.executable)} -m pykbroker serve --listen 127.0.0.1:{{port}} --data-dir {{data}}"
+        f"{shlex.quote(sys.executable)} -m pykbroker serve --listen 127.0.0.1:{{port}} --data-dir '{{data}}'"
     )
     command = f"sh -c {shlex.quote(f'{serve}; exit 1')}"
     case = "restarts/test_after_a_restart.py::test_producer_ids_are_not_reused"
