@@ -80,7 +80,7 @@ help: ## List these targets
 ##@ Parts of the tests (docs/development/test-suite.md)
 
 quick: WORKERS = $(FAST_WORKERS)
-quick: $(VENV)/.test ## Run only the unit tests
+quick: $(VENV)/.test ## Run only the fast unit tests
 	@$(PYTEST) $(FAST_TIER) $(or $(T),tests/unit) $(ARGS)
 
 test-slow: $(VENV)/.test ## Run the slow tier, which .ci/run adds to `make test` (Java 17, Maven)
@@ -194,7 +194,7 @@ leader-failover: $(VENV)/.test ## Kill partition leaders while six client librar
 	@$(BIN)/python -m pytest -q compat-tests/clients/test_leader_failover.py --nodes 3 --clients $(CLIENTS) --leader-kills $(LEADER_KILLS) $(ARGS)
 
 # A client whose tools are not installed is skipped.
-docker-clients: $(VENV)/.test ## Test `run --docker` with the clients that CI leaves out
+docker-clients: $(VENV)/.test ## Test `run --docker` with the clients that `make test-all` leaves out
 	@$(BIN)/python -m pytest -q -o faulthandler_timeout=0 tests/processes/docker/other_clients.py $(ARGS)
 
 # ARGS="--reference 3.9.2" selects the Kafka version.
@@ -225,7 +225,7 @@ simulation: $(VENV)/.test ## Simulate a cluster under random faults, for SEEDS=F
 operator-histories: $(VENV)/.test ## Simulate an operator who follows the manual between faults
 	@$(BIN)/python -m tests.programs.simulation.operators --seeds $(SEEDS) $(ARGS)
 
-coverage: $(VENV)/.test ## Report the coverage by the fast tier and by the simulations
+coverage: $(VENV)/.test ## Report the coverage by the tests and by the simulations
 	@$(BIN)/python -m tests.programs.mutation.coverage_report $(T) $(ARGS)
 
 # For example: make mutation ARGS="--seed 2 --resume"

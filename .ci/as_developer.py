@@ -7,6 +7,7 @@ imitate. Its arguments are passed to `make test`.
 
 from __future__ import annotations
 
+import atexit
 import os
 import pty
 import socket
@@ -24,7 +25,8 @@ def usable_prefix(prefix: list[str], python: Path, purpose: str) -> list[str]:
     """Return the prefix of a command if Python starts with it, and otherwise an empty one."""
     trial = subprocess.run(["env", *prefix, python, "-c", ""], capture_output=True, text=True)
     if trial.returncode:
-        print(f"Cannot imitate {purpose}: {trial.stderr.strip()}", flush=True)
+        # CI shows only the last lines of a step that has passed.
+        atexit.register(print, f"Could not imitate {purpose}: {trial.stderr.strip()}")
         return []
     return prefix
 
@@ -64,6 +66,8 @@ def with_variables(home: Path, closed_port: int) -> list[str]:
 
 
 def main() -> int:
+    if subprocess.run(["git", "diff", "--quiet", "HEAD"]).returncode:
+        sys.exit("The clone would lack your uncommitted changes. Commit them first.")
     with tempfile.TemporaryDirectory() as directory, socket.socket() as closed:  # noqa: TID251
         closed.bind(("127.0.0.1", 0))  # It never listens, so connections to it are refused.
         home = Path(directory)

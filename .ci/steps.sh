@@ -12,6 +12,7 @@ clean_up() {
   rm -rf "$STEPS"
 }
 trap clean_up EXIT
+trap 'exit 130' INT
 
 as_minutes() {
   printf '%d:%02d' $(($1 / 60)) $(($1 % 60))

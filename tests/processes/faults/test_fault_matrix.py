@@ -1,4 +1,4 @@
-"""Inject each fault into each role, with real processes and stock clients. `make test` runs only two cases.
+"""Inject each fault into each role, with real processes and stock clients. `make test-all` runs only two cases.
 
     make faults
     make faults ARGS="-k 'leader and killed'"

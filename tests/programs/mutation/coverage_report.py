@@ -19,6 +19,8 @@ from coverage import Coverage
 from tests.programs.mutation.scope import AREAS, source_files
 from tests.support.paths import ROOT
 
+DEFAULT_TESTS = ("tests/unit", "tests/smoke", "compat-tests/cases", "--case-versions=some", "--no-slow-cases")
+
 # `patch` makes the Python processes that a test starts record too. A process that is killed loses its data.
 CONFIGURATION = """\
 [run]
@@ -98,7 +100,12 @@ def main() -> int:
         "--seeds", type=int, default=300, help="the number of seeds of each simulation (default: %(default)s)"
     )
     add("--jobs", type=int, default=os.cpu_count(), help="the number of processes (default: one per CPU)")
-    add("paths", nargs="*", metavar="TEST", help="the tests to measure (default: those of `make test`)")
+    add(
+        "paths",
+        nargs="*",
+        metavar="TEST",
+        help="the tests to measure (default: unit, smoke and conformance tests)",
+    )
     arguments = parser.parse_args()
     os.chdir(ROOT)
     os.environ["PYTHONHASHSEED"] = "0"  # The simulation would otherwise start again, without coverage.py.
@@ -107,7 +114,7 @@ def main() -> int:
         "-q",
         f"-n{2 * arguments.jobs}",
         "--dist=worksteal",
-        *(arguments.paths or ["--tier=fast"]),
+        *(arguments.paths or DEFAULT_TESTS),
     ]
     runs = {"tests": [tests], "simulation": simulation_commands(arguments.seeds, arguments.jobs)}
     status = 0
