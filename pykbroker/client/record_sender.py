@@ -35,7 +35,8 @@ DEFAULT_SETTINGS = {
     "message.max.bytes": 60 * 1024 * 1024,
 }
 BATCH_BYTES = 500_000
-POLL_TIMEOUT_S = 0.5
+# confluent-kafka continues a long `flush` after a fatal error, and a callback can then clear that exception.
+POLL_TIMEOUT_S = 0.1
 ABORT_FLUSH_TIMEOUT_MS = 5000  # for buffered records after Ctrl-C
 STALL_NOTICE_MS = 5000  # after which a notice says that the broker accepts no records
 MAX_REPORTED_FAILURES = 10
@@ -140,7 +141,7 @@ class RecordSender:
         try:
             return method(timeout_s)
         except (KafkaException, SystemError) as raised:
-            # confluent-kafka runs callbacks while its exception is pending, which wraps that in a SystemError.
+            # If confluent-kafka runs a callback while its exception is pending, Python wraps that in a SystemError.
             cause: BaseException | None = raised
             while isinstance(cause, SystemError):
                 cause = cause.__cause__

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from confluent_kafka import Producer
 
 from pykbroker.cli.kafka_scripts.kafka_console_producer import LINE_READER_DEFAULTS
 from pykbroker.cli.kafka_scripts.line_parser import LineParser
@@ -61,6 +62,23 @@ def test_producer_stops_on_an_authorization_error(command: list[str], run: Run, 
     assert done.code == 1
     assert "line 1 was not written: " in done.err
     assert "Stopped: 0 records written to orders, and 2 not written" in done.err
+
+
+@pytest.mark.parametrize("attempt", range(3))
+def test_no_callback_runs_while_a_fatal_error_is_pending(attempt, run, broker, monkeypatch):
+    """That is a SystemError, and the callback can clear its cause. The order of librdkafka's events varies."""
+
+    class CheckedProducer(Producer):
+        def flush(self, timeout):
+            try:
+                return super().flush(timeout)
+            except SystemError as error:
+                pytest.fail(str(error))
+
+    monkeypatch.setattr("pykbroker.client.record_sender.Producer", CheckedProducer)
+    broker.create_topic("orders")
+    broker.faults.on("InitProducerId").fail("CLUSTER_AUTHORIZATION_FAILED")
+    assert "the user needs the WRITE permission" in run("produce", "orders", "a").err
 
 
 def test_topic_is_auto_created_unless_its_name_looks_like_a_typo(run: Run, broker: Broker) -> None:
