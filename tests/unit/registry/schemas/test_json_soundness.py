@@ -1,7 +1,8 @@
 """A JSON Schema that counts as compatible accepts every value that the earlier schema accepted.
 
 Random schemas are mutated and compared, and an independent validator checks the verdict with random values. `oneOf` is left
-out, because Confluent's rules compare its branches one by one, and a widened branch can overlap another one.
+out, because Confluent's rules compare its branches one by one, and a widened branch can overlap another one. So is
+`additionalItems` without `items`, which validators ignore, but which closes the array in Confluent's rules.
 """
 
 from __future__ import annotations
@@ -71,6 +72,8 @@ class SchemaGenerator:
         rng = self._rng
         if isinstance(value, dict):
             kept = {each: inner for each, inner in value.items() if each == "type" or rng.random() > 0.1}
+            if "items" not in kept:
+                kept.pop("additionalItems", None)
             return {each: self.mutate(inner, each) for each, inner in kept.items()}
         if isinstance(value, list) and name in ("anyOf", "allOf"):
             more = [self.schema(2)] if rng.random() < 0.2 else []
