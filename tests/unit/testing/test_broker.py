@@ -232,10 +232,10 @@ def test_failed_start_reports_the_cause(broker: Broker) -> None:
 
 
 def test_stop_leaks_nothing_and_rejects_later_calls() -> None:
-    before = threading.active_count()
+    before = set(threading.enumerate())
     with Broker() as broker:
         pass
-    assert threading.active_count() == before
+    assert set(threading.enumerate()) <= before  # An idle thread of an earlier test may have ended.
     broker.stop()
     with pytest.raises(trio.RunFinishedError, match="the broker has stopped"):
         _ = broker.topics
