@@ -93,10 +93,8 @@ def test_a_session_expires(kafka: Kafka) -> None:
 @case(ConsumerGroupHeartbeatRequest, **CASE)
 def test_static_member_expires_after_temporary_leave(kafka: Kafka) -> None:
     """A static member that left with epoch -2 is removed if it does not rejoin within the session timeout."""
-    topic, group = (
-        kafka.topic(),
-        group_of(kafka, heartbeat_interval_ms=300, session_timeout_ms=SHORT_TIMEOUT_MS),
-    )
+    topic = kafka.topic()
+    group = group_of(kafka, heartbeat_interval_ms=300, session_timeout_ms=SHORT_TIMEOUT_MS)
     member = joined(kafka, topic, group=group, instance=kafka.name("instance"))
     assert eventually(lambda: member.heartbeat().heartbeat_interval_ms == 300)  # the configs are applied
     member.leave(LEAVE_STATIC)

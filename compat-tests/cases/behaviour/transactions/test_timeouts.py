@@ -38,7 +38,8 @@ timely = partial(
 
 def timed_out(kafka: Kafka) -> tuple[Topic, Producer]:
     """Write one batch in a transaction, wait until it times out, and return the topic and the producer."""
-    topic, producer = kafka.topic(), transactional(kafka, timeout_ms=SHORT_TIMEOUT_MS)
+    topic = kafka.topic()
+    producer = transactional(kafka, timeout_ms=SHORT_TIMEOUT_MS)
     producer.write(topic, b"a")
     producer.wait_state("CompleteAbort")
     return topic, producer
@@ -47,7 +48,8 @@ def timed_out(kafka: Kafka) -> tuple[Topic, Producer]:
 @timely()
 def test_a_transaction_that_is_left_open(kafka: Kafka) -> None:
     """When a transaction times out, the coordinator aborts it and bumps the producer epoch."""
-    topic, producer = kafka.topic(), transactional(kafka, timeout_ms=SHORT_TIMEOUT_MS)
+    topic = kafka.topic()
+    producer = transactional(kafka, timeout_ms=SHORT_TIMEOUT_MS)
     producer.write(topic, b"a")
     row = producer.wait_state("CompleteAbort")
     assert row.producer_epoch == producer.epoch + 1
