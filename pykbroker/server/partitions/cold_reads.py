@@ -14,7 +14,7 @@ import errno
 import os
 from collections import defaultdict
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from typing import TYPE_CHECKING, NamedTuple
 from weakref import WeakValueDictionary
 
@@ -29,6 +29,8 @@ if TYPE_CHECKING:
     from pykbroker.server.partitions.partition import Partition
 
 THREADS_PER_DIRECTORY = 8
+# A request may use all threads of a directory, but queues only this many loads, so that other requests get their turns.
+MAX_QUEUED_PER_REQUEST = 2
 LOAD_ROUNDS = 2  # The indexes come first, because they locate the records.
 MAX_LOADS_PER_ROUND = 256  # Many more indexes would evict each other.
 HANG_CHECKS = 8  # in each timeout. A pause of the process or of the event loop counts as only one.
@@ -70,19 +72,41 @@ class ColdDataLoader:
         """Run the loads concurrently. Return False if there are none, or if a disk hangs."""
         if not reads:
             return False
+        queue_limits: defaultdict[DirectoryThreads, trio.Semaphore] = defaultdict(
+            lambda: trio.Semaphore(MAX_QUEUED_PER_REQUEST)
+        )
         async with trio.open_nursery() as nursery:
             for read in reads[:MAX_LOADS_PER_ROUND]:
-                nursery.start_soon(self._run_if_needed, read, nursery.cancel_scope)
+                directory = self._directories[os.path.dirname(read.partition.log.path)]
+                queue_limit = queue_limits[directory]
+                nursery.start_soon(self._run_in_turn, read, directory, queue_limit, nursery.cancel_scope)
         return not nursery.cancel_scope.cancel_called
 
-    async def _run_if_needed(self, read: ColdRead, all_loads: trio.CancelScope) -> None:
-        """Let only one reader load a segment's indexes, because a rebuild can take seconds of CPU time."""
-        if isinstance(read.load, IndexLoad):
-            async with self._index_locks.setdefault(read.load.segment, trio.Lock()):
-                if not read.load.segment.has_indexes:
-                    await self._run(read, all_loads)
-        else:
-            await self._run(read, all_loads)
+    async def _run_in_turn(
+        self,
+        read: ColdRead,
+        directory: DirectoryThreads,
+        queue_limit: trio.Semaphore,
+        all_loads: trio.CancelScope,
+    ) -> None:
+        load = read.load
+        async with AsyncExitStack() as held:
+            # These waits have no timeout, because a busy disk has not failed.
+            async with queue_limit:
+                if isinstance(load, IndexLoad):
+                    # Only one reader loads a segment's indexes, because a rebuild can take seconds of CPU time.
+                    await held.enter_async_context(self._index_locks.setdefault(load.segment, trio.Lock()))
+                    if load.segment.has_indexes:
+                        return
+                await held.enter_async_context(directory.turns)
+            has_ended = await self._run(read, directory)
+        if not has_ended:
+            error = OSError(
+                errno.ETIMEDOUT, f"the disk has returned no data for {self._hang_timeout_s:.0f} s"
+            )
+            read.partition.faults.record_read_failure(error, read.offset)
+            await trio.sleep(HANDOVER_S)
+            all_loads.cancel()
 
     async def _cancel_if_hanging(
         self, load: Load, directory: DirectoryThreads, timeout: trio.CancelScope
@@ -96,11 +120,10 @@ class ColdDataLoader:
             idle_checks = 0 if directory.progress != before else idle_checks + 1
         timeout.cancel()
 
-    async def _run(self, read: ColdRead, all_loads: trio.CancelScope) -> None:
-        partition, offset, load, truncations = read
-        directory = self._directories[os.path.dirname(partition.log.path)]
-        # The wait for a turn has no timeout, because a busy disk has not failed.
-        async with directory.turns, trio.open_nursery() as watchdog:
+    async def _run(self, read: ColdRead, directory: DirectoryThreads) -> bool:
+        """Run a load in a thread. Return False if the disk hangs."""
+        partition, _, load, truncations = read
+        async with trio.open_nursery() as watchdog:
             with trio.CancelScope() as timeout, suppress(OSError):
                 watchdog.start_soon(self._cancel_if_hanging, load, directory, timeout)
                 await run_abandonable(load.run, directory.threads)
@@ -108,13 +131,7 @@ class ColdDataLoader:
                 if isinstance(load, IndexLoad) and partition.log.truncations == truncations:
                     load.end()
             watchdog.cancel_scope.cancel()
-        if timeout.cancelled_caught:
-            error = OSError(
-                errno.ETIMEDOUT, f"the disk has returned no data for {self._hang_timeout_s:.0f} s"
-            )
-            partition.faults.record_read_failure(error, offset)
-            await trio.sleep(HANDOVER_S)
-            all_loads.cancel()
+        return not timeout.cancelled_caught
 
     async def _load_records(self, partition: Partition, offset: int, max_bytes: int) -> None:
         """Prepare one read. This does not yield if its data is cached."""

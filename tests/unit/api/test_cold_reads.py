@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import threading
 from collections.abc import Coroutine
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -181,6 +182,23 @@ async def test_waiting_for_other_loads_is_no_disk_failure(broker, monkeypatch, a
     await fetch(broker, *(fetch_topic("wide", index) for index in range(4)))
     assert trio.current_time() >= 40
     assert [each.faults.unreadable_from for each in partitions] == [None] * 4
+
+
+async def test_small_read_takes_turns_with_wide_ones(broker, monkeypatch, autojump_clock):
+    async def load_for_a_second(work, limiter):
+        await trio.sleep(1)
+
+    monkeypatch.setattr(cold_reads, "run_abandonable", load_for_a_second)
+    load = SimpleNamespace(run=None, poll_progress=lambda: True)
+    reads = cold_reads.cold_reads(broker.partition(), 0, [load] * 40)
+    loader = cold_reads.ColdDataLoader(18_000)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(loader.load, reads)
+        nursery.start_soon(loader.load, reads)
+        await trio.sleep(0.5)
+        await loader.load(reads[:1])
+        assert trio.current_time() == 2
+    assert trio.current_time() == 11  # The 81 loads kept all eight threads busy.
 
 
 async def test_readers_of_a_segment_share_one_rebuild(broker, monkeypatch):
