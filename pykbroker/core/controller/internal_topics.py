@@ -33,13 +33,16 @@ def replication_factor(name: str, config: BrokerConfig, image: ClusterImage) -> 
 def is_created_short(topic: NewTopic, config: BrokerConfig, image: ClusterImage) -> bool:
     """Return whether this is the automatic creation of an internal topic with too few brokers for Kafka's default.
 
-    Other brokers forward that creation as an ordinary request, so it is recognized by its content.
+    Other brokers forward that creation as an ordinary request, so it is recognized by its content. The replication factor
+    is not compared, because the sender may have seen fewer brokers than the controller.
     """
     automatic = internal_topic(topic.name, config, image)
     if automatic is None or config.is_set(REPLICATION_SETTINGS[topic.name]) or topic.assignments:
         return False
-    is_automatic = topic._replace(assignments=()) == automatic
-    return is_automatic and topic.replication_factor < KAFKA_DEFAULT_REPLICAS
+    is_automatic = (
+        topic._replace(assignments=(), replication_factor=automatic.replication_factor) == automatic
+    )
+    return is_automatic and 0 < topic.replication_factor < KAFKA_DEFAULT_REPLICAS
 
 
 def plan_more_replicas(topic: TopicImage, image: ClusterImage) -> dict[TopicPartition, Replicas]:

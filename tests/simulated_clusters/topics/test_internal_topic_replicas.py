@@ -177,7 +177,7 @@ async def test_other_short_topics_only_get_the_warning(world: MemoryWorld, caplo
 
 
 @in_world(delay_s=0.001, within_s=900)
-async def test_topic_from_a_broker_that_has_not_seen_the_third_gets_the_warning(world, caplog):
+async def test_topic_from_a_broker_that_has_not_seen_the_third_grows(world):
     async with trio.open_nursery() as nursery:
         cluster = await start_cluster(world, nursery, 1, topics=())
         await cluster.start(1)
@@ -188,6 +188,5 @@ async def test_topic_from_a_broker_that_has_not_seen_the_third_gets_the_warning(
         with trio.move_on_after(0.5):
             await cluster.request(1, "FindCoordinator", 3, key="g")
         cluster.heal()
-        await cluster.wait_until(lambda: f"{OFFSETS_TOPIC} has replication factor 2" in caplog.text)
-        assert "--replicas 3 --execute`\n" in caplog.text
+        await cluster.wait_until(lambda: replica_counts(cluster) == {3})
         nursery.cancel_scope.cancel()
