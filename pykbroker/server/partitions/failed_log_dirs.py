@@ -79,6 +79,7 @@ class FailedLogDirs:
         # The directories whose recovery has to be reported. Kafka's controller stops offline replicas, so no partition
         # may be left here to show the failure.
         self._failed_dirs: set[str] = set()
+        self._probing_dirs: set[str] = set()
         # The partitions that the controller considers offline.
         self._reported_offline: set[tuple[str, int]] = set()
         self._changed = trio.Event()
@@ -183,18 +184,24 @@ class FailedLogDirs:
         return None
 
     async def run(self) -> None:
-        while True:
-            await self._changed.wait()
-            self._changed = trio.Event()
-            await self._notify_controller()
-            await trio.sleep(RETRY_S)  # Clients keep writing, and the controller may have no other leader.
-            while waiting := {directory_of(each) for each in self._recoverable()} | self._failed_dirs:
-                with trio.move_on_after(self._probe_interval_s):
-                    await self._changed.wait()
-                    break
-                if await self._probe(waiting):
-                    self._recovered_at = trio.current_time()
-                    await self._notify_controller()
+        async with trio.open_nursery() as probes:
+            while True:
+                await self._changed.wait()
+                self._changed = trio.Event()
+                await self._notify_controller()
+                # Clients keep writing, and the controller may have no other leader.
+                await trio.sleep(RETRY_S)
+                while self._directories_to_probe():
+                    with trio.move_on_after(self._probe_interval_s):
+                        await self._changed.wait()
+                        break
+                    # Each directory has its own task, because a probe can hang.
+                    for directory in sorted(self._directories_to_probe() - self._probing_dirs):
+                        self._probing_dirs.add(directory)
+                        probes.start_soon(self._probe_and_notify, directory)
+
+    def _directories_to_probe(self) -> set[str]:
+        return {directory_of(each) for each in self._recoverable()} | self._failed_dirs
 
     def _recoverable(self) -> list[Partition]:
         """Return the offline partitions that can recover without a restart. A log whose fsync failed cannot."""
@@ -221,29 +228,32 @@ class FailedLogDirs:
                 logger.warning("Cannot notify the controller of a log directory failure; retrying: %s", error)
                 await trio.sleep(RETRY_S)
 
-    async def _probe(self, directories: Iterable[str]) -> bool:
-        """Bring the recovered directories back online, and return whether there were any."""
-        has_recovered = False
-        for directory in directories:
-            offline = [each for each in self._recoverable() if directory_of(each) == directory]
-            readable = [each for each in offline if await self._is_readable(each)]
-            if offline and not readable and directory not in self._full_dirs:
-                continue
-            try:
-                await self._threads.run(write_probe, self._files, directory)
-            except OSError:
-                continue
-            has_recovered = True
-            self._failed_dirs.discard(directory)
-            if directory in self._full_dirs:
-                self._full_dirs.discard(directory)
-                logger.warning("Log directory %s accepts writes again", directory)
-            for partition in readable:
-                if partition.log.failure is None:
-                    self._set_offline(partition, False)
-                else:
-                    self._reopen(partition)
-        return has_recovered
+    async def _probe_and_notify(self, directory: str) -> None:
+        if await self._probe(directory):
+            self._recovered_at = trio.current_time()
+            await self._notify_controller()
+        self._probing_dirs.remove(directory)
+
+    async def _probe(self, directory: str) -> bool:
+        """Bring a directory back online if it has recovered, and return whether it has."""
+        offline = [each for each in self._recoverable() if directory_of(each) == directory]
+        readable = [each for each in offline if await self._is_readable(each)]
+        if offline and not readable and directory not in self._full_dirs:
+            return False
+        try:
+            await self._threads.run(write_probe, self._files, directory)
+        except OSError:
+            return False
+        self._failed_dirs.discard(directory)
+        if directory in self._full_dirs:
+            self._full_dirs.discard(directory)
+            logger.warning("Log directory %s accepts writes again", directory)
+        for partition in readable:
+            if partition.log.failure is None:
+                self._set_offline(partition, False)
+            else:
+                self._reopen(partition)
+        return True
 
     async def _is_readable(self, partition: Partition) -> bool:
         """Repeat the partition's failed read, if any, and return whether it succeeds now."""

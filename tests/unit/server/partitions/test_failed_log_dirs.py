@@ -99,3 +99,36 @@ async def test_notification_is_retried_only_within_the_session(
     with trio.move_on_after(60):
         await dirs.run()
     assert store.create.await_count == attempts
+
+
+async def test_hanging_probe_does_not_delay_another_directory(autojump_clock) -> None:
+    hanging = replica()
+    other = replica()
+    other.log.path = "/other/t-0"
+    hanging.faults = other.faults = SimpleNamespace(unreadable_from=None)
+    disk_responds = trio.Event()
+    probed = []
+
+    async def run_probe(work, files, directory):
+        probed.append(directory)
+        if directory == "/data":
+            await disk_responds.wait()
+
+    store = SimpleNamespace(create=AsyncMock())
+    threads = SimpleNamespace(run=run_probe)
+    dirs = FailedLogDirs(store, 0, lambda: [hanging, other], lambda _: None, None, threads)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(dirs.run)
+        dirs.on_failure(hanging, OSError(errno.ETIMEDOUT, "the disk hangs"))
+        await trio.sleep(60)
+        dirs.on_failure(other, OSError(errno.ENOSPC, "No space left on device"))
+        await trio.sleep(1)
+        assert (other.is_offline, store.create.await_count) == (True, 2)
+        await trio.sleep(60)
+        assert (other.is_offline, store.create.await_count) == (False, 3)
+        assert hanging.is_offline
+        disk_responds.set()
+        await trio.sleep(60)
+        assert (hanging.is_offline, store.create.await_count) == (False, 4)
+        assert probed == ["/data", "/other"]
+        nursery.cancel_scope.cancel()
