@@ -598,13 +598,18 @@ def open_store(
     with suppress(OSError):  # It is for the session file, which is optional.
         world.files.mkdir(os.path.dirname(directory))
     plan = None if controller is None else controller.plan
-    arguments = broker_id, config, servers, world.clock, connect, world.files, f"{directory}.session", has_run
+    resolver = world.network.resolver
+    session_path = f"{directory}.session"
+    arguments = broker_id, config, servers, world.clock, connect, resolver, world.files, session_path, has_run
     if controller is None or not controller.plan.is_ensemble_member:
-        return EnsembleStore(*arguments, plan)
-    from pykbroker.server.cluster.voter import QuorumVoter, VoterStore, set_aside_standalone_metadata  # noqa: PLC0415
+        store = EnsembleStore(*arguments, plan)
+    else:
+        from pykbroker.server.cluster.voter import QuorumVoter, VoterStore, set_aside_standalone_metadata  # noqa: PLC0415
 
-    with open_errors(directory):
-        set_aside_standalone_metadata(world, directory, broker_id, local_count)
-    return VoterStore(
-        QuorumVoter(config, controller, directory, world, cluster_id), world.threads, *arguments, plan
-    )
+        with open_errors(directory):
+            set_aside_standalone_metadata(world, directory, broker_id, local_count)
+        voter = QuorumVoter(config, controller, directory, world, cluster_id)
+        store = VoterStore(voter, world.threads, *arguments, plan)
+    if has_run and cluster_id:
+        store.expect_cluster(cluster_id)
+    return store

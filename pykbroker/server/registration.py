@@ -133,6 +133,7 @@ class Registration:
             self._store, self._log_dirs.cluster_id, self._clock, self._new_cluster_id
         )
         unclean_shutdown = not self._log_dirs.had_clean_shutdown
+        self._metadata_store.expect_cluster(cluster_id)
         self._log_dirs.identify(self._broker_id, cluster_id)
         is_shared = self._metadata_store.is_shared
         files = self._log_dirs.files

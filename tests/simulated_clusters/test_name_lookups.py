@@ -5,8 +5,12 @@ import socket
 import pytest
 import trio
 
+from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.scraping import get
+from tests.support.world.cluster import Cluster
+from tests.support.world.decorators import in_world
 from tests.support.world.voters import on_voting_cluster
+from zk.data import KeeperState
 
 METRICS = {"pykbroker.metrics.listen": "0.0.0.0:9308"}
 HOSTS = "b0", "b1", "b2"
@@ -119,3 +123,54 @@ async def test_nodes_are_in_sync_after_a_full_outage(nodes, returning):
         nodes.kill(node)
     await nodes.start(*returning)
     await wait_for(nodes, "/in-sync", *returning)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@in_world(delay_s=0.001, within_s=900)
+async def test_empty_store_is_accepted_only_at_a_confirmed_address(world, restarts):
+    async with trio.open_nursery() as nursery:
+        cluster = Cluster(world, nursery)
+        await cluster.start_store()
+        await cluster.start(0)
+        await cluster.create_topic("t", replicas=1)
+        if restarts:
+            await cluster.stop(0)
+        cluster.kill_store(MemoryDisk())
+        if restarts:
+            nursery.start_soon(cluster.start, 0)
+        await trio.sleep(1)
+        world.network.lookup_errors["b0"] = socket.EAI_NONAME
+        await cluster.start_store()
+        nodes = cluster._database.tree.nodes
+        paths = set(nodes)
+        await trio.sleep(40)
+        assert set(nodes) == paths
+        cluster.heal()
+        await cluster.wait_until(lambda: "/brokers/topics/t" in nodes)
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize("chroot", ["", "/kafka"])
+@in_world(delay_s=0.001, within_s=900)
+async def test_own_store_is_accepted_without_the_name_server(world, chroot):
+    async with trio.open_nursery() as nursery:
+        cluster = Cluster(world, nursery)
+        cluster.settings["zookeeper.connect"] += chroot
+        await cluster.start_store()
+        await cluster.start(0)
+        store = cluster.brokers[0].metadata_store.store
+        session_id = store.session_id
+        world.network.lookup_errors["b0"] = socket.EAI_NONAME
+        cluster.kill_store()
+        await trio.sleep(1)
+        await cluster.start_store()
+        await trio.sleep(2)
+        assert (store.state, store.session_id) == (KeeperState.SYNC_CONNECTED, session_id)
+
+        world.network.cut("b0", "zk")
+        await trio.sleep(60)
+        cluster.heal()
+        world.network.lookup_errors["b0"] = socket.EAI_NONAME
+        await cluster.wait_until(lambda: store.state is KeeperState.SYNC_CONNECTED)
+        assert store.session_id != session_id
+        nursery.cancel_scope.cancel()

@@ -106,6 +106,9 @@ class BrokerStore:
         """Return a context for startup's requests, which raises StartInterrupted if the servers reject a reconnect."""
         return nullcontext()
 
+    def expect_cluster(self, cluster_id: str) -> None:
+        """Record the ID of the cluster that this broker has joined, by which it recognizes the store (store_identity.py)."""
+
     async def check_chroot(self, cluster_id: str) -> None:
         """Raise StartError if the metadata of this cluster, which appears to be lost, is under a different chroot."""
 

@@ -32,6 +32,7 @@ from pykbroker.server.cluster.broker_registration import wait_unregistered
 from pykbroker.server.cluster.broker_stores import BrokerStore
 from pykbroker.server.cluster.quorum_status import LeaderQuery, NoLeader, QuorumStatus
 from pykbroker.server.cluster.saved_session import load_session, save_session
+from pykbroker.server.cluster.store_identity import CheckedConnector
 from pykbroker.server.net.tls_settings import client_context
 from zk.client import ClientStore, parse_connect, with_tls
 from zk.client_session import SessionCredentials
@@ -44,6 +45,7 @@ if TYPE_CHECKING:
     from pykbroker.config.kraft_quorum import QuorumPlan
     from pykbroker.machine.clock import Clock
     from pykbroker.machine.files import Files
+    from pykbroker.machine.resolver import Resolver
     from zk.client_session import Connect
 
 logger = get_logger(__name__)
@@ -81,6 +83,7 @@ class EnsembleStore(BrokerStore):
         servers: str,
         clock: Clock,
         connect: Connect,
+        resolver: Resolver,
         files: Files,
         session_path: str,
         has_run: bool,
@@ -105,13 +108,16 @@ class EnsembleStore(BrokerStore):
         self._wait_ms = int(wait_ms) if wait_ms else None  # for a server at startup; None is unlimited
         self._reconnect_timeout_s = (self._wait_ms or timeout_ms) / 1000  # for a reconnect during startup
         tls = client_tls_context(config, files)
+        if tls is not None:
+            connect = with_tls(connect, tls)
+        self._connector = CheckedConnector(connect, resolver, servers)
 
         def client(ticket: SessionCredentials | None = None, address: str = servers) -> ClientStore:
             return BrokerClient(
                 address,
                 timeout_ms=timeout_ms,
                 random_bytes=clock.random_bytes,
-                connect=connect if tls is None else with_tls(connect, tls),
+                connect=self._connector.connect,
                 session_credentials=ticket,
             )
 
@@ -192,6 +198,9 @@ class EnsembleStore(BrokerStore):
             async with self._make_client(self._previous_session.ticket).running() as previous:
                 await previous.exists("/")
                 logger.info("Closing session 0x%x of this broker's last run", previous.session_id)
+
+    def expect_cluster(self, cluster_id: str) -> None:
+        self._connector.cluster_id = cluster_id
 
     async def check_chroot(self, cluster_id: str) -> None:
         hosts, _, chroot = self.servers.partition("/")
