@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from time import sleep
 from typing import Any
 
@@ -13,6 +13,7 @@ from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.progress import Progress
 from pykbroker.cli.tables import print_json, print_line
 from pykbroker.errors import ExitCode, StartError
+from pykbroker.log.checkpoints import META_PROPERTIES
 from pykbroker.log.state.damage_marker import describe_offsets
 from pykbroker.log.verification.listing import find_logs
 from pykbroker.log.verification.verifier import LogReport, LogVerifier
@@ -43,7 +44,7 @@ def verify_logs(
 
     DIR is a data directory, a log directory or a partition's directory. The command changes nothing, and the broker may
     be running. The exit code is 0 if all logs are intact, 1 if one is damaged, and otherwise 74 if one could not be
-    verified. It is 66 if a DIR has no logs. See `pykbroker manual operations`.
+    verified. It is 66 if there are no logs, or if a DIR is none of these. See `pykbroker manual operations`.
     """
     files = DiskFiles()
     paths = list_logs(files, directories)
@@ -66,23 +67,29 @@ def verify_logs(
     return ExitCode.IOERR if any(report.error for report in reports) else 0
 
 
-def list_logs(files: Files, directories: Iterable[str]) -> list[str]:
-    """Return the paths of all logs. A directory without any is an error, because its disk may not be mounted."""
+def list_logs(files: Files, directories: Sequence[str]) -> list[str]:
+    """Return the paths of all logs. Only a broker's log directory may have none, because any other may be a mount point."""
     paths = []
     for directory in directories:
+        path = os.path.abspath(os.path.expanduser(directory))
         try:
-            found = find_logs(files, os.path.abspath(os.path.expanduser(directory)))
+            found = find_logs(files, path)
         except OSError as error:
             is_absent = isinstance(error, FileNotFoundError | NotADirectoryError)
             exit_code = ExitCode.NOINPUT if is_absent else ExitCode.IOERR
             raise StartError(f"cannot list {directory}: {error.strerror}", exit_code) from None
-        if not found:
-            message = (
-                f"{directory} has no logs; give a directory of log.dirs, or a partition's directory in it"
-            )
-            raise StartError(message, ExitCode.NOINPUT)
+        is_formatted = any(files.exists(f"{each}/{META_PROPERTIES}") for each in (path, f"{path}/log"))
+        if not found and not is_formatted:
+            raise no_logs_error(directory)
         paths += found
+    if not paths:
+        raise no_logs_error(directories[0])
     return list(dict.fromkeys(paths))
+
+
+def no_logs_error(directory: str) -> StartError:
+    message = f"{directory} has no logs; give a directory of log.dirs, or a partition's directory in it"
+    return StartError(message, ExitCode.NOINPUT)
 
 
 class Pacer:

@@ -70,6 +70,17 @@ def test_directory_without_logs_exits_with_66(run_plain, logs, tmp_path, name):
     assert name in result.err
 
 
+@pytest.mark.parametrize("name", ["data-2", "data-2/log"])
+def test_empty_log_directory_is_accepted_only_beside_others(run_plain, logs, tmp_path, name):
+    (tmp_path / "data-2/log").mkdir(parents=True)
+    (tmp_path / "data-2/log/meta.properties").write_text("version=0\nbroker.id=1\n")
+    empty = str(tmp_path / name)
+    assert run_plain("verify-logs", empty, str(logs)) == (0, "Checked 2 logs: 2 intact.\n", "")
+    result = run_plain("verify-logs", empty)
+    assert result.code == 66
+    assert "has no logs" in result.err
+
+
 def test_reads_are_limited_and_reported(run_plain, logs, sleeps, monkeypatch):
     monkeypatch.setattr(progress, "UPDATE_INTERVAL_MS", 0)
     result = run_plain("verify-logs", str(logs), "--max-rate", "2", "--progress")
