@@ -343,7 +343,6 @@ def measure(name: str, attack: Callable[[Client], None], idle: int) -> str:
     settings = {
         "log.flush.offset.checkpoint.interval.ms": "3000",  # The default of a minute outlasts most attacks.
         "socket.listen.backlog.size": "1000",  # Otherwise connecting takes minutes on a busy machine.
-        "queued.max.request.bytes": str(128 << 20),  # The default depends on the machine.
     }
     broker = PykbrokerProcess(settings=settings)
     broker.stop_timeout_s = broker.start_timeout_s = TIMEOUT_S

@@ -38,8 +38,9 @@ from wire.framing import LENGTH_BYTES
 FREE_BYTES = 4 * 1024
 # These are shares of the limit.
 PRODUCE_SHARE = 3 / 4
-REQUESTS_SHARE = 1 / 4
+REQUESTS_SHARE = 1 / 32  # A decoded request can take 30 times its size.
 RESPONSES_SHARE = 1 / 2
+MIN_REQUESTS_BYTES = 32 * 1024 * 1024  # unless Produce requests leave less
 ASSUMED_RESPONSE_BYTES = 2 * 1024 * 1024  # reserved while a request is processed under pressure
 SLOWEST_TRANSFER_MS = 300_000
 """A peer makes progress if it would transfer all that it holds in this time, librdkafka's highest `socket.timeout.ms`."""
@@ -75,7 +76,8 @@ class MemoryBudget:
         size = math.inf if limit < 0 else limit
         name = f"({limit_name}={limit})"
         self.produce = MemoryPool(f"Produce requests {name}", size * PRODUCE_SHARE, clock)
-        self.requests = MemoryPool(f"requests {name}", size * REQUESTS_SHARE, clock)
+        min_requests_bytes = min(MIN_REQUESTS_BYTES, size * (1 - PRODUCE_SHARE))
+        self.requests = MemoryPool(f"requests {name}", max(size * REQUESTS_SHARE, min_requests_bytes), clock)
         self.responses = MemoryPool(f"responses {name}", size * RESPONSES_SHARE, clock)
         self._spare: list[bytearray] = []
 

@@ -1,12 +1,14 @@
 """A limit on the memory that connections hold for one purpose. Kafka counterpart: MemoryPool.
 
-A holder that needs more memory than the pool can spare waits for it. These invariants hold:
+A holder that needs more memory than the pool can spare waits for it. The *main part* of the pool serves the smallest need
+first, and the *reserve* serves the holder that has waited longest. Either order alone would let slow uploads of one size
+delay all requests of another. These invariants hold:
 
-1. Bounded: `acquire` grants memory only while the total is below the limit.
-2. Smaller requests pass larger ones: a crowded pool grants memory only to a holder that can finish with half of what is
-   free. So uploads of any one size leave room for requests of half that size.
-3. No deadlock and no starvation: one holder at a time *overdraws* the pool. It gets all that it needs, and does not count
-   towards the total until it has released everything. The holder that has waited longest overdraws next.
+1. Bounded: `acquire` grants memory only from a part that is below its limit.
+2. Smaller requests pass larger ones: a crowded main part grants memory only to a holder that can finish with half of what
+   is free. So uploads of any one size leave room for requests of half that size.
+3. No deadlock and no starvation: a holder in the reserve has all that it needs, and stays there until it has released
+   everything. An empty reserve accepts a holder of any size.
 4. Only a stalled holder is evicted, and only while another one needs memory (stalls.py).
 
 A waiting holder cannot show whether its peer has stalled. So it is granted all that it needs to finish, up to half of what
@@ -28,7 +30,8 @@ from pykbroker.server.net.stalls import CHECK_INTERVAL_S, StallTimeout, has_over
 
 logger = get_logger(__name__)
 
-CROWDED_SHARE = 3 / 4  # of the limit
+RESERVE_SHARE = 1 / 4  # of the limit
+CROWDED_SHARE = 3 / 4  # of the main part
 LOGGED_WAIT_MS = 2_000
 LOG_INTERVAL_MS = 60_000
 
@@ -47,7 +50,7 @@ class Holder(Protocol):
 
 
 class Waiter(NamedTuple):
-    """A call of `acquire` that has to wait. Waiters sort in the order in which they get memory.
+    """A call of `acquire` that has to wait. Waiters sort in the order in which the main part serves them.
 
     Attributes:
         need: The further bytes with which the holder can finish.
@@ -69,19 +72,21 @@ class MemoryPool:
         purpose: What the memory holds, and which setting limits it, for log lines.
 
     Attributes:
-        total: The bytes that all holders have, except the one that overdraws.
         is_crowded: Holders may have to wait, so callers should avoid allocating what they can do without.
     """
 
     def __init__(self, purpose: str, limit: float, clock: Clock) -> None:
         self.limit = limit
-        self.total = 0
         self.is_crowded = False
         self._purpose = purpose
-        self._crowded_bytes = limit * CROWDED_SHARE
+        self._main_limit = limit * (1 - RESERVE_SHARE)
+        self._main_bytes = 0
+        self._crowded_bytes = self._main_limit * CROWDED_SHARE
+        self._reserve_limit = limit * RESERVE_SHARE
+        self._reserve_bytes = 0
         self._now_ms = clock.monotonic_ms
         self._held: dict[Holder, int] = {}
-        self._overdrawer: Holder | None = None
+        self._in_reserve: set[Holder] = set()
         self._waiters: OrderedDict[Holder, Waiter] = OrderedDict()  # in order of arrival
         self._by_need: list[Waiter] = []  # the same, sorted
         self._numbers = itertools.count()
@@ -90,6 +95,11 @@ class MemoryPool:
         self._timeout = StallTimeout()
         self._logged_ms: int | None = None
 
+    @property
+    def total(self) -> int:
+        """The bytes that count towards the limit. A holder that exceeds the reserve only fills it."""
+        return self._main_bytes + int(min(self._reserve_bytes, self._reserve_limit))
+
     def held_by(self, holder: Holder) -> int:
         return self._held.get(holder, 0)
 
@@ -97,7 +107,7 @@ class MemoryPool:
         """Let `holder` have `size` bytes in all, if the pool has room. It needs `final_size` bytes to finish."""
         held = self._held.get(holder, 0)
         if size > held:
-            if holder is not self._overdrawer and not self._has_room(final_size - held):
+            if holder not in self._in_reserve and not self._has_room(final_size - held):
                 return False
             self._set(holder, size)
         return True
@@ -106,8 +116,8 @@ class MemoryPool:
         """Like `try_acquire`, but a holder that gets False waits, and has at least `size` bytes when it is resumed."""
         if self.try_acquire(holder, size, final_size):
             return True
-        if self._overdrawer is None:  # so no other holder is waiting
-            self._overdraw(holder, size)
+        if not self._waiters and self._fits_reserve(final_size):
+            self._move_to_reserve(holder, final_size)
             return True
         need = final_size - self.held_by(holder)
         waiter = Waiter(need, next(self._numbers), size, self._now_ms(), holder)
@@ -122,7 +132,7 @@ class MemoryPool:
             self._set(holder, size)
             self._grant()
         elif size:
-            if self.total >= self.limit:
+            if self.is_crowded and self.total >= self.limit:
                 self._is_exceeded = self._is_exceeded or holder not in self._held
                 self._has_pressure.set()
             self._set(holder, size)
@@ -132,11 +142,12 @@ class MemoryPool:
         waiter = self._waiters.get(holder)
         if waiter is not None:
             self._dequeue(waiter)
-        self.hold(holder, 0)
+        self._set(holder, 0)
+        self._grant()
 
     @property
     def _half_of_free(self) -> float:
-        return (self.limit - self.total) / 2
+        return (self._main_limit - self._main_bytes) / 2
 
     def _has_room(self, need: int) -> bool:
         return not self.is_crowded or need <= self._half_of_free
@@ -145,15 +156,20 @@ class MemoryPool:
         before = self._held.pop(holder, 0)
         if size:
             self._held[holder] = size
-        if holder is not self._overdrawer:
-            self.total += size - before
-            self.is_crowded = self.total >= self._crowded_bytes
-        elif not size:
-            self._overdrawer = None
+        if holder in self._in_reserve:
+            self._reserve_bytes += size - before
+            if not size:
+                self._in_reserve.remove(holder)
+        else:
+            self._main_bytes += size - before
+            self.is_crowded = self._main_bytes >= self._crowded_bytes
 
-    def _overdraw(self, holder: Holder, size: int) -> None:
+    def _fits_reserve(self, size: int) -> bool:
+        return not self._in_reserve or self._reserve_bytes + size <= self._reserve_limit
+
+    def _move_to_reserve(self, holder: Holder, size: int) -> None:
         self._set(holder, 0)
-        self._overdrawer = holder
+        self._in_reserve.add(holder)
         self._set(holder, size)
 
     def _dequeue(self, waiter: Waiter) -> None:
@@ -162,11 +178,14 @@ class MemoryPool:
 
     def _grant(self) -> None:
         """Resume the waiters for which there is room."""
-        if self._waiters and self._overdrawer is None:
-            longest_waiting = next(iter(self._waiters.values()))
-            self._dequeue(longest_waiting)
-            self._overdraw(longest_waiting.holder, longest_waiting.size)
-            longest_waiting.holder.resume()
+        while self._waiters:
+            oldest = next(iter(self._waiters.values()))
+            final_size = self.held_by(oldest.holder) + oldest.need
+            if not self._fits_reserve(final_size):
+                break
+            self._dequeue(oldest)
+            self._move_to_reserve(oldest.holder, final_size)
+            oldest.holder.resume()
         while self._by_need and self._has_room(self._by_need[0].need):
             waiter = self._by_need[0]
             self._dequeue(waiter)

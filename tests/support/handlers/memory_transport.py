@@ -33,6 +33,10 @@ class MemoryTransport:
     def push(self, data: bytes) -> None:
         self._inbox += data
 
+    @property
+    def unread_bytes(self) -> int:
+        return len(self._inbox)
+
     def end(self) -> None:
         self.ended = True
 

@@ -35,13 +35,15 @@ class PressuredPeer:
             pass
 
     async def call(self, data, bytes_per_s=1_000_000, responses=1):
-        """Send requests and read their responses, both at the given rate."""
+        """Send requests and read their responses, both at the given rate. Sending pauses while the broker does not read."""
         step, received = int(bytes_per_s * TICK_S), b""
         while responses:
             assert not self.connection.closed, self.reasons
             self.transport.capacity = step
-            self.push(data[:step])
-            data, received = data[step:], received + self.transport.take()
+            count = 0 if self.transport.unread_bytes else step
+            self.push(data[:count])
+            data = data[count:]
+            received += self.transport.take()
             while len(received) >= (size := 4 + int.from_bytes(received[:4])):
                 received, responses = received[size:], responses - 1
             if responses:

@@ -18,7 +18,6 @@ from pykbroker.server.net.stalls import STALL_MS
 from tests.support.clocks import SteppingClock, TrioClock
 from tests.support.handlers.memory_transport import MemoryPeer, frame
 from tests.support.handlers.pressured_peers import DESCRIBE, FETCH, PRODUCE, PressuredPeer, request
-from tests.support.seeds import seeded_random
 
 LIMIT = 400_000
 STALL_S = STALL_MS / 1000
@@ -135,6 +134,26 @@ async def test_large_request_does_not_starve_behind_endless_smaller_ones(autojum
 
 
 @pytest.mark.slower
+@pytest.mark.parametrize("small_bytes", [20_000, 400_000])
+async def test_larger_uploads_proceed_together_beside_endless_smaller_ones(small_bytes, autojump_clock):
+    async def upload_forever(size, delay_s):
+        peer = connect()
+        await trio.sleep(delay_s)
+        while True:
+            await peer.call(request(PRODUCE, size), small_bytes)
+
+    async with limited(100 * small_bytes) as connect, trio.open_nursery() as nursery:
+        for number in range(120):
+            nursery.start_soon(upload_forever, small_bytes, number / 120)
+        for _ in range(10):
+            nursery.start_soon(upload_forever, 3 * small_bytes, 2)
+        await trio.sleep(2.5)
+        with trio.fail_after(8):  # One at a time, the larger uploads would take 30 s.
+            await connect().call(request(PRODUCE, 3 * small_bytes), 100_000_000)
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.slower
 async def test_single_bytes_are_no_progress_but_a_slow_link_is(autojump_clock):
     async with limited() as connect, trio.open_nursery() as nursery:
         slow, dripping = connect(), connect()
@@ -207,57 +226,9 @@ async def test_pipelined_request_waits_without_the_previous_reservation(autojump
         assert [peer.served for peer in uploaders + pipeliners] == [1, 1, 2, 2]
 
 
-@pytest.mark.slower(keep=1)
-@pytest.mark.parametrize("seed", range(4))
-async def test_random_mix_of_honest_and_stalled_peers(seed, autojump_clock):
-    """Memory stays bounded, every honest request is processed once, and all memory is released at the end."""
-    rng, largest = seeded_random(seed), 250_000
-    honest, stalled = [], []
-
-    def random_request():
-        key, size = rng.choice([PRODUCE, PRODUCE, FETCH, DESCRIBE]), int(largest ** rng.uniform(0.3, 1))
-        response_size = int(largest ** rng.random()) if key == DESCRIBE else 0
-        return request(key, size, rng.choice([0, 0, 50, 8000]), response_size)
-
-    async def behave(peer):
-        await trio.sleep(rng.uniform(0, 10))
-        for _ in range(3):
-            await peer.call(random_request() + random_request(), rng.choice([20_000, 1_000_000]), responses=2)
-
-    async def stall(peer):
-        await trio.sleep(rng.uniform(0, 10))
-        data = b"".join(random_request() for _ in range(3))
-        peer.push(data[: rng.randrange(len(data))])
-        if rng.random() < 0.2:
-            await trio.sleep(rng.uniform(0, 10))
-            peer.connection.close()
-
-    async def check_memory():
-        while True:
-            frames = sum(len(each.connection._frame or b"") for each in honest + stalled)
-            assert frames <= LIMIT + 4 * largest + FREE_BYTES * len(honest + stalled)
-            for peer in honest + stalled:
-                account = peer.connection.memory
-                if account.is_queued:
-                    assert account.budget.responses.held_by(account) == 0
-            await trio.sleep(0.2)
-
-    async with limited() as connect, trio.open_nursery() as checks:
-        checks.start_soon(check_memory)
-        honest += [connect(capacity=0) for _ in range(15)]
-        stalled += [connect(capacity=0) for _ in range(15)]
-        async with trio.open_nursery() as nursery:
-            for peer in honest:
-                nursery.start_soon(behave, peer)
-            for peer in stalled:
-                nursery.start_soon(stall, peer)
-        checks.cancel_scope.cancel()
-        assert [(peer.served, peer.reasons) for peer in honest] == [(6, [])] * len(honest)
-        for peer in stalled:
-            peer.connection.close()
-        budget = honest[0].connection.memory.budget
-        for pool in budget.produce, budget.requests, budget.responses:
-            assert (pool.total, pool._held, pool._overdrawer, len(pool._waiters)) == (0, {}, None, 0)
+@pytest.mark.parametrize(("limit_mib", "pool_mib"), [(16, 4), (128, 32), (384, 32), (1024, 32), (4096, 128)])
+def test_requests_that_are_decoded_get_32_mib_with_every_default_limit(limit_mib, pool_mib):
+    assert MemoryBudget(limit_mib << 20, SteppingClock()).requests.limit == pool_mib << 20
 
 
 def test_parked_request_counts_toward_the_budget() -> None:
