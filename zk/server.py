@@ -375,4 +375,6 @@ def address_of(stream: Any) -> str:
             return "127.0.0.1:0"
         stream = stream.transport_stream
     host, port = stream.socket.getpeername()[:2]
+    # A listener can treat several addresses as one host, such as those of localhost.
+    host = getattr(stream, "host_alias", None) or host
     return f"{host}:{port}"

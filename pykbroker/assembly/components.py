@@ -110,6 +110,7 @@ class BrokerComponents(ABC):
         zookeeper_listen: str | None = None,
         wrappers: Sequence[HandlerWrapper] = (),
         quorum: QuorumPlan | None = None,
+        has_default_host: bool = False,
     ) -> None:
         self.world = world or real_world()
         self.clock = self.world.clock
@@ -143,7 +144,7 @@ class BrokerComponents(ABC):
 
         with ExitStack() as on_failure:
             self._open_metrics(on_failure)
-            self._open_network(on_failure, quorum)
+            self._open_network(on_failure, quorum, has_default_host)
             self._open_log_dirs(on_failure)
             self._open_metadata_store(on_failure, zookeeper_listen)
             on_failure.pop_all()
@@ -164,7 +165,7 @@ class BrokerComponents(ABC):
             on_failure.callback(self.metrics.port.close)
             self._wrappers = self.metrics.traffic.wrap_handler, *self._wrappers
 
-    def _open_network(self, on_failure: ExitStack, quorum: QuorumPlan | None) -> None:
+    def _open_network(self, on_failure: ExitStack, quorum: QuorumPlan | None, has_default_host: bool) -> None:
         """Load the security settings of incoming and inter-broker connections, and bind the listeners."""
         self.security = BrokerSecurity(
             static_config=self.static_config,
@@ -177,7 +178,7 @@ class BrokerComponents(ABC):
         )
         network = self.security.inter_broker_network(self.id, self._current_poller)
         self.peers = Peers(self.id, network, self._current_image, self.security.inter_broker)
-        self.ports = Ports(self.world.network, self.config)
+        self.ports = Ports(self.world.network, self.config, has_default_host)
         on_failure.callback(self.ports.close)
         self.advertises = self.ports.are_advertised
 

@@ -27,7 +27,7 @@ def console(
     host: str = option(
         "ADDRESS",
         "The address to listen on. With 0.0.0.0, other machines can connect if they have the printed link.",
-        shown_default="127.0.0.1",
+        shown_default="localhost",
     ),
     write: bool = flag("Allow changes from the browser, after confirmation."),
     registry: str | None = schema_registry(

@@ -14,6 +14,7 @@ from pykbroker.cli.options import integer_range, option
 from pykbroker.cli.server_options import EMULATE, KERBEROS, RACES, READY_FD, with_emulation
 from pykbroker.console.listener import DEFAULT_PORT, ConsoleListener
 from pykbroker.errors import StartError
+from pykbroker.machine.localhost import LOCALHOST
 from pykbroker.program_log import LEVELS
 from pykbroker.testing.control_port.dev import DevPlan, run
 from pykbroker.text.addresses import parse_host_port
@@ -24,12 +25,11 @@ if TYPE_CHECKING:
     from pykbroker.testing.control_port.broker_pool import BrokerPool
 
 PORT = integer_range(0, 65535)
-HOST = "127.0.0.1"
 
 
 def validate_address(context: click.Context, option: click.Parameter, value: str | None) -> str | None:
     try:
-        parse_host_port(value or "0", host=HOST)
+        parse_host_port(value or "0", host=LOCALHOST)
     except ValueError as error:
         raise click.BadParameter(f"{value}: {error}") from None
     return value
@@ -103,8 +103,8 @@ def open_console(address: str | None, broker: Broker, pool: BrokerPool | None) -
         ConsoleListener, requires_token=any(each.protocol != "PLAINTEXT" for each in broker.listeners)
     )
     if address is not None:
-        host, port = parse_host_port(address, host=HOST)
-        return entrance(create_backend, port, host or HOST).url
+        host, port = parse_host_port(address, host=LOCALHOST)
+        return entrance(create_backend, port, host or LOCALHOST).url
     try:
         return entrance(create_backend, DEFAULT_PORT).url
     except StartError:

@@ -13,6 +13,9 @@ from pykbroker.client.connection import make_connector
 from pykbroker.client.errors import CommandError
 from pykbroker.client.settings import read_client_settings
 from pykbroker.errors import ConfigError, ExitCode, StartError
+from pykbroker.machine.localhost import (
+    LOCALHOST,
+)
 from pykbroker.text import addresses
 from pykbroker.text.addresses import format_address, is_loopback
 from pykbroker.traffic.proxy import Connect, Tap
@@ -23,6 +26,7 @@ if TYPE_CHECKING:
     from pykbroker.traffic.conversation import ExchangeListener
     from pykbroker.traffic.frames import MemoryBudget
 
+DEFAULT_LISTEN = "127.0.0.1:19092"
 SWITCH_INTERVAL_S = 0.0005
 """The interpreter's thread switch interval. It limits how long decoding and printing delay the forwarding threads."""
 
@@ -33,10 +37,9 @@ class ProxyOptions(Options):
     upstream: str = option(
         "HOST:PORT", "A broker of the cluster. The others are discovered.", shown_default="127.0.0.1:9092"
     )
-    listen: str = option(
+    listen: str | None = option(
         "HOST:PORT",
-        "Address for clients to connect to. Further brokers get the next free ports.",
-        shown_default="127.0.0.1:19092",
+        "Address for clients to connect to. Further brokers get the next free ports. [127.0.0.1:19092]",
     )
     advertise: str | None = option(
         "HOST", "Host name to advertise to clients. [the address that they connected to]"
@@ -52,12 +55,15 @@ def running_tap(
     options: ProxyOptions, listener: ExchangeListener, budget: MemoryBudget | None = None
 ) -> Iterator[Tap]:
     broker = parse_address("--upstream", options.upstream)
-    listen = parse_address("--listen", options.listen)
+    listen_text = DEFAULT_LISTEN if options.listen is None else options.listen
+    listen = parse_address("--listen", listen_text)
+    has_default_host = options.listen is None or listen_text.startswith(":")
+    bound = (LOCALHOST, listen[1]) if has_default_host else listen
     connect = broker_connector(options.upstream_config)
     try:
-        tap = Tap(broker, listen, connect, listener, print_notice, options.advertise, budget)
+        tap = Tap(broker, bound, connect, listener, print_notice, options.advertise, budget)
     except OSError as error:
-        raise CommandError(f"--listen {options.listen}: {error.strerror}", ExitCode.UNAVAILABLE) from None
+        raise CommandError(f"--listen {listen_text}: {error.strerror}", ExitCode.UNAVAILABLE) from None
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     thread = threading.Thread(target=tap.run, daemon=True)
     try:

@@ -40,7 +40,7 @@ def registry(
         "N", "The port to listen on; 0 picks a free one. [8081]", minimum=0, maximum=65535
     ),
     host: str | None = option(
-        "ADDRESS", "The address to listen on; 0.0.0.0 accepts remote clients. [127.0.0.1]"
+        "ADDRESS", "The address to listen on; 0.0.0.0 accepts remote clients. [localhost]"
     ),
     advertise: str | None = option(
         "HOST", "The host at which other registries reach this one. [--host, or this machine's name]"

@@ -24,6 +24,7 @@ from pykbroker import program_log
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.errors import ConfigError, ExitCode, StartError
 from pykbroker.machine.daemon_thread import DaemonThread
+from pykbroker.machine.localhost import LOCALHOST
 from pykbroker.processes.ready_notification import SWITCH_INTERVAL_S, print_status
 from pykbroker.processes.this_process import exit_code_queue, raise_open_files_limit
 from pykbroker.program_log import get_logger
@@ -51,7 +52,7 @@ def arguments_for(address: str, servers: str, log_level: str) -> list[str]:
     host, port = parse_registry_address(address)
     options = {
         "--log-level": log_level,
-        "--host": host or "127.0.0.1",
+        "--host": host or LOCALHOST,
         "--port": port,
         "--bootstrap-server": servers,
     }

@@ -39,7 +39,7 @@ logger = get_logger(__name__)
 @command("pykbroker zookeeper --listen 127.0.0.1:2181")
 def zookeeper(
     listen: str | None = option(
-        "HOST:PORT", "Address for clients; port 0 picks a free one. [127.0.0.1:2181]"
+        "HOST:PORT", "Address for clients; port 0 picks a free one. [localhost:2181]"
     ),
     data_dir: str | None = option(
         "DIR", "Directory for snapshots and the transaction log. [./pykbroker-data/zk]"

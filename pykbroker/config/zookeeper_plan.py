@@ -70,7 +70,7 @@ def plan_zookeeper(file: str | None, environ: Mapping[str, str], options: ZooKee
         is_port_in_file = port is not None and any(
             name in ("clientPort", "dynamicConfigFile") or name.startswith("server.") for name in from_file
         )
-        host = host or ("0.0.0.0" if is_port_in_file or replaces_image else "127.0.0.1")
+        host = host or ("0.0.0.0" if is_port_in_file or replaces_image else "localhost")
         listen = f"{bracket_host(host)}:{zoo_cfg.DEFAULT_CLIENT_PORT if port is None else port}"
         if in_container and not replaces_image and (config.client_host, port) == (None, None):
             warnings.append(

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 from pykbroker.console.server import ConsoleServer
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.machine.clock import SystemClock
+from pykbroker.machine.localhost import LOCALHOST
 from pykbroker.server.net.binding import explain_bind_error
-from pykbroker.web.lazy_port import LOOPBACK, LOOPBACK_NAMES, LazyPort
+from pykbroker.web.lazy_port import LOOPBACK_NAMES, LazyPort
 
 if TYPE_CHECKING:
     from pykbroker.console.routes import ConsoleApi
@@ -29,7 +30,11 @@ class ConsoleListener:
     """
 
     def __init__(
-        self, get_api: Callable[[], ConsoleApi], port: int, host: str = LOOPBACK, requires_token: bool = False
+        self,
+        get_api: Callable[[], ConsoleApi],
+        port: int,
+        host: str = LOCALHOST,
+        requires_token: bool = False,
     ) -> None:
         self._get_api = get_api
         self.is_local = host in LOOPBACK_NAMES

@@ -90,7 +90,8 @@ class ConsoleHandler(WebHandler):
 
     def _check_host_and_origin(self) -> None:
         host = self.headers.get("Host", "")
-        if self.server.is_local and host.partition(":")[0] not in LOOPBACK_NAMES:
+        is_loopback = host.partition(":")[0] in LOOPBACK_NAMES or host.rpartition(":")[0] == "[::1]"
+        if self.server.is_local and not is_loopback:
             raise HttpError(403, f"unexpected Host header; open the console at {self.server.url}")
         origin = self.headers.get("Origin")
         if origin is not None and origin.partition("://")[2] != host:

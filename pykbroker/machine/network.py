@@ -14,6 +14,7 @@ from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cached_property, partial
+from itertools import cycle, islice
 from typing import Protocol
 
 import trio
@@ -21,6 +22,7 @@ import trio
 from pykbroker.machine import system
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.files import OUT_OF_DESCRIPTORS, max_open_files
+from pykbroker.machine.localhost import IPV4_LOOPBACK, IPV6_LOOPBACK, bind_localhost, is_localhost
 from pykbroker.machine.poller import EpollPoller, Poller
 from pykbroker.machine.resolver import Resolver, first_connection
 from pykbroker.machine.transport import SocketTransport, Transport, shutdown_socket
@@ -65,6 +67,10 @@ class ListeningSocket(trio.abc.Listener[trio.abc.Stream]):
     def fileno(self) -> int:
         """Return the descriptor for the poller, or -1 after `close`."""
 
+    def filenos(self) -> list[int]:
+        """Return all descriptors that the poller must watch. A port of `localhost` can have two."""
+        return [self.fileno()]
+
     @abstractmethod
     def close(self) -> None:
         """Stop listening. Accepted connections stay open, and a second call does nothing."""
@@ -94,7 +100,7 @@ class Network(Protocol):
         """Bind a port without blocking. Port 0 picks a free one, and the host "" or "0.0.0.0" means all IPv4 addresses.
 
         With `dual_stack`, it also means all IPv6 addresses, if the machine has IPv6. The buffer sizes apply to each
-        accepted connection; -1 keeps the system's default.
+        accepted connection; -1 keeps the system's default. The host "localhost" means both loopback addresses.
         """
 
     @property
@@ -146,29 +152,33 @@ class SocketNetwork:
         receive_buffer_bytes: int = -1,
         dual_stack: bool = False,
     ) -> ListeningSocket:
+        def bind(family: socket.AddressFamily, address: str, port: int) -> socket.socket:
+            sock = self.sockets.socket(family, socket.SOCK_STREAM)
+            try:
+                sock.setsockopt(socket.SOL_SOCKET, REBIND_OPTION, 1)
+                if family == socket.AF_INET6:
+                    sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, address != "::")
+                if send_buffer_bytes > 0:  # Accepted sockets inherit both sizes.
+                    sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, send_buffer_bytes)
+                if receive_buffer_bytes > 0:
+                    sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer_bytes)
+                sock.bind((address, port))
+                sock.listen(backlog)
+                sock.setblocking(False)
+            except BaseException:
+                sock.close()
+                raise
+            return sock
+
+        if is_localhost(host):
+            return BoundSocket(bind_localhost(bind, port), self.to_stream)
         family, host = resolve_bind_address(host)
-        adds_ipv6 = dual_stack and host in ("", "0.0.0.0") and self.sockets.has_dualstack_ipv6()
-        if adds_ipv6:
-            family, host = socket.AF_INET6, "::"
-        sock = self.sockets.socket(family, socket.SOCK_STREAM)
-        try:
-            sock.setsockopt(socket.SOL_SOCKET, REBIND_OPTION, 1)
-            if family == socket.AF_INET6:
-                sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, host != "::")
-            if send_buffer_bytes > 0:  # Accepted sockets inherit both sizes.
-                sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, send_buffer_bytes)
-            if receive_buffer_bytes > 0:
-                sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer_bytes)
-            sock.bind((host, port))
-            sock.listen(backlog)
-            sock.setblocking(False)
-            bound = BoundSocket(sock, self.to_stream)
-            if adds_ipv6:  # Local clients derive their address from this one, and ::1 may be disabled.
-                bound.host = "0.0.0.0"
+        if dual_stack and host in ("", "0.0.0.0") and self.sockets.has_dualstack_ipv6():
+            bound = BoundSocket([bind(socket.AF_INET6, "::", port)], self.to_stream)
+            # Local clients derive their address from this one, and ::1 may be disabled.
+            bound.host = "0.0.0.0"
             return bound
-        except BaseException:
-            sock.close()
-            raise
+        return BoundSocket([bind(family, host, port)], self.to_stream)
 
     @cached_property
     def resolver(self) -> Resolver:
@@ -198,7 +208,7 @@ class SocketNetwork:
         assert isinstance(stream, trio.SocketStream)
         sock = self.sockets.socket(fileno=stream.socket.detach())
         try:
-            return SocketTransport(sock)
+            return SocketTransport(sock, getattr(stream, "host_alias", None))
         except OSError:  # The peer has already disconnected.
             sock.close()
             raise
@@ -272,18 +282,27 @@ def _is_own_address(address: str) -> bool:
 
 
 class BoundSocket(ListeningSocket):
-    """A non-blocking listening TCP socket."""
+    """A non-blocking listening TCP socket, or the two sockets of a port of `localhost`.
 
-    def __init__(self, sock: socket.socket, to_stream: Callable[[socket.socket], trio.SocketStream]) -> None:
-        self._sock = sock
+    With two sockets, both ends of each IPv6 connection count as 127.0.0.1. A stream has that address as `host_alias`.
+    """
+
+    def __init__(
+        self, sockets: Sequence[socket.socket], to_stream: Callable[[socket.socket], trio.SocketStream]
+    ) -> None:
+        self._sockets = sockets
+        self._turns = cycle(sockets)
         self._to_stream = to_stream
         self._waiting: socket.socket | None = None
-        self.host, self.port = sock.getsockname()[:2]
+        self.host, self.port = sockets[0].getsockname()[:2]
+
+    def _host_alias(self, accepted: socket.socket) -> str | None:
+        return None if accepted.family == self._sockets[0].family else self.host
 
     def accept_nowait(self) -> Transport | None:
         while (sock := self._accept()) is not None:
             try:
-                return SocketTransport(sock)
+                return SocketTransport(sock, self._host_alias(sock))
             except OSError:  # The peer has already disconnected.
                 sock.close()
         return None
@@ -291,8 +310,25 @@ class BoundSocket(ListeningSocket):
     async def accept(self) -> trio.abc.Stream:
         await trio.lowlevel.checkpoint()
         while (sock := self._accept()) is None:
-            await trio.lowlevel.wait_readable(self._sock)
-        return self._to_stream(sock)
+            await self._wait_readable()
+        host_alias = self._host_alias(sock)
+        stream = self._to_stream(sock)
+        stream.host_alias = host_alias  # type: ignore[attr-defined]  # Trio forbids a subclass.
+        return stream
+
+    async def _wait_readable(self) -> None:
+        async def wait(sock: socket.socket) -> None:
+            # It is raised below, outside of an exception group.
+            with suppress(trio.ClosedResourceError):
+                if sock.fileno() >= 0:
+                    await trio.lowlevel.wait_readable(sock)
+            nursery.cancel_scope.cancel()
+
+        async with trio.open_nursery() as nursery:
+            for sock in self._sockets:
+                nursery.start_soon(wait, sock)
+        if self.fileno() < 0:
+            raise trio.ClosedResourceError("the listening socket was closed")
 
     def _accept(self) -> socket.socket | None:
         """Return the next connection. If its descriptor is a reserved one, it waits here until a lower one is free."""
@@ -309,9 +345,16 @@ class BoundSocket(ListeningSocket):
         raise OSError(errno.EMFILE, "the remaining file descriptors are reserved for the broker's files")
 
     def _accept_any(self) -> socket.socket | None:
+        # The sockets take turns, so that the clients of one cannot starve those of the other.
+        for listener in islice(self._turns, len(self._sockets)):
+            if (sock := self._accept_from(listener)) is not None:
+                return sock
+        return None
+
+    def _accept_from(self, listener: socket.socket) -> socket.socket | None:
         while True:
             try:
-                return self._sock.accept()[0]
+                return listener.accept()[0]
             except BlockingIOError:
                 return None
             except OSError as error:
@@ -319,17 +362,22 @@ class BoundSocket(ListeningSocket):
                     raise
 
     def fileno(self) -> int:
-        return self._sock.fileno()
+        return self._sockets[0].fileno()
+
+    def filenos(self) -> list[int]:
+        return [sock.fileno() for sock in self._sockets]
 
     def close(self) -> None:
         if self._waiting is not None:
             shutdown_socket(self._waiting)
             self._waiting = None
-        shutdown_socket(self._sock)
+        for sock in self._sockets:
+            shutdown_socket(sock)
 
     async def aclose(self) -> None:
-        if self._sock.fileno() >= 0:
-            trio.lowlevel.notify_closing(self._sock)  # Wakes a waiting `accept`.
+        for sock in self._sockets:
+            if sock.fileno() >= 0:
+                trio.lowlevel.notify_closing(sock)  # Wakes a waiting `accept`.
         await super().aclose()
 
 
@@ -343,8 +391,9 @@ def reserve_ports(ports: Iterable[int]) -> Iterator[Callable[[], None]]:
     """
     with ExitStack() as stack:
         for port in ports:
-            sock = stack.enter_context(system.socket.socket())
-            sock.setsockopt(socket.SOL_SOCKET, REBIND_OPTION, 1)
-            with suppress(OSError):
-                sock.bind(("127.0.0.1", port))
+            for family, address in (socket.AF_INET, IPV4_LOOPBACK), (socket.AF_INET6, IPV6_LOOPBACK):
+                with suppress(OSError):
+                    sock = stack.enter_context(system.socket.socket(family))
+                    sock.setsockopt(socket.SOL_SOCKET, REBIND_OPTION, 1)
+                    sock.bind((address, port))
         yield (lambda: None) if CAN_BIND_RESERVED_PORT else stack.close

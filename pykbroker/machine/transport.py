@@ -88,17 +88,18 @@ def unmap_ipv4(host: str) -> str:
 
 
 class SocketTransport:
-    """A `Transport` over a connected TCP socket."""
+    """A `Transport` over a connected TCP socket. `host_alias` replaces the host of both ends."""
 
     __slots__ = ("_sock", "local_host", "local_port", "peer_host", "peer_port")
 
-    def __init__(self, sock: socket.socket) -> None:
+    def __init__(self, sock: socket.socket, host_alias: str | None = None) -> None:
         sock.setblocking(False)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._sock = sock
         peer, self.peer_port = sock.getpeername()[:2]
         local, self.local_port = sock.getsockname()[:2]
-        self.peer_host, self.local_host = unmap_ipv4(peer), unmap_ipv4(local)
+        self.peer_host = host_alias or unmap_ipv4(peer)
+        self.local_host = host_alias or unmap_ipv4(local)
 
     def receive(self, limit: int) -> bytes | None:
         try:

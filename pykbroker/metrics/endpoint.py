@@ -16,6 +16,7 @@ from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.errors import ConfigError
 from pykbroker.machine.clock import SystemClock
 from pykbroker.machine.files import DiskFiles
+from pykbroker.machine.localhost import LOCALHOST
 from pykbroker.metrics import exposition, families, storage
 from pykbroker.metrics.exposition import Family
 from pykbroker.metrics.http import HttpRequest, HttpResponse, accepts_gzip, gzip_chunks, serve, text_response
@@ -36,7 +37,6 @@ logger = get_logger(__name__)
 
 SETTING = "pykbroker.metrics.listen"
 LISTENER, TLS_PREFIX = "METRICS", "SSL://"
-LOOPBACK = "127.0.0.1"
 MAX_CONCURRENT_SCRAPES = 2
 PATHS = "/metrics, /live, /ready, /in-sync and /health"
 
@@ -80,7 +80,7 @@ class MetricsEndpoint:
         self._scrapes = trio.CapacityLimiter(MAX_CONCURRENT_SCRAPES)
         address = config().text(SETTING) or ""
         host_port = address.removeprefix(TLS_PREFIX)
-        full_address = f"{LOOPBACK}:{host_port}" if host_port.isdecimal() else host_port
+        full_address = f"{LOCALHOST}:{host_port}" if host_port.isdecimal() else host_port
         if split_address(full_address) is None:
             raise ConfigError(
                 SETTING,

@@ -22,6 +22,7 @@ from pykbroker.config.paths import DataPaths, from_data_dir
 from pykbroker.core.cluster.topics import invalid_topic_name, is_internal
 from pykbroker.machine.clock import SystemClock
 from pykbroker.machine.files import DiskFiles
+from pykbroker.machine.localhost import LOCALHOST
 from pykbroker.processes.this_process import raise_open_files_limit
 from pykbroker.program_log import BROKER_THREAD_PREFIX, get_logger
 from pykbroker.testing import closed_ports
@@ -114,7 +115,8 @@ class Broker(DataApi):
         ValueError: `sasl` or `users` is invalid.
     """
 
-    _network: Network | None = None  # Subclasses may override these four.
+    _network: Network | None = None  # Subclasses may override these five.
+    _has_default_host = False  # The user has not chosen the first listener's host.
     _has_loaded_settings = False  # A command has already resolved them, as `serve` does.
     _memory_paths = IN_MEMORY
     _memory_disk: MemoryDisk | None = None
@@ -138,6 +140,7 @@ class Broker(DataApi):
         given = {canonical_name(name): value for name, value in stringify_settings(settings).items()}
         given |= stringify_settings({"pykbroker.emulate": emulate, "pykbroker.races": races or None})
         warn_of_unknown(given)
+        self._has_default_host |= "listeners" not in given
         self._security = make_security(sasl, tls, users)
         listener_settings = {
             "listeners": f"{self._security.protocol}://{HOST}:{port}"
@@ -174,6 +177,7 @@ class Broker(DataApi):
         self._deleted: set[str] = set()
         self._registry: Registry | None = None
         self._registry_url = ""
+        self._registry_host = LOCALHOST
         self._race_hits: deque[RaceHit] = deque(maxlen=MAX_RACE_HITS)
         self._router = Router(lambda: [self._node])
         self._environment = ExitStack()
@@ -208,7 +212,14 @@ class Broker(DataApi):
             self._isolation.wrap_handler,
         )
         self._supervisor = Supervisor(
-            self._settings, paths, files, time, *wrappers, network=self._network, prepare=self._prepare
+            self._settings,
+            paths,
+            files,
+            time,
+            *wrappers,
+            network=self._network,
+            prepare=self._prepare,
+            has_default_host=self._has_default_host,
         )
         self._loop = LoopThread(self._supervisor.run, time, self._thread)
         self._node = Node(self._supervisor, self._loop, self._cluster_key(), self.expire_session, self.faults)
@@ -316,12 +327,13 @@ class Broker(DataApi):
         return self._registry is not None
 
     @suspend_patches()
-    def open_schema_registry(self, port: int = 0, host: str = HOST) -> None:
+    def open_schema_registry(self, port: int = 0, host: str = LOCALHOST) -> None:
         """Open the schema registry at a specific address. Port 0 picks a free one."""
         from pykbroker.testing.hosting.schema_registry import create_registry  # noqa: PLC0415
 
         found = create_registry(self._address, self._security, port, host, self.faults.apply_to_registry)
         self._registry, self._registry_url = found
+        self._registry_host = host
 
     @property
     def is_running(self) -> bool:
@@ -488,7 +500,7 @@ class Broker(DataApi):
             self._start()
         if self._fixtures.may_hold_schema_ids:
             address = urlsplit(self._registry_url)
-            self.open_schema_registry(address.port or 0, address.hostname or HOST)
+            self.open_schema_registry(address.port or 0, self._registry_host)
         return True
 
     def stop(self) -> None:

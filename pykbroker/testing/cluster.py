@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from pykbroker.core.cluster.placement import partition_of
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC
+from pykbroker.machine.localhost import LOCALHOST
 from pykbroker.testing.arguments import check_type, stringify_settings
 from pykbroker.testing.broker import HOST, Broker
 from pykbroker.testing.data import contents, reset
@@ -109,15 +110,11 @@ class Cluster(DataApi):
             for number, port in enumerate(ports):
                 if self._security.protocol != "PLAINTEXT":
                     shared |= inter_broker_settings(self._security.protocol, port)
-                merged = {
-                    **shared,
-                    "broker.id": str(number),
-                    **settings,
-                    **without_id(own_settings.get(number, {}), ["node.id"]),
-                }
+                given = settings | without_id(own_settings.get(number, {}), ["node.id"])
                 broker = ClusterBroker(
-                    merged,
+                    {**shared, "broker.id": str(number), **given},
                     StoreNetwork(self._store),
+                    has_default_host="listeners" not in given,
                     port=port,
                     sasl=sasl,
                     tls=tls,
@@ -153,7 +150,7 @@ class Cluster(DataApi):
         """Whether the schema registry's port is open."""
         return self.brokers[0].has_schema_registry
 
-    def open_schema_registry(self, port: int = 0, host: str = HOST) -> None:
+    def open_schema_registry(self, port: int = 0, host: str = LOCALHOST) -> None:
         """Open the schema registry at a specific address. Port 0 picks a free one."""
         self.brokers[0].open_schema_registry(port, host)
 

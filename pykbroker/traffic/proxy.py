@@ -14,6 +14,10 @@ from typing import Any
 
 from pykbroker.errors import StartError
 from pykbroker.machine.clock import SystemClock
+from pykbroker.machine.localhost import (
+    is_localhost,
+    listen_on_localhost,
+)
 from pykbroker.text.addresses import format_address
 from pykbroker.traffic.conversation import Conversation, ExchangeListener, Peers
 from pykbroker.traffic.frames import MemoryBudget
@@ -58,7 +62,7 @@ class Tap:
         self._budget = budget or MemoryBudget()
         self._lock = threading.Lock()
         self._connection_closed = threading.Condition()
-        self._listeners: dict[Address, socket.socket] = {}
+        self._listeners: dict[Address, list[socket.socket]] = {}
         self._wakeup_sender, self._wakeup_receiver = socket.socketpair()
         self._connections: dict[int, tuple[threading.Thread, socket.socket]] = {}
         self._count = 0
@@ -76,9 +80,10 @@ class Tap:
             selector.register(self._wakeup_receiver, selectors.EVENT_READ)
             while not self._is_closing:
                 with self._lock:
-                    for broker, listener in self._listeners.items():
-                        if listener.fileno() not in selector.get_map():
-                            selector.register(listener, selectors.EVENT_READ, broker)
+                    for broker, listeners in self._listeners.items():
+                        for listener in listeners:
+                            if listener.fileno() not in selector.get_map():
+                                selector.register(listener, selectors.EVENT_READ, broker)
                 for key, _ in selector.select():
                     if key.data is None:
                         self._wakeup_receiver.recv(100)
@@ -88,8 +93,9 @@ class Tap:
             with suppress(OSError):
                 client.shutdown(socket.SHUT_RDWR)
             thread.join()
-        for listener in self._listeners.values():
-            listener.close()
+        for listeners in self._listeners.values():
+            for listener in listeners:
+                listener.close()
         self._wakeup_sender.close()
         self._wakeup_receiver.close()
 
@@ -132,7 +138,7 @@ class Tap:
                 self._report(f"cannot connect to {peers.broker} for client {peers.client}: {error}")
             else:
                 with server:
-                    host = self._advertised or client.getsockname()[0]
+                    host = self._advertised or self._local_host(client, broker)
                     map_address = partial(self._map_address, host)
                     conversation = Conversation(
                         peers, self._exchange_listener, self._report, self._budget, map_address
@@ -141,6 +147,11 @@ class Tap:
         with self._connection_closed:
             self._connections.pop(peers.number, None)
             self._connection_closed.notify_all()
+
+    def _local_host(self, client: socket.socket, broker: Address) -> str:
+        # With localhost, another program may have a further broker's port on ::1.
+        sock = self._listeners[broker][0] if is_localhost(self._listen[0]) else client
+        return str(sock.getsockname()[0])
 
     def _map_address(self, proxy_host: str, host: str, port: int) -> Address:
         try:
@@ -154,26 +165,29 @@ class Tap:
     def _port_for(self, broker: Address) -> int:
         """Return the local port that leads to a broker. Open it if necessary, which can raise OSError."""
         with self._lock:
-            listener = self._listeners.get(broker)
-            if listener is None:
+            if broker not in self._listeners:
                 if len(self._listeners) >= MAX_PORTS:
                     raise OSError(errno.EMFILE, f"there are more than {MAX_PORTS} brokers")
-                listener = self._listeners[broker] = self._open_next()
+                self._listeners[broker] = self._open_next()
                 self._wakeup_sender.send(b"x")
-            port: int = listener.getsockname()[1]
+            port: int = self._listeners[broker][0].getsockname()[1]
             return port
 
-    def _open_next(self) -> socket.socket:
+    def _open_next(self) -> list[socket.socket]:
         """Listen on the configured port for the first broker, and on the next free port for each further one."""
         host, first = self._listen
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         for port in range(first + len(self._listeners), 65536) if first else (0,):
             try:
-                listener = socket.create_server((host, port), family=family, backlog=BACKLOG)
+                if is_localhost(host):
+                    listeners = listen_on_localhost(port)
+                else:
+                    listeners = [socket.create_server((host, port), family=family, backlog=BACKLOG)]
             except OSError as error:
                 if error.errno != errno.EADDRINUSE or not self._listeners:
                     raise
             else:
-                listener.setblocking(False)
-                return listener
+                for listener in listeners:
+                    listener.setblocking(False)
+                return listeners
         raise OSError(errno.EADDRINUSE, "no port is free")

@@ -59,10 +59,8 @@ class WebServer(ThreadingHTTPServer):
     tls: ServerTls | None = None
 
     def __init__(self, port: LazyListener, handler: type[WebHandler]) -> None:
-        BaseServer.__init__(
-            self, port.listener.getsockname(), handler
-        )  # TCPServer would open its own socket.
-        self.socket = port.listener
+        # TCPServer would open its own socket.
+        BaseServer.__init__(self, port.sockets[0].getsockname(), handler)
         self._port = port
         self._connections: set[Any] = set()
         self._evicted: set[Any] = set()
@@ -73,10 +71,18 @@ class WebServer(ThreadingHTTPServer):
     def serve(self) -> None:
         """Serve until the port is closed. Unlike `serve_forever`, this does not poll."""
         while not self._port.is_closed:
-            self.handle_request()
+            try:
+                request, address = self.get_request()
+            except OSError:
+                continue
+            try:
+                self.process_request(request, address)
+            except RuntimeError:  # The system cannot start another thread.
+                self.handle_error(request, address)
+                self.shutdown_request(request)
 
     def get_request(self) -> tuple[Any, Any]:
-        connection, address = super().get_request()
+        connection, address = self._port.accept()
         if self.tls is not None:
             connection = self.tls.context.wrap_socket(
                 connection, server_side=True, do_handshake_on_connect=False

@@ -12,14 +12,16 @@ from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.server_options import EMULATE, RACES, SERVE_HELP, with_emulation
 from pykbroker.program_log import LEVELS
 
+DEFAULT_LISTEN = "127.0.0.1:9092"
+
 
 @command("pykbroker cluster", "pykbroker cluster 5 --kill-one")
 def cluster(
     brokers: int = argument(minimum=1, maximum=99, default=3),
-    listen: str = option(
+    listen: str | None = option(
         "HOST:PORT",
-        "Address of the first broker, or SSL://HOST:PORT for TLS. The others use the next ports; port 0 picks free ones.",
-        shown_default="127.0.0.1:9092",
+        "Address of the first broker, or SSL://HOST:PORT for TLS. The others use the next ports; port 0 picks free ones."
+        f" [{DEFAULT_LISTEN}]",
     ),
     data_dir: str = option(
         "DIR",
@@ -56,6 +58,15 @@ def cluster(
     program_log.configure(log_level)
     sets = with_emulation(sets, emulate, races)
     plan = ClusterPlan(
-        brokers, listen, data_dir, sets, log_level, kill_one, ready_fd, metrics, schema_registry
+        brokers,
+        DEFAULT_LISTEN if listen is None else listen,
+        data_dir,
+        sets,
+        log_level,
+        kill_one,
+        ready_fd,
+        metrics,
+        schema_registry,
+        has_default_host=listen is None,
     )
     return run(plan, main=click.get_current_context().obj)

@@ -10,6 +10,10 @@ import trio
 
 from pykbroker.config.zookeeper_variables import is_zookeeper_variable
 from pykbroker.errors import ConfigError, StartError
+from pykbroker.machine.localhost import (
+    IPV4_LOOPBACK,
+    LOCALHOST,
+)
 from pykbroker.processes.children import Child, Fork, spawn
 
 STOP_TIMEOUT_S = 15.0  # for each broker, before it is killed
@@ -30,6 +34,7 @@ class ClusterPlan(NamedTuple):
     ready_fd: int | None = None
     metrics: str | None = None
     schema_registry: str | None = None
+    has_default_host: bool = False
 
     def metrics_address(self, number: int) -> str | None:
         """Return a broker's metrics address. Brokers use consecutive ports."""
@@ -61,7 +66,7 @@ class ClusterProcess:
     Args:
         name: Its name in messages.
         listen: HOST:PORT. Once the process has been ready, the attribute holds the actual port.
-        arguments: Returns the arguments of `pykbroker` for an address.
+        arguments: Returns the arguments of `pykbroker` for an address. A restart gets the first host with the actual port.
         id: The broker ID, or -1 for other processes.
     """
 
@@ -69,6 +74,8 @@ class ClusterProcess:
         self, plan: ClusterPlan, name: str, listen: str, arguments: Callable[[str], list[str]], id: int = -1
     ) -> None:
         self.name, self.listen, self.id = name, listen, id
+        self._has_default_host = plan.has_default_host
+        self._bind_address = listen
         self.process: Child | None = None
         self._arguments, self._environ = arguments, plan.environ()
         if arguments(listen)[0] == "zookeeper":
@@ -80,7 +87,7 @@ class ClusterProcess:
 
     def fork_early(self, fork: Fork, main: Callable[[list[str]], int]) -> None:
         """Fork the process for its first start. This must happen before an event loop runs."""
-        arguments = self._arguments(self.listen)
+        arguments = self._arguments(self._bind_address)
         self.process = fork(
             f"pykbroker-{'zk' if self.id < 0 else self.id}",
             lambda ready_fd: main([*arguments, f"--ready-fd={ready_fd}"]),
@@ -91,7 +98,7 @@ class ClusterProcess:
     async def start(self) -> Child:
         """Start the process unless it has been forked, and wait until it is ready."""
         if not self._is_forked:
-            self.process = await spawn(self._arguments(self.listen), self._environ)
+            self.process = await spawn(self._arguments(self._bind_address), self._environ)
         self._is_forked = False
         process = self.process
         assert process is not None
@@ -100,7 +107,10 @@ class ClusterProcess:
             stderr = bytes(await process.stderr.receive_some()).decode(errors="replace").strip()
             reason = stderr.rpartition("\n")[2].removeprefix("pykbroker: ")
             raise StartError(f"{self.name} cannot start: {reason}", await process.wait())
-        self.listen = address
+        host, colon, _ = self._bind_address.rpartition(":")
+        port = address.rpartition(":")[2]
+        self._bind_address = f"{host}{colon}{port}"
+        self.listen = address.replace(LOCALHOST, IPV4_LOOPBACK) if self._has_default_host else address
         return process
 
     async def stop(self, timeout_s: float = STOP_TIMEOUT_S) -> None:

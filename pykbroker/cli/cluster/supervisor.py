@@ -29,6 +29,9 @@ from pykbroker.config.metadata_exposure import EXPOSED, is_security_configured
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.log.directories.log_dir import read_meta_properties
 from pykbroker.machine.files import Files
+from pykbroker.machine.localhost import (
+    LOCALHOST,
+)
 from pykbroker.machine.world import World, real_world
 from pykbroker.processes.children import Child, get_fork
 from pykbroker.processes.ready_notification import connect_address, print_status, report_ready
@@ -147,6 +150,12 @@ def broker_processes(plan: ClusterPlan, metadata_server: str, files: Files) -> l
     name, host, port, _ = parse_listen_option(plan.listen)
     scheme = f"{name}://" if "://" in plan.listen else ""
     sets = [*known_cluster_id(files, plan.data_dir, plan.brokers), *plan.sets]
+    if plan.has_default_host:
+        # The brokers accept both addresses of localhost, but advertise the one that no other program can have.
+        config = load(None, plan.environ(), plan.sets, NamedOptions(plan.listen)).config
+        if not config.value("advertised.listeners"):
+            sets.append(f"advertised.listeners={name}://{host}:0")
+        host = LOCALHOST
 
     def broker(number: int) -> ClusterProcess:
         options = {

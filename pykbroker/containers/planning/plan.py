@@ -33,7 +33,6 @@ from pykbroker.containers.planning.zookeeper import read_zookeeper
 from pykbroker.containers.report import Report
 from pykbroker.containers.service import Service
 from pykbroker.containers.spec import (
-    HOST,
     ClusterSpec,
     RegistrySpec,
     StackSpec,
@@ -41,6 +40,7 @@ from pykbroker.containers.spec import (
     errors_of_service,
 )
 from pykbroker.errors import StartError
+from pykbroker.machine.localhost import LOCALHOST
 
 
 class Plan:
@@ -212,7 +212,7 @@ class Plan:
         settings = read_registry(service, server.command)
         cluster, listener = find_cluster(service, settings, clusters, self._zookeepers(), groups)
         listeners = tuple(
-            each._replace(host=HOST, port=server.ports.open(f"registry{index or ''}", each.port) or 0)
+            each._replace(host=LOCALHOST, port=server.ports.open(f"registry{index or ''}", each.port) or 0)
             for index, each in enumerate(settings.listeners)
         )
         return cluster, RegistrySpec(service.name, listener, settings._replace(listeners=listeners))

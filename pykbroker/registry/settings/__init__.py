@@ -109,7 +109,7 @@ def read_settings(
         variables: Environment variables. Those of other programs are skipped.
         command_line: The options, including the path of schema-registry.properties.
         in_container: Without `listeners`, a registry with Confluent's `host.name` then listens on all addresses, as
-            Confluent's does. Otherwise it listens on 127.0.0.1.
+            Confluent's does. Otherwise it listens on localhost.
         host_path: Translates the path of a key store, JAAS file or password file, for example through a volume.
 
     Raises:
@@ -118,7 +118,7 @@ def read_settings(
     properties = Properties(variables, command_line.config, host_path)
     jaas = JaasFile(properties, variables)
     host_name = properties.text("host.name")
-    default_host = "0.0.0.0" if in_container and host_name else "127.0.0.1"
+    default_host = "0.0.0.0" if in_container and host_name else "localhost"
     listeners = read_listeners(
         properties, default_host, command_line.host, command_line.port, command_line.tls_certificate
     )

@@ -8,6 +8,10 @@ from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 
 from pykbroker.containers.spec import HOST
+from pykbroker.machine.localhost import (
+    LOCALHOST,
+    bind_localhost,
+)
 from pykbroker.machine.network import CAN_BIND_RESERVED_PORT
 from pykbroker.server.net.binding import explain_bind_error
 from pykbroker.web.lazy_port import LazyPort
@@ -29,7 +33,7 @@ class PublishedPorts:
 
     def __init__(self, bindings: Mapping[int, list[int]]) -> None:
         self._bindings = bindings
-        self._reserved: dict[int, socket.socket] = {}
+        self._reserved: dict[int, list[socket.socket]] = {}
         self.by_container_port: dict[int, list[int]] = {}
         self.of_listeners: dict[str, int] = {}
 
@@ -39,7 +43,8 @@ class PublishedPorts:
             if port in in_use:
                 raise HttpError(500, f"Bind for {HOST}:{port} failed: port is already allocated")
             if port and port not in self._reserved:
-                _bind(port).close()
+                for sock in _bind(port):
+                    sock.close()
         self.by_container_port = self.by_container_port or {
             container: [port or self._reserve(0) for port in ports]
             for container, ports in self._bindings.items()
@@ -54,9 +59,9 @@ class PublishedPorts:
 
     def _reserve(self, port: int) -> int:
         if port not in self._reserved:
-            sock = _bind(port)
-            port = sock.getsockname()[1]
-            self._reserved[port] = sock
+            sockets = _bind(port)
+            port = sockets[0].getsockname()[1]
+            self._reserved[port] = sockets
         return port
 
     def prepare_listening(self) -> None:
@@ -74,7 +79,9 @@ class PublishedPorts:
         with ExitStack() as sockets:
             for port in (port for ports in self.by_container_port.values() for port in ports):
                 with suppress(HttpError, OSError):  # the server's start reports a port that is in use
-                    sockets.enter_context(_bind(port)).listen()
+                    bound = [sockets.enter_context(sock) for sock in _bind(port)]
+                    for sock in bound:
+                        sock.listen()
             yield
 
     @contextmanager
@@ -91,28 +98,36 @@ class PublishedPorts:
                 for port in self.by_container_port[own]:
                     serve = partial(_close_connections, partial(on_request, own))
                     with suppress(OSError):  # Another program has taken the port since `publish`.
-                        opened.callback(LazyPort(HOST, port, serve, f"port {port}").close)
+                        opened.callback(LazyPort(LOCALHOST, port, serve, f"port {port}").close)
             yield
 
     def close(self) -> None:
         while self._reserved:
-            self._reserved.popitem()[1].close()
+            for sock in self._reserved.popitem()[1]:
+                sock.close()
 
 
 def _close_connections(on_request: Callable[[], object], port: LazyPort) -> None:
     while not port.is_closed:
-        with suppress(OSError), port.listener.accept()[0] as connection:
+        with suppress(OSError), port.accept()[0] as connection:
             connection.settimeout(REQUEST_TIMEOUT_S)
             if connection.recv(1):
                 on_request()
 
 
-def _bind(port: int) -> socket.socket:
-    sock = socket.socket()
+def _bind(port: int) -> list[socket.socket]:
+    try:
+        return bind_localhost(_bind_address, port, warns=False)  # The server warns when it listens.
+    except OSError as error:
+        raise HttpError(500, f"cannot publish port {port}: {explain_bind_error(error, port)}") from None
+
+
+def _bind_address(family: socket.AddressFamily, address: str, port: int) -> socket.socket:
+    sock = socket.socket(family)
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     try:
-        sock.bind((HOST, port))
-    except OSError as error:
+        sock.bind((address, port))
+    except OSError:
         sock.close()
-        raise HttpError(500, f"cannot publish port {port}: {explain_bind_error(error, port)}") from None
+        raise
     return sock

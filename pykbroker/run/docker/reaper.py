@@ -11,12 +11,15 @@ import selectors
 import socket
 import time
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, cast
 from urllib.parse import parse_qs
 
 from pykbroker.containers.programs import Endpoint
 from pykbroker.containers.spec import HOST
+from pykbroker.machine.localhost import (
+    listen_on_localhost,
+)
 from pykbroker.run.docker.filters import UNITS_S, Filters, matches
 from pykbroker.run.docker.process import Process
 from pykbroker.web.web_server import HttpError
@@ -50,12 +53,14 @@ class ReaperProcess(Process):
     def main(self) -> int | None:
         ports = self.container.ports
         ports.prepare_listening()
-        with socket.create_server((HOST, ports.by_container_port.get(PORT, [0])[0])) as listener:
-            self._port = listener.getsockname()[1]
+        with ExitStack() as stack:
+            port = ports.by_container_port.get(PORT, [0])[0]
+            listeners = [stack.enter_context(sock) for sock in listen_on_localhost(port)]
+            self._port = listeners[0].getsockname()[1]
             self.container.output.print(f"pykbroker replaces Ryuk on port {PORT}. Started!")
             self.settle()
             try:
-                self._serve(listener)
+                self._serve(listeners)
             finally:
                 self._port = 0
                 for connection in self._received:
@@ -65,16 +70,17 @@ class ReaperProcess(Process):
         self._reap()
         return 0
 
-    def _serve(self, listener: socket.socket) -> None:
+    def _serve(self, listeners: list[socket.socket]) -> None:
         """Collect filters until no client has been connected for the timeout."""
         deadline = time.monotonic() + self._timeout_s("RYUK_CONNECTION_TIMEOUT", CONNECTION_TIMEOUT_S)
         with selectors.DefaultSelector() as selector:
-            selector.register(listener, selectors.EVENT_READ)
+            for listener in listeners:
+                selector.register(listener, selectors.EVENT_READ)
             while not self.stopping.is_set() and (self._received or time.monotonic() < deadline):
                 for key, _ in selector.select(None if self._received else deadline - time.monotonic()):
                     sock = cast(socket.socket, key.fileobj)
-                    if sock is listener:
-                        self._accept(listener, selector)
+                    if sock in listeners:
+                        self._accept(sock, selector)
                     elif not self._read(sock):
                         selector.unregister(sock)
                         del self._received[sock]

@@ -9,9 +9,10 @@ from collections.abc import Callable
 from functools import partial
 
 from pykbroker.containers.planning.redpanda_ports import HttpPort
-from pykbroker.containers.spec import HOST, ScramCredential
+from pykbroker.containers.spec import ScramCredential
 from pykbroker.core.security.scram import HASHES
 from pykbroker.errors import ExitCode, StartError
+from pykbroker.machine.localhost import LOCALHOST
 from pykbroker.run.docker.config import member
 from pykbroker.server.net.binding import explain_bind_error
 from pykbroker.testing.stack.broker import StackBroker
@@ -83,6 +84,6 @@ def open_port(
     users = ScramUsers(broker, spec.allowed_users) if broker and spec.requires_password else None
     server = partial(AdminServer, broker, users, spec.tls and spec.tls.for_http(), report)
     try:
-        return LazyPort(HOST, port, lambda opened: server(opened).serve(), "pykbroker admin")
+        return LazyPort(LOCALHOST, port, lambda opened: server(opened).serve(), "pykbroker admin")
     except OSError as error:
         raise StartError(f"port {port}: {explain_bind_error(error, port)}", ExitCode.UNAVAILABLE) from None

@@ -80,7 +80,7 @@ class SocketFile(LazyListener):
         self.path = path
         self.dispatch: Callable[[Request], object] = Request.serve
         listener = listen_privately(path, MAX_CONNECTIONS)
-        super().__init__(listener, lambda _: EngineServer(self, engine).serve(), "pykbroker docker")
+        super().__init__([listener], lambda _: EngineServer(self, engine).serve(), "pykbroker docker")
 
     def _connect(self) -> None:
         connect_to_file(self.path, timeout_s=None).close()

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from pykbroker.config.listeners import ListenerAddress, parse_listeners
 from pykbroker.errors import ConfigError, ExitCode, StartError
+from pykbroker.machine.localhost import IPV4_LOOPBACK, LOCALHOST, is_localhost
 from pykbroker.machine.network import ListeningSocket, Network
 from pykbroker.text.addresses import parse_host_port
 
@@ -17,16 +18,21 @@ if TYPE_CHECKING:
 MAX_PRIVILEGED_PORT = 1023
 
 
-def bind(network: Network, address: ListenerAddress, config: BrokerConfig) -> ListeningSocket:
-    """Listen on one address of `listeners`, or raise StartError."""
+def bind(
+    network: Network, address: ListenerAddress, config: BrokerConfig, on_localhost: bool = False
+) -> ListeningSocket:
+    """Listen on one address of `listeners`, or raise StartError. `on_localhost` adds ::1 to the address 127.0.0.1."""
     # An IPv4 and an IPv6 listener may share a port (KIP-797).
     has_ipv6_listener = address.port != 0 and any(
         each.port == address.port and ":" in each.host
         for each in parse_listeners("listeners", config.value("listeners") or str(address))
     )
+    host = address.host
+    if is_localhost(host) or (on_localhost and host == IPV4_LOOPBACK):
+        host = IPV4_LOOPBACK if has_ipv6_listener else LOCALHOST
     try:
         return network.listen(
-            address.host,
+            host,
             address.port,
             backlog=config.integer("socket.listen.backlog.size"),
             send_buffer_bytes=config.integer("socket.send.buffer.bytes"),

@@ -124,17 +124,19 @@ class Listener:
         """Accept connections until cancelled, and then close the socket and all connections."""
         async with trio.open_nursery() as nursery:
             self._nursery = nursery
-            descriptor = self._sock.fileno()
+            descriptors = self._sock.filenos()
             try:
                 nursery.start_soon(close_idle, self.connections, self.limits.max_idle_ms, self._clock)
                 if self._handshakes is not None or self._sasl is not None:
                     nursery.start_soon(self._pending.run)
                 if self._sasl is not None:
                     nursery.start_soon(self._unauthenticated_budget.run)
-                self._poller.add(descriptor, self._accept_all)
+                for descriptor in descriptors:
+                    self._poller.add(descriptor, self._accept_all)
                 await trio.sleep_forever()
             finally:  # Before the nursery closes, because an open connection can start a task at any time.
-                self._poller.remove(descriptor)
+                for descriptor in descriptors:
+                    self._poller.remove(descriptor)
                 self._sock.close()
                 if self._next is not None:
                     self._next.close()
@@ -200,7 +202,11 @@ class Listener:
             await trio.sleep(CHECK_INTERVAL_S)
         self._next = None
         self._start(transport)
-        self._poller.reschedule(self._sock.fileno())
+        self._resume_accepting()
+
+    def _resume_accepting(self) -> None:
+        for descriptor in self._sock.filenos():
+            self._poller.reschedule(descriptor)
 
     def _start(self, transport: Transport) -> None:
         try:
@@ -218,7 +224,7 @@ class Listener:
     async def _accept_later(self, pause_s: float) -> None:
         await trio.sleep(pause_s)
         if self._accept_all():  # No event announces a connection that waits for a file descriptor.
-            self._poller.reschedule(self._sock.fileno())
+            self._resume_accepting()
 
     def _throttle(self, transport: Transport, pause_ms: int) -> None:
         """Close a throttled connection after a delay, because a client that is closed immediately reconnects immediately."""

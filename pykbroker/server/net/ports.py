@@ -42,13 +42,20 @@ class Ports:
         are_advertised: The endpoints come from `advertised.listeners`, not from the bound addresses.
     """
 
-    def __init__(self, network: Network, config: BrokerConfig) -> None:
-        """Bind all listeners, or none and raise StartError."""
+    def __init__(self, network: Network, config: BrokerConfig, has_default_host: bool = False) -> None:
+        """Bind all listeners, or none and raise StartError.
+
+        Args:
+            has_default_host: The first listener's host in `listeners` is pykbroker's choice, not the user's. Like the
+                default listener, it then also accepts connections to ::1.
+        """
+        has_default_host = has_default_host or not config.is_set("listeners")
         self.sockets: list[tuple[ListenerAddress, ListeningSocket]] = []
         self.listeners: list[Listener] = []
         try:
-            for address in broker_listeners(config):
-                self.sockets.append((address, bind(network, address, config)))
+            for index, address in enumerate(broker_listeners(config)):
+                sock = bind(network, address, config, on_localhost=has_default_host and index == 0)
+                self.sockets.append((address, sock))
         except BaseException:
             self.close()
             raise

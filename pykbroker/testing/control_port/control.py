@@ -15,6 +15,7 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 import trio
 
 from pykbroker.errors import ApiError, ExitCode, StartError
+from pykbroker.machine.localhost import LOCALHOST
 from pykbroker.program_log import get_logger
 from pykbroker.server.net.binding import explain_bind_error
 from pykbroker.testing.broker import HOST, Broker
@@ -44,7 +45,7 @@ class ControlPort:
         port: The port number.
     """
 
-    def __init__(self, broker: Broker | None, port: int = 0, host: str = HOST) -> None:
+    def __init__(self, broker: Broker | None, port: int = 0, host: str = LOCALHOST) -> None:
         self.pool = self.further = BrokerPool()  # `further` is the former name.
         try:
             self._port = LazyPort(
@@ -95,7 +96,9 @@ class ControlServer(WebServer):
         self.broker = broker
         self.pool = pool
         self.number = port.number
-        self.hosts = {f"{name}:{port.number}" for name in (HOST, "localhost")} if port.host == HOST else None
+        self.hosts = (
+            {f"{name}:{port.number}" for name in (HOST, LOCALHOST, "[::1]")} if port.host == HOST else None
+        )
         super().__init__(port, Handler)
 
 

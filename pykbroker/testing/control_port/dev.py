@@ -7,7 +7,7 @@ import os
 import threading
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pykbroker.config.broker import BrokerConfig, base_setting
 from pykbroker.config.data_directory import ignored_by_git, reject_cluster_directory
@@ -18,6 +18,7 @@ from pykbroker.config.loading import load
 from pykbroker.config.paths import from_data_dir
 from pykbroker.errors import ConfigError
 from pykbroker.machine.files import DiskFiles
+from pykbroker.machine.localhost import LOCALHOST
 from pykbroker.processes.ready_notification import print_status, report_ready
 from pykbroker.processes.service import drop_root
 from pykbroker.processes.this_process import exit_code_queue, raise_open_files_limit
@@ -40,6 +41,10 @@ DEFAULT_PORT = 9092
 
 class DevBroker(Broker):
     _has_loaded_settings = True
+
+    def __init__(self, settings: Mapping[str, str], has_default_host: bool, **options: Any) -> None:
+        self._has_default_host = has_default_host
+        super().__init__(settings, **options)
 
 
 class DevPlan(NamedTuple):
@@ -160,15 +165,22 @@ def run(plan: DevPlan, open_console: Callable[[Broker, BrokerPool | None], str])
         users = security.users if security.uses_kerberos else None
         if security.uses_kerberos:  # The realm replaces any other krb5.conf.
             settings |= security.settings()
-        broker = DevBroker(settings, port=port, data_dir=plan.data_dir, sasl=security.sasl, users=users)
+        broker = DevBroker(
+            settings,
+            has_default_host=plan.port is not None,
+            port=port,
+            data_dir=plan.data_dir,
+            sasl=security.sasl,
+            users=users,
+        )
         stack.callback(broker.stop)  # The end of a `with` block would warn about unused faults.
         pool, endpoints = None, ""
         if plan.schema_registry is not None:
-            host, port = parse_host_port(plan.schema_registry, host=HOST)
-            broker.open_schema_registry(port, host or HOST)
+            host, port = parse_host_port(plan.schema_registry, host=LOCALHOST)
+            broker.open_schema_registry(port, host or LOCALHOST)
             endpoints = f"; schema registry at {broker.schema_registry_url}"
         if plan.control is not None:
-            host, port = parse_host_port(plan.control, host=HOST)
+            host, port = parse_host_port(plan.control, host=LOCALHOST)
             control = stack.enter_context(ControlPort(broker, port, host))
             pool = control.pool
             endpoints += f"; faults, requests and time at {control.url}"

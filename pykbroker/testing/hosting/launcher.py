@@ -51,7 +51,8 @@ class StoreNetwork(UnpatchedNetwork):
 class LaunchedBroker(Broker):
     """A broker that keeps its metadata in the store of its network, under `chroot`, if that network has a store.
 
-    With a `disk`, it continues with the data of an earlier broker. The other arguments are those of `Broker`.
+    With a `disk`, it continues with the data of an earlier broker. See `Ports` for `has_default_host`.
+    The other arguments are those of `Broker`.
     """
 
     def __init__(
@@ -60,8 +61,10 @@ class LaunchedBroker(Broker):
         network: StoreNetwork,
         chroot: str = "",
         disk: MemoryDisk | None = None,
+        has_default_host: bool = False,
         **options: Any,
     ) -> None:
+        self._has_default_host = has_default_host
         self._memory_disk = disk
         self._network, self._store, self._chroot = network, network.store, chroot
         if network.store is not None:

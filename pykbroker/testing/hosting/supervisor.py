@@ -43,6 +43,7 @@ class Supervisor:
 
     Args:
         prepare: Called with each new broker before it runs.
+        has_default_host: See `Ports`.
 
     Attributes:
         server: The broker that is running, or that ran last.
@@ -58,7 +59,9 @@ class Supervisor:
         *wrappers: HandlerWrapper,
         network: Network | None = None,
         prepare: Callable[[Server], None] = lambda _server: None,
+        has_default_host: bool = False,
     ) -> None:
+        self._has_default_host = has_default_host
         self._prepare = prepare
         self._settings = dict(settings)
         self._paths = paths
@@ -86,7 +89,13 @@ class Supervisor:
     def _create_server(self) -> Server:
         self._files = FailingFiles(self._disk, self.disk_faults, self._paths.log_dirs)
         world = World(self._clock, self._files, self._network, SlowThreads(self.disk_faults))
-        server = Server(BrokerConfig(self._settings), self._paths, world, wrappers=self._wrappers)
+        server = Server(
+            BrokerConfig(self._settings),
+            self._paths,
+            world,
+            wrappers=self._wrappers,
+            has_default_host=self._has_default_host,
+        )
         self._prepare(server)
         return server
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import trio
 
+from pykbroker.machine.localhost import LOCALHOST
 from pykbroker.machine.network import ListeningSocket
 from pykbroker.machine.transport import Transport
 from pykbroker.testing.broker import HOST
@@ -59,6 +60,9 @@ class MarkingSocket(ListeningSocket):
     def fileno(self) -> int:
         return self._bound.fileno()
 
+    def filenos(self) -> list[int]:
+        return self._bound.filenos()
+
     def close(self) -> None:
         self._bound.close()
 
@@ -86,7 +90,7 @@ class LoopbackNetwork(StoreNetwork):
         self._hosts, self._clients, self._addresses = hosts, clients, addresses
 
     def listen(self, host: str, port: int, **options: Any) -> ListeningSocket:
-        return MarkingSocket(super().listen(HOST, port, **options), self._clients)
+        return MarkingSocket(super().listen(LOCALHOST, port, **options), self._clients)
 
     def translated_address(self, local_host: str, broker_id: int, listener: str) -> tuple[str, int] | None:
         return self._addresses.get(broker_id, {}).get(listener) if local_host == CONTAINER_NETWORK else None

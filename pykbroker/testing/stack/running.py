@@ -18,6 +18,7 @@ from pykbroker.containers.spec import (
 )
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.machine.clock import SystemClock
+from pykbroker.machine.localhost import LOCALHOST
 from pykbroker.machine.network import ListeningSocket
 from pykbroker.program_log import get_logger
 from pykbroker.server.controller.startup_topics import parse_startup_topics
@@ -169,7 +170,7 @@ class Stack:
 
     def _listen(self, service: str, port: int) -> ListeningSocket:
         try:
-            socket = UnpatchedNetwork().listen(HOST, port)
+            socket = UnpatchedNetwork().listen(LOCALHOST, port)
         except OSError as error:
             raise StartError(
                 f"{service}: ports: {explain_bind_error(error, port)}", ExitCode.UNAVAILABLE

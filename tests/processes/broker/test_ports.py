@@ -25,6 +25,7 @@ from pykbroker.testing import Broker, Cluster
 from pykbroker.testing.control_port import control
 from pykbroker.testing.security import certificates
 from pykbroker_conformance.harness.process import free_port
+from tests.support.machine.ipv6 import HAS_IPV6, accepts_ipv6
 from tests.support.processes.process import ServerProcess
 from tests.support.processes.socket_client import SocketClient
 from tests.support.waiting import DEADLINE_S, eventually
@@ -216,13 +217,14 @@ def test_schema_registry(start: Start) -> None:
 
 
 def test_console() -> None:
-    assert {each.name: each.default for each in console.params}["host"] == LOOPBACK
+    assert {each.name: each.default for each in console.params}["host"] == "localhost"
 
     def no_backend() -> Any:
         raise AssertionError("the request was not rejected")
 
     with ConsoleListener(no_backend, 0) as site:
         assert is_loopback_only(site.port.number)
+        assert accepts_ipv6(site.port.number) == HAS_IPV6
         assert site.token is None
     with ConsoleListener(no_backend, 0, requires_token=True) as site:
         assert get(f"{site.port.url}/api/topics") == 401
@@ -256,7 +258,7 @@ def test_tap_and_record(
     from pykbroker.cli.tap import View
     from pykbroker.traffic.viewer import Viewer
 
-    assert proxy_options.ProxyOptions().listen == f"{LOOPBACK}:19092"
+    assert proxy_options.DEFAULT_LISTEN == "127.0.0.1:19092"
     monkeypatch.setattr(sys, "setswitchinterval", lambda seconds: None)
     monkeypatch.setattr(proxy_options, "is_loopback", lambda host: False)
     file = tmp_path / "client.properties"
@@ -272,13 +274,17 @@ def test_tap_and_record(
             SocketClient((LOOPBACK, tap.port)) as client,
         ):
             assert is_loopback_only(tap.port)
+            assert accepts_ipv6(tap.port) == HAS_IPV6
             assert client.metadata().brokers  # without credentials of its own
     assert f"uses the credentials in {file}" in capsys.readouterr().err
 
 
 def test_run_and_test_brokers(start: Start) -> None:
-    assert is_loopback_only(start(command="run", settings={"listeners": "PLAINTEXT://0.0.0.0:0"}).address[1])
+    port = start(command="run", settings={"listeners": "PLAINTEXT://0.0.0.0:0"}).address[1]
+    assert is_loopback_only(port)
+    assert accepts_ipv6(port) == HAS_IPV6
     with Cluster(2, sasl="PLAIN") as cluster:
         listeners = [each for broker in cluster.brokers for each in broker.listeners]
         assert {each.protocol for each in listeners} == {"SASL_PLAINTEXT", "PLAINTEXT"}
         assert all(is_loopback_only(each.port) for each in listeners)
+        assert {accepts_ipv6(broker.listeners[0].port) for broker in cluster.brokers} == {HAS_IPV6}

@@ -64,7 +64,7 @@ def test_ensemble_file_is_parsed() -> None:
 @pytest.mark.parametrize(
     ("text", "listen"),
     [
-        ("", "127.0.0.1:2181"),
+        ("", "localhost:2181"),
         ("clientPort=2182", "0.0.0.0:2182"),
         ("clientPortAddress=10.0.0.1", "10.0.0.1:2181"),
         ("clientPort=2182\nclientPortAddress=::1", "[::1]:2182"),
@@ -204,7 +204,7 @@ def test_variables_of_the_images_form_an_ensemble(environ: dict[str, str]) -> No
         number: (host, 2888, 3888) for number, host in enumerate("abc", 1)
     }
     assert (found.server_id, found.listen, found.warnings) == (2, "0.0.0.0:2182", ())
-    assert plan(None, environ).listen == "127.0.0.1:2182"  # Outside a container.
+    assert plan(None, environ).listen == "localhost:2182"  # Outside a container.
     assert plan("tickTime=100", environ).server_id == 2  # A file without servers does not make it standalone.
 
 

@@ -103,13 +103,13 @@ def test_options_override_variables_and_variables_override_the_file(tmp_path: Pa
 def test_variables_of_other_programs_change_nothing() -> None:
     given = variables(URL="https://a", BASIC_AUTH_USER_INFO="a:b", PORT="tcp://10.0.0.1:80", SERVICE_HOST="a")
     settings = read_settings(given, in_container=True)
-    assert settings.listeners == (("127.0.0.1", 8081, None),)
+    assert settings.listeners == (("localhost", 8081, None),)
     assert settings.notices == (
         "Ignoring SCHEMA_REGISTRY_BASIC_AUTH_USER_INFO, SCHEMA_REGISTRY_URL: it configures clients of a schema registry",
     )
 
 
-@pytest.mark.parametrize(("in_container", "host"), [(True, "0.0.0.0"), (False, "127.0.0.1")])
+@pytest.mark.parametrize(("in_container", "host"), [(True, "0.0.0.0"), (False, "localhost")])
 def test_default_listener_is_public_only_in_a_container(in_container: bool, host: str) -> None:
     assert read_settings(variables(HOST_NAME="registry"), in_container=in_container).listeners[0].host == host
 

@@ -5,11 +5,9 @@ import socket
 import pytest
 from confluent_kafka import Producer
 
-from pykbroker.machine.network import reaches_listener
 from pykbroker.testing import Broker
+from tests.support.machine.ipv6 import needs_ipv6
 from tests.support.waiting import DEADLINE_S
-
-needs_ipv6 = pytest.mark.skipif(not reaches_listener("", "::1"), reason="this machine has no IPv6 loopback")
 
 
 def produce_from(broker: Broker, host: str) -> str:
