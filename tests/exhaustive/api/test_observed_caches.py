@@ -117,9 +117,12 @@ class History:
             "AlterClientQuotas",
             entries=[quota_entry({"user": None}, consumer_byte_rate=300.0, producer_byte_rate=100.0)],
         )
-        for _ in range(200):
+        # Every seed has the same number of each step, so that none leaves a cache or a feature unused.
+        steps = [step for step, weight in weights.items() for _ in range(7 * weight)]
+        self.rng.shuffle(steps)
+        for step in steps:
             await trio.sleep_until(trio.current_time() // 1 + 1)
-            await self.rng.choices([*weights], [*weights.values()])[0]()
+            await step()
 
 
 def observe(seed, codec, caplog):
