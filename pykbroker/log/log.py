@@ -15,8 +15,8 @@ Invariants:
 2. State that describes removed records goes with them: leader epochs, producer state, snapshots and the recovery point.
 3. After a failed flush or truncation, the contents of the disk are unknown. `failure` is then set, and the log rejects
    appends until it is reopened.
-4. Each truncation increments `truncations`. Work that started earlier, such as a flush or a compaction, compares the
-   counter before it applies its result, because its offsets may now hold other records.
+4. Work that began before a truncation or `abandon` has no effect, and an abandoned log creates, renames, marks and
+   deletes no file (fencing.py).
 5. `segments` is not empty. `log_start_offset` and `recovery_point` are at most `log_end_offset`.
 
 Unless a method says otherwise, it must be called from the one thread that owns the log. Nothing here waits or reads a
@@ -47,6 +47,7 @@ from pykbroker.log.batches.validate import (
     validate_follower_batches,
 )
 from pykbroker.log.checkpoints import matches_topic_id, read_topic_id, write_topic_id
+from pykbroker.log.fencing import LogFiles, LogToken
 from pykbroker.log.flushing.flush import FlushJob
 from pykbroker.log.flushing.flush_state import FlushState
 from pykbroker.log.recovery.loaded_log import LoadedLog
@@ -60,7 +61,7 @@ from pykbroker.log.segments.log_segments import LogSegments
 from pykbroker.log.segments.quarantine import Quarantine, list_quarantine
 from pykbroker.log.segments.segment import LogSegment, SegmentLimits
 from pykbroker.log.segments.segment_shrink import SegmentShrink
-from pykbroker.log.segments.segment_swap import SegmentSwap
+from pykbroker.log.segments.segment_swap import CleanedSegment, SegmentSwap
 from pykbroker.log.segments.timestamp_search import (
     TimestampOffset,
     TimestampSearch,
@@ -105,6 +106,8 @@ class Log:
         """Use `Log.open` to create a log."""
         # Identity
         self.pool = pool
+        self.files = loaded.files
+        self.token = LogToken()
         self.path = path
         self.topic = topic
         self.partition = partition
@@ -126,7 +129,7 @@ class Log:
 
         # Truncation, deletion and compaction
         self.truncated_bytes = loaded.truncated_bytes  # by recovery, when the log was opened
-        self.truncations = 0  # the number of truncations since then
+        self.truncations = 0  # the number of truncations since then. Unlike `token`, it survives a move.
         self._truncation_replay = TruncationReplay(loaded.snapshots)
         self.quarantine = loaded.quarantine
         # The records below this offset predate a metadata recovery, and may be committed despite the high watermark.
@@ -151,7 +154,6 @@ class Log:
         self.failure: OSError | None = None  # of a flush or a truncation
         # The failure was that of a truncation, so the disk has lost nothing that it had accepted.
         self.truncation_failed = False
-        self._abandoned = False  # the files are closed, and another log may have this path
 
         # Set by `update_settings`
         self.settings: TopicSettings
@@ -180,7 +182,9 @@ class Log:
         """Open the log in the directory `path`, creating it if necessary. `LogLoader` describes the options and errors."""
         pool = FilePool(files) if pool is None else pool
         limits = SegmentLimits.of(settings)
-        loader = LogLoader(pool, path, limits, now_ms, settings.is_compacted, pace, start_at_shutdown)
+        loader = LogLoader(
+            pool, LogFiles(files), path, limits, now_ms, settings.is_compacted, pace, start_at_shutdown
+        )
         return cls(pool, path, topic, partition, settings, loader.load(recovery_point, log_start_offset))
 
     def relocate(self, pool: FilePool, path: str) -> None:
@@ -250,7 +254,7 @@ class Log:
             OSError: The write failed, and nothing was stored.
         """
         if checked is not None:
-            if isinstance(checked, BatchFile) and checked.directory == self.path:
+            if isinstance(checked, BatchFile) and checked.files is self.files:
                 return self._append_file(checked, records, leader_epoch, now_ms)
             header, size, tail = checked
         else:
@@ -291,7 +295,7 @@ class Log:
         """Validate a client's batch in a worker thread, and write it to a file if it is large. Raise ApiError if invalid."""
         checked = validate_batch(records, header, self.rules, CLIENT, now_ms, limit, check_cancelled)
         _, size, _ = checked
-        return checked if size < LARGE_BATCH_BYTES else BatchFile(checked).write(self.pool.files, self.path)
+        return checked if size < LARGE_BATCH_BYTES else BatchFile(checked).write(self.files, self.path)
 
     def _append_file(self, file: BatchFile, records: Buffer, leader_epoch: int, now_ms: int) -> LogAppendInfo:
         """Like `append`, for a client's batch that was already written to a file."""
@@ -344,7 +348,7 @@ class Log:
         """
         if file is not None:
             # The log may have moved or grown while the file was written.
-            is_current = file.directory == self.path and file.header.base_offset >= self.log_end_offset
+            is_current = file.files is self.files and file.header.base_offset >= self.log_end_offset
             if is_current:
                 return self._append_batches(records, file.batches, now_ms, file)
         batches = validate_follower_batches(records, self.log_end_offset)
@@ -362,7 +366,7 @@ class Log:
                 size = last_position + last.size
                 file = BatchFile((first, size, [memoryview(records)[PREFIX_SIZE:size]]))
                 file.batches = batches
-                return file.write(self.pool.files, self.path)
+                return file.write(self.files, self.path)
         return None
 
     def _append_batches(
@@ -450,7 +454,7 @@ class Log:
         old = self.segments.active
         if not old.size and old.base_offset == base_offset:
             return old
-        new = LogSegment(self.pool, self.path, base_offset, 0, self._limits, now_ms)
+        new = LogSegment(self.pool, self.files, self.path, base_offset, 0, self._limits, now_ms)
         try:
             if old.size:
                 old.seal(saves_indexes=not saves_space)
@@ -574,7 +578,7 @@ class Log:
     def topic_id(self) -> bytes | None:
         """The 16-byte topic ID from partition.metadata, or None if there is none (as before Kafka 2.8)."""
         if self._topic_id is None:
-            self._topic_id = read_topic_id(self.pool.files, self.path)
+            self._topic_id = read_topic_id(self.files, self.path)
         return self._topic_id
 
     def belongs_to(self, topic_id: bytes) -> bool:
@@ -583,7 +587,7 @@ class Log:
 
     def set_topic_id(self, topic_id: bytes) -> None:
         """Write the topic ID to partition.metadata. The next flush makes it durable, unless records are durable already."""
-        write_topic_id(self.pool.files, self.path, topic_id, durable=self.recovery_point > 0)
+        write_topic_id(self.files, self.path, topic_id, durable=self.recovery_point > 0)
         self._topic_id = topic_id
         self.flush_state.on_topic_id_written()
 
@@ -629,15 +633,13 @@ class Log:
             return None
         # The copy must not start after the log start offset, which a restart would raise over a compaction gap.
         base_offset = min(first.base_offset, self.log_start_offset)
-        return SegmentShrink(self.pool.files, segment, first.position, base_offset, self.truncations)
+        return SegmentShrink(self.files, segment, first.position, base_offset, self.token)
 
     def shrink(self, shrink: SegmentShrink) -> bool:
         """Replace the first segment with its synced copy. Return False if the log has changed since `plan_shrink`."""
         old = self.segments[0]
-        is_usable = self.failure is None and not self._abandoned and self._pending_swap is None
-        is_unchanged = (
-            old is shrink.segment and old.size == shrink.end and self.truncations == shrink.truncations
-        )
+        is_usable = self.failure is None and self._pending_swap is None
+        is_unchanged = shrink.token.is_current and old is shrink.segment and old.size == shrink.end
         if not (is_usable and is_unchanged):
             return False
         self.flush_state.directory_changed = True
@@ -647,7 +649,9 @@ class Log:
         else:
             self._snapshots.remove_before(self.segments[1].base_offset)
         base_offset = shrink.replace()
-        new = LogSegment(self.pool, self.path, base_offset, shrink.size, old.limits, old.created_ms)
+        new = LogSegment(
+            self.pool, self.files, self.path, base_offset, shrink.size, old.limits, old.created_ms
+        )
         old.retire()
         new.sealed = old.sealed
         if new.base_offset == old.base_offset:  # The file of that name may lack the latest entries.
@@ -663,7 +667,7 @@ class Log:
 
     def refresh_quarantine(self) -> None:
         with suppress(OSError):
-            self.quarantine = list_quarantine(self.pool.files, self.path)
+            self.quarantine = list_quarantine(self.files, self.path)
 
     def segment_split_by(self, offset: int) -> LogSegment | None:
         """Return the segment of which `truncate_to` would remove only the end, if there is one."""
@@ -704,10 +708,16 @@ class Log:
             with wait_for_busy_files():
                 yield
         except OSError as error:
+            self._renew_token()
             if self.failure is None:
                 self.failure = error
                 self.truncation_failed = True
             raise
+
+    def _renew_token(self) -> None:
+        if self.token.is_current:  # An abandoned log gets no new one.
+            self.token.expire()
+            self.token = LogToken()
 
     def _truncate_to(self, offset: int) -> None:
         removed = self.segments.starting_at_or_after(offset)
@@ -717,7 +727,7 @@ class Log:
         if (removed or had_snapshots) and offset < self.recovery_point:
             # Otherwise a power cut could restore these files and keep the shortened segment. Recovery would not notice,
             # because it scans nothing before the latest flushed snapshot.
-            self.pool.files.sync_directory(self.path)
+            self.files.sync_directory(self.path)
         active = self.segments.active
         active.sealed = False
         active.truncate(offset)
@@ -729,7 +739,9 @@ class Log:
             self._restart_at(offset)
 
     def _restart_at(self, offset: int) -> None:
-        new = LogSegment(self.pool, self.path, offset, 0, self._limits, self.segments.active.created_ms)
+        new = LogSegment(
+            self.pool, self.files, self.path, offset, 0, self._limits, self.segments.active.created_ms
+        )
         self._snapshots.remove_all()
         try:
             self._remove_segments(self.segments[::-1])
@@ -747,6 +759,7 @@ class Log:
         """Update the state that depends on the records after the log was truncated to `end_offset` (invariant 2)."""
         self.protected_end = min(self.protected_end, end_offset)
         self.truncations += 1
+        self._renew_token()
         self.damage.truncate_end(end_offset)
         self.log_end_offset = end_offset
         self.log_start_offset = min(self.log_start_offset, end_offset)
@@ -769,27 +782,34 @@ class Log:
         if removed:
             self.flush_state.directory_changed = True
 
-    def replace_segments(self, bases: Sequence[int], size: int, truncations: int) -> list[str] | None:
-        """Replace the segments at `bases` with their compacted version of `size` bytes.
+    def replace_segments(self, cleaned: CleanedSegment, token: LogToken) -> list[str] | None:
+        """Replace segments with their compacted version, and return the paths of the files to delete.
 
-        `truncations` is the counter's value when the compaction started. Return the paths of the files to delete.
-        Return None, and change nothing, if the log was truncated or these segments no longer exist.
+        Return None, and change nothing, if the pass's `token` has expired or these segments no longer exist.
 
         Raises:
             OSError: The log is still complete, with either the old segments or the new one.
         """
+        bases = cleaned.bases
         old = self.segments.from_offset(bases[0])[: len(bases)]
-        are_unchanged = truncations == self.truncations and [each.base_offset for each in old] == bases
+        are_unchanged = token.is_current and [each.base_offset for each in old] == bases
         if not are_unchanged or old[-1] is self.segments.active:
             return None
         self.invalidate_reads()
         self._truncation_replay.discard()
         created_ms = old[-1].created_ms
         new = LogSegment(
-            self.pool, self.path, bases[0], size, self._limits, created_ms, suffix=segment_swap.SWAP_SUFFIX
+            self.pool,
+            self.files,
+            self.path,
+            bases[0],
+            cleaned.size,
+            self._limits,
+            created_ms,
+            suffix=segment_swap.SWAP_SUFFIX,
         )
         new.sealed = True
-        self._pending_swap = segment_swap.SegmentSwap(self.pool.files, old, new)
+        self._pending_swap = SegmentSwap(self.files, old, new, cleaned.suffix)
         self.segments.replace(old, new)
         self.flush_state.directory_changed = True
         self.finish_swap()
@@ -841,21 +861,19 @@ class Log:
         """
         if self.failure is not None:
             raise self._offline_error(self.failure)
-        if self._abandoned:  # another topic's log may have this path by now
-            raise OSError(errno.ESTALE, "the log is closed", self.path)
+        self.files.check_access(self.path)
         if self.flush_state.is_flushed(self.log_end_offset):
             return None
         return self.flush_state.create_job(
-            self.pool, self.path, self.segments, self.log_end_offset, self.truncations
+            self.pool, self.path, self.segments, self.log_end_offset, self.token
         )
 
     def end_flush(self, job: FlushJob) -> None:
         """Apply a job's result. After a failed fsync the disk's contents are unknown, so the log rejects appends."""
         job.release()
         if job.done:
-            self.flush_state.complete(job, self.truncations)
-            if not self._abandoned:  # another topic's log may have this path by now
-                self.flush_state.remove_flushed_ends()
+            self.flush_state.complete(job)
+            self.flush_state.remove_flushed_ends()
         else:
             self.flush_state.take_back(job)
             # If the directory could not even be opened, nothing was lost.
@@ -921,8 +939,9 @@ class Log:
         return None
 
     def abandon(self) -> None:
-        """Close the files without writing anything, because the log is being deleted or its disk has failed."""
-        self._abandoned = True
+        """Close the files without writing anything, and end all jobs. Another log may then take this path."""
+        self.token.expire()
+        self.files.revoke()
         for segment in self.segments:
             segment.retire()
 

@@ -107,7 +107,7 @@ def flushed_and_compacted_records_survive(disk: FlushOmittingDisk) -> None:
 @scenario
 def truncated_records_are_quarantined_and_do_not_return(disk: FlushOmittingDisk) -> None:
     _, log = filled_log(disk)
-    Quarantine(log.pool, log.path).prepare_copy(log.segments[0], 3)()
+    Quarantine(log.files, log.path).prepare_copy(log.segments[0], 3)()
     assert_durable(disk, ".cut")
     log.truncate_to(3)
     assert sum(path.endswith(".log") for path in disk.after_crash().names) == 1

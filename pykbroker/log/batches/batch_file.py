@@ -27,16 +27,15 @@ class BatchFile(tuple[BatchHeader, int, list[Buffer]]):
     """A `ValidatedBatch`, or consecutive batches from a leader, that was also written to a temporary file.
 
     Attributes:
-        directory: The path of the log that the file was written for.
+        files: The `Log.files` of the log that the file was written for.
         batches: (position, header) of each batch, if they come from a leader.
     """
 
-    directory = ""
+    files: Files
     batches: Sequence[tuple[int, BatchHeader]] = ()
     # the arguments of an OSError; the error itself would keep the batch in memory
     _failure: tuple[object, ...] = ()
     _path = ""
-    _files: Files
 
     @property
     def header(self) -> BatchHeader:
@@ -47,8 +46,7 @@ class BatchFile(tuple[BatchHeader, int, list[Buffer]]):
     def write(self, files: Files, directory: str) -> BatchFile:
         """Write the file, in any thread. An error is kept for `path` to raise."""
         _, size, tail = self
-        self._files = files
-        self.directory = directory
+        self.files = files
         self._path = f"{directory}/batch-{next(_numbers)}{TEMPORARY_SUFFIX}"
         try:
             file = files.open(self._path, create=True)
@@ -70,7 +68,7 @@ class BatchFile(tuple[BatchHeader, int, list[Buffer]]):
 
     def _remove(self) -> None:
         with suppress(OSError):
-            self._files.unlink(self._path)
+            self.files.unlink(self._path)
 
     def __del__(self) -> None:
         if self._path:

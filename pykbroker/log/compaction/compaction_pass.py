@@ -1,13 +1,13 @@
 """One compaction pass, which reads a log's sealed segments and writes their replacements. Kafka counterpart: Cleaner.
 
-The job runs in a worker thread and shares no state with the log's thread: it opens its own files, and sees the segments
-as they were when it was created. `Log.replace_segments` checks on the log's thread that they are still unchanged.
+The job shares no state with its log. Its input and its results are plain data, it opens its own files, and it writes only
+files with its own suffix. `Log.replace_segments` checks that the old segments are still unchanged.
 
-    job = CompactionJob(log, plan, ...)      on the log's thread
-    job.build_offset_map()                   in the worker thread
-    while (new := job.write_next()):         in the worker thread
-        job.swap_in(log, new)                on the log's thread
-    job.finish()                             in the worker thread
+    task = prepare_pass(log, plan, ...)          on the log's thread
+    job = CompactionJob(files, task, pace)
+    job.build_offset_map()
+    while (cleaned := job.write_next()):
+        log.replace_segments(cleaned, token)     on the log's thread
 
 decisions.py decides what to keep, and segment_swap.py describes the file names.
 """
@@ -19,24 +19,20 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
-from pykbroker.config.topic_settings import NEVER, TopicSettings
+from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.log.compaction.decisions import (
     BatchFilter,
-    CompactionPlan,
     OffsetMap,
     SealedSegment,
     SegmentGroup,
     UncleanableError,
-    first_dirty_offset,
-    plan_compaction,
 )
 from pykbroker.log.compaction.segment_writer import SegmentWriter
 from pykbroker.log.compaction.transactions import CleanedTransactions
-from pykbroker.log.log import Log
 from pykbroker.log.segments import segment_swap
 from pykbroker.log.segments.batch_scan import scan_batches
 from pykbroker.log.segments.file_pool import FilePool
-from pykbroker.log.segments.index import OFFSET_ENTRY_SIZE, TIME_ENTRY_SIZE
+from pykbroker.log.segments.index import OFFSET_ENTRY_SIZE, TIME_ENTRY_SIZE, AbortedTransaction
 from pykbroker.log.segments.segment import (
     INDEX_SUFFIX,
     LOG_SUFFIX,
@@ -46,7 +42,9 @@ from pykbroker.log.segments.segment import (
     SegmentLimits,
     offset_name,
 )
+from pykbroker.log.segments.segment_swap import CleanedSegment
 from pykbroker.log.state.producers import CorruptSnapshot, ProducerStateManager
+from pykbroker.machine.files import Files
 from wire.records.batch import (
     CONTROL_BIT,
     TRANSACTIONAL_BIT,
@@ -68,26 +66,6 @@ Pace = Callable[[int], None]
 """Called periodically with the bytes read or written since the last call. It may sleep, or raise to abort the pass."""
 
 
-def plan_for_log(log: Log, stable_offset: int, settings: TopicSettings, now_ms: int) -> CompactionPlan:
-    """Decide whether `log` is due for compaction."""
-    first_dirty = first_dirty_offset(log.cleaned_upto, log.log_start_offset, log.log_end_offset)
-    return plan_compaction(sealed_segments(log, settings), first_dirty, stable_offset, settings, now_ms)
-
-
-def sealed_segments(log: Log, settings: TopicSettings) -> list[SealedSegment]:
-    """Describe all segments but the active one. Timestamps are read only if the compaction lag settings need them."""
-    needs_largest = settings.min_compaction_lag_ms > 0
-    needs_first = settings.max_compaction_lag_ms < NEVER
-    sources: list[SealedSegment] = []
-    for segment, following in zip(log.segments, log.segments[1:], strict=False):
-        newest_ms = segment.retention_timestamp() if needs_largest else -1
-        first_ms = segment.first_timestamp() if needs_first else -1
-        sources.append(
-            SealedSegment(segment.base_offset, segment.size, following.base_offset, newest_ms, first_ms)
-        )
-    return sources
-
-
 class DamagedSegmentError(UncleanableError):
     """A segment has a corrupt batch at or after `offset`."""
 
@@ -96,11 +74,34 @@ class DamagedSegmentError(UncleanableError):
         self.offset = offset
 
 
-class NewSegment(NamedTuple):
-    """A segment that a pass has written. `bases` are the base offsets of the segments that it replaces, its own first."""
+class PassInput(NamedTuple):
+    """What a pass knows about its log. `BatchFilter` describes the producers' fields and `all_in_sync`."""
 
-    bases: list[int]
-    size: int  # bytes
+    directory: str
+    suffix: str  # of the files that the pass writes
+    sources: list[SealedSegment]
+    first_dirty: int
+    settings: TopicSettings
+    last_offsets: dict[int, int]
+    epochs: dict[int, int]
+    aborted: list[AbortedTransaction]
+    snapshot_paths: dict[int, str]  # by offset
+    budget: int  # bytes for the offset map
+    now_ms: int
+    all_in_sync: bool
+
+
+def sync_swaps(files: Files, task: PassInput) -> None:
+    """Make the renames of a finished pass durable. Only then may the cleaner checkpoint advance."""
+    files.sync_directory(task.directory)
+
+
+def remove_pass_files(files: Files, task: PassInput) -> None:
+    """Delete the files that a pass has written and its log has not taken. After an error, the next startup does."""
+    with suppress(OSError):
+        for name, _ in files.listdir(task.directory):
+            if name.endswith(task.suffix):
+                files.unlink(f"{task.directory}/{name}")
 
 
 class CompactionJob:
@@ -108,42 +109,15 @@ class CompactionJob:
 
     Attributes:
         end_offset: The offset up to which the log is clean after the pass. Valid after `build_offset_map`.
-        truncations: The log's counter when the pass started.
     """
 
-    def __init__(
-        self,
-        log: Log,
-        plan: CompactionPlan,
-        settings: TopicSettings,
-        budget: int,
-        now_ms: int,
-        pace: Pace,
-        all_in_sync: bool = True,
-    ) -> None:
-        """Prepare a pass with `budget` bytes for the offset map. Flush the log after planning, and before this."""
-        log.finish_swap()
-        self._files = log.pool.files
-        self._directory = log.path
-        self._sources = [
-            each for each in sealed_segments(log, settings) if each.next_base <= plan.first_uncleanable
-        ]
-        self._settings = settings
-        producers = log.producers.entries.items()
-        self._last_offsets = {key: entry.batches[-1].last_offset for key, entry in producers if entry.batches}
-        self._epochs = {key: entry.epoch for key, entry in producers if not entry.batches}
-        # A transaction with records in these segments may have its abort marker in a later one.
-        self._transactions = CleanedTransactions(
-            entry for segment in log.segments for entry in segment.aborted
-        )
-        self._snapshot_paths = log.snapshot_paths(plan.first_uncleanable)
-        self.truncations = log.truncations
-        self._now_ms = now_ms
-        self._all_in_sync = all_in_sync
+    def __init__(self, files: Files, task: PassInput, pace: Pace) -> None:
+        self._files = files
+        self._task = task
+        self._transactions = CleanedTransactions(task.aborted)
         self._pace = pace
         self._unpaced = 0
-        self._map = OffsetMap(plan.first_dirty, budget)
-        self._first_dirty = plan.first_dirty
+        self._map = OffsetMap(task.first_dirty, task.budget)
         self._batch_filter: BatchFilter | None = None
         self._remaining: deque[SealedSegment] = deque()  # not copied yet
         self.keys = 0  # distinct keys in the map
@@ -155,12 +129,12 @@ class CompactionJob:
 
     def build_offset_map(self) -> None:
         """Fill the offset map from the dirty part. Raise UncleanableError if a batch is corrupt."""
-        for source in self._sources:
-            if source.next_base <= self._first_dirty:
+        for source in self._task.sources:
+            if source.next_base <= self._task.first_dirty:
                 continue
-            has_clean_part = source.base_offset < self._first_dirty
+            has_clean_part = source.base_offset < self._task.first_dirty
             for header, batch in self._batches(source, self._map.add_small_batches):
-                if has_clean_part and header.last_offset < self._first_dirty:
+                if has_clean_part and header.last_offset < self._task.first_dirty:
                     continue
                 if self._map.is_full:
                     return
@@ -176,10 +150,10 @@ class CompactionJob:
     def _is_marker_or_aborted(self, header: BatchHeader) -> bool:
         return header.is_control or self._transactions.aborted_transaction_of(header) is not None
 
-    def write_next(self) -> NewSegment | None:
-        """Write and sync the next changed segment under .cleaned names. Return None when there are no more.
+    def write_next(self) -> CleanedSegment | None:
+        """Write and sync the next changed segment. Return None when there are no more.
 
-        On any error, including UncleanableError for a corrupt batch, the new files are removed.
+        After any error, including UncleanableError for a corrupt batch, the caller must call `remove_pass_files`.
         """
         if self._batch_filter is None:
             self._batch_filter = self._begin()
@@ -193,28 +167,31 @@ class CompactionJob:
                 continue
             self._transactions.restore(saved)
             return self._write(source, unchanged_bytes)
+        self._map.keys.free()
         return None
 
     def _begin(self) -> BatchFilter:
         self.keys = self._map.keys.count
-        for offset, path in self._snapshot_paths.items():
+        for offset, path in self._task.snapshot_paths.items():
             with suppress(CorruptSnapshot, FileNotFoundError):  # No replay can start from such a snapshot.
                 data = self._files.read(path)
                 self._transactions.add_snapshot(ProducerStateManager.decode(data, offset))
                 self._count_io(len(data))
-        self._remaining.extend(source for source in self._sources if source.base_offset < self.end_offset)
+        self._remaining.extend(
+            source for source in self._task.sources if source.base_offset < self.end_offset
+        )
         return BatchFilter(
             keys=self._map.keys,
             end_offset=self.end_offset,
-            last_offsets=self._last_offsets,
-            epochs=self._epochs,
-            now_ms=self._now_ms,
-            delete_retention_ms=self._settings.delete_retention_ms,
-            all_in_sync=self._all_in_sync,
+            last_offsets=self._task.last_offsets,
+            epochs=self._task.epochs,
+            now_ms=self._task.now_ms,
+            delete_retention_ms=self._task.settings.delete_retention_ms,
+            all_in_sync=self._task.all_in_sync,
         )
 
     def _fits(self, group: SegmentGroup, following: SealedSegment) -> bool:
-        return group.can_add(following, self._index_size(following), self._settings)
+        return group.can_add(following, self._index_size(following), self._task.settings)
 
     def _index_size(self, source: SealedSegment) -> int:
         prefix = self._prefix(source)
@@ -238,20 +215,20 @@ class CompactionJob:
             position += len(batch)
         return position
 
-    def _write(self, source: SealedSegment, unchanged_bytes: int) -> NewSegment:
+    def _write(self, source: SealedSegment, unchanged_bytes: int) -> CleanedSegment:
         """Write a new segment from `source` and as many of the following segments as fit."""
         prefix = self._prefix(source)
-        segment_swap.discard(self._files, prefix)
-        settings = self._settings
+        settings = self._task.settings
         limits = SegmentLimits(settings.index_interval_bytes, settings.segment_index_bytes)
         new = LogSegment(
             FilePool(self._files),
-            self._directory,
+            self._files,
+            self._task.directory,
             source.base_offset,
             0,
             limits,
-            self._now_ms,
-            suffix=segment_swap.CLEANED_SUFFIX,
+            self._task.now_ms,
+            suffix=self._task.suffix,
         )
         writer = SegmentWriter(new)
         bases = [source.base_offset]
@@ -268,15 +245,12 @@ class CompactionJob:
             writer.write_buffered()
             new.seal()
             new.aborted.save()
-            last = f"{self._directory}/{offset_name(bases[-1])}{LOG_SUFFIX}"
+            last = f"{self._task.directory}/{offset_name(bases[-1])}{LOG_SUFFIX}"
             self._files.set_modified_ms(new.handle.path, self._files.modified_ms(last))
             self._make_durable(prefix, new.aborted.unsynced)
-        except BaseException:
+        finally:
             new.retire()
-            segment_swap.discard(self._files, prefix)
-            raise
-        new.retire()
-        return NewSegment(bases, new.size)
+        return CleanedSegment(bases, new.size, self._task.suffix)
 
     def _copy(
         self, source: SealedSegment, writer: SegmentWriter, unchanged_bytes: int = 0
@@ -319,32 +293,16 @@ class CompactionJob:
         for suffix in segment_swap.NEW_FILES:
             if suffix == TXN_INDEX_SUFFIX and not has_aborted:
                 continue
-            file = self._files.open(prefix + suffix + segment_swap.CLEANED_SUFFIX)
+            file = self._files.open(prefix + suffix + self._task.suffix)
             try:
                 file.fsync()
             finally:
                 file.close()
 
-    def swap_in(self, log: Log, new: NewSegment) -> list[str] | None:
-        """Swap a segment from `write_next` into the log, and return the paths of the files to delete.
-
-        Return None if its sources are no longer in the log. The pass must then end.
-        """
-        return log.replace_segments(new.bases, new.size, self.truncations)
-
-    def discard(self, new: NewSegment) -> None:
-        """Delete a new segment that was not swapped in."""
-        segment_swap.discard(self._files, f"{self._directory}/{offset_name(new.bases[0])}")
-
-    def finish(self) -> None:
-        """Make the renames durable. Only then may the cleaner checkpoint advance."""
-        self._map.keys.free()
-        self._files.sync_directory(self._directory)
-
     # Reading
 
     def _prefix(self, source: SealedSegment) -> str:
-        return f"{self._directory}/{offset_name(source.base_offset)}"
+        return f"{self._task.directory}/{offset_name(source.base_offset)}"
 
     def _batches(
         self, source: SealedSegment, shortcut: Callable[[SmallBatches], None] | None = None

@@ -22,7 +22,7 @@ class LogStartSync:
         self._log_dirs = [directory.path for directory in directories]
         logs = (log for directory in directories for log in directory.logs.values())
         self._starts = [
-            (log, log.log_start_offset, log.truncations)
+            (log, log.log_start_offset, log.token)
             for log in logs
             if log.flush_state.durable_log_start < log.log_start_offset
         ]
@@ -39,6 +39,6 @@ class LogStartSync:
     def end(self) -> None:
         if not self.checkpoints.is_complete:
             return
-        for log, offset, truncations in self._starts:
-            if log.truncations == truncations:
+        for log, offset, token in self._starts:
+            if token.is_current:
                 log.flush_state.durable_log_start = max(log.flush_state.durable_log_start, offset)

@@ -1,9 +1,9 @@
 """The copy phase of a log directory move (KIP-113). Kafka counterpart: ReplicaAlterLogDirsThread.
 
 The future log is a separate log that replicates the current one batch by batch, as a follower would. So concurrent
-appends, retention and compaction need no special handling. After a truncation, the copy starts again. Once the future
-log has caught up, it replaces the current one (move_switch.py). A large batch is read and written in a worker thread
-first.
+appends and retention need no special handling. The log cleaner waits for the move. After a truncation, the copy
+starts again. Once the future log has caught up, it replaces the current one (move_switch.py). A large batch is read and
+written in a worker thread first.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from pykbroker.log.batches.batch_file import LARGE_BATCH_BYTES, BatchFile
 from pykbroker.log.checkpoints import write_topic_id
 from pykbroker.log.directories.log_dir import LogDir
 from pykbroker.log.directories.log_names import FUTURE, marked_path
+from pykbroker.log.fencing import LogToken
 from pykbroker.log.log import Log
 from pykbroker.log.segments.file_pool import FilePool
 from pykbroker.log.segments.file_slice import FileSlice
@@ -37,7 +38,6 @@ class LogMove:
         self, files: Files, pool: FilePool, log: Log, destination: LogDir, unique: bytes, now_ms: int
     ) -> None:
         """Create the future log. `unique` are 16 random bytes for its name."""
-        self._files = files
         self.log = log
         self.destination = destination
         path = marked_path(f"{destination.path}/{log.topic}-{log.partition}", unique, FUTURE)
@@ -45,7 +45,7 @@ class LogMove:
         if log.topic_id is not None:
             self.future_log.set_topic_id(log.topic_id)
         self.renamed_path: str | None = None
-        self._truncations = -1
+        self._token: LogToken | None = None  # of the records that were copied so far
         self.large_batch: FileSlice | None = None
         self._written: tuple[bytes, BatchFile | None] = b"", None
 
@@ -55,7 +55,12 @@ class LogMove:
         If its name was shortened, only the ID identifies it, and after a power failure it may be the only copy left.
         """
         if self.log.topic_id is not None:
-            write_topic_id(self._files, self.future_log.path, self.log.topic_id, durable=True)
+            write_topic_id(self.future_log.files, self.future_log.path, self.log.topic_id, durable=True)
+
+    @property
+    def is_current(self) -> bool:
+        """Whether the records that were copied so far are still those of the log."""
+        return self._token is not None and self._token.is_current
 
     @property
     def lag(self) -> int:
@@ -69,9 +74,7 @@ class LogMove:
         """
         log = self.log
         future_log = self.future_log
-        must_restart = (
-            log.truncations != self._truncations or future_log.log_end_offset < log.log_start_offset
-        )
+        must_restart = not self.is_current or future_log.log_end_offset < log.log_start_offset
         offset = log.log_start_offset if must_restart else future_log.log_end_offset
         records = log.read_or_slice(offset, CHUNK_BYTES, log.log_end_offset, max_in_memory=LARGE_BATCH_BYTES)
         if must_restart:
@@ -80,7 +83,7 @@ class LogMove:
             future_log.truncate_fully_and_start_at(
                 min(read_header(first).base_offset, offset) if first else offset
             )
-            self._truncations = log.truncations
+            self._token = log.token
         if isinstance(records, FileSlice):
             self.large_batch = records
         elif records:
@@ -91,7 +94,12 @@ class LogMove:
 
     def write_large_batch(self) -> None:
         """Read the large batch and write it to a temporary file of the future log. This may run in a worker thread."""
-        records = bytes(self.large_batch or b"")
+        try:
+            records = bytes(self.large_batch or b"")
+        except OSError:
+            if self.is_current:
+                raise
+            return  # The batch was truncated, and the next step starts again.
         self._written = records, self.future_log.write_large_batches(records, self.future_log.log_end_offset)
 
     def append_large_batch(self, now_ms: int) -> None:

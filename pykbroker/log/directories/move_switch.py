@@ -83,6 +83,8 @@ def replace(dirs: LogManager, move: LogMove, unique: bytes) -> Log:
     move.renamed_path = None
     new = future_log
     new.relocate(dirs.pool, path)
+    new.update_settings(old.settings)  # They may have changed during the move.
+    new.protected_end = old.protected_end
     # Both log directories have this offset in their checkpoints.
     new.flush_state.durable_log_start = old.flush_state.durable_log_start
     new.truncations = old.truncations  # for requests that wait for its records, it is the same log

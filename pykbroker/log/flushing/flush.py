@@ -23,6 +23,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any
 
+from pykbroker.log.fencing import LogToken
 from pykbroker.log.segments.file_pool import FileHandle, FilePool
 from pykbroker.log.segments.index import TransactionIndex
 from pykbroker.machine.files import File, Files
@@ -42,17 +43,17 @@ class FlushJob:
         "parents",
         "snapshots",
         "temporary",
-        "truncations",
+        "token",
     )
 
-    def __init__(self, files: Files, end_offset: int, truncations: int) -> None:
+    def __init__(self, files: Files, end_offset: int, token: LogToken) -> None:
         self._files = files
         self.directory: str | None = None  # None if no file was created, removed or renamed
         self.parents: tuple[str, ...] = ()  # see `FlushState.unsynced_parents`
         self.handles: list[tuple[FileHandle, File]] = []
         self.temporary: list[FileHandle] = []  # created for this job
         self.end_offset = end_offset  # the recovery point if the job succeeds
-        self.truncations = truncations  # the log's counter when the job was created
+        self.token = token
         self.snapshots: list[int] = []
         self.aborted: list[TransactionIndex] = []  # the transaction indexes that the job covers
         self.done = False

@@ -6,6 +6,7 @@ from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 
 from pykbroker.log.checkpoints import PARTITION_METADATA
+from pykbroker.log.fencing import LogToken
 from pykbroker.log.flushing.flush import FlushJob
 from pykbroker.log.flushing.segment_ends import SegmentEnds
 from pykbroker.log.segments.file_pool import FilePool
@@ -74,13 +75,13 @@ class FlushState:
         self.recovery_point = min(self.recovery_point, log_end_offset)
 
     def create_job(
-        self, pool: FilePool, path: str, segments: LogSegments, log_end_offset: int, truncations: int
+        self, pool: FilePool, path: str, segments: LogSegments, log_end_offset: int, token: LogToken
     ) -> FlushJob:
         """Return a job for the oldest unflushed segments of the log in `path`. An OSError changes nothing here."""
         first = first_unflushed(segments.base_offsets, self.recovery_point)
         stop = first + MAX_SEGMENTS_PER_FLUSH
         end_offset = segments.base_offsets[stop] if stop < len(segments) else log_end_offset
-        job = FlushJob(pool.files, end_offset, truncations)
+        job = FlushJob(pool.files, end_offset, token)
         job.parents = self.unsynced_parents
         try:
             self._hand_over(job, pool, path, segments[first:stop])
@@ -122,10 +123,10 @@ class FlushState:
         for transaction_index in job.aborted:
             transaction_index.unsynced = False
 
-    def complete(self, job: FlushJob, truncations: int) -> None:
-        """Apply a successful job. `truncations` is the log's current counter."""
+    def complete(self, job: FlushJob) -> None:
+        """Apply a successful job."""
         self.unsynced_parents = ()
-        if job.truncations == truncations:  # Otherwise these offsets may hold other records by now.
+        if job.token.is_current:  # Otherwise these offsets may hold other records by now.
             self.recovery_point = max(self.recovery_point, job.end_offset)
 
     def remove_flushed_ends(self) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 
+from pykbroker.log.fencing import LogFiles
 from pykbroker.log.flushing.segment_ends import SegmentEnds
 from pykbroker.log.segments.batch_scan import header_at
 from pykbroker.log.segments.quarantine import QuarantineFile
@@ -19,6 +20,7 @@ from pykbroker.log.state.snapshots import ProducerSnapshots
 class LoadedLog:
     """The parts of a loaded log, from which `Log` is built."""
 
+    files: LogFiles
     segments: list[LogSegment]
     epochs: LeaderEpochCache
     ends: SegmentEnds

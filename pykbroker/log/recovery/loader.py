@@ -12,6 +12,7 @@ from collections.abc import Callable
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 
+from pykbroker.log.fencing import LogFiles
 from pykbroker.log.flushing.segment_ends import END_SUFFIX, SegmentEnds
 from pykbroker.log.recovery.loaded_log import LoadedLog
 from pykbroker.log.recovery.log_recovery import LogRecovery
@@ -61,6 +62,7 @@ class LogLoader:
     """
 
     pool: FilePool
+    files: LogFiles
     directory: str
     limits: SegmentLimits
     now_ms: int
@@ -85,7 +87,7 @@ class LogLoader:
             raise
 
     def _load(self, recovery_point: int | None, log_start_offset: int) -> LoadedLog:
-        files = self.pool.files
+        files = self.files
         is_new = files.mkdir(self.directory)
         has_swapped = False if is_new else self._list_names()
         ends = SegmentEnds(files, self.directory, self._offsets_of(END_SUFFIX))
@@ -93,6 +95,7 @@ class LogLoader:
         if recovery_point is None:  # A flushed snapshot proves as much as the checkpoint would.
             recovery_point = max(filter(ends.is_flushed, snapshots.offsets), default=0)
         loaded = LoadedLog(
+            files,
             [self._new_segment(base) for base in self._offsets_of(LOG_SUFFIX)],
             LeaderEpochCache(files, self.directory),
             ends,
@@ -145,7 +148,7 @@ class LogLoader:
             loaded.damage.add(range(max(gap.start, deleted_upto), gap.stop), "segment files are missing")
         if loaded.damage.offsets:
             with suppress(OSError):  # The next startup would have no evidence.
-                self.pool.files.sync_directory(self.directory)
+                self.files.sync_directory(self.directory)
 
     def _load_segments(self, loaded: LoadedLog) -> None:
         for segment in loaded.segments[:-1]:
@@ -157,7 +160,7 @@ class LogLoader:
         if loaded.unindexed or not self._load_closed(loaded):
             if self.pace is None:
                 raise RecoveryNeeded(self.directory)
-            LogRecovery(self.pool, self.directory, loaded, self.compacted, self.pace).run()
+            LogRecovery(self.directory, loaded, self.compacted, self.pace).run()
         loaded.recovery_point = min(loaded.recovery_point, loaded.log_end_offset)
         with suppress(OSError):  # The epochs are correct in memory, and the next flush writes them.
             loaded.epochs.truncate_end(loaded.log_end_offset)
@@ -185,7 +188,7 @@ class LogLoader:
 
     def _reset(self, loaded: LoadedLog, offset: int) -> None:
         """Start an empty log at `offset`, because there are no segments or they end before that log start offset."""
-        quarantine = Quarantine(self.pool, self.directory, offset + 1)
+        quarantine = Quarantine(self.files, self.directory, offset + 1)
         quarantine.set_reason(f"the segments end before the log start offset {offset}")
         for segment in loaded.segments:
             loaded.truncated_bytes += segment.size
@@ -206,7 +209,7 @@ class LogLoader:
 
     def _list_names(self) -> bool:
         """List the files, after completing or rolling back an interrupted compaction. Return whether there was one."""
-        files = self.pool.files
+        files = self.files
         self._names = [name for name, is_directory in files.listdir(self.directory) if not is_directory]
         if self.pace is None and any(name.endswith(segment_swap.SWAP_SUFFIX) for name in self._names):
             raise RecoveryNeeded(self.directory)
@@ -217,7 +220,7 @@ class LogLoader:
 
     def _end_of(self, name: str, base_offset: int) -> int:
         """Return the offset after the last batch of a segment file that is not part of the log yet."""
-        with closing(self.pool.files.open(f"{self.directory}/{name}", write=False)) as file:
+        with closing(self.files.open(f"{self.directory}/{name}", write=False)) as file:
             ends = [header.next_offset for _, header, _ in scan_batches(file, 0, file.size(), verify=False)]
         return ends[-1] if ends else base_offset
 
@@ -231,8 +234,10 @@ class LogLoader:
     def _new_segment(self, base_offset: int, size: int | None = None) -> LogSegment:
         """Return the segment at `base_offset`. Without a `size`, its file must exist."""
         if size is None:
-            size = self.pool.files.size(f"{self.directory}/{offset_name(base_offset)}{LOG_SUFFIX}")
-        segment = LogSegment(self.pool, self.directory, base_offset, size, self.limits, self.now_ms)
+            size = self.files.size(f"{self.directory}/{offset_name(base_offset)}{LOG_SUFFIX}")
+        segment = LogSegment(
+            self.pool, self.files, self.directory, base_offset, size, self.limits, self.now_ms
+        )
         self._segments.append(segment)
         return segment
 
@@ -247,4 +252,4 @@ class LogLoader:
                 and int(stem) not in bases
             )
             if is_orphan or name.endswith(LEFTOVER_SUFFIXES):
-                self.pool.files.unlink(f"{self.directory}/{name}")
+                self.files.unlink(f"{self.directory}/{name}")

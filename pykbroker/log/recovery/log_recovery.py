@@ -33,7 +33,6 @@ from pykbroker.log.recovery.replay import (
 )
 from pykbroker.log.recovery.segment_reader import Damage, SegmentReader, is_failed_marker, starts_with_batch
 from pykbroker.log.segments.batch_scan import end_of_batches
-from pykbroker.log.segments.file_pool import FilePool
 from pykbroker.log.segments.quarantine import Quarantine, is_all_zeros
 from pykbroker.log.segments.segment import LOG_SUFFIX, LogSegment, offset_name
 from pykbroker.program_log import get_logger
@@ -45,14 +44,14 @@ class LogRecovery:
     """The recovery of `loaded`, which has at least one segment. `LogLoader` describes the other arguments."""
 
     def __init__(
-        self, pool: FilePool, directory: str, loaded: LoadedLog, compacted: bool, pace: Callable[[int], None]
+        self, directory: str, loaded: LoadedLog, compacted: bool, pace: Callable[[int], None]
     ) -> None:
-        self._pool = pool
+        self._files = loaded.files
         self._directory = directory
         self._loaded = loaded
         self._compacted = compacted
         self._pace = pace
-        self._quarantine = Quarantine(pool, directory)
+        self._quarantine = Quarantine(loaded.files, directory)
         self._reported: set[tuple[int, int]] = set()  # the segments and positions of the damage
 
     def run(self) -> None:
@@ -128,7 +127,7 @@ class LogRecovery:
             with suppress(OSError):  # The entries stay in memory, and the next startup rebuilds them again.
                 segment.aborted.save()
                 if segment.aborted.unsynced:
-                    with closing(self._pool.files.open(segment.aborted.path)) as file:
+                    with closing(self._files.open(segment.aborted.path)) as file:
                         file.fsync()
                 segment.rebuild_indexes()
 
@@ -196,7 +195,6 @@ class LogRecovery:
             next_offset=loaded.log_end_offset,
             flushed_upto=loaded.recovery_point,
             pace=self._pace,
-            compacted=self._compacted,
         )
         failed_markers = self._index_and_replay(segment, reader)
         loaded.bytes_since_snapshot += reader.position - position
@@ -375,7 +373,7 @@ class LogRecovery:
         epochs.prepend(starts)
 
     def _remove_failed_markers(self, markers: list[tuple[int, int]], segment: LogSegment) -> None:
-        self._loaded.truncated_bytes += remove_failed_markers(self._pool.files, segment, markers)
+        self._loaded.truncated_bytes += remove_failed_markers(self._files, segment, markers)
         logger.warning(
             "Removed %d transaction markers from log %s: they were left by appends that failed",
             len(markers),

@@ -38,7 +38,7 @@ class SegmentReader:
     """Reads `segments[index]` from the batch at `position`, whose base offset is at least `next_offset`.
 
     Both attributes then move past each batch, and past the damage that is skipped. `flushed_upto` is the offset below
-    which all batches were written completely, and `pace` and `compacted` are as in `LogLoader`.
+    which all batches were written completely, and `pace` is as in `LogLoader`.
     """
 
     def __init__(
@@ -49,16 +49,13 @@ class SegmentReader:
         next_offset: int,
         flushed_upto: int,
         pace: Callable[[int], None],
-        compacted: bool = False,
     ) -> None:
         self._segment = segments[index]
-        self._is_first = index == 0
         self._next_segment = segments[index + 1] if index + 1 < len(segments) else None
         self.position = position
         self.next_offset = next_offset
         self._flushed_upto = flushed_upto
         self._pace = pace
-        self._compacted = compacted
 
     def batches(self, on_damage: Callable[[Damage], None]) -> Iterator[tuple[int, BatchHeader, memoryview]]:
         """Yield the position, header and bytes of each valid batch, and pass the skipped damage to `on_damage`."""
@@ -93,17 +90,12 @@ class SegmentReader:
         """Return whether a batch that does not start at `next_offset` is damaged, and does not follow a compaction gap.
 
         The checksum does not cover the base offset. If damage has raised it, then whatever follows the batch starts too
-        early. At the end of the log, the only evidence is that the batch would otherwise end at `flushed_upto`. That
-        can be chance where deleted records preceded it (segment_shrink.py), or compaction followed the checkpoint. So
-        the first batch of a log and the batches of a compacted log count as valid without further evidence.
+        early. The last batch of a log has no such evidence, and counts as valid: any topic may have been compacted.
         """
         if header.base_offset < self.next_offset:
             return True
-        if (following := self._following_offset(header)) is not None:
-            return self.next_offset < following < header.next_offset
-        if self._compacted or (self._is_first and not self.position):
-            return False
-        return self.next_offset + header.last_offset_delta + 1 == self._flushed_upto
+        following = self._following_offset(header)
+        return following is not None and self.next_offset < following < header.next_offset
 
     def _following_offset(self, header: BatchHeader) -> int | None:
         """Return the base offset of the batch or segment after the one at `position`, or None if there is none."""

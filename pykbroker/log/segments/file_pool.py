@@ -31,12 +31,13 @@ class EvictableSegment(Protocol):
 
 
 class FileHandle:
-    """A file that is opened on demand."""
+    """A file that is opened on demand, through `files` or else through those of its pool."""
 
-    __slots__ = ("_pins", "_pool", "closing", "file", "path", "retired", "used")
+    __slots__ = ("_pins", "_pool", "closing", "file", "files", "path", "retired", "used")
 
-    def __init__(self, pool: FilePool, path: str) -> None:
+    def __init__(self, pool: FilePool, path: str, files: Files | None = None) -> None:
         self._pool = pool
+        self.files = pool.files if files is None else files
         self._pins = 0
         self.path = path
         self.file: File | None = None
@@ -116,7 +117,7 @@ class FilePool:
             raise OSError(errno.ESTALE, "the log is closed", handle.path)
         while len(self._open) >= self.limit and self._close_one():
             pass
-        file = self.files.open(handle.path, create=create)
+        file = handle.files.open(handle.path, create=create)
         self._open[handle] = None
         return file
 

@@ -18,7 +18,6 @@ from contextlib import closing, suppress
 from itertools import count
 from typing import NamedTuple
 
-from pykbroker.log.segments.file_pool import FilePool
 from pykbroker.log.segments.segment import LOG_SUFFIX, LogSegment, offset_name
 from pykbroker.machine.files import File, Files
 from pykbroker.program_log import get_logger
@@ -60,9 +59,9 @@ class Quarantine:
     The end offset in a file's name is at least `min_end_offset`.
     """
 
-    def __init__(self, pool: FilePool, directory: str, min_end_offset: int = 0) -> None:
+    def __init__(self, files: Files, directory: str, min_end_offset: int = 0) -> None:
         self._min_end_offset = min_end_offset
-        self._pool = pool
+        self._files = files
         self._directory = directory
         self._reason = ""
         self._kept: list[str] = []
@@ -78,16 +77,16 @@ class Quarantine:
         file = segment.handle.open()
         path = self._free_path(from_offset)
         try:
-            copy_to = self._pool.files.open(path, create=True)
+            copy_to = self._files.open(path, create=True)
             try:
                 copy_range(file, copy_to, segment.size, end)
                 with suppress(OSError):  # An unflushed copy is better than none.
                     copy_to.fsync()
-                    self._pool.files.sync_directory(self._directory)
+                    self._files.sync_directory(self._directory)
             finally:
                 copy_to.close()
         except OSError as error:
-            self._pool.files.unlink(path)
+            self._files.unlink(path)
             name = f"not written ({error.strerror})"
         else:
             name = path.rpartition("/")[2]
@@ -109,7 +108,7 @@ class Quarantine:
         The caller must call it. Both raise OSError.
         """
         batch = segment.locate(offset)
-        files = self._pool.files
+        files = self._files
         end = segment.size
         if batch is None:
             return lambda: None
@@ -134,7 +133,7 @@ class Quarantine:
         """Rename the .log file of a segment that is about to be removed."""
         if segment.size:
             path = self._free_path(segment.base_offset)
-            self._pool.files.rename(segment.handle.path, path)
+            self._files.rename(segment.handle.path, path)
             self._add(path.rpartition("/")[2], segment.size)
 
     def describe_files(self) -> str:
@@ -149,7 +148,7 @@ class Quarantine:
         end_offset = max(offset + 1, self.next_offset, self._min_end_offset)
         stem = f"{self._directory}/{offset_name(offset)}-{offset_name(end_offset)}{LOG_SUFFIX}"
         paths = (f"{stem}{'' if number == 1 else f'-{number}'}{QUARANTINE_SUFFIX}" for number in count(1))
-        return next(path for path in paths if not self._pool.files.exists(path))
+        return next(path for path in paths if not self._files.exists(path))
 
     def report(self, log_end_offset: int) -> None:
         """Log a warning if anything was removed."""

@@ -28,7 +28,7 @@ from pykbroker.log.segments.index import (
     TransactionIndex,
     write_tail,
 )
-from pykbroker.machine.files import Buffer
+from pykbroker.machine.files import Buffer, Files
 from wire.records.batch import HEADER_SIZE, LOG_OVERHEAD, MAGIC_OFFSET, MAGIC_V2
 
 LOG_SUFFIX = ".log"
@@ -92,6 +92,7 @@ class LogSegment:
 
     __slots__ = (
         "_bytes_since_entry",
+        "_files",
         "_index",
         "_is_torn",
         "_pool",
@@ -116,6 +117,7 @@ class LogSegment:
     def __init__(
         self,
         pool: FilePool,
+        files: Files,
         directory: str,
         base_offset: int,
         size: int,
@@ -124,6 +126,7 @@ class LogSegment:
         suffix: str = "",
     ) -> None:
         self._pool = pool
+        self._files = files
         self.suffix = suffix  # appended to the file names during compaction (segment_swap.py)
         self.prefix = f"{directory}/{offset_name(base_offset)}"
         self.base_offset = base_offset
@@ -131,9 +134,9 @@ class LogSegment:
         self.created_ms = now_ms
         # The size at which timestamp_check.py found a timestamp in every batch. 0: a batch has none. None: not checked.
         self.timestamps_checked_upto: int | None = None
-        self.handle = FileHandle(pool, self.prefix + LOG_SUFFIX + suffix)
+        self.handle = FileHandle(pool, self.prefix + LOG_SUFFIX + suffix, files)
         self.limits = limits
-        self.aborted = TransactionIndex(pool.files, self.prefix + TXN_INDEX_SUFFIX + suffix)
+        self.aborted = TransactionIndex(files, self.prefix + TXN_INDEX_SUFFIX + suffix)
         self.indexes_full = False
         self.sealed = False  # receives no more batches
         self._index: OffsetIndex | None = None if size else OffsetIndex()
@@ -188,12 +191,12 @@ class LogSegment:
 
         The file then holds `size` bytes of complete batches. If this raises OSError, the segment is unchanged.
         """
-        handle = FileHandle(self._pool, path)
+        handle = FileHandle(self._pool, path, self._files)
         try:
             file = handle.open()
             file.pwritev([prefix], len(prefix), 0)
             file.truncate(max(size, self.limits.preallocate_bytes))
-            self._pool.files.rename(path, self.handle.path)
+            self._files.rename(path, self.handle.path)
         except OSError:
             handle.close()
             raise
@@ -431,7 +434,9 @@ class LogSegment:
     def unsealed_copy(self, pool: FilePool) -> LogSegment:
         """Return a segment with the same files, in which another thread can load the indexes without writing them."""
         directory, _, _ = self.prefix.rpartition("/")
-        copy = LogSegment(pool, directory, self.base_offset, self.size, self.limits, self.created_ms)
+        copy = LogSegment(
+            pool, self._files, directory, self.base_offset, self.size, self.limits, self.created_ms
+        )
         copy.max_timestamp = self.max_timestamp
         copy.max_timestamp_offset = self.max_timestamp_offset
         return copy
@@ -536,7 +541,7 @@ class LogSegment:
 
     def _read_index(self, suffix: str, decode: Callable[[Buffer], IndexT | None]) -> IndexT | None:
         try:
-            return decode(self._pool.files.read(self.prefix + suffix + self.suffix))
+            return decode(self._files.read(self.prefix + suffix + self.suffix))
         except FileNotFoundError:
             return None
 
@@ -612,7 +617,7 @@ class LogSegment:
             if not index.stale:
                 continue
             path = self.prefix + suffix + self.suffix
-            write_tail(self._pool.files, path, index.saved * entry_size, index.encode(index.saved))
+            write_tail(self._files, path, index.saved * entry_size, index.encode(index.saved))
             index.saved = len(index)
             index.stale = False
             written = True
@@ -652,7 +657,7 @@ class LogSegment:
 
     def modified_ms(self) -> int:
         """Return the modification time of the segment file, in ms since the epoch."""
-        return self._pool.files.modified_ms(self.handle.path)
+        return self._files.modified_ms(self.handle.path)
 
     # Truncating, deleting and closing
 
@@ -697,7 +702,7 @@ class LogSegment:
         """Delete the segment's files. The .log file goes first, because the next startup removes orphaned indexes."""
         self.retire()
         for suffix in SEGMENT_SUFFIXES:
-            self._pool.files.unlink(self.prefix + suffix + self.suffix)
+            self._files.unlink(self.prefix + suffix + self.suffix)
 
     def rename_to_deleted(self) -> list[str]:
         """Rename the segment's files to .deleted, which the next startup removes, and return the new paths.
@@ -708,9 +713,9 @@ class LogSegment:
         for suffix in SEGMENT_SUFFIXES:
             path = self.prefix + suffix
             try:
-                self._pool.files.rename(path, path + DELETED_SUFFIX)
+                self._files.rename(path, path + DELETED_SUFFIX)
             except FileNotFoundError:
-                if not self._pool.files.exists(path + DELETED_SUFFIX):
+                if not self._files.exists(path + DELETED_SUFFIX):
                     continue  # not every segment has every index
             renamed.append(path + DELETED_SUFFIX)
         self.retire()
@@ -724,7 +729,7 @@ class LogSegment:
         """
         for suffix in (INDEX_SUFFIX, TIME_INDEX_SUFFIX, LOG_SUFFIX, TXN_INDEX_SUFFIX):
             with suppress(FileNotFoundError):
-                self._pool.files.rename(self.prefix + suffix + self.suffix, self.prefix + suffix)
+                self._files.rename(self.prefix + suffix + self.suffix, self.prefix + suffix)
         self.suffix = ""
         self.handle.path = self.prefix + LOG_SUFFIX
         self.aborted.path = self.prefix + TXN_INDEX_SUFFIX
@@ -734,7 +739,7 @@ class LogSegment:
         self.retire()
         self._pool = pool
         self.prefix = f"{directory}/{offset_name(self.base_offset)}"
-        self.handle = FileHandle(pool, self.prefix + LOG_SUFFIX + self.suffix)
+        self.handle = FileHandle(pool, self.prefix + LOG_SUFFIX + self.suffix, self._files)
         self.aborted.path = self.prefix + TXN_INDEX_SUFFIX + self.suffix
         if self.sealed and self._index is not None:
             self._report_index_memory()

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from contextlib import closing, suppress
 
+from pykbroker.log.fencing import LogToken
 from pykbroker.log.segments.index import TransactionIndex
 from pykbroker.log.segments.quarantine import copy_range
 from pykbroker.log.segments.segment import (
@@ -25,24 +26,21 @@ from pykbroker.machine.files import TEMP_SUFFIX, Files
 
 
 class SegmentShrink:
-    """The replacement of `segment` by one at `base_offset`, with its batches from `position` on.
-
-    `truncations` is the log's counter at the start.
-    """
+    """The replacement of `segment` by one at `base_offset`, with its batches from `position` on."""
 
     def __init__(
-        self, files: Files, segment: LogSegment, position: int, base_offset: int, truncations: int
+        self, files: Files, segment: LogSegment, position: int, base_offset: int, token: LogToken
     ) -> None:
         self._files = files
         self.segment = segment
-        self.truncations = truncations
+        self.token = token
         self.base_offset = base_offset
         self._position = position
         self.end = segment.size
         self.size = self.end - self._position  # the free space that the copy needs
         self._prefix = f"{segment.prefix.rpartition('/')[0]}/{offset_name(self.base_offset)}"
         self._copy = self._prefix + LOG_SUFFIX + TEMP_SUFFIX
-        self._aborted = TransactionIndex(files, self._prefix + TXN_INDEX_SUFFIX)
+        self._aborted = TransactionIndex(files, self._prefix + TXN_INDEX_SUFFIX + TEMP_SUFFIX)
 
     def copy(self) -> None:
         """Write the new files on the log's thread, so that no append takes their space. `sync` must follow."""
@@ -65,13 +63,16 @@ class SegmentShrink:
     def discard(self) -> None:
         """Delete the new files, unless `replace` has completed."""
         with suppress(OSError):
+            self._files.unlink(self._copy)
+            self._files.unlink(self._aborted.path)
             if not self._files.exists(self._prefix + LOG_SUFFIX):
-                self._files.unlink(self._aborted.path)
-                self._files.unlink(self._copy)
+                self._files.unlink(self._prefix + TXN_INDEX_SUFFIX)
 
     def replace(self) -> int:
         """Replace the segment's file, and return the base offset in its name. After an OSError, it has its old records."""
         old = self.segment.prefix
+        if self._aborted.unsynced:
+            self._files.rename(self._aborted.path, self._prefix + TXN_INDEX_SUFFIX)
         self.segment.handle.close()
         self.segment.forget_index_files()
         for suffix in (INDEX_SUFFIX, TIME_INDEX_SUFFIX):

@@ -1,8 +1,8 @@
 """The crash-safe replacement of several segments by their compacted version.
 
     Step                                                         After a crash, startup
-    1. Write and sync <base>.log.cleaned and its indexes.        removes the new files
-    2. Rename each .cleaned file to .swap.                       removes all new files if any is still .cleaned
+    1. Write and sync the new files with the pass's own suffix.  removes the new files
+    2. Rename all of them to .cleaned, and then each to .swap.   removes all new files if any is still .cleaned
     3. Rename the files of the old segments to .deleted.         removes the old segments, and does step 4
     4. Remove the .swap suffix from the new files.               does the rest of step 4
 
@@ -12,13 +12,14 @@ stays as it was. After it, the log reads the new segment under its current names
 The new segment covers the offsets from its base offset to the end of its last batch, and `recover_swaps` removes the
 old segments that start in that range. The file system must persist renames in order, as journaling ones do.
 
-The names and their order are Kafka's (LocalLog.replaceSegments, LogLoader), so either broker can finish the other's
-swap.
+From step 2 on, the names and their order are Kafka's (LocalLog.replaceSegments, LogLoader), so either broker can finish
+the other's swap. A pass never writes a .cleaned file itself, because one from a late pass would undo a committed swap.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from typing import NamedTuple
 
 from pykbroker.log.segments.segment import (
     INDEX_SUFFIX,
@@ -28,7 +29,7 @@ from pykbroker.log.segments.segment import (
     TXN_INDEX_SUFFIX,
     LogSegment,
 )
-from pykbroker.machine.files import Files
+from pykbroker.machine.files import TEMP_SUFFIX, Files
 
 CLEANED_SUFFIX = ".cleaned"
 SWAP_SUFFIX = ".swap"
@@ -36,16 +37,35 @@ NEW_FILES = (TXN_INDEX_SUFFIX, LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX)  # t
 OFFSET_DIGITS = 20
 
 
+def pass_suffix(unique: bytes) -> str:
+    """Return the suffix of the files that belong to one compaction pass alone."""
+    return f"{CLEANED_SUFFIX}-{unique.hex()}{TEMP_SUFFIX}"
+
+
+class CleanedSegment(NamedTuple):
+    """The result of step 1. `bases` are the base offsets of the segments that it replaces, its own first."""
+
+    bases: list[int]
+    size: int  # bytes
+    suffix: str
+
+
 class SegmentSwap:
     """Steps 2 to 4 for the segment `new`, which replaces the segments `old`."""
 
-    def __init__(self, files: Files, old: Iterable[LogSegment], new: LogSegment) -> None:
+    def __init__(self, files: Files, old: Iterable[LogSegment], new: LogSegment, written_suffix: str) -> None:
         """Do step 2. `new` must have the suffix .swap. If this raises OSError, the log is unchanged."""
+        paths = [
+            new.prefix + suffix
+            for suffix in NEW_FILES
+            if suffix != TXN_INDEX_SUFFIX or files.exists(new.prefix + suffix + written_suffix)
+        ]
+        discard(files, new.prefix)  # An earlier swap may have failed to remove its files.
         try:
-            for suffix in NEW_FILES:
-                path = new.prefix + suffix
-                if suffix != TXN_INDEX_SUFFIX or files.exists(path + CLEANED_SUFFIX):
-                    files.rename(path + CLEANED_SUFFIX, path + SWAP_SUFFIX)
+            for path in paths:
+                files.rename(path + written_suffix, path + CLEANED_SUFFIX)
+            for path in paths:
+                files.rename(path + CLEANED_SUFFIX, path + SWAP_SUFFIX)
         except OSError:
             discard(files, new.prefix)
             raise

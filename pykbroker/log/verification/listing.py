@@ -93,7 +93,9 @@ class LogListing:
         self.marked = DamageMarker(files, path, names).offsets
         self.is_swapping = any(suffix.endswith(SWAP_SUFFIX) for suffix in offsets)
         # The cleaner checkpoint advances only at the end of a pass.
-        self.cleaned_upto = max([self.cleaned_upto, *offsets[LOG_SUFFIX + CLEANED_SUFFIX]])
+        for suffix, bases in offsets.items():
+            if suffix.startswith(LOG_SUFFIX + CLEANED_SUFFIX):
+                self.cleaned_upto = max(self.cleaned_upto, *bases)
 
         ends = SegmentEnds(files, path, offsets[END_SUFFIX])
         saved = [offset for offset in self.bases + offsets[SNAPSHOT_SUFFIX] if offset <= recovery_point]

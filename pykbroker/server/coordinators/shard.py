@@ -184,7 +184,8 @@ class Shard(Generic[Command, MachineRecord]):
             if self._partition.log.damage.offsets:
                 await self._wait_for_handover()
         except (ApiError, OSError, WireError) as error:
-            logger.error("Cannot load the coordinator state from %s: %s", self.name, error)
+            if not self._partition.closed:
+                logger.error("Cannot load the coordinator state from %s: %s", self.name, error)
             self.close()
             return
         except Exception as error:

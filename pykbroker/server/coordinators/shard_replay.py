@@ -56,13 +56,13 @@ async def replay(
     With `replay_all`, also apply records that a later one with the same key supersedes. Raise ApiError, OSError or
     WireError if the log cannot be read.
     """
-    log = partition.log
-    end = log.log_end_offset
-    offset = log.log_start_offset
+    end = partition.log.log_end_offset
+    offset = partition.log.log_start_offset
     loader = SequentialLoader(machine) if replay_all else CompactingLoader(machine)
     while offset < end:
         try:
-            data = log.read(offset, READ_BYTES, end, True)
+            # A log directory move may have replaced the log since the last read.
+            data = partition.log.read(offset, READ_BYTES, end, True)
         except OSError as error:
             partition.faults.record_read_failure(error, offset)  # Another replica may take over.
             raise

@@ -20,6 +20,7 @@ from weakref import WeakValueDictionary
 
 import trio
 
+from pykbroker.log.fencing import LogToken
 from pykbroker.log.segments.cold_data import IndexLoad, Load, index_loads
 from pykbroker.log.segments.segment import LogSegment
 from pykbroker.machine.page_cache import has_page_cache
@@ -39,16 +40,16 @@ SEARCH_BYTES = 64 * 1024
 
 
 class ColdRead(NamedTuple):
-    """A load for a read from `offset`. `truncations` is the log's count at the time when the load was created."""
+    """A load for a read from `offset`."""
 
     partition: Partition
     offset: int
     load: Load
-    truncations: int
+    token: LogToken
 
 
 def cold_reads(partition: Partition, offset: int, loads: Sequence[Load]) -> list[ColdRead]:
-    return [ColdRead(partition, offset, load, partition.log.truncations) for load in loads]
+    return [ColdRead(partition, offset, load, partition.log.token) for load in loads]
 
 
 class DirectoryThreads:
@@ -104,7 +105,8 @@ class ColdDataLoader:
             error = OSError(
                 errno.ETIMEDOUT, f"the disk has returned no data for {self._hang_timeout_s:.0f} s"
             )
-            read.partition.faults.record_read_failure(error, read.offset)
+            if read.token.is_current:  # Otherwise the partition may be on another disk by now.
+                read.partition.faults.record_read_failure(error, read.offset)
             await trio.sleep(HANDOVER_S)
             all_loads.cancel()
 
@@ -122,13 +124,13 @@ class ColdDataLoader:
 
     async def _run(self, read: ColdRead, directory: DirectoryThreads) -> bool:
         """Run a load in a thread. Return False if the disk hangs."""
-        partition, _, load, truncations = read
+        load = read.load
         async with trio.open_nursery() as watchdog:
             with trio.CancelScope() as timeout, suppress(OSError):
                 watchdog.start_soon(self._cancel_if_hanging, load, directory, timeout)
                 await run_abandonable(load.run, directory.threads)
                 directory.progress += 1
-                if isinstance(load, IndexLoad) and partition.log.truncations == truncations:
+                if isinstance(load, IndexLoad) and read.token.is_current:
                     load.end()
             watchdog.cancel_scope.cancel()
         return not timeout.cancelled_caught

@@ -118,7 +118,7 @@ class DamagedReplicas:
         """Mark the replica if a read from `offset` has found a corrupt or removed segment file."""
         log = partition.log
         is_corrupt = isinstance(error, CorruptSegmentError) and not isinstance(error, UnreadableRecordsError)
-        is_removed = isinstance(error, FileNotFoundError) and log.pool.files.exists(log.path)
+        is_removed = isinstance(error, FileNotFoundError) and log.files.exists(log.path)
         if not (is_corrupt or is_removed):
             return
         for segment in log.segments:
@@ -146,10 +146,10 @@ class DamagedReplicas:
     async def _verify(self, partition: Partition, broker_id: int, offset: int) -> None:
         partition.check_leader()
         log = partition.log
-        truncations = log.truncations
+        token = log.token
         records = log.read_or_slice(offset, self._fetch_bytes, log.log_end_offset, max_in_memory=0)
         damaged = await self._threads.run(lambda: first_damaged_offset(bytes(records), offset))
-        if damaged is not None and partition.log is log and log.truncations == truncations:
+        if damaged is not None and token.is_current:
             self.mark(partition, damaged, f"broker {broker_id} cannot copy a corrupt batch")
 
     # The handover.
@@ -214,7 +214,7 @@ class DamagedReplicas:
             return
         if offsets != marked.synced:
             with suppress(OSError):  # The next round tries again.
-                await self._threads.run(log.pool.files.sync_directory, log.path)
+                await self._threads.run(log.files.sync_directory, log.path)
                 marked.synced = offsets
         elif not offsets:
             logger.info("The replica of %s is no longer marked as damaged", partition)

@@ -64,6 +64,8 @@ class DiskFaults:
 
         An error with a file name concerns that file, so it is not reported as a disk failure.
         """
+        if self._closed:
+            return
         text = str(error)
         if text not in self._read_errors and len(self._read_errors) < MAX_LOGGED_READ_ERRORS:
             self._read_errors = (*self._read_errors, text)

@@ -42,7 +42,7 @@ class LogFlusher:
     async def flush(self, current_log: Callable[[], Log]) -> None:
         """Flush everything that has been appended so far, or raise OSError.
 
-        The log is looked up after the wait for a turn, because a log directory move may replace it in the meantime.
+        A log directory move may replace the log during any wait. The new log is then flushed too.
         """
         while self.is_flushing:
             await self._waiters.park()
@@ -52,26 +52,34 @@ class LogFlusher:
                 self._permits.acquire_nowait()  # This saves one iteration of the event loop per flush.
             else:
                 await self._permits.acquire()
-            await self._flush_and_release(current_log())
+            await self._flush_and_release(current_log)
         finally:
             self.is_flushing = False
             self._waiters.unpark()
 
-    async def _flush_and_release(self, log: Log) -> None:
+    async def _flush_and_release(self, current_log: Callable[[], Log]) -> None:
         self.last_flush_ms = self._clock.monotonic_ms()
-        target = log.log_end_offset
-        flushed = -1
+        log = None
         try:
-            while flushed < target and (job := log.begin_flush()) is not None:
+            while log is not current_log():
+                log = current_log()
                 try:
-                    # The job has taken over the log's pending work, which a cancellation would lose.
-                    with trio.CancelScope(shield=True):
-                        await self._threads.run(job.run)
-                finally:
-                    log.end_flush(job)
-                flushed = job.end_offset
-        except OSError as error:
-            self._faults.record_write_failure(error)
-            raise
+                    await self._flush_log(log)
+                except OSError as error:
+                    if log is current_log():
+                        self._faults.record_write_failure(error)
+                        raise
         finally:
             self._permits.release()
+
+    async def _flush_log(self, log: Log) -> None:
+        target = log.log_end_offset
+        flushed = -1
+        while flushed < target and (job := log.begin_flush()) is not None:
+            try:
+                # The job has taken over the log's pending work, which a cancellation would lose.
+                with trio.CancelScope(shield=True):
+                    await self._threads.run(job.run)
+            finally:
+                log.end_flush(job)
+            flushed = job.end_offset

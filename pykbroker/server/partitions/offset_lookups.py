@@ -80,13 +80,13 @@ class TimestampSearcher:
         )
         while True:
             log = partition.log
-            truncations = log.truncations
+            token = log.token
             try:
                 if timestamp == MAX_TIMESTAMP:
                     return await self._finish(log.search_max_timestamp())
                 return await self._finish(log.search_timestamp(timestamp))
             except OSError as error:
-                has_changed = error.errno == errno.ESTALE or log.truncations != truncations
+                has_changed = error.errno == errno.ESTALE or not token.is_current
                 if not has_changed or partition.closed:
                     partition.faults.record_read_failure(error, partition.log_start_offset)
                     raise

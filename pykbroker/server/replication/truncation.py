@@ -68,12 +68,17 @@ async def truncate_committed(partition: Partition, offset: int, is_followed: Cal
     shows what is needed then.
     """
     log = partition.log
-    quarantine = Quarantine(log.pool, log.path, log.log_end_offset)
+    token = log.token
+    quarantine = Quarantine(log.files, log.path, log.log_end_offset)
     split = log.segment_split_by(offset)
     try:
         if split is not None:
-            await partition.run_in_thread(quarantine.prepare_copy(split, offset))
-            if not is_followed() or partition.log is not log or log.segment_split_by(offset) is not split:
+            try:
+                await partition.run_in_thread(quarantine.prepare_copy(split, offset))
+            except OSError:
+                if token.is_current:
+                    raise
+            if not is_followed() or not token.is_current or log.segment_split_by(offset) is not split:
                 return
         end = log.log_end_offset
         committed = partition.high_watermark

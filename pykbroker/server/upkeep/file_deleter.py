@@ -1,7 +1,7 @@
 """The removal of segment files that have left their logs.
 
-They keep the suffix .deleted for file.delete.delay.ms, unless their disk is full. If the broker shuts down first, the
-next startup removes them.
+They keep the suffix .deleted for file.delete.delay.ms, unless their disk is full. If their log is abandoned first,
+they go with its directory, or when it is opened again.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 import trio
 
-from pykbroker.machine.files import Files
+from pykbroker.log.fencing import LogFiles
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger
 
@@ -18,30 +18,34 @@ logger = get_logger(__name__)
 
 
 class FileDeleter:
-    def __init__(self, files: Files, threads: Threads) -> None:
-        self._files = files
+    def __init__(self, threads: Threads) -> None:
         self._threads = threads
-        self._waiting: dict[object, Sequence[str]] = {}
+        self._waiting: dict[object, tuple[LogFiles, Sequence[str]]] = {}
 
-    async def delete_later(self, paths: Sequence[str], delay_ms: int) -> None:
+    async def delete_later(self, files: LogFiles, paths: Sequence[str], delay_ms: int) -> None:
         """Delete the files of one log after `delay_ms`."""
         key = object()
-        self._waiting[key] = paths
+        self._waiting[key] = files, paths
         await trio.sleep(delay_ms / 1000)
-        await self.delete(self._waiting.pop(key, ()))
+        if self._waiting.pop(key, None) is not None:
+            await self.delete(files, paths)
 
     async def delete_waiting(self, log_dir: str) -> None:
         """End the delay of the files in a log directory."""
-        keys = [key for key, paths in self._waiting.items() if paths and paths[0].startswith(f"{log_dir}/")]
-        await self.delete([path for key in keys for path in self._waiting.pop(key)])
+        keys = [
+            key for key, (_, paths) in self._waiting.items() if paths and paths[0].startswith(f"{log_dir}/")
+        ]
+        for files, paths in [self._waiting.pop(key) for key in keys]:
+            await self.delete(files, paths)
 
-    async def delete(self, paths: Sequence[str]) -> None:
+    async def delete(self, files: LogFiles, paths: Sequence[str]) -> None:
         def remove() -> None:
             for path in paths:
-                self._files.unlink(path)
+                files.unlink(path)
 
         try:
             if paths:
                 await self._threads.run(remove)
         except OSError as error:
-            logger.error("Failed to remove deleted segments from disk: %s", error)
+            if not files.is_revoked:
+                logger.error("Failed to remove deleted segments from disk: %s", error)

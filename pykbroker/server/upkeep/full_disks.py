@@ -171,15 +171,14 @@ class FullDisks:
             with reserve.released(shrink.size + RESERVE_BYTES):
                 shrink.copy()
             await self._threads.run(shrink.sync)
-            if not partition.closed and partition.log is log and log.shrink(shrink):
+            if log.shrink(shrink):
                 logger.info(
                     "Freed %d bytes of deleted records in the first segment of %s",
                     before - log.size_bytes,
                     partition,
                 )
         finally:
-            if not partition.closed:  # Otherwise another topic's log may have this path.
-                shrink.discard()
+            shrink.discard()
             reserve.fill()
 
     def _log_too_large(self, partition: Partition, shrink: SegmentShrink, reserve: DiskReserve) -> None:

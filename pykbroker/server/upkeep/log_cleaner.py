@@ -5,14 +5,15 @@ time. When nothing is due, it sleeps for log.cleaner.backoff.ms. A worker thread
 new segments (log/compaction/compaction_pass.py). Each is swapped in on the event loop, which takes a few renames, so every
 append and read sees either the old segments or the new one.
 
-A pass ends early if the broker shuts down, the partition is closed, or its segments are removed. It keeps the segments
-that it has finished. After a disk error it is retried later, whereas a corrupt log is marked uncleanable. Both are
-logged.
+A pass ends early if the broker shuts down, the partition is closed, a log directory move begins, or the log is truncated or
+loses its segments. It keeps the segments that it has finished. After a disk error it is retried later, whereas a corrupt
+log is marked uncleanable. Both are logged.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from functools import partial
 from operator import itemgetter
 
 import trio
@@ -20,9 +21,16 @@ import trio
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.errors import StartError
-from pykbroker.log.compaction.compaction_pass import CompactionJob, DamagedSegmentError, plan_for_log
+from pykbroker.log.compaction.compaction_pass import (
+    CompactionJob,
+    DamagedSegmentError,
+    remove_pass_files,
+    sync_swaps,
+)
 from pykbroker.log.compaction.decisions import CompactionPlan, UncleanableError
+from pykbroker.log.compaction.planning import plan_for_log, prepare_pass
 from pykbroker.log.directories.log_manager import LogManager
+from pykbroker.log.fencing import LogToken
 from pykbroker.machine.clock import Clock, ClockJumpDetector
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger
@@ -89,7 +97,7 @@ class LogCleaner:
                     plan = self._plan(partition)  # the log may have changed during the wait
                     if plan is not None:
                         self._busy.add((partition.topic, partition.index))
-                        nursery.start_soon(self._clean, nursery, partition, plan)
+                        nursery.start_soon(self._clean, nursery, partition, plan, partition.log.token)
                 await self._pause(self._pass_succeeded)
 
     def _now_ms(self) -> int:
@@ -128,7 +136,7 @@ class LogCleaner:
         if not settings.is_compacted or not (len(log.segments) > 1 or needs_roll) or log.failure is not None:
             return None
         is_busy = (partition.topic, partition.index) in self._busy
-        if partition.closed or is_busy or partition in self._uncleanable:
+        if is_busy or partition in self._uncleanable or not self._may_clean(partition, log.token):
             return None
         now_ms = self._now_ms()
         try:
@@ -139,6 +147,16 @@ class LogCleaner:
             self._log_failure(partition, error)
             return None
         return plan if plan.is_due else None
+
+    def _may_clean(self, partition: Partition, token: LogToken) -> bool:
+        """Return whether a pass may start or continue. This can be called from any thread."""
+        # A move could copy a record, and then miss the tombstone or marker that the pass removes.
+        is_moving = (partition.topic, partition.index) in self._log_dirs.moves
+        return token.is_current and not partition.closed and not is_moving
+
+    def _check_aborted(self, partition: Partition, token: LogToken) -> None:
+        if not self._may_clean(partition, token):
+            raise CleaningAborted
 
     def _mark_uncleanable(self, partition: Partition, error: Exception) -> None:
         self._uncleanable.add(partition)
@@ -157,26 +175,30 @@ class LogCleaner:
             )
             logger.error("Failed to compact %s, will retry: %s%s", partition, error, hint)
 
-    async def _clean(self, nursery: trio.Nursery, partition: Partition, plan: CompactionPlan) -> None:
-        oldest = partition.log.segments[0]
-        truncations = partition.log.truncations
-        try:
-            await self._run_pass(nursery, partition, plan)
-        except CleaningAborted:
-            return
-        except (UncleanableError, StartError) as error:
+    def _report(self, partition: Partition, error: Exception) -> None:
+        if isinstance(error, OSError):
+            self._log_failure(partition, error)
+        elif isinstance(error, UncleanableError | StartError):
             self._mark_uncleanable(partition, error)
-            # A truncation changes the files while the pass reads them.
-            if isinstance(error, DamagedSegmentError) and partition.log.truncations == truncations:
+            if isinstance(error, DamagedSegmentError):
                 partition.options.damaged.mark(partition, error.offset, f"compaction failed: {error}")
-        except OSError as error:
-            # by retention or DeleteRecords
-            removed = partition.log.segments.first_offset > oldest.base_offset
-            if not partition.closed and not removed:
-                self._log_failure(partition, error)
-        except Exception as error:
+        else:
             self._uncleanable.add(partition)
             logger.error("Marking %s as uncleanable because of a bug", partition, exc_info=error)
+
+    async def _clean(
+        self, nursery: trio.Nursery, partition: Partition, plan: CompactionPlan, token: LogToken
+    ) -> None:
+        first_offset = partition.log.segments.first_offset
+        try:
+            await self._run_pass(nursery, partition, plan, token)
+        except CleaningAborted:
+            return
+        except Exception as error:
+            # An error says nothing about the log if its files have changed while the pass read them.
+            has_lost_segments = partition.log.segments.first_offset > first_offset
+            if token.is_current and not has_lost_segments:
+                self._report(partition, error)
         else:
             self.passes += 1
             self._failing.discard(partition)
@@ -185,34 +207,43 @@ class LogCleaner:
             self._busy.discard((partition.topic, partition.index))
             self._pass_ended.set()
 
-    async def _run_pass(self, nursery: trio.Nursery, partition: Partition, plan: CompactionPlan) -> None:
+    async def _run_pass(
+        self, nursery: trio.Nursery, partition: Partition, plan: CompactionPlan, token: LogToken
+    ) -> None:
         log = partition.log
-        truncations = partition.log.truncations
+        check_aborted = partial(self._check_aborted, partition, token)
         if log.recovery_point < log.log_end_offset:
             # Otherwise a crash could lose a record or its commit marker after compaction has removed its predecessor.
             await partition.flush()
-            if partition.closed or partition.log is not log or log.truncations != truncations:
-                raise CleaningAborted
+        check_aborted()
         config = self._config()
         threads = max(1, config.integer("log.cleaner.threads"))
-        budget = config.integer("log.cleaner.dedupe.buffer.size") // threads
         bytes_per_second = config.number("log.cleaner.io.max.bytes.per.second") / threads
-        pace = CleanerThrottler(partition, bytes_per_second, self._threads)
         state = self._image().partition(partition.topic, partition.index)
-        all_in_sync = state is None or len(state.isr) == len(state.replicas)
-        job = CompactionJob(log, plan, partition.settings, budget, self._now_ms(), pace, all_in_sync)
-        await self._threads.run(job.build_offset_map)
-        while (new := await self._threads.run(job.write_next)) is not None:
-            obsolete = None if partition.closed else job.swap_in(log, new)
-            if obsolete is None:
-                if not partition.closed:
-                    await self._threads.run(job.discard, new)
-                raise CleaningAborted
-            delay_ms = partition.settings.file_delete_delay_ms
-            nursery.start_soon(self._deleter.delete_later, obsolete, delay_ms)
-        await self._threads.run(job.finish)
-        if partition.closed or log.truncations != job.truncations:
-            raise CleaningAborted
+        task = prepare_pass(
+            log,
+            plan,
+            budget=config.integer("log.cleaner.dedupe.buffer.size") // threads,
+            now_ms=self._now_ms(),
+            unique=self._clock.random_bytes(8),
+            all_in_sync=state is None or len(state.isr) == len(state.replicas),
+        )
+        job = CompactionJob(log.files, task, CleanerThrottler(check_aborted, bytes_per_second, self._threads))
+        try:
+            await self._threads.run(job.build_offset_map)
+            while (cleaned := await self._threads.run(job.write_next)) is not None:
+                check_aborted()
+                obsolete = log.replace_segments(cleaned, token)
+                if obsolete is None:
+                    raise CleaningAborted
+                nursery.start_soon(
+                    self._deleter.delete_later, log.files, obsolete, log.settings.file_delete_delay_ms
+                )
+        except BaseException:
+            await partition.run_in_thread(partial(remove_pass_files, log.files, task))
+            raise
+        await self._threads.run(sync_swaps, log.files, task)
+        check_aborted()
         log.cleaned_upto = job.end_offset
         logger.info(
             "Compacted %s up to offset %d: %d keys, %d bytes read, %d bytes written",
@@ -225,13 +256,13 @@ class LogCleaner:
 
 
 class CleanerThrottler:
-    """Throttles a pass from its worker thread, and aborts it if it was cancelled or its partition was closed.
+    """Throttles a pass from its worker thread, and aborts it if it was cancelled or `check_aborted` raises.
 
     `bytes_per_second` is this pass's share of log.cleaner.io.max.bytes.per.second.
     """
 
-    def __init__(self, partition: Partition, bytes_per_second: float, threads: Threads) -> None:
-        self._partition = partition
+    def __init__(self, check_aborted: Callable[[], None], bytes_per_second: float, threads: Threads) -> None:
+        self._check_log = check_aborted
         self._bytes_per_ms = bytes_per_second / 1000
         self._threads = threads
 
@@ -247,5 +278,4 @@ class CleanerThrottler:
 
     def _check_aborted(self) -> None:
         self._threads.pause(0)  # raises if the pass was cancelled
-        if self._partition.closed:
-            raise CleaningAborted
+        self._check_log()

@@ -95,7 +95,7 @@ class LogMoves:
         move = move_switch.begin(dirs, partition.log, to, clock.random_bytes(16), clock.now_ms())
         try:
             await self._threads.run(move.sync_topic_id)
-            await self._copy(move)
+            await self._copy(partition, move)
             # This writes the log's start offset to the destination's checkpoint too.
             await self._replicas.checkpointer.sync_log_starts()
             while self._is_still_requested(partition, move):
@@ -133,7 +133,7 @@ class LogMoves:
         key = partition.topic, partition.index
         return (
             self._requested.get(key) is move.destination
-            and partition.log is move.log
+            and move.log.token.is_current
             and not partition.closed
         )
 
@@ -145,11 +145,10 @@ class LogMoves:
             move.append_large_batch(self._clock.now_ms())
         return count
 
-    async def _copy(self, move: LogMove) -> None:
+    async def _copy(self, partition: Partition, move: LogMove) -> None:
         """Copy and flush the log until the future log has nearly caught up."""
-        key = move.log.topic, move.log.partition
         unflushed = 0
-        while self._requested.get(key) is move.destination:
+        while self._is_still_requested(partition, move):
             count = await self._step(move)
             unflushed += count
             if unflushed >= FLUSH_INTERVAL_BYTES or not count:

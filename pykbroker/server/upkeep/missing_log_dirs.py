@@ -86,11 +86,12 @@ class MissingLogDirs:
         self._on_missing(directory.path)
 
     def _restore(self, directory: LogDir) -> None:
-        error = self._missing.pop(directory.path)
+        del self._missing[directory.path]
         logger.warning("Log directory %s is back: its logs accept appends again", directory.path)
         directory.is_missing = False
         for log in directory.logs.values():
-            if log.failure is error:
+            # A flush may have missed the directory before this task did. It has lost nothing, and is repeated.
+            if isinstance(log.failure, FileNotFoundError) and not log.truncation_failed:
                 log.failure = None
         self._on_restored()
 

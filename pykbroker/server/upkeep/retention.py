@@ -25,7 +25,6 @@ from pykbroker.log.retention.decisions import (
 from pykbroker.log.retention.timestamp_check import TimestampCheck
 from pykbroker.log.segments.segment import DELETED_SUFFIX, LogSegment
 from pykbroker.machine.clock import Clock
-from pykbroker.machine.files import Files
 from pykbroker.machine.threads import Threads
 from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.program_log import RepetitionCounter, get_logger
@@ -46,7 +45,6 @@ class Retention:
 
     def __init__(
         self,
-        files: Files,
         partitions: Callable[[], Iterable[Partition]],
         config: Callable[[], BrokerConfig],
         clock: Clock,
@@ -54,7 +52,6 @@ class Retention:
         time: RetentionClock,
         deleter: FileDeleter,
     ) -> None:
-        self._files = files
         self._partitions = partitions
         self._config = config
         self._clock = clock
@@ -82,7 +79,9 @@ class Retention:
                         has_more = self._delete_expired(partition)
                         if paths := _take_deleted_files(partition):
                             delay_ms = partition.settings.file_delete_delay_ms
-                            nursery.start_soon(self._deleter.delete_later, paths, delay_ms)
+                            nursery.start_soon(
+                                self._deleter.delete_later, partition.log.files, paths, delay_ms
+                            )
                         if not (has_more or await self._check_timestamps(partition)):
                             break
                         await trio.lowlevel.checkpoint()
@@ -102,7 +101,7 @@ class Retention:
             while has_more:
                 has_more = self._delete_expired(partition, reserve)
                 if paths := _take_deleted_files(partition):
-                    await self._deleter.delete(paths)
+                    await self._deleter.delete(partition.log.files, paths)
                     reserve.fill()
                 has_more = has_more or await self._check_timestamps(partition)
 
@@ -164,7 +163,7 @@ class Retention:
         for file in expired_quarantine(log, now_ms):
             path = f"{log.path}/{file.name}"
             with suppress(FileNotFoundError):  # An operator has removed it.
-                self._files.rename(path, path + DELETED_SUFFIX)
+                log.files.rename(path, path + DELETED_SUFFIX)
                 log.files_to_delete.append(path + DELETED_SUFFIX)
                 logger.info("Deleting the quarantine file %s: retention would have deleted its records", path)
         if log.quarantine:
@@ -176,19 +175,21 @@ class Retention:
         now_ms = self._time.now_ms()
         if partition.closed or log.failure is not None:
             return False
+        token = log.token
         segment: LogSegment | None = log.segments[0]
         try:
             if not (partition.is_leader and needs_timestamp_check(log, now_ms)):
                 segment = segment_to_check_for_compaction(log, now_ms)
             if segment is None:
                 return False
-            check = TimestampCheck(self._files, segment, self._threads.pause)
+            check = TimestampCheck(log.files, segment, self._threads.pause)
             await self._threads.run(check.run)
         except OSError as error:
-            if segment in log.segments:
+            if token.is_current and segment in log.segments:
                 logger.error("Failed to check the timestamps in a segment of %s: %s", partition, error)
             return False
-        check.end()
+        if token.is_current:
+            check.end()
         return True
 
 

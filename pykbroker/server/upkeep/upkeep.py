@@ -61,11 +61,9 @@ class Upkeep:
         self._clock = clock
         self._jumps = ClockJumpDetector(clock)
         self._threads = threads
-        self._deleter = FileDeleter(log_dirs.files, threads)
+        self._deleter = FileDeleter(threads)
         time = RetentionClock(clock, server_time, self._jumps)
-        self._retention = Retention(
-            log_dirs.files, lambda: list(replicas), config, clock, threads, time, self._deleter
-        )
+        self._retention = Retention(lambda: list(replicas), config, clock, threads, time, self._deleter)
         self._full_disks = FullDisks(replicas, log_dirs, config, threads, self._retention)
         self.moves = LogMoves(replicas, log_dirs, clock, threads)
         self._missing = MissingLogDirs(

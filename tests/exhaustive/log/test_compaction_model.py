@@ -231,7 +231,9 @@ def test_crash_at_any_step_of_a_pass_loses_no_data(
         history.disk = history.disk.after_crash(seeded_random(seed))
     history.reopen(clean=False)
     assert history.log.log_end_offset == end
-    assert not [name for name in history.disk.names if name.endswith((".cleaned", ".swap", ".deleted"))]
+    assert not [
+        name for name in history.disk.names if name.endswith((".tmp", ".cleaned", ".swap", ".deleted"))
+    ]
     history.log.cleaned_upto = history.log.segments[
         -1
     ].base_offset  # the furthest that the pass can have reached

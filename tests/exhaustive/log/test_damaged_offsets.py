@@ -62,3 +62,11 @@ def test_raised_offset_of_an_unflushed_batch_leaves_a_prefix(offsets):
         assert [each.header.base_offset for each in stored_batches(log)] == [
             *offsets[: offsets.index(offset)]
         ]
+
+
+@pytest.mark.parametrize("recovery_point", range(END + 1))
+def test_last_batch_after_a_gap_stays_if_the_topic_is_no_longer_compacted(recovery_point):
+    disk = killed_log((3, 4, 7)).after_kill()
+    log = Log.open(disk, PATH, "t", 0, TopicSettings(), 0, recovery_point=recovery_point)
+    assert [each.header.base_offset for each in stored_batches(log)] == [3, 4, 7]
+    assert (log.log_end_offset, log.damage.offsets) == (END, range(0))

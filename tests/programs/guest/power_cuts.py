@@ -12,7 +12,7 @@ from tests.programs.guest.installation import TIMEOUT_S, Installation, control
 from tests.programs.guest.workload import Workload
 
 MIN_EVENTS = {"committed": 5, "written": 200, "created": 2}  # before each power cut
-WAIT_FOR_COMPACTION = "until compgen -G '/var/lib/pykbroker/log/compacted-0/*.cleaned'; do sleep 0.02; done"
+WAIT_FOR_COMPACTION = "until compgen -G '/var/lib/pykbroker/log/compacted-0/*.cleaned*'; do sleep 0.02; done"
 
 
 def cut_power_under_load(installation: Installation, workload: Workload, number: int) -> None:

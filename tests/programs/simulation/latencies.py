@@ -14,6 +14,10 @@ HOSTS = ("b0", "b1", "b2", "zk")
 # The number of routes between two hosts that are slower than the others, as in a cluster with several sites.
 FAR = (0, 0, 1, 3)
 FAR_S = (0.1, 0.4, 1.0)
+# The logs are tiny, but real jobs of these tasks outlast an operator's steps: a compaction pass can take minutes.
+LONG_TASKS = ("LogCleaner", "FileDeleter", "Upkeep._run_retention", "Upkeep._purge_deleted")
+IS_LONG = 0.25  # a probability
+LONG_JOB_S = 6.0
 
 
 class Latencies:
@@ -49,6 +53,9 @@ class Latencies:
     def work_s(self, host: str) -> float:
         """Return the duration of the host's next disk job."""
         max_s = self._slow_disks.get(host, self._max_disk_s)
+        task_name = trio.lowlevel.current_task().name
+        if any(name in task_name for name in LONG_TASKS) and self._rng.random() < IS_LONG:
+            max_s += LONG_JOB_S
         return self._rng.uniform(0, max_s) if max_s else 0.0
 
     @property

@@ -1,4 +1,4 @@
-"""An operator that keeps moving logs between each broker's two log directories, and changes their settings.
+"""An operator that keeps moving logs between each broker's two log directories, undoes moves, and changes settings.
 
 It has no checks of its own. The other clients and the durability checks notice if a move loses or changes a record.
 """
@@ -28,6 +28,9 @@ BROKER_SETTINGS = {
     "follower.replication.throttled.rate": RATES,
 }
 MAX_PAUSE_S = 3.0
+MOVES_ALL = 0.5  # a probability
+UNDOES = 0.5  # a probability
+MAX_UNDO_DELAY_S = 1.0
 
 
 class LogMover(RetryingClient):
@@ -47,9 +50,15 @@ class LogMover(RetryingClient):
     async def _move(self, broker_id: int) -> None:
         """Request a move of the main topic's log or of all logs, which may cancel a move in progress."""
         broker = self._cluster.brokers.get(broker_id)
-        names = [*broker.metadata.image.topics] if broker and self._rng.random() < 0.3 else [TOPIC]
+        names = [*broker.metadata.image.topics] if broker and self._rng.random() < MOVES_ALL else [TOPIC]
         topics = [AlterReplicaLogDirTopic(name=name, partitions=[0]) for name in names]
-        destination = AlterReplicaLogDir(path=self._rng.choice(self._cluster.paths.log_dirs), topics=topics)
+        path, other_path = self._rng.sample(self._cluster.paths.log_dirs, 2)
+        await self._request_move(broker_id, AlterReplicaLogDir(path=path, topics=topics))
+        if self._rng.random() < UNDOES:
+            await trio.sleep(self._rng.uniform(0, MAX_UNDO_DELAY_S))
+            await self._request_move(broker_id, AlterReplicaLogDir(path=other_path, topics=topics))
+
+    async def _request_move(self, broker_id: int, destination: AlterReplicaLogDir) -> None:
         await self.request(broker_id, "AlterReplicaLogDirs", 2, dirs=[destination])
         await self.request(broker_id, "DescribeLogDirs", 4, topics=None)
 

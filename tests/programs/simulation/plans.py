@@ -101,6 +101,7 @@ FILE_FAULTS = (
 QUIET_CLIENT = "quiet_topic"  # It sends so few requests that it can join any plan.
 STALE_BROKER = "stale broker alone"
 STORAGE_CLIENTS = ("interleaved", "record_formats", "log_moves", "unclean_elections")
+MOVED_CLIENT = "compacted_table"  # Its log has the most background work.
 TWO_LOG_DIRS = {"log.dirs": "/data/log,/data/log2"}
 SHORT_TRANSACTIONAL_IDS = {
     "transactional.id.expiration.ms": "3000",
@@ -195,7 +196,7 @@ def storage_plan(plan: Plan, rng: random.Random, kinds: Sequence[str], clients: 
     settings = dict(plan.settings)
     chosen: tuple[str, ...] = (client,)
     if client == "log_moves":
-        chosen += plan.clients[:1]
+        chosen += (MOVED_CLIENT,) if plan.seed % 2 else plan.clients[:1]
     if client == "log_moves" or rng.random() < HAS_SETTING:
         settings |= TWO_LOG_DIRS
     if client == "interleaved" and rng.random() < HAS_SETTING:

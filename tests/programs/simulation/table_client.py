@@ -57,7 +57,10 @@ class TableClient:
         await self._producer.init_transactions()
         while not until.is_set():
             keys = self._rng.sample(KEYS, self._rng.randint(1, len(KEYS)))
-            await self._write(keys, committed=self._rng.random() >= ABORTED)
+            # Later values of the other keys would hide the loss of a record.
+            single_use_key = b"once %d" % self._written
+            self._kept[single_use_key] = {None}
+            await self._write([*keys, single_use_key], committed=self._rng.random() >= ABORTED)
             await self._pace.rest(0 if self._rests_within else 4)
 
     async def _write(self, keys: list[bytes], committed: bool) -> None:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pykbroker.log.compaction.compaction_pass import CompactionJob, plan_for_log
+from pykbroker.log.compaction.compaction_pass import CompactionJob, remove_pass_files, sync_swaps
+from pykbroker.log.compaction.planning import plan_for_log, prepare_pass
 from pykbroker.log.log import Log
 
 
@@ -21,13 +22,18 @@ def compact(
     if not due.is_due:
         return None
     log.flush()
-    job = CompactionJob(log, due, log.settings, budget, now_ms, pace)
-    job.build_offset_map()
-    while (new := job.write_next()) is not None:
-        replaced = job.swap_in(log, new)
-        assert replaced is not None
-        for path in replaced:
-            log.pool.files.unlink(path)
-    job.finish()
+    task = prepare_pass(log, due, budget=budget, now_ms=now_ms, unique=b"pass")
+    job = CompactionJob(log.files, task, pace)
+    try:
+        job.build_offset_map()
+        while (cleaned := job.write_next()) is not None:
+            replaced = log.replace_segments(cleaned, log.token)
+            assert replaced is not None
+            for path in replaced:
+                log.files.unlink(path)
+    except BaseException:
+        remove_pass_files(log.files, task)
+        raise
+    sync_swaps(log.files, task)
     log.cleaned_upto = job.end_offset
     return job

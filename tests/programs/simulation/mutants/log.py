@@ -96,8 +96,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/log/log.py",
-                "self.flush_state.complete(job, self.truncations)",
-                "job.end_offset = self.log_end_offset; self.flush_state.complete(job, self.truncations)",
+                "self.flush_state.complete(job)",
+                "job.end_offset = self.log_end_offset; self.flush_state.complete(job)",
             ),
         ),
     ),
@@ -111,6 +111,15 @@ BUGS = (
                 "return header.is_control or self._transactions.aborted_transaction_of(header) is not None",
                 "return header.is_control",
             ),
+        ),
+    ),
+    Bug(
+        "compacts-replaced-log",
+        (),
+        "A compaction pass continues after its log has moved away and back, and swaps its segment into the new log.",
+        (
+            Edit("pykbroker/log/log.py", "        self.token.expire()\n        self.files.revoke()\n", ""),
+            Edit("pykbroker/server/upkeep/log_cleaner.py", " and not is_moving", ""),
         ),
     ),
     Bug(

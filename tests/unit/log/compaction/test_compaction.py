@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from pykbroker.config.topic_settings import TopicSettings
-from pykbroker.log.compaction.compaction_pass import CompactionJob, plan_for_log
+from pykbroker.log.compaction.compaction_pass import CompactionJob, remove_pass_files
 from pykbroker.log.compaction.decisions import (
     MAX_MERGED_SEGMENTS,
     BatchFilter,
@@ -21,6 +21,7 @@ from pykbroker.log.compaction.decisions import (
     first_dirty_offset,
     plan_compaction,
 )
+from pykbroker.log.compaction.planning import plan_for_log, prepare_pass
 from pykbroker.log.log import Log
 from pykbroker.log.segments.index import MAX_RELATIVE_OFFSET
 from tests.support.log.compacting import compact
@@ -315,7 +316,9 @@ def test_pass_is_abandoned_if_its_segments_were_deleted_or_truncated(
         roll(log)
     log.flush()
     due = plan_for_log(log, 4, log.settings, 1000)
-    job = CompactionJob(log, due, log.settings, 1 << 20, 1000, lambda count: None)
+    token = log.token
+    task = prepare_pass(log, due, budget=1 << 20, now_ms=1000, unique=b"pass")
+    job = CompactionJob(log.files, task, lambda count: None)
     job.build_offset_map()
     new = job.write_next()
     assert new is not None
@@ -331,9 +334,9 @@ def test_pass_is_abandoned_if_its_segments_were_deleted_or_truncated(
             roll(log)
         assert [segment.base_offset for segment in log.segments] == [0, 1, 2, 3, 4]
     before = key_values(log)
-    assert job.swap_in(log, new) is None
-    job.discard(new)
-    assert not [name for name in disk.names if name.endswith(".cleaned")]
+    assert log.replace_segments(new, token) is None
+    remove_pass_files(log.files, task)
+    assert not [name for name in disk.names if ".cleaned" in name]
     assert key_values(log) == before
 
 
@@ -364,7 +367,7 @@ def test_full_disk_during_the_segment_swap_loses_only_that_pass(
     for path in log.files_to_delete:
         disk.unlink(path)
     log.close()
-    assert not [name for name in disk.names if name.endswith((".cleaned", ".swap", ".deleted"))]
+    assert not [name for name in disk.names if name.endswith((".tmp", ".cleaned", ".swap", ".deleted"))]
     assert key_values(open_log(disk, clean=True, recovery_point=7, **COMPACT)) == key_values(killed)[-3:]
 
 
@@ -395,7 +398,7 @@ NEW = [(offset, b"a", b"new") for offset in range(4)] + OLD[4:]
 
 def reopened(disk: Any, open_log: Callable[..., Log]) -> list[tuple[int, bytes | None, bytes | None]]:
     log = open_log(disk, recovery_point=5, **COMPACT)
-    assert not [name for name in disk.names if name.endswith((".cleaned", ".swap", ".deleted"))]
+    assert not [name for name in disk.names if name.endswith((".tmp", ".cleaned", ".swap", ".deleted"))]
     return key_values(log)
 
 

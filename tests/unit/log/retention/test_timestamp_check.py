@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pykbroker.log.compaction.compaction_pass import plan_for_log
+from pykbroker.log.compaction.planning import plan_for_log
 from pykbroker.log.log import Log
 from pykbroker.log.retention.decisions import (
     CHECK_MARGIN_MS,

@@ -33,7 +33,7 @@ def test_quarantine_has_exactly_the_removed_batches(
     disk: Any, open_log: Callable[..., Log], offset: int
 ) -> None:
     log = three_segments(disk, open_log)
-    quarantine, split = Quarantine(log.pool, log.path), log.segment_split_by(offset)
+    quarantine, split = Quarantine(log.files, log.path), log.segment_split_by(offset)
     if split is not None:
         quarantine.prepare_copy(split, offset)()
     log.truncate_to(offset, quarantine)
@@ -47,5 +47,5 @@ def test_copy_that_fails_leaves_no_file(disk: Any, open_log: Callable[..., Log])
     log = three_segments(disk, open_log)
     disk.capacity = disk.used_bytes + 10
     with pytest.raises(OSError, match="space"):
-        Quarantine(log.pool, log.path).prepare_copy(log.segments[0], 1)()
+        Quarantine(log.files, log.path).prepare_copy(log.segments[0], 1)()
     assert not any(path.endswith(".cut") for path in disk.contents())

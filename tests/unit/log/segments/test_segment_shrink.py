@@ -78,7 +78,7 @@ def test_copy_that_still_has_the_old_name_keeps_the_aborted_transactions(disk, o
     for offset, batch in enumerate(batches, 1):
         log.append_as_follower(PREFIX.pack(offset, len(batch) - 12, 0) + batch[PREFIX.size :], 0)
     log.increment_log_start_offset(1)
-    shrink(log, disk, renames=1)
+    shrink(log, disk, renames=2)
     assert log.aborted_transactions(1, 3) == [(7, 1)]
     log.close()
     assert open_log(disk, recovery_point=3).aborted_transactions(1, 3) == [(7, 1)]

@@ -14,7 +14,8 @@ import trio.testing
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC
 from pykbroker.log.batches.validate import AppendOrigin
-from pykbroker.log.compaction.compaction_pass import plan_for_log
+from pykbroker.log.compaction.planning import plan_for_log
+from pykbroker.log.directories import move_switch
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.record_deletion import delete_records
 from pykbroker.server.upkeep import log_cleaner
@@ -67,7 +68,7 @@ def table_of(partition: Partition) -> dict[str, str]:
     return {(r.key or b"").decode(): (r.value or b"").decode() for r in records_of(partition)}
 
 
-def names(path: Path, suffix: str) -> list[str]:
+def names(path: Path, suffix: str | tuple[str, ...]) -> list[str]:
     return sorted(file.name for file in path.iterdir() if file.name.endswith(suffix))
 
 
@@ -78,7 +79,7 @@ def cleaner_of(broker: StorageBroker) -> LogCleaner:
         lambda: broker.config,
         broker.clock,
         broker.threads,
-        FileDeleter(broker.files, broker.threads),
+        FileDeleter(broker.threads),
     )
 
 
@@ -197,7 +198,7 @@ async def test_corrupt_log_is_uncleanable_and_others_are_compacted(
         nursery.cancel_scope.cancel()
     assert damaged.read_bytes() == data
     assert broker.partition("u").log.size_bytes < broker.partition("t").log.size_bytes / 2
-    assert not names(tmp_path / "log0/t-0", ".cleaned")
+    assert not names(tmp_path / "log0/t-0", (".cleaned", ".tmp"))
 
 
 async def test_pass_is_retried_after_full_disk(
@@ -215,7 +216,7 @@ async def test_pass_is_retried_after_full_disk(
         await until(lambda: failures.call_count >= 2)
         await until(lambda: not cleaner._busy)
         assert caplog.text.count("Failed to compact") == 1
-        assert not names(tmp_path / "log0/t-0", ".cleaned")
+        assert not names(tmp_path / "log0/t-0", (".cleaned", ".tmp"))
         assert table_of(broker.partition("t")) == table
         broker.files.full = False
         await until(lambda: cleaner.passes)
@@ -245,7 +246,7 @@ async def test_pass_is_aborted_when_no_longer_needed(
     assert cleaner.passes == 0
     if cause == "stop":
         assert table_of(broker.partition("t")) == table
-        assert not names(tmp_path / "log0/t-0", ".cleaned")
+        assert not names(tmp_path / "log0/t-0", (".cleaned", ".tmp"))
 
 
 @pytest.mark.slower
@@ -329,3 +330,16 @@ async def test_pass_is_aborted_and_retried_when_its_segments_are_deleted(
     assert "as uncleanable" not in caplog.text
     assert partition.log_start_offset == second
     assert table_of(partition) == table
+
+
+def test_log_is_not_compacted_while_it_moves(tmp_path: Path) -> None:
+    """The copy could otherwise get a value, and miss the tombstone that deletes it."""
+    broker = StorageBroker(tmp_path, dirs=2)
+    broker.set_topics(topic("t", config=COMPACT))
+    partition = broker.partition()
+    fill(partition)
+    move = move_switch.begin(broker.log_dirs, partition.log, broker.log_dirs.dirs[1], bytes(16), NOW_MS)
+    assert cleaner_of(broker)._plan(partition) is None
+    move_switch.cancel(broker.log_dirs, move)
+    assert cleaner_of(broker)._plan(partition) is not None
+    broker.log_dirs.abandon()

@@ -46,7 +46,7 @@ BUGS = (
                 "too_young = source.max_timestamp",
             ),
             Edit(
-                "pykbroker/log/compaction/compaction_pass.py",
+                "pykbroker/log/compaction/planning.py",
                 "needs_largest = settings.min_compaction_lag_ms > 0",
                 "needs_largest = True",
             ),
