@@ -153,7 +153,7 @@ class SocketNetwork:
         dual_stack: bool = False,
     ) -> ListeningSocket:
         def bind(family: socket.AddressFamily, address: str, port: int) -> socket.socket:
-            sock = self.sockets.socket(family, socket.SOCK_STREAM)
+            sock: socket.socket = self.sockets.socket(family, socket.SOCK_STREAM)
             try:
                 sock.setsockopt(socket.SOL_SOCKET, REBIND_OPTION, 1)
                 if family == socket.AF_INET6:
