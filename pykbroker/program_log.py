@@ -38,7 +38,7 @@ def get_logger(name: str) -> logging.Logger:
 
 
 def configure(level: str) -> None:
-    """Log to stderr at `level`, which is one of LEVELS. A second call changes only the level."""
+    """Log to stderr at `level`, which is one of LEVELS. A second call keeps the handler."""
     root = logging.getLogger("pykbroker")
     root.setLevel(level.upper())
     root.propagate = False
@@ -46,8 +46,12 @@ def configure(level: str) -> None:
         logging.getLogger(package).parent = root
     if not root.handlers:
         handler = _stderr_handler()
-        handler.setFormatter(ShortFormatter(_FORMAT, "%H:%M:%S" if _is_terminal() else "%Y-%m-%d %H:%M:%S"))
+        handler.setFormatter(ShortFormatter(_FORMAT))
         root.addHandler(handler)
+    # A forked process inherits the handler, but may have another stderr.
+    for handler in root.handlers:
+        if isinstance(handler.formatter, ShortFormatter):
+            handler.formatter.datefmt = "%H:%M:%S" if _is_terminal() else "%Y-%m-%d %H:%M:%S"
 
 
 def _is_terminal() -> bool:

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 import signal
 import socket
 import subprocess
 import sys
-from contextlib import ExitStack
+import threading
+from contextlib import ExitStack, suppress
 
 import pytest
 
+from tests.support.machine.ipv6 import HAS_IPV6, accepts_ipv6
 from tests.support.processes.doc_examples import DOCS, blocks
 from tests.support.processes.process import ENVIRON
 from tests.support.waiting import DEADLINE_S, eventually
@@ -19,6 +22,13 @@ from tests.support.waiting import DEADLINE_S, eventually
 STEP = re.compile(r"^\[(\d)\]([$>]) (.*)\n((?:(?!\[\d\]).*\n)*)", re.MULTILINE)
 COMMAND_TERMINAL = "2"  # The programs in the others keep running.
 REPEATED = ("pykbroker lag", "python znodes.py")
+# `--listen` would turn off what the command does only for its default address.
+CLUSTER_AT = """
+import runpy
+from pykbroker.cli.cluster import cluster
+cluster.DEFAULT_LISTEN = {!r}
+runpy.run_module("pykbroker", run_name="__main__")
+"""
 
 
 def matches(expected, output):
@@ -40,15 +50,34 @@ def free_ports(count):
     raise AssertionError("no free ports")
 
 
+class PseudoTerminal:
+    """Collects what a program prints to the descriptor `device`, until all copies of that are closed."""
+
+    def __init__(self):
+        self.keyboard, self.device = os.openpty()
+        self.output = b""
+        self.reader = threading.Thread(target=self._read, daemon=True)
+        self.reader.start()
+
+    def _read(self):
+        with suppress(OSError):  # Linux reports the end as EIO.
+            while data := os.read(self.keyboard, 65536):
+                self.output += data
+        os.close(self.keyboard)
+
+
 class Terminals:
     def __init__(self, folder, address):
         self.folder = folder
         self.address = address
         self.running = {}
+        self.windows = {}
 
     def arguments(self, line):
         program, *words = shlex.split(line)
-        if words[0] in ("serve", "cluster"):
+        if words[0] == "cluster":
+            return [sys.executable, "-c", CLUSTER_AT.format(self.address), *words]
+        if words[0] == "serve":
             words += ["--listen", self.address]
         return [sys.executable, *(["-m", program] if program == "pykbroker" else []), *words]
 
@@ -66,26 +95,28 @@ class Terminals:
         return done.stdout if has_only_client_logs else done.stdout + done.stderr
 
     def start(self, terminal, line):
-        with open(self.folder / terminal, "w") as output:
+        window = self.windows[terminal] = PseudoTerminal()
+        with open(window.device, "rb", buffering=0) as device:
             self.running[terminal] = subprocess.Popen(
                 self.arguments(line),
                 cwd=self.folder,
                 env=ENVIRON,
-                stdin=subprocess.PIPE,
-                stdout=output,
-                stderr=output,
+                stdin=device,
+                stdout=device,
+                stderr=device,
                 preexec_fn=lambda: signal.signal(
                     signal.SIGINT, signal.SIG_DFL
                 ),  # A background job ignores it.
             )
 
     def screen(self, terminal):
-        return (self.folder / terminal).read_text()
+        return self.windows[terminal].output.decode(errors="replace").replace("\r\n", "\n")
 
     def interrupt(self, terminal):
         with self.running.pop(terminal) as process:
             process.send_signal(signal.SIGINT)
             process.wait(DEADLINE_S)
+        self.windows[terminal].reader.join(DEADLINE_S)
         assert "Traceback" not in self.screen(terminal)
 
     def wait_for(self, expected, read):
@@ -101,8 +132,11 @@ class Terminals:
 
 @pytest.mark.skipif(sys.platform == "win32", reason="needs POSIX signals")
 def test_every_step_prints_what_the_tutorial_shows(tmp_path):
-    address = f"127.0.0.1:{free_ports(3)}"
-    page = (DOCS / "tutorial.md").read_text().replace("127.0.0.1:9092", address)
+    first_port = free_ports(3)
+    address = f"127.0.0.1:{first_port}"
+    page = (DOCS / "tutorial.md").read_text()
+    for index in range(3):
+        page = page.replace(f"127.0.0.1:{9092 + index}", f"127.0.0.1:{first_port + index}")
     for program in blocks(page, "python"):
         (tmp_path / program.split()[1]).write_text(program)
     terminals = Terminals(tmp_path, address)
@@ -111,6 +145,8 @@ def test_every_step_prints_what_the_tutorial_shows(tmp_path):
     try:
         for terminal, prompt, line, expected in STEP.findall("".join(blocks(page, "console"))):
             if line == "^C":
+                if leaders:  # This is the cluster, in which one broker has restarted.
+                    eventually(lambda: {accepts_ipv6(first_port + index) for index in range(3)} == {HAS_IPV6})
                 terminals.interrupt(terminal)
             elif line in REPEATED:
                 printed = terminals.wait_for(expected, lambda line=line: terminals.run(line))
@@ -120,8 +156,7 @@ def test_every_step_prints_what_the_tutorial_shows(tmp_path):
                 assert terminals.run(line) == expected
             else:
                 if prompt == ">":
-                    terminals.running[terminal].stdin.write(f"{leaders[-1]}\n".encode())
-                    terminals.running[terminal].stdin.flush()
+                    os.write(terminals.windows[terminal].keyboard, f"{leaders[-1]}\n".encode())
                 else:
                     terminals.start(terminal, line)
                 terminals.wait_for(expected, lambda terminal=terminal: terminals.screen(terminal))
@@ -129,6 +164,8 @@ def test_every_step_prints_what_the_tutorial_shows(tmp_path):
         for terminal in list(terminals.running):
             with terminals.running.pop(terminal) as process:
                 process.terminate()
+    assert re.search(r"WARNING supervisor  broker \d: ", terminals.screen("1"))
+    assert not re.search(r"ERROR .* (INFO|WARNING) ", terminals.screen("1"))
     assert len(set(leaders)) == 2
     assert epochs[1] > epochs[0]
     shipped = [terminals.screen(terminal).count("shipping") for terminal in "34"]
