@@ -44,7 +44,7 @@ NAME = r"[A-Za-z_][A-Za-z0-9_]*"
 CONTINUED_LINE = r"(?s)(?:[^\\\n]+|\\.?)*+\n?"
 BLANKS = re.compile(r"(?:[ \t]+|\\\n|#[^\n]*)*")
 CLOSER = re.compile(rf"(?:then|elif|else|fi|do|done|esac|\}}){BOUNDARY}|\)|;;|\Z")
-OPENER = re.compile(rf"(?:if|while|until|for|case|\{{|\[\[){BOUNDARY}|\(\(?")
+OPENER = re.compile(rf"(?:if|while|until|for|case|\{{|\[\[){BOUNDARY}|\(")
 FUNCTION = re.compile(rf"function[ \t]+([\w-]+)(?:[ \t]*\(\))?|({NAME})[ \t]*\([ \t]*\)")
 REDIRECT = re.compile(r"([0-9]{1,9})?(<<<|<<-?|>>|>&|<&|>\||<>|>|<)|(&>>?)")
 ASSIGNMENT = re.compile(rf"({NAME})(\+?)=(\(?)")
@@ -171,7 +171,7 @@ class _Parser:
     def _compound(self, opener: str) -> Command:
         match opener:
             case "(":
-                return Subshell(self._block_until(")"))
+                return self._subshell()
             case "{":
                 return self._block_until("}")
             case "if":
@@ -182,7 +182,7 @@ class _Parser:
                 return self._case()
             case "[[":
                 return self._conditional()
-            case "while" | "until":
+            case _:  # while or until
                 start = self._position
                 condition = self._block()
                 source = opener + self._text[start : self._position].rstrip("; \n")
@@ -190,7 +190,14 @@ class _Parser:
                 return While(
                     condition if opener == "while" else Not(condition), self._block_until("done"), source
                 )
-        self._fail("`((` is not supported; use `$((`")
+
+    def _subshell(self) -> Command:
+        """Parse the rest of `( )`. As in bash, `((` opens two subshells unless `))` closes it, which is arithmetic."""
+        is_doubled = self._text.endswith("((", 0, self._position)
+        body = self._block_until(")")
+        if is_doubled and self._peek() == ")":
+            self._fail("`(( ))` is not supported; use `$(( ))` for arithmetic, or `( ( ) )` for subshells")
+        return Subshell(body)
 
     def _if(self) -> Command:
         condition, then = self._block_until("then"), self._block()

@@ -228,6 +228,10 @@ SAMPLE = r"printf 'Orders.V1, a-z_[x]\t\\ 09:é\r\nlast' | "
                 "-d '[[:digit:]]'",
             )
         ),
+        "((echo a && echo b) && (echo c))",
+        "((echo a) ) && ( (echo b))",
+        "(((echo a); echo b) | cat)",
+        "((true && true)&) && echo a",
     ],
 )
 def test_script_has_the_output_of_bash(script: str) -> None:
@@ -254,6 +258,10 @@ def test_script_has_the_output_of_bash(script: str) -> None:
         *(f"read {arguments} < f" for arguments in ("-a", "-a L A", "-a 1", "-d , -a L")),
         "read -a L <<< 'a\\ b'",
         "cat <<END\na\\\nEND",
+        "((true))",
+        "((A = (1 + 2) * 3))",
+        "(((true)) && echo a)",
+        "(((true) && true))",
     ],
 )
 def test_other_forms_are_refused(script: str) -> None:
