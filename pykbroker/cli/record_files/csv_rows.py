@@ -151,8 +151,9 @@ def regular_width(lines: Sequence[str], header: Header) -> int:
     if not rows:
         return 0
     names = [each.strip() for each in rows[0]]
-    # pandas does not name its first column.
-    is_complete = any(names) and all(names[1:])
+    # A spreadsheet can add empty columns at the end, and pandas does not name its first column.
+    used_width = max((at + 1 for row in rows for at, cell in enumerate(row) if cell.strip()), default=0)
+    is_complete = any(names) and all(names[1:used_width])
     is_regular = all(len(row) == len(names) for row in rows if any(row))
     return len(names) if is_complete and is_regular else 0
 
