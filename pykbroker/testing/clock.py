@@ -170,6 +170,7 @@ class TestClock:
         self.virtual = virtual
         self._call = call
         self._before = before
+        self.is_advanced = False
 
     def now(self) -> datetime:
         """Return the broker's time, in UTC."""
@@ -191,8 +192,10 @@ class TestClock:
         if duration < timedelta():
             raise ValueError("the clock can only advance; give a duration that is not negative")
         self._call(self.virtual.advance_settled, duration.total_seconds(), self._before)
+        self.is_advanced = True
         self._after()
 
     def reset(self) -> None:
         """Set the broker's wall clock back to the machine's time."""
         self.virtual.set(SystemClock().now_ms())
+        self.is_advanced = False

@@ -229,6 +229,14 @@ def kafka_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
 @pytest.fixture
 def kafka_topic(kafka_broker: Broker, request: pytest.FixtureRequest) -> str:
     """The name of a new topic with one partition on `kafka_broker`."""
+    if not hasattr(kafka_broker, "create_topic"):
+        kind = type(kafka_broker)
+        pytest.fail(
+            "kafka_topic needs pykbroker's kafka_broker, but another plugin or the project defines that fixture too"
+            f" (it gave a {kind.__module__}.{kind.__qualname__}); to select pykbroker's, add"
+            " `from pykbroker.testing.plugin import kafka_broker` to the test module",
+            pytrace=False,
+        )
     name = "".join(c if (c.isascii() and c.isalnum()) or c in "._-" else "-" for c in request.node.name)
     name = name[:200].strip("-.") or "topic"
     kafka_broker.create_topic(name)

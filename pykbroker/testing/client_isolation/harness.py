@@ -7,6 +7,7 @@ from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Protocol
 
 from pykbroker.errors import ApiError, StartError
+from pykbroker.testing.client_isolation.reset_losses import describe_losses, list_groups
 from pykbroker.testing.client_isolation.wider_fixtures import WiderFixture, take_snapshot
 from pykbroker.testing.hosting.supervisor import BrokerDownError
 
@@ -16,7 +17,9 @@ if TYPE_CHECKING:
     from pykbroker.testing.client_isolation.reset_report import ResetReport
     from pykbroker.testing.client_isolation.running_consumers import Outcome, RunningConsumers
     from pykbroker.testing.client_isolation.wider_fixtures import Snapshot, WiderFixtures
+    from pykbroker.testing.clock import TestClock
     from pykbroker.testing.data.broker_lookup import Node
+    from pykbroker.testing.fault_injection.faults import Faults
 
 # The errors of a broker that a test has left unusable. The methods named `try_...` ignore them, because they run in hooks,
 # where pytest would blame an unrelated test or fixture. The next reset for a test repairs the broker or reports the error.
@@ -31,6 +34,9 @@ UNAVAILABLE = (
 
 class BrokerState(Protocol):
     """The public properties of `Broker` that its harness reads."""
+
+    clock: TestClock
+    faults: Faults
 
     @property
     def has_clients(self) -> bool: ...
@@ -179,9 +185,15 @@ class Harness:
         """Renew the broker, and record for warnings and reports what that has kept and removed."""
         before = self.try_snapshot() if self._may_have_lasting_data else None
         self._may_have_lasting_data = False
+        state = [] if before is None else self._describe_state()
         outcome, removed = self._renew()
         if before is not None and (after := self.try_snapshot()) is not None:
             self._report.add_lost(before, after, self._fixtures.test)
+            remaining = set(self._describe_state())
+            losses = [each for each in state if each not in remaining]
+            losses += describe_losses(before, after)
+            losses += [f"the open transaction of {name}" for name in outcome.fenced]
+            self._report.add_other_losses(losses, self._fixtures.test)
         self._report.add_consumers(outcome.consumers, self._fixtures)
         if not self._fixtures.may_have_clients:
             self._report.forget_removed()
@@ -191,6 +203,15 @@ class Harness:
             self._report.add_line(
                 f"the producer {name} was fenced, because the previous test left its transaction open"
             )
+
+    def _describe_state(self) -> list[str]:
+        """Describe what a reset can remove and a snapshot does not have."""
+        state = [f"the fault {fault.kind}" for fault in self._broker.faults.list()]
+        if self._broker.clock.is_advanced:
+            state.append("the advance of the clock")
+        with suppress(*UNAVAILABLE):
+            state += [f"the group {name} with its offsets" for name in self._node().run(list_groups)]
+        return state
 
     # Warnings and reports
 

@@ -6,6 +6,7 @@ application has created after its fixture returned. It must choose, so it says w
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
@@ -37,6 +38,7 @@ class ResetReport:
         self._removed: dict[str, str] = {}  # The line about each topic or other object, by its name.
         self._deleted_by_tests: set[str] = set()  # The names in `_removed` that no reset has changed.
         self._lost: dict[str, str] = {}  # The line about each topic that a test without a reset may miss.
+        self._other_losses: deque[str] = deque(maxlen=MAX_LINES)  # A line for each of the latest resets.
         self._is_without_reset = False
 
     def begin_test(self) -> None:
@@ -59,6 +61,11 @@ class ResetReport:
             )
         while len(self._lost) > MAX_REMEMBERED:
             del self._lost[next(iter(self._lost))]
+
+    def add_other_losses(self, losses: Iterable[str], test: str) -> None:
+        """Remember what else a reset has removed. A test can depend on that without naming it, as on an ACL."""
+        if distinct := [*dict.fromkeys(losses)]:
+            self._other_losses.append(f"the reset before {test} removed {listing(distinct)}")
 
     @property
     def has_lines(self) -> bool:
@@ -137,6 +144,8 @@ class ResetReport:
         lost = self._lost if self._is_without_reset else {}
         for found in (lost, self._removed):
             lines += [line for name, line in found.items() if name in used][:MAX_LINES]
+        if self._is_without_reset:
+            lines += self._other_losses
         affected = [name for name in self._removed if name not in self._deleted_by_tests]
         if others := [name for name in dict.fromkeys([*affected, *lost]) if name not in used]:
             lines.append(f"the resets between tests also affected: {listing(others[::-1])}")

@@ -248,6 +248,82 @@ test_second = test_first
     result.stdout.fnmatch_lines(["the reset before *test_resets deleted the records of the topic prices.*"])
 
 
+def test_failure_without_a_reset_names_everything_that_a_reset_removed(pytester):
+    source = """
+import json
+from urllib.request import Request, urlopen
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import AclBinding, ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
+
+def test_sets_up(servers, kafka_session_broker):
+    send(servers, "prices")
+    consumer = Consumer({"bootstrap.servers": servers, "group.id": "billing"})
+    consumer.commit(offsets=[TopicPartition("prices", 0, 1)], asynchronous=False)
+    consumer.close()
+    admin = AdminClient({"bootstrap.servers": servers})
+    acl = AclBinding("TOPIC", "other", "LITERAL", "User:alice", "*", "READ", "ALLOW")
+    admin.create_acls([acl])[acl].result(30)
+    user = UserScramCredentialUpsertion("alice", ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096), b"secret")
+    admin.alter_user_scram_credentials([user])["alice"].result(30)
+    url = kafka_session_broker.schema_registry_url + "/subjects/prices-value/versions"
+    urlopen(Request(url, json.dumps({"schema": '"int"'}).encode(), {"Content-Type": "application/json"})).close()
+    kafka_session_broker.clock.advance(seconds=1)
+    kafka_session_broker.faults.registry_fails()
+
+def test_resets(kafka_broker):
+    pass
+
+def test_misses_it(kafka_session_broker):
+    assert False
+
+def test_expects_a_reset(kafka_broker):
+    assert False
+"""
+    settings = "authorizer.class.name=kafka.security.authorizer.AclAuthorizer\nsuper.users=User:ANONYMOUS"
+    result = run(pytester, source, f"kafka_settings={settings}")
+    result.assert_outcomes(passed=2, failed=2)
+    (line,) = (each for each in result.outlines if "test_resets removed " in each)
+    assert line.partition(" removed ")[2].split(", ") == [
+        "the fault registry_fails",
+        "the advance of the clock",
+        "the group billing with its offsets",
+        "SCRAM-SHA-256 of users/alice",
+        "ACLs of User:alice",
+        "schemas of the subject prices-value",
+    ]
+
+
+def test_fixtures_work_or_name_the_clash_if_another_plugin_defines_kafka_broker(pytester):
+    other = """
+import pytest
+
+@pytest.fixture
+def kafka_broker():
+    return "127.0.0.1:1"
+"""
+    advised = """
+from pykbroker.testing.plugin import kafka_broker
+
+def test_first(kafka_broker, kafka_topic):
+    assert [*kafka_broker.topics] == [kafka_topic]
+
+test_second = test_first
+"""
+    source = """
+def test_topic(kafka_topic):
+    pass
+
+def test_others(kafka_broker, servers, kafka_cluster):
+    assert kafka_cluster.is_running
+"""
+    pytester.makepyfile(
+        other_plugin=other, test_advised=advised, conftest='pytest_plugins = ["other_plugin"]'
+    )
+    result = run(pytester, source)
+    result.assert_outcomes(passed=3, errors=1, warnings=0)
+    result.stdout.fnmatch_lines(["kafka_topic needs pykbroker's kafka_broker, but another plugin *"])
+
+
 def test_marker_of_the_project_gets_one_warning(pytester):
     source = """
 @pytest.mark.kafka
