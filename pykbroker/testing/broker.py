@@ -382,7 +382,7 @@ class Broker(DataApi):
         This removes faults, topics, groups, schemas, ACLs, changed settings and recorded requests, aborts open
         transactions, and resets the clock. The topics of `pykbroker.create.topics` are created again. Clients stay
         connected and continue, except for share consumers, which stop when their group is gone, and the producers
-        of open transactions, which are fenced.
+        of open transactions, which are fenced. If `flush_fails` has hit the broker, it is restarted first.
 
         What `share` has declared stays, without records. On the broker of the fixtures, so does whatever an active
         fixture with a wider scope has set up.
@@ -466,13 +466,16 @@ class Broker(DataApi):
         return copy
 
     def end_faults(self) -> None:
-        """Remove all faults, and start the broker again if it was killed.
+        """Remove all faults, and start the broker again if it was killed or a flush has failed.
 
         :meta private:
         """
         self.faults.clear()
         if self._registry is not None:
             self._registry.reset()
+        if self._supervisor.has_failed_flush:
+            self._call(self._supervisor.kill)
+            self.expire_session()
         if not self.is_running:  # A test may have left it down.
             with suspend_patches():
                 self._call(self._supervisor.start)

@@ -48,6 +48,10 @@ class NotYet(Exception):
     """An attempt has failed for a reason that may pass. The message is that reason."""
 
 
+class NoResponse(NotYet):
+    """An attempt has used up RESPONSE_TIMEOUT_S, which can be longer than the caller's timeout."""
+
+
 class NodeFaults(Protocol):
     """The part of a broker's fault injector that waits and diagnoses read."""
 
@@ -201,7 +205,9 @@ class Router:
         try:
             return node.run(work, *arguments, timeout=RESPONSE_TIMEOUT_S)
         except TimeoutError:
-            raise NotYet(f"broker {node.server.id} does not respond") from None
+            raise NoResponse(
+                f"broker {node.server.id} has not completed the operation within {RESPONSE_TIMEOUT_S:g} s"
+            ) from None
         except BrokerDownError:
             self.running()
             raise NotYet(f"broker {node.server.id} is down") from None
@@ -215,6 +221,8 @@ class Router:
         __tracebackhide__ = True
         try:
             return poll(attempt, timeout, NotYet)
+        except NoResponse as reason:
+            raise TimeoutError(str(reason)) from None
         except NotYet as reason:
             raise TimeoutError(f"{reason} after {timeout:g} s") from None
 

@@ -86,7 +86,13 @@ class Supervisor:
         """The disk that the next broker would get."""
         return self._disk
 
+    @property
+    def has_failed_flush(self) -> bool:
+        """Whether `flush_fails` has hit the running broker, so that a log may reject records until a restart."""
+        return self.is_up and self.disk_faults.hits["fsync_fails"] > self._earlier_flush_failures
+
     def _create_server(self) -> Server:
+        self._earlier_flush_failures = self.disk_faults.hits["fsync_fails"]
         self._files = FailingFiles(self._disk, self.disk_faults, self._paths.log_dirs)
         world = World(self._clock, self._files, self._network, SlowThreads(self.disk_faults))
         server = Server(

@@ -1,0 +1,54 @@
+"""A reset ends, whatever a fault has done to an open transaction."""
+
+import pytest
+import trio
+from confluent_kafka import Producer
+
+from pykbroker.testing import Broker, Cluster
+from pykbroker.testing.data import broker_lookup
+from tests.support.waiting import DEADLINE_S, eventually
+
+
+def open_transaction(kafka, name):
+    kafka.create_topic("orders")
+    kafka.create_topic("other")
+    producer = Producer(kafka.client_settings() | {"transactional.id": name, "log_level": 0})
+    producer.init_transactions(DEADLINE_S)
+    producer.list_topics("other", DEADLINE_S)
+    producer.list_topics("orders", DEADLINE_S)
+    producer.begin_transaction()
+    producer.produce("orders", name)
+    assert producer.flush(DEADLINE_S) == 0
+    return producer
+
+
+# A record for another topic makes the coordinator write, so its log fails instead of the topic's.
+@pytest.mark.slower(keep=2)
+@pytest.mark.parametrize("topic", ["orders", "other"])
+@pytest.mark.parametrize("start", [Broker, Cluster])
+def test_reset_ends_after_a_failed_flush_in_a_transaction(start, topic):
+    with start(settings={"log.flush.interval.messages": 1}) as kafka:
+        brokers = getattr(kafka, "brokers", [kafka])
+        first = open_transaction(kafka, "first")
+        kafka.faults.flush_fails()
+        first.produce(topic, "lost")
+        eventually(lambda: any(broker._supervisor.has_failed_flush for broker in brokers))
+        first.purge()
+        del first
+        kafka.clear()
+        open_transaction(kafka, "second").commit_transaction(DEADLINE_S)
+        assert [record.value for record in kafka.records("orders", 1, timeout=DEADLINE_S)] == [b"second"]
+        servers = [broker.harness.server for broker in brokers]
+        kafka.clear()
+        assert [broker.harness.server for broker in brokers] == servers
+
+
+def test_timeout_states_how_long_the_operation_has_waited(monkeypatch):
+    async def hang(_server):
+        await trio.sleep_forever()
+
+    with Broker() as broker, monkeypatch.context() as patched:
+        patched.setattr(broker_lookup, "RESPONSE_TIMEOUT_S", 0.05)
+        router = broker._router
+        with pytest.raises(TimeoutError, match=r"within 0\.05 s$"):
+            router.retry(lambda: router.ask(broker._node, hang), timeout=0)
