@@ -33,7 +33,7 @@ from pykbroker.api.operations import is_from_follower
 from pykbroker.api.partitions import PARTITION_ERRORS
 from pykbroker.api.recovering_logs import is_unopened
 from pykbroker.core.fetch_sessions import FINAL_EPOCH, NO_SESSION, requested_partitions
-from pykbroker.server.net.connection import SEND_ABOVE
+from pykbroker.server.net.response_queue import SEND_ABOVE
 from pykbroker.server.partitions.fetch_cache import Row, TableKey
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import ISOLATION_LEVELS

@@ -26,7 +26,7 @@ from pykbroker.errors import ApiError
 from pykbroker.log.segments.cold_data import IndexLoad
 from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.log.state.epochs import NO_EPOCH
-from pykbroker.server.net.connection import SEND_ABOVE
+from pykbroker.server.net.response_queue import SEND_ABOVE
 from pykbroker.server.partitions.cold_reads import ColdRead, cold_reads
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import (

@@ -14,7 +14,7 @@ import os
 import pytest
 import trio
 
-from pykbroker.server.net import connection, memory_budget
+from pykbroker.server.net import frame_receiver, memory_budget
 from pykbroker.server.net.memory_budget import FREE_BYTES, MemoryBudget
 from tests.support.clocks import TrioClock
 from tests.support.handlers.pressured_peers import DESCRIBE, FETCH, PRODUCE, TICK_S, PressuredPeer, request
@@ -94,7 +94,7 @@ class History:
         account = checked.memory
         for_request = self.budget.produce.held_by(account) + self.budget.requests.held_by(account)
         for_responses = self.budget.responses.held_by(account)
-        assert len(checked._frame or b"") <= max(for_request, FREE_BYTES)
+        assert len(checked._receiver.incomplete or b"") <= max(for_request, FREE_BYTES)
         assert checked._outgoing_bytes <= max(for_responses, FREE_BYTES)
         assert for_responses <= 3 * self.largest + 2 * RECEIVE_BYTES
         assert not (account.is_queued and for_responses)
@@ -105,7 +105,7 @@ async def test_pools_keep_their_promises(seed, autojump_clock, monkeypatch):
     rng = seeded_random(seed)
     async with trio.open_nursery() as nursery:
         history = History(rng, nursery)
-        monkeypatch.setattr(connection, "RECEIVE_BYTES", RECEIVE_BYTES)
+        monkeypatch.setattr(frame_receiver, "RECEIVE_BYTES", RECEIVE_BYTES)
         monkeypatch.setattr(memory_budget, "ASSUMED_RESPONSE_BYTES", history.largest // rng.choice([1, 4]))
         nursery.start_soon(history.budget.run)
         nursery.start_soon(history.check_forever)

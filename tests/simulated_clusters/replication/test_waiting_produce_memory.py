@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from pykbroker.core.security.acls import DENY
-from pykbroker.server.net import connection, memory_budget
+from pykbroker.server.net import frame_receiver, memory_budget
 from tests.support.seeds import seeded_random
 from tests.support.world.acls import AUTHORIZER, WRITE, create_acls, topic_acl
 from tests.support.world.admin import TOPIC, alter_config, create_topic_on
@@ -31,7 +31,7 @@ SETTINGS = {
 
 def frame_bytes():
     """Return the size of the receive buffers that are still allocated."""
-    snapshot = tracemalloc.take_snapshot().filter_traces([tracemalloc.Filter(True, connection.__file__)])
+    snapshot = tracemalloc.take_snapshot().filter_traces([tracemalloc.Filter(True, frame_receiver.__file__)])
     return sum(trace.size for trace in snapshot.traces)
 
 

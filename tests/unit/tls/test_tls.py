@@ -10,7 +10,8 @@ import pytest
 import trio
 import trustme
 
-from pykbroker.server.net.connection import RECEIVE_BYTES, Connection
+from pykbroker.server.net.connection import Connection
+from pykbroker.server.net.frame_receiver import RECEIVE_BYTES
 from pykbroker.server.net.memory_budget import MemoryBudget
 from pykbroker.testing.clock import VirtualClock
 from pykbroker.testing.simulated.network import MemoryNetwork

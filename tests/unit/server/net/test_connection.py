@@ -12,7 +12,9 @@ import trio.testing
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pykbroker.server.net.connection import GROW_BYTES, PIECE_BYTES, RECEIVE_BYTES, SEND_ABOVE, Connection
+from pykbroker.server.net.connection import Connection
+from pykbroker.server.net.frame_receiver import GROW_BYTES, RECEIVE_BYTES
+from pykbroker.server.net.response_queue import PIECE_BYTES, SEND_ABOVE
 from pykbroker.testing.simulated.disk import failure
 from tests.support.handlers.memory_transport import MemoryPeer, frame
 

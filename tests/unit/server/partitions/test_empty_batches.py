@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pykbroker.server.net.connection import SEND_ABOVE
+from pykbroker.server.net.response_queue import SEND_ABOVE
 from pykbroker.server.partitions.partition_reads import READ_ALL, READ_COMMITTED, READ_UNCOMMITTED
 from tests.support.handlers.storage_broker import NOW_MS, StorageBroker, batch, topic, values
 from wire.records.batch import HEADER_SIZE, iterate_batches, read_header
