@@ -36,8 +36,8 @@ from pykbroker.core.security import sasl_clients
 from pykbroker.core.security.sasl_clients import PlainClient, SaslClient, ScramClient
 from pykbroker_conformance.harness import rawwire
 from pykbroker_conformance.harness.process import PykbrokerProcess
+from wire.api_keys import SASL_AUTHENTICATE, SASL_HANDSHAKE
 
-SASL_HANDSHAKE, SASL_AUTHENTICATE = 17, 36
 USER, PASSWORD = "alice", "alice-secret"
 SETTINGS = {
     "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",

@@ -39,6 +39,7 @@ from pykbroker.machine.transport import Buffer
 from pykbroker.server.net.connection import DELAYED, Connection, ProtocolError, ResponseFrame, ServeResult
 from pykbroker.server.security.enabled_mechanisms import EnabledMechanisms
 from pykbroker.server.security.mechanisms import SaslAuthenticationError, SaslServer, SaslSuccess, run_step
+from wire.api_keys import API_VERSIONS, SASL_AUTHENTICATE, SASL_HANDSHAKE
 from wire.errors import ErrorCode
 from wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from wire.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
@@ -47,9 +48,6 @@ from wire.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResp
 if TYPE_CHECKING:
     from pykbroker.api.services import Services
 
-SASL_HANDSHAKE = 17
-API_VERSIONS = 18
-SASL_AUTHENTICATE = 36
 HANDSHAKE_PREFIX = struct.pack(">h", SASL_HANDSHAKE)  # a request begins with its API key
 GSSAPI = "GSSAPI"
 GSSAPI_TOKEN_TAG = 0x60  # No API key begins with this byte.

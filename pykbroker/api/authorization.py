@@ -21,7 +21,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple, cast
 
-from pykbroker.api.bound_apis import PRODUCE, BoundApi, HandlerWrapper, Hooks, build_error_response
+from pykbroker.api.bound_apis import BoundApi, HandlerWrapper, Hooks, build_error_response
 from pykbroker.api.context import Context, MaybeAwaitable
 from pykbroker.api.handlers.metadata import NO_TOPICS
 from pykbroker.api.named_resources import (
@@ -46,6 +46,7 @@ from pykbroker.api.operations import (
 from pykbroker.api.redaction import REDACTORS
 from pykbroker.errors import ApiError
 from pykbroker.program_log import get_logger
+from wire.api_keys import FETCH, METADATA, PRODUCE
 from wire.contents import fields_to_visit
 from wire.errors import ErrorCode
 from wire.schema import Field, Message, String, WireStruct
@@ -70,8 +71,6 @@ OPERATIONS_FIELDS = {
     ResourceType.GROUP: "authorized_operations",
     ResourceType.CLUSTER: "cluster_authorized_operations",
 }
-FETCH = 1
-METADATA = 3
 ONLY_EMPTY_NAME = {NO_ID: ""}
 """The topic names by ID in a version without topic IDs, where an empty name is a name like any other."""
 

@@ -14,6 +14,7 @@ from pykbroker.errors import ApiError
 from pykbroker.machine.transport import Buffer
 from pykbroker.program_log import get_logger
 from pykbroker.server.net.connection import ProtocolError, ResponseFrame
+from wire.api_keys import API_VERSIONS, PRODUCE
 from wire.codegen import make_lenient_parser
 from wire.errors import ErrorCode, WireError
 from wire.messages.api_versions import ApiVersion, ApiVersionsResponse
@@ -24,8 +25,6 @@ logger = get_logger(__name__)
 P = ParamSpec("P")
 T = TypeVar("T")
 
-PRODUCE = 0
-API_VERSIONS = 18
 # A larger request is parsed in a worker thread, because parsing takes up to a microsecond per byte.
 LARGE_REQUEST_BYTES = 8 * 1024
 # Records are not parsed, so Produce has a higher threshold. It covers the default request size limit of producers.

@@ -26,7 +26,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from pykbroker.api.bound_apis import (
-    API_VERSIONS,
     LARGE_REQUEST_BYTES,
     PARSE_ERRORS,
     BoundApi,
@@ -53,6 +52,7 @@ from pykbroker.errors import ApiError
 from pykbroker.machine.transport import Buffer
 from pykbroker.program_log import RepetitionCounter, get_logger
 from pykbroker.server.net.connection import DELAYED, Connection, ProtocolError, ResponseFrame, ServeResult
+from wire.api_keys import API_VERSIONS
 from wire.encoded_elements import with_number
 from wire.errors import ErrorCode, WireError
 from wire.headers import skip_tagged_fields

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
-from pykbroker.api.bound_apis import API_VERSIONS, PRODUCE, BoundApi, HandlerWrapper
+from pykbroker.api.bound_apis import BoundApi, HandlerWrapper
 from pykbroker.api.context import Handler, MaybeAwaitable
 from pykbroker.api.dispatch import Dispatcher
 from pykbroker.api.served_versions import APIS, BY_KEY, DESCRIBE_QUORUM, own_apis
@@ -19,6 +19,7 @@ from pykbroker.api.single_voter import QUORUM_APIS
 from pykbroker.core.cluster.features import SETTINGS
 from pykbroker.server.net.connection import ProtocolError
 from pykbroker.server.peers.client_ids import purpose_of
+from wire.api_keys import API_VERSIONS, PRODUCE
 from wire.errors import ErrorCode
 from wire.messages.api_versions import ApiVersion, ApiVersionsResponse
 from wire.schema import WireStruct

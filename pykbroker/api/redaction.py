@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from pykbroker.api.named_resources import TopicNames
 from pykbroker.core.security.operations import AclOperation
+from wire.api_keys import CREATE_TOPICS, DELETE_TOPICS
 from wire.errors import ErrorCode
 from wire.schema import WireStruct
 
@@ -14,8 +15,6 @@ if TYPE_CHECKING:
     from wire.messages.create_topics import CreateTopicsResponse
     from wire.messages.delete_topics import DeleteTopicsResponse
 
-CREATE_TOPICS = 19
-DELETE_TOPICS = 20
 UNKNOWN = -1
 
 TopicPermissionCheck = Callable[[AclOperation, str], bool]

@@ -31,14 +31,13 @@ from pykbroker.api.served_versions import APIS
 from pykbroker.errors import ApiError
 from pykbroker.server.net.connection import Connection, Delayed, ResponseFrame, ServeResult, as_coroutine
 from pykbroker.server.security.quotas import ClientAccount, ClientQuotas, MutationQuota
+from wire.api_keys import PRODUCE
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
     from pykbroker.api.context import AnyFetch, Context
     from pykbroker.machine.clock import Clock
 
-PRODUCE = 0
-FETCH = 1
 INTER_BROKER_APIS = frozenset(
     api.key
     for api in APIS

@@ -19,6 +19,7 @@ from pykbroker.api.operations import is_from_follower
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import CLIENT, AppendOrigin, ValidatedBatch
 from pykbroker.server.partitions.partition import Partition
+from wire.api_keys import FETCH
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -28,7 +29,6 @@ if TYPE_CHECKING:
     from wire.messages.fetch import FetchResponse
     from wire.records.batch import BatchHeader
 
-FETCH = 1
 READ_ERRORS = (ErrorCode.OFFSET_OUT_OF_RANGE, ErrorCode.KAFKA_STORAGE_ERROR, ErrorCode.CORRUPT_MESSAGE)
 CONSUMERS, FOLLOWERS = "FetchConsumer", "FetchFollower"
 LATENCY_SAMPLES = 1000  # The quantiles cover this many recent requests of each type.

@@ -10,14 +10,32 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from pykbroker.traffic.messages import API_VERSIONS, locate_body, replace_body
+from pykbroker.traffic.messages import locate_body, replace_body
+from wire.api_keys import (
+    API_VERSIONS,
+    DESCRIBE_CLUSTER,
+    FETCH,
+    FIND_COORDINATOR,
+    METADATA,
+    PRODUCE,
+    SHARE_ACKNOWLEDGE,
+    SHARE_FETCH,
+)
 from wire.catalog import apis
 from wire.framing import LENGTH_BYTES, frame
 
 AddressMapper = Callable[[str, int], tuple[str, int]]
 """Maps a broker's advertised host and port to the address that clients should use."""
 
-MIN_VERSION_WITH_ADDRESSES = {0: 10, 1: 16, 3: 0, 10: 0, 60: 0, 78: 0, 79: 0}
+MIN_VERSION_WITH_ADDRESSES = {
+    PRODUCE: 10,
+    FETCH: 16,
+    METADATA: 0,
+    FIND_COORDINATOR: 0,
+    DESCRIBE_CLUSTER: 0,
+    SHARE_FETCH: 0,
+    SHARE_ACKNOWLEDGE: 0,
+}
 """For each API key, the first version whose response can contain broker addresses."""
 
 

@@ -23,12 +23,12 @@ from pykbroker.traffic.frames import (
     MessageCopy,
 )
 from pykbroker.traffic.outline import REQUEST, RESPONSE, Outline, has_outline
+from wire.api_keys import PRODUCE, SASL_HANDSHAKE
 from wire.errors import FrameError, WireError
 from wire.framing import LENGTH_BYTES, describe_foreign_protocol
 from wire.headers import FIRST_FLEXIBLE, parse_request_header
 from wire.runtime import varint
 
-PRODUCE, SASL_HANDSHAKE = 0, 17
 # A request starts with the API key, the version and the correlation ID; a response with the correlation ID.
 REQUEST_PREFIX_BYTES, RESPONSE_PREFIX_BYTES = 8, 4
 MAX_BUFFERED_BYTES = 64 * 1024 * 1024  # The largest response that is buffered for address rewriting.

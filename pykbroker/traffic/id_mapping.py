@@ -12,14 +12,31 @@ from typing import Any
 from pykbroker.api.named_resources import NO_ID
 from pykbroker.traffic.offset_mapping import OffsetMapping
 from pykbroker.traffic.redaction import walk_structs
+from wire.api_keys import (
+    CONSUMER_GROUP_HEARTBEAT,
+    CREATE_TOPICS,
+    DELETE_RECORDS,
+    DESCRIBE_TOPIC_PARTITIONS,
+    END_TXN,
+    FETCH,
+    GET_TELEMETRY_SUBSCRIPTIONS,
+    INIT_PRODUCER_ID,
+    JOIN_GROUP,
+    LIST_OFFSETS,
+    METADATA,
+    OFFSET_COMMIT,
+    OFFSET_FETCH,
+    PRODUCE,
+    SHARE_GROUP_HEARTBEAT,
+    STREAMS_GROUP_HEARTBEAT,
+    TXN_OFFSET_COMMIT,
+)
 from wire.errors import WireError
 from wire.records.batch import HEADER_SIZE, iterate_batches, pack_header
 
-FETCH, METADATA, JOIN_GROUP, CREATE_TOPICS, INIT_PRODUCER_ID, END_TXN = 1, 3, 11, 19, 22, 26
-GROUP_HEARTBEATS = (68, 76, 88)  # ConsumerGroupHeartbeat, ShareGroupHeartbeat, StreamsGroupHeartbeat
-GET_TELEMETRY_SUBSCRIPTIONS, DESCRIBE_TOPIC_PARTITIONS = 71, 75
-OFFSETS_IN_RESPONSE = (0, FETCH, 2, 9)  # Produce, ListOffsets, OffsetFetch
-OFFSETS_IN_REQUEST = (FETCH, 8, 21, 28)  # OffsetCommit, DeleteRecords, TxnOffsetCommit
+GROUP_HEARTBEATS = (CONSUMER_GROUP_HEARTBEAT, SHARE_GROUP_HEARTBEAT, STREAMS_GROUP_HEARTBEAT)
+OFFSETS_IN_RESPONSE = (PRODUCE, FETCH, LIST_OFFSETS, OFFSET_FETCH)
+OFFSETS_IN_REQUEST = (FETCH, OFFSET_COMMIT, DELETE_RECORDS, TXN_OFFSET_COMMIT)
 UUID_LENGTH = 36
 MEMBER_EPOCH_FIELDS = ("generation_id", "member_epoch", "generation_id_or_member_epoch")
 LEADER_EPOCH_FIELDS = ("current_leader_epoch", "last_fetched_epoch", "committed_leader_epoch")

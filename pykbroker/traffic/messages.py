@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
+from wire.api_keys import API_VERSIONS
 from wire.catalog import apis
 from wire.errors import ErrorCode
 from wire.headers import parse_request_header, parse_response_header
 
-API_VERSIONS = 18
 UNSUPPORTED = ErrorCode.UNSUPPORTED_VERSION.to_bytes(2, "big")
 
 

@@ -16,6 +16,7 @@ from typing import Any
 from construct import FormatField
 
 from pykbroker.traffic.frames import MemoryBudget, MessageChunk, MessageCopy
+from wire.api_keys import FETCH, PRODUCE, SHARE_FETCH
 from wire.catalog import apis
 from wire.errors import WireError
 from wire.framing import LENGTH_BYTES
@@ -29,8 +30,7 @@ MAX_OUTLINE_BYTES = 256 * 1024
 TOO_LARGE = f"the message exceeds {MAX_OUTLINE_BYTES} bytes without its records"
 UNKNOWN_TAG = 127
 REQUEST, RESPONSE = 0, 1
-MESSAGES_WITH_RECORDS = {(0, REQUEST), (1, RESPONSE), (78, RESPONSE)}
-"""Produce, Fetch, ShareFetch."""
+MESSAGES_WITH_RECORDS = {(PRODUCE, REQUEST), (FETCH, RESPONSE), (SHARE_FETCH, RESPONSE)}
 
 Parser = Generator[int, bytes, None]
 """A parser. It yields n to receive the next n bytes, or -n to skip them."""

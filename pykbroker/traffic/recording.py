@@ -14,6 +14,7 @@ from typing import Any, BinaryIO, NamedTuple
 from pykbroker.traffic.conversation import Exchange
 from pykbroker.traffic.messages import locate_body, replace_body
 from pykbroker.traffic.redaction import drop_records, redact
+from wire.api_keys import SASL_AUTHENTICATE, SASL_HANDSHAKE
 from wire.catalog import apis
 from wire.errors import WireError
 
@@ -21,7 +22,7 @@ FORMAT_VERSION = 1
 FORMAT_KEY = "pykbroker_recording"
 MAX_MESSAGE_BYTES = 16 * 1024 * 1024
 MAX_LINE_BYTES = MAX_MESSAGE_BYTES // 3 * 4 + 1000
-SASL_APIS = (17, 36)  # SaslHandshake, SaslAuthenticate
+SASL_APIS = (SASL_HANDSHAKE, SASL_AUTHENTICATE)
 OPENED, REQUEST, RESPONSE, CLOSED, LEFT_OUT = "opened", "request", "answer", "closed", "left_out"
 
 

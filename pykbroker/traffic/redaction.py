@@ -8,22 +8,35 @@ from typing import Any
 from pykbroker.config.broker import base_setting
 from pykbroker.config.group import GROUP
 from pykbroker.config.topic import TOPIC
+from wire.api_keys import (
+    ALTER_CONFIGS,
+    ALTER_USER_SCRAM_CREDENTIALS,
+    CREATE_DELEGATION_TOKEN,
+    CREATE_TOPICS,
+    DESCRIBE_CONFIGS,
+    DESCRIBE_DELEGATION_TOKEN,
+    ENVELOPE,
+    EXPIRE_DELEGATION_TOKEN,
+    FETCH,
+    FETCH_SNAPSHOT,
+    INCREMENTAL_ALTER_CONFIGS,
+    RENEW_DELEGATION_TOKEN,
+    SASL_AUTHENTICATE,
+)
 
 HIDDEN = "(hidden)"
 SECRET_FIELDS = {
-    36: ("auth_bytes",),  # SaslAuthenticate
-    38: ("hmac",),  # CreateDelegationToken
-    39: ("hmac",),
-    40: ("hmac",),
-    41: ("hmac",),
-    51: ("salt", "salted_password"),  # AlterUserScramCredentials
-    58: ("request_data", "response_data"),  # Envelope can wrap any client request.
-    59: ("unaligned_records",),  # FetchSnapshot returns all metadata, including credentials.
+    SASL_AUTHENTICATE: ("auth_bytes",),
+    CREATE_DELEGATION_TOKEN: ("hmac",),
+    RENEW_DELEGATION_TOKEN: ("hmac",),
+    EXPIRE_DELEGATION_TOKEN: ("hmac",),
+    DESCRIBE_DELEGATION_TOKEN: ("hmac",),
+    ALTER_USER_SCRAM_CREDENTIALS: ("salt", "salted_password"),
+    ENVELOPE: ("request_data", "response_data"),  # It can wrap any client request.
+    FETCH_SNAPSHOT: ("unaligned_records",),  # It returns all metadata, including credentials.
 }
 """The secret byte fields of each API key."""
-APIS_WITH_CONFIGS = frozenset((19, 32, 33, 44))
-"""CreateTopics, DescribeConfigs, AlterConfigs, IncrementalAlterConfigs."""
-FETCH = 1
+APIS_WITH_CONFIGS = frozenset((CREATE_TOPICS, DESCRIBE_CONFIGS, ALTER_CONFIGS, INCREMENTAL_ALTER_CONFIGS))
 METADATA_TOPIC, METADATA_TOPIC_ID = "__cluster_metadata", bytes(15) + b"\1"
 
 

@@ -11,11 +11,11 @@ from typing import Any, Protocol
 
 from pykbroker.traffic.recording import REQUEST, Event
 from pykbroker.traffic.replayed_requests import RecordedRequest
+from wire.api_keys import JOIN_GROUP, SYNC_GROUP
 from wire.errors import ErrorCode
 from wire.headers import build_request_header
 from wire.messages.heartbeat import HeartbeatRequest
 
-JOIN_GROUP, SYNC_GROUP = 11, 14
 PROBE_CORRELATION_ID = -2  # Clients do not use this correlation ID.
 POLL_INTERVAL_MS = 100
 

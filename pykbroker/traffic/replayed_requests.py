@@ -6,11 +6,12 @@ import socket
 from typing import Any
 
 from pykbroker.machine.readiness import POLLIN, POLLOUT
-from pykbroker.traffic.conversation import PRODUCE, expects_response
+from pykbroker.traffic.conversation import expects_response
 from pykbroker.traffic.frames import MAX_FRAME_BYTES
 from pykbroker.traffic.messages import locate_body
 from pykbroker.traffic.recording import Event
 from pykbroker.traffic.relay import NonBlockingSocket
+from wire.api_keys import PRODUCE
 from wire.catalog import apis
 from wire.errors import WireError
 from wire.framing import FrameReader

@@ -19,20 +19,21 @@ from pykbroker.machine.clock import SystemClock
 from pykbroker.machine.readiness import poll
 from pykbroker.text.addresses import format_address
 from pykbroker.traffic.address_rewriting import addresses_in, may_need_rewrite
-from pykbroker.traffic.conversation import NO_RESPONSE, PRODUCE
-from pykbroker.traffic.id_mapping import FETCH, JOIN_GROUP, IdMapping
+from pykbroker.traffic.conversation import NO_RESPONSE
+from pykbroker.traffic.id_mapping import IdMapping
 from pykbroker.traffic.proxy import Address
 from pykbroker.traffic.recording import CLOSED, LEFT_OUT, OPENED, REQUEST, RESPONSE, Event
 from pykbroker.traffic.replay_outcome import ReplayOutcome
 from pykbroker.traffic.replayed_groups import ReplayedGroups
 from pykbroker.traffic.replayed_requests import RecordedRequest, ReplayConnection
+from wire.api_keys import FETCH, JOIN_GROUP, PRODUCE, SHARE_FETCH
 from wire.catalog import apis
 from wire.contents import errors_in
 from wire.errors import ErrorCode, WireError
 from wire.framing import frame
 from wire.headers import build_request_header
 
-FETCHES = (FETCH, 78)  # 78 is ShareFetch.
+FETCHES = (FETCH, SHARE_FETCH)
 REBALANCE_IN_PROGRESS = ErrorCode.REBALANCE_IN_PROGRESS.name
 NOT_READY_ERRORS = {
     ErrorCode.LEADER_NOT_AVAILABLE.name,

@@ -11,12 +11,10 @@ from pykbroker.client.errors import require_success
 from pykbroker.client.topic_lookup import all_topics
 from pykbroker.client.topic_requests import create_topic
 from pykbroker.text.words import pluralize
-from pykbroker.traffic.id_mapping import CREATE_TOPICS, METADATA
 from pykbroker.traffic.recording import REQUEST, RESPONSE, Event
 from pykbroker.traffic.replayed_requests import RecordedRequest
 from pykbroker.traffic.summary import TopicNameCache
-
-DELETE_TOPICS, DELETE_RECORDS = 20, 21
+from wire.api_keys import CREATE_TOPICS, DELETE_RECORDS, DELETE_TOPICS, METADATA
 
 
 class TopicUsage(NamedTuple):

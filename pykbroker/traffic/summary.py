@@ -8,8 +8,9 @@ from typing import Any
 from pykbroker.api.named_resources import NO_ID, NamedPartition, groups, named_partitions, transactional_ids
 from pykbroker.traffic.conversation import UNKNOWN, Exchange
 from pykbroker.traffic.frames import MessageCopy
-from pykbroker.traffic.messages import API_VERSIONS, locate_body
+from pykbroker.traffic.messages import locate_body
 from pykbroker.traffic.redaction import redact
+from wire.api_keys import API_VERSIONS, METADATA, SASL_HANDSHAKE
 from wire.catalog import apis
 from wire.contents import errors_in, records_in
 from wire.errors import WireError
@@ -17,7 +18,6 @@ from wire.headers import parse_request_header
 from wire.records.batch import iterate_batches
 
 MAX_TOPIC_NAMES = 100_000
-SASL_HANDSHAKE, METADATA = 17, 3
 
 
 class TopicNameCache(dict[bytes, str]):

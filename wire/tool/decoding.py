@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from wire.api_keys import API_VERSIONS
 from wire.catalog import apis
 from wire.errors import ErrorCode, WireError
 from wire.framing import describe_foreign_protocol
-from wire.headers import API_VERSIONS, request_header_version, response_header_version
+from wire.headers import request_header_version, response_header_version
 from wire.messages.headers import RequestHeader, ResponseHeader
 from wire.schema import Message
 from wire.tool.record_batches import RecordsExpander

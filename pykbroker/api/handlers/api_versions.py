@@ -19,6 +19,7 @@ from functools import cache
 from pykbroker.api.context import Context
 from pykbroker.api.served_versions import own_apis
 from pykbroker.core.cluster.features import MAX_LEVELS, MIN_LEVEL
+from wire.api_keys import GET_TELEMETRY_SUBSCRIPTIONS, PUSH_TELEMETRY
 from wire.errors import ErrorCode
 from wire.messages.api_versions import (
     ApiVersion,
@@ -33,7 +34,8 @@ FIRST_WITH_LEVEL_0 = 4
 ANY_NODE = -1
 
 MAX_SOFTWARE_NAME_LENGTH = 100  # the client software's name and version are truncated to this
-TELEMETRY_APIS = 71, 72  # As in Kafka, these are advertised only if client telemetry is enabled.
+# As in Kafka, these are advertised only if client telemetry is enabled.
+TELEMETRY_APIS = GET_TELEMETRY_SUBSCRIPTIONS, PUSH_TELEMETRY
 
 
 def handle(ctx: Context, request: ApiVersionsRequest) -> ApiVersionsResponse:

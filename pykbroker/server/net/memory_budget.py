@@ -33,6 +33,7 @@ from pykbroker.machine.clock import Clock
 from pykbroker.machine.transport import Buffer
 from pykbroker.server.net.memory_pool import MemoryPool
 from pykbroker.server.net.stalls import STALL_MS
+from wire import api_keys
 from wire.framing import LENGTH_BYTES
 
 FREE_BYTES = 4 * 1024
@@ -51,16 +52,33 @@ MIN_SPARE_BYTES = 64 * 1024  # Smaller buffers are not kept.
 MAX_OVERSIZE_FACTOR = 4
 
 KEY_AND_VERSION = struct.Struct(">hh")  # A request begins with these.
-PRODUCE = 0
+ENCODED_PRODUCE_KEY = api_keys.PRODUCE.to_bytes(2)
 SMALL_RESPONSES = {
-    PRODUCE: 0,
-    1: 4,  # Fetch, whose records then stay in their files; older versions convert them in memory
-    **dict.fromkeys((2, 23), 0),  # ListOffsets, OffsetForLeaderEpoch
-    **dict.fromkeys((4, 5, 6, 7, 56), 0),  # between the controller and the brokers
-    **dict.fromkeys((8, 10, 12, 13), 0),  # OffsetCommit, FindCoordinator, Heartbeat, LeaveGroup
-    **dict.fromkeys((68, 76, 88), 0),  # the heartbeats of consumer, share and streams groups
-    **dict.fromkeys((22, 24, 25, 26, 27, 28), 0),  # transactions
-    **dict.fromkeys((17, 18, 36), 0),  # SaslHandshake, ApiVersions, SaslAuthenticate
+    api_keys.PRODUCE: 0,
+    api_keys.FETCH: 4,  # Its records then stay in their files. Older versions convert them in memory.
+    api_keys.LIST_OFFSETS: 0,
+    api_keys.OFFSET_FOR_LEADER_EPOCH: 0,
+    api_keys.LEADER_AND_ISR: 0,
+    api_keys.STOP_REPLICA: 0,
+    api_keys.UPDATE_METADATA: 0,
+    api_keys.CONTROLLED_SHUTDOWN: 0,
+    api_keys.ALTER_PARTITION: 0,
+    api_keys.OFFSET_COMMIT: 0,
+    api_keys.FIND_COORDINATOR: 0,
+    api_keys.HEARTBEAT: 0,
+    api_keys.LEAVE_GROUP: 0,
+    api_keys.CONSUMER_GROUP_HEARTBEAT: 0,
+    api_keys.SHARE_GROUP_HEARTBEAT: 0,
+    api_keys.STREAMS_GROUP_HEARTBEAT: 0,
+    api_keys.INIT_PRODUCER_ID: 0,
+    api_keys.ADD_PARTITIONS_TO_TXN: 0,
+    api_keys.ADD_OFFSETS_TO_TXN: 0,
+    api_keys.END_TXN: 0,
+    api_keys.WRITE_TXN_MARKERS: 0,
+    api_keys.TXN_OFFSET_COMMIT: 0,
+    api_keys.SASL_HANDSHAKE: 0,
+    api_keys.API_VERSIONS: 0,
+    api_keys.SASL_AUTHENTICATE: 0,
 }
 """The API keys whose responses are hardly larger than their requests, each with the first version for which that holds."""
 
@@ -154,7 +172,7 @@ class MemoryAccount:
     def charge_request(self, data: Buffer, start: int) -> MemoryPool:
         """Return the pool of the current request, which begins at `data[start]`. The caller charges its bytes."""
         if self.request_pool is None:
-            is_produce = data[start : start + 2] == b"\0\0"
+            is_produce = data[start : start + 2] == ENCODED_PRODUCE_KEY
             self.request_pool = self.budget.produce if is_produce else self.budget.requests
             if not self.response_bytes:
                 self._progress_ms = self._now_ms()
