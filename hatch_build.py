@@ -113,11 +113,11 @@ class WheelContents(BuildHookInterface):
         build_data["force_include"].update(suite_files(Path(self.root)))
         build_data["force_include"].update(self._copy_manual())
         if extension is not None:
-            build_data["force_include"][str(extension)] = (
-                f"wire/records/{extension.parent.name}/{extension.name}"
-            )
+            modules = sorted(extension.iterdir())
+            for module in modules:
+                build_data["force_include"][str(module)] = f"wire/records/{extension.name}/{module.name}"
             build_data["pure_python"] = False
-            build_data["tag"] = manylinux_tag([extension.read_bytes()])
+            build_data["tag"] = manylinux_tag(module.read_bytes() for module in modules)
             build_data["infer_tag"] = build_data["tag"] is None
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
@@ -157,7 +157,7 @@ class WheelContents(BuildHookInterface):
         return {str(file): source.COMMIT_FILE}
 
     def _build_extension(self) -> Path | None:
-        """Return the path of the extension, or None if it is optional and cannot be built."""
+        """Return the directory of the extension, or None if it is optional and cannot be built."""
         compiling = self._import_compiling()
         reason = compiling.why_unavailable()
         if reason is None:

@@ -7,7 +7,8 @@ A topic is filled with random keys of 36 bytes and values of 100 bytes, and then
 until the cleaner's checkpoint reaches the active segment, which adds up to 0.4 s of timers. Meanwhile another client
 produces one record at a time to another topic. Kafka's first round is discarded, for its JIT compiler.
 
-Memory growth is largest in the first round. Kafka allocates its map at startup, so its figure excludes the map.
+CPU time and memory include the cleaner's child process. Memory growth is largest in the first round.
+Kafka allocates its map at startup, so its figure excludes the map.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from clients import client_config, configure, fresh_topic
 from confluent_kafka import Producer
 from light_client import baseline_rate, produce_until
 from peers import Target, make
-from procfs import resident_mb
+from procfs import cpu_s, resident_mb
 from table import Results, Row, render
 
 SETTINGS = {
@@ -38,14 +39,24 @@ class Workload(NamedTuple):
     records: int
     keys: int
     records_per_batch: int
+    codec: str = "none"
 
 
-WORKLOADS = {"large": Workload(5_000_000, 1_000_000, 100), "small": Workload(500_000, 100_000, 1)}
+WORKLOADS = {
+    "large": Workload(5_000_000, 1_000_000, 100),
+    "small": Workload(500_000, 100_000, 1),
+    "ten": Workload(1_000_000, 200_000, 10),
+    "lz4": Workload(1_000_000, 200_000, 10, "lz4"),
+    "unique": Workload(1_000_000, 10_000_000, 100),
+}
 
 
 def fill(target: Target, topic: str, workload: Workload) -> None:
     """Produce the workload's records, and one more in a new segment."""
-    producer = Producer(client_config(target) | {"batch.num.messages": workload.records_per_batch})
+    producer = Producer(
+        client_config(target)
+        | {"batch.num.messages": workload.records_per_batch, "compression.type": workload.codec}
+    )
     rng = Random(1)
     for number in range(workload.records):
         producer.produce(topic, b"v" * 100, b"customer-%027d" % rng.randrange(workload.keys))
@@ -70,6 +81,7 @@ def measure(target: Target, workload: Workload) -> dict[str, float | None]:
         memory_mb = [resident_mb(*target.pids)]
         configure(target, topic, "cleanup.policy", "compact")
         begin = time.monotonic()
+        cpu_before_s = cpu_s(*target.pids)
 
         def is_compacted() -> bool:
             memory_mb.append(resident_mb(*target.pids))
@@ -79,6 +91,7 @@ def measure(target: Target, workload: Workload) -> dict[str, float | None]:
         rate, longest_s = produce_until(target, other, is_compacted)
         return {
             "seconds": time.monotonic() - begin,
+            "cpu": cpu_s(*target.pids) - cpu_before_s,
             "rate": 100 * rate / rate_before,
             "wait": 1000 * longest_s,
             "memory": max(memory_mb) - memory_mb[0],
@@ -87,10 +100,17 @@ def measure(target: Target, workload: Workload) -> dict[str, float | None]:
 
 def rows_of(name: str) -> list[Row]:
     return [
-        Row(name, "seconds", f"{name} batches: compaction, s", more_is_better=False, digits=1),
-        Row(name, "rate", f"{name} batches: other client's rate, % of before", more_is_better=True),
-        Row(name, "wait", f"{name} batches: other client's longest wait, ms", more_is_better=False),
-        Row(name, "memory", f"{name} batches: memory growth, MB", more_is_better=False),
+        Row(name, "seconds", f"{name}: compaction, s", more_is_better=False, digits=1),
+        Row(
+            name,
+            "cpu",
+            f"{name}: CPU time with the other client's requests, s",
+            more_is_better=False,
+            digits=1,
+        ),
+        Row(name, "rate", f"{name}: other client's rate, % of before", more_is_better=True),
+        Row(name, "wait", f"{name}: other client's longest wait, ms", more_is_better=False),
+        Row(name, "memory", f"{name}: memory growth, MB", more_is_better=False),
     ]
 
 
@@ -99,9 +119,9 @@ def main() -> None:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--kafka", action="store_true", help="compare with Apache Kafka")
-    parser.add_argument("--only", choices=WORKLOADS, help="only batches of 100 records, or of one")
+    parser.add_argument("--only", choices=WORKLOADS, help="only this workload")
     parser.add_argument("--scale", type=float, default=1.0, help="multiply the numbers of records and keys")
-    parser.add_argument("--keys", type=int, help="possible keys (default: a fifth of the records)")
+    parser.add_argument("--keys", type=int, help="possible keys (default: the workload's)")
     parser.add_argument("--reps", type=int, default=3, help="rounds (default 3)")
     arguments = parser.parse_args()
     names = [arguments.only] if arguments.only else list(WORKLOADS)

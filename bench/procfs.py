@@ -36,8 +36,14 @@ def cpu_s(*pids: int) -> float | None:
     total = 0.0
     for member in _tree(*pids):
         with suppress(OSError):
-            total += time.clock_gettime(~member << 3 | _CPUCLOCK_SCHED)
+            total += time.clock_gettime(~member << 3 | _CPUCLOCK_SCHED) + _exited_children_cpu_s(member)
     return total
+
+
+def _exited_children_cpu_s(pid: int) -> float:
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    user_ticks, system_ticks = fields[13:15]
+    return (int(user_ticks) + int(system_ticks)) / _TICKS_PER_S
 
 
 def loop_cpu_s(pid: int) -> float:

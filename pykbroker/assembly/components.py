@@ -251,6 +251,7 @@ class BrokerComponents(ABC):
             threads=self.world.threads,
             server_time=self.metadata_store.now_ms,
             image=self._current_image,
+            package_stamp=self.world.package_stamp,
         )
 
     def _build_cluster_membership(self) -> None:

@@ -15,6 +15,8 @@ import trio
 from pykbroker.assembly.broker import Broker
 from pykbroker.assembly.late_imports import import_remaining
 from pykbroker.errors import StartError, StartInterrupted
+from pykbroker.installation.package_stamp import package_stamp
+from pykbroker.machine.world import real_world
 from pykbroker.processes.ready_notification import (
     SWITCH_INTERVAL_S,
     connect_address,
@@ -64,7 +66,9 @@ def run_once(
     quorum: QuorumPlan | None,
     on_ready: Callable[[], None],
 ) -> int:
-    broker = Broker(config, paths, zookeeper_listen=zookeeper_listen, quorum=quorum)
+    broker = Broker(
+        config, paths, real_world(package_stamp()), zookeeper_listen=zookeeper_listen, quorum=quorum
+    )
 
     def ready() -> None:
         configure_gc()

@@ -1,4 +1,4 @@
-"""Build the C extension from wire/records/parsing.py, for `pip install` (hatch_build.py) and `pykbroker compile`.
+"""Build the C extension of wire/records, for `pip install` (hatch_build.py) and `pykbroker compile`.
 
 Cython translates the source into C, and the C compiler is called directly, because installing and importing setuptools
 would take longer than compiling. wire/records/__init__.py describes how the extension is found, and
@@ -17,6 +17,7 @@ import subprocess
 import sys
 import sysconfig
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor  # noqa: TID251 - No broker runs this code.
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -28,9 +29,10 @@ C_FLAGS = ("-O1", "-DNDEBUG")  # -O2 takes half as long again to compile and is 
 
 # Without the types of parsing.pxd, Cython would build an extension that works but is hardly faster than plain Python.
 SELF_TEST = """
-from wire.records import parsing
+from wire.records import key_offsets, parsing
 assert parsing.IS_COMPILED, "the extension was not imported"
 assert not hasattr(parsing, "_skip_headers"), "the types of parsing.pxd were not applied"
+assert not hasattr(key_offsets.KeyOffsets, "_find"), "the types of key_offsets.pxd were not applied"
 assert parsing.validate_records(memoryview(bytes([12, 0, 6, 0, 1, 1, 0])), 1) == 3
 """
 
@@ -65,14 +67,14 @@ def why_unavailable() -> str | None:
     return None
 
 
-def extension_path(package: Path) -> Path:
-    """Return the file from which this Python imports the extension for the current sources in `package`."""
+def extension_path(package: Path, module: str = "parsing") -> Path:
+    """Return the file from which this Python imports a compiled module, for the current sources in `package`."""
     directory = wire.records.extension_directory(str(package))
-    return Path(directory, f"parsing{sysconfig.get_config_var('EXT_SUFFIX')}")
+    return Path(directory, f"{module}{sysconfig.get_config_var('EXT_SUFFIX')}")
 
 
 def build_extension(scratch: Path, python: str = sys.executable, flags: Sequence[str] = C_FLAGS) -> Path:
-    """Copy the package `wire` into the directory `scratch`, build the extension there, and return its path.
+    """Copy the package `wire` into the directory `scratch`, build the extension there, and return its directory.
 
     Args:
         python: An interpreter that has Cython installed.
@@ -82,14 +84,21 @@ def build_extension(scratch: Path, python: str = sys.executable, flags: Sequence
     """
     unneeded = shutil.ignore_patterns("__pycache__", "compiled-*", "messages")
     shutil.copytree(PACKAGE.parent, scratch / "wire", ignore=unneeded)
-    extension = extension_path(scratch / "wire" / "records")
-    extension.parent.mkdir()
-    run([python, "-m", "cython", "wire/records/parsing.py", "-o", "parsing.c"], scratch)
+    package = scratch / "wire" / "records"
+    directory = extension_path(package).parent
+    directory.mkdir()
     link = ["-bundle", "-undefined", "dynamic_lookup"] if platform.system() == "Darwin" else ["-shared"]
     includes = [f"-I{sysconfig.get_path(name)}" for name in ("include", "platinclude")]
     compiler = c_compiler() or ["cc"]
-    run([*compiler, *link, "-fPIC", *flags, *includes, "parsing.c", "-o", str(extension)], scratch)
-    return extension
+
+    def build(module: str) -> None:
+        target = str(extension_path(package, module))
+        run([python, "-m", "cython", f"wire/records/{module}.py", "-o", f"{module}.c"], scratch)
+        run([*compiler, *link, "-fPIC", *flags, *includes, f"{module}.c", "-o", target], scratch)
+
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(build, wire.records.EXTENSION_MODULES))
+    return directory
 
 
 def build_tested_extension(scratch: Path, python: str = sys.executable) -> Path:
@@ -100,15 +109,19 @@ def build_tested_extension(scratch: Path, python: str = sys.executable) -> Path:
 
 
 def install_extension(built: Path) -> None:
-    """Copy an extension into the package, and delete those of other versions of the source. Raises OSError."""
-    target = PACKAGE / built.parent.name / built.name
+    """Copy an extension's directory into the package, and delete those of other sources. Raises OSError."""
+    target = PACKAGE / built.name
     for directory in PACKAGE.glob("compiled-*"):
-        if directory != target.parent:
+        if directory != target:
             shutil.rmtree(directory)
-    target.parent.mkdir(exist_ok=True)
-    partial = target.with_name(f"{target.name}.{os.getpid()}.tmp")
-    shutil.copy(built, partial)
-    partial.replace(target)  # atomically, because a broker may be starting
+    target.mkdir(exist_ok=True)
+    # All modules are copied first and then renamed, because a broker may be starting.
+    copies = {
+        file.name: shutil.copy(file, target / f"{file.name}.{os.getpid()}.tmp")
+        for file in sorted(built.iterdir())
+    }
+    for name, copy in copies.items():
+        os.replace(copy, target / name)
 
 
 def compile_in_temporary_environment() -> None:

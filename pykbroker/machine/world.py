@@ -26,8 +26,10 @@ class World:
     files: Files
     network: Network
     threads: Threads
+    # Set if the broker has its own process, and may start children (installation/package_stamp.py).
+    package_stamp: str | None = None
 
 
-def real_world() -> World:
+def real_world(package_stamp: str | None = None) -> World:
     """Return the `World` of this machine."""
-    return World(SystemClock(), DiskFiles(), SocketNetwork(), WorkerThreads())
+    return World(SystemClock(), DiskFiles(), SocketNetwork(), WorkerThreads(), package_stamp)

@@ -17,32 +17,20 @@ same results for any input (tests/programs/fuzzing/extension.py), so these rules
 2. Every index is bounds-checked and never negative. A wrong length raises IndexError, which becomes InvalidRecord.
 3. Compiled code does not release the GIL by itself, so every loop calls `yield_gil` as it advances through the data.
 
-`KeyOffsets` and `SmallBatches` are the inner loops of compaction. They are here because the extension has one module.
-
 The loops decode short varints inline because, in plain Python, a call costs more than the decoding. In this module `raw` is
 a varint before zigzag decoding: twice the value if the value is not negative, and an odd number otherwise.
 """
 
 from __future__ import annotations
 
-from array import array
-from collections.abc import Callable, Mapping, Sequence
-from struct import Struct
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from wire.records import yield_gil
 from wire.records.batch import (
-    ATTRIBUTES_OFFSET,
-    CODEC_MASK,
-    CONTROL_BIT,
-    HEADER_SIZE,
-    LOG_OVERHEAD,
-    MAGIC_V2,
-    TRANSACTIONAL_BIT,
     BatchHeader,
     Buffer,
     InvalidRecord,
-    library_crc32c,
 )
 
 IS_COMPILED = not __file__.endswith(".py")
@@ -51,28 +39,10 @@ _TRUNCATED = "the records are truncated, or a record declares more bytes than th
 _VARINT_BITS = 35  # 5 bytes of 7 bits
 _VARLONG_BITS = 70
 _UINT64_MASK = 0xFFFF_FFFF_FFFF_FFFF
-_YIELD_INTERVAL_BYTES = (
-    32 * 1024
-)  # about a millisecond of work if objects are created for the smallest records
+# This is about a millisecond of work if objects are created for the smallest records.
+_YIELD_INTERVAL_BYTES = 32 * 1024
 
 _new_tuple = tuple.__new__  # twice as fast as calling a NamedTuple class
-
-_SHARDS = 61  # odd, so that a key's shard says nothing about its slot
-_HASH_MASK = (1 << 30) - 1  # Python is fastest with integers of this size.
-_ENTRY_LENGTH = 3
-_HASH = 1  # the position in an entry
-_KEY_END = 2
-_KEYS_PER_YIELD = 4096
-_PAGE_BYTES = 16 * 1024
-_PAGE_SPAN = 1 << 32  # more than the length of any page
-
-KEY_OVERHEAD_BYTES = 64
-"""The bytes that `KeyOffsets` takes in addition to a key: 24 for the entry, 8 to 16 for slots, and unused heap space."""
-
-_MAX_SMALL_BATCH_BYTES = 2048
-_SPECIAL_ATTRIBUTES = CODEC_MASK | TRANSACTIONAL_BIT | CONTROL_BIT
-# base_offset, batch_length, magic, crc, attributes, last_offset_delta, producer_id, count
-_unpack_batch_fields = Struct(">qi4xbIhi16xq6xi").unpack_from
 
 Header = tuple[str, bytes | None]
 
@@ -180,7 +150,7 @@ def validate_records(data: Buffer, count: int) -> int | None:
     """Check that `data` consists of exactly `count` well-formed records, without copying it.
 
     Every uncompressed batch that is produced passes through here, so this is the broker's hottest loop. It accepts the same
-    data as `_RecordCursor` and is separate from it only for speed in plain Python.
+    data as `RecordCursor` and is separate from it only for speed in plain Python.
 
     Returns:
         The largest timestamp delta in ms. None if the offset deltas are not 0, 1, 2 ... or the first timestamp delta is
@@ -266,10 +236,11 @@ def validate_records(data: Buffer, count: int) -> int | None:
     return max_raw_delta >> 1 if is_regular else None
 
 
-class _RecordCursor:
+class RecordCursor:
     """Validate a batch's records one at a time and expose the fields of the current one as numbers.
 
-    The record is `data[start:end]`. A null key or value has -1 as its start.
+    The record is `data[start:end]`. A null key or value has -1 as its start. Once this class is compiled, only the
+    modules of the C extension can use it.
     """
 
     __slots__ = (
@@ -380,7 +351,7 @@ class _RecordCursor:
 
 def summarize_records(data: bytes, header: BatchHeader) -> RecordSummary:
     """Validate the decompressed records of a batch without creating objects for them. Raises InvalidRecord."""
-    cursor = _RecordCursor(data, header.count)
+    cursor = RecordCursor(data, header.count)
     min_delta = max_delta = null_keys = largest = 0
     is_consecutive = True
     while cursor.advance():
@@ -412,7 +383,7 @@ def decode_records(
     base_offset = header.base_offset
     base_timestamp = header.base_timestamp
     append_time = header.max_timestamp if header.is_log_append_time else None
-    cursor = _RecordCursor(data, header.count)
+    cursor = RecordCursor(data, header.count)
     while cursor.advance():
         fields = (
             base_offset + cursor.offset_delta,
@@ -462,29 +433,29 @@ class RawRecords:
 
     def __init__(self, data: bytes, header: BatchHeader) -> None:
         self._base_offset = header.base_offset
-        self._cursor = _RecordCursor(data, header.count)
+        self._cursor = RecordCursor(data, header.count)
 
     def __iter__(self) -> RawRecords:
         return self
 
     def __next__(self) -> RawRecord:
-        if not self._cursor.advance():
+        return self._read()
+
+    def _read(self) -> RawRecord:
+        cursor = self._cursor
+        if not cursor.advance():
             raise StopIteration
-        return _raw_record(self._cursor, self._base_offset + self._cursor.offset_delta, self._cursor.key())
-
-
-def _raw_record(cursor: _RecordCursor, offset: int, key: bytes | None) -> RawRecord:
-    is_tombstone = cursor.value_start < 0
-    fields = (
-        cursor.start,
-        cursor.after_timestamp,
-        cursor.end,
-        cursor.timestamp_delta,
-        offset,
-        key,
-        is_tombstone,
-    )
-    return _new_tuple(RawRecord, fields)
+        is_tombstone = cursor.value_start < 0
+        fields = (
+            cursor.start,
+            cursor.after_timestamp,
+            cursor.end,
+            cursor.timestamp_delta,
+            self._base_offset + cursor.offset_delta,
+            cursor.key(),
+            is_tombstone,
+        )
+        return _new_tuple(RawRecord, fields)
 
 
 def find_by_timestamp(
@@ -502,7 +473,7 @@ def find_by_timestamp(
     base_timestamp = header.base_timestamp
     append_time = header.max_timestamp if header.is_log_append_time else None
     latest = None
-    cursor = _RecordCursor(data, header.count)
+    cursor = RecordCursor(data, header.count)
     while cursor.advance():
         record_time = base_timestamp + cursor.timestamp_delta if append_time is None else append_time
         offset = base_offset + cursor.offset_delta
@@ -514,219 +485,3 @@ def find_by_timestamp(
         elif latest is None or record_time > latest.timestamp:
             latest = _new_tuple(RecordPosition, (record_time, offset))
     return latest
-
-
-class _KeyShard:
-    """A hash table from key to offset, with the probe sequence of Python's dict and no Python object per key.
-
-    An entry is three consecutive numbers in `entries`, so that it usually costs one cache miss: the offset, the key's
-    hash, and the key's end. A slot holds the index of an entry, or 0 if it is free. The number of slots is a power of two,
-    and at least half are free, so every search ends.
-
-    Keys are stored in pages, because large growing arrays fragment the heap. `keys` is the last page. A key's end is its
-    page number times `_PAGE_SPAN`, plus a position in that page. It starts after the previous key of its page.
-    """
-
-    __slots__ = ("entries", "free_slot", "keys", "mask", "pages", "slots")
-
-    def __init__(self) -> None:
-        self.slots = array("I", [0, 0])
-        self.mask = 1
-        self.free_slot = 0
-        self.keys = bytearray()
-        self.pages: list[bytes | bytearray] = [self.keys]
-        self.entries = array("q", [-1, 0, 0])  # The first entry stands for a missing key.
-
-    def find(self, key: bytes, key_hash: int) -> int:
-        """Return the index of the key's entry. If it has none, return 0 and set `free_slot`."""
-        entries = self.entries
-        slot = key_hash & self.mask
-        perturb = key_hash
-        while entry := self.slots[slot]:
-            entry_hash = entries[entry + _HASH]
-            if entry_hash == key_hash:
-                previous_end = entries[entry - _ENTRY_LENGTH + _KEY_END]
-                end = entries[entry + _KEY_END]
-                page = end // _PAGE_SPAN
-                start = previous_end % _PAGE_SPAN if previous_end // _PAGE_SPAN == page else 0
-                if end % _PAGE_SPAN - start == len(key) and self.pages[page].startswith(key, start):
-                    return entry
-            perturb >>= 5
-            slot = (5 * slot + perturb + 1) & self.mask
-        self.free_slot = slot
-        return 0
-
-    def insert(self, key: bytes, key_hash: int, offset: int) -> None:
-        """Add the key that the last `find` has missed."""
-        entry = len(self.entries)
-        self.keys += key
-        page = len(self.pages) - 1
-        self.entries.fromlist([offset, key_hash, page * _PAGE_SPAN + len(self.keys)])
-        if len(self.keys) >= _PAGE_BYTES:
-            self.pages.insert(page, bytes(self.keys))
-            self.keys.clear()
-        self.slots[self.free_slot] = entry
-        count = entry // _ENTRY_LENGTH
-        if 2 * count > self.mask:
-            self._grow_slots()
-
-    def _grow_slots(self) -> None:
-        slots = array("I", [0]) * (2 * len(self.slots))
-        mask = len(slots) - 1
-        entries = self.entries
-        for number in range(1, len(entries) // _ENTRY_LENGTH):
-            entry = number * _ENTRY_LENGTH
-            perturb = entries[entry + _HASH]
-            slot = perturb & mask
-            while slots[slot]:
-                perturb >>= 5
-                slot = (5 * slot + perturb + 1) & mask
-            slots[slot] = entry
-            if not number % _KEYS_PER_YIELD:
-                yield_gil()
-        self.slots = slots
-        self.mask = mask
-
-
-class KeyOffsets:
-    """The last offset of each record key, for log compaction. Keys are stored and compared in full.
-
-    The keys are sharded by hash, because growing or freeing one large array would block all threads.
-
-    Attributes:
-        count: The number of keys.
-        size: An estimate of their memory, in bytes.
-    """
-
-    def __init__(self) -> None:
-        self._shards = [_KeyShard() for _ in range(_SHARDS)]
-        self.count = 0
-        self.size = 0
-
-    def add_records(self, data: bytes, header: BatchHeader, from_offset: int) -> None:
-        """Add the decompressed records of a batch whose offsets are at least `from_offset`. Raises InvalidRecord."""
-        self._add(_RecordCursor(data, header.count), header.base_offset, from_offset)
-
-    def _add(self, cursor: _RecordCursor, base_offset: int, from_offset: int) -> None:
-        while cursor.advance():
-            key = cursor.key()
-            offset = base_offset + cursor.offset_delta
-            if key is None or offset < from_offset:
-                continue
-            key_hash = hash(key) & _HASH_MASK
-            shard = self._shards[key_hash % _SHARDS]
-            entry = shard.find(key, key_hash)
-            if entry:
-                shard.entries[entry] = offset
-            else:
-                shard.insert(key, key_hash, offset)
-                self.count += 1
-                self.size += len(key) + KEY_OVERHEAD_BYTES
-
-    def get(self, key: bytes) -> int:
-        """Return the last offset of `key`, or -1."""
-        key_hash = hash(key) & _HASH_MASK
-        shard = self._shards[key_hash % _SHARDS]
-        return shard.entries[shard.find(key, key_hash)]
-
-    def latest_records(self, data: bytes, header: BatchHeader) -> list[RawRecord]:
-        """Return the records of a batch that have a key, unless it has a higher offset here. Raises InvalidRecord."""
-        latest = []
-        base_offset = header.base_offset
-        cursor = _RecordCursor(data, header.count)
-        while cursor.advance():
-            key = cursor.key()
-            offset = base_offset + cursor.offset_delta
-            if key is not None and self.get(key) <= offset:
-                latest.append(_raw_record(cursor, offset, key))
-        return latest
-
-    def _supersedes_all(self, cursor: _RecordCursor, base_offset: int) -> bool:
-        while cursor.advance():
-            key = cursor.key()
-            if key is None or self.get(key) <= base_offset + cursor.offset_delta:
-                return False
-        return True
-
-    def free(self) -> None:
-        """Free the memory one shard at a time. The object cannot be used afterwards."""
-        while self._shards:
-            self._shards.pop()
-            yield_gil()
-
-
-def is_small_batch(size: int, attributes: int) -> bool:
-    """Return whether a batch suits `SmallBatches`: it is short, uncompressed, and not part of a transaction."""
-    return HEADER_SIZE < size <= _MAX_SMALL_BATCH_BYTES and not attributes & _SPECIAL_ATTRIBUTES
-
-
-class SmallBatches:
-    """Advance over consecutive small batches for compaction, without creating headers for them.
-
-    This is only a shortcut. It stops before any batch that is not small, is empty or corrupt, or has offsets outside
-    `range(next_offset, end_offset)`, and leaves that batch to the caller. It also stops before the last batch of `chunk`,
-    and after `_YIELD_INTERVAL_BYTES`.
-
-    Attributes:
-        position: The start in `chunk` of the first batch that was not processed.
-        next_offset: The offset after the last batch that was processed.
-    """
-
-    def __init__(self, chunk: bytes, position: int, next_offset: int, end_offset: int) -> None:
-        self.position = position
-        self.next_offset = next_offset
-        self._chunk = chunk
-        self._end_offset = end_offset
-        self._limit = min(len(chunk), position + _YIELD_INTERVAL_BYTES)
-        self._crc32c = library_crc32c()
-
-    def add_keys(self, keys: KeyOffsets, from_offset: int, max_size: int) -> None:
-        """Add the records of the batches to `keys`, until its size exceeds `max_size`."""
-        try:
-            while keys.size <= max_size and self._read():
-                keys._add(self._records, self._base_offset, from_offset)
-                self._advance()
-        except InvalidRecord:
-            return
-
-    def skip_superseded(self, keys: KeyOffsets, end_offset: int, last_offsets: Mapping[int, int]) -> None:
-        """Skip the batches below `end_offset` in which every record's key has a higher offset in `keys`.
-
-        Stop at the last batch of a producer. `last_offsets` has the last offset of each, by producer ID.
-        """
-        try:
-            while self._read() and self._last_offset < end_offset:
-                is_last_of_producer = last_offsets.get(self._producer_id) == self._last_offset
-                if is_last_of_producer or not keys._supersedes_all(self._records, self._base_offset):
-                    return
-                self._advance()
-        except InvalidRecord:
-            return
-
-    def _read(self) -> bool:
-        """Read and verify the batch at `position`. Return False if it must be left to the caller."""
-        chunk = self._chunk
-        records_start = self.position + HEADER_SIZE
-        if records_start >= self._limit:
-            return False
-        fields = _unpack_batch_fields(chunk, self.position)
-        base_offset, length, magic, crc, attributes, last_delta, producer_id, count = fields
-        size = LOG_OVERHEAD + length
-        end = self.position + size
-        if magic != MAGIC_V2 or count <= 0 or end >= self._limit or not is_small_batch(size, attributes):
-            return False
-        last_offset = base_offset + last_delta
-        if not self.next_offset <= base_offset <= last_offset < self._end_offset:
-            return False
-        if self._crc32c(chunk[self.position + ATTRIBUTES_OFFSET : end], 0) != crc:
-            return False
-        self._records = _RecordCursor(chunk[records_start:end], count)
-        self._base_offset = base_offset
-        self._last_offset = last_offset
-        self._producer_id = producer_id
-        self._end = end
-        return True
-
-    def _advance(self) -> None:
-        self.position = self._end
-        self.next_offset = self._last_offset + 1

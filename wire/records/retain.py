@@ -15,6 +15,7 @@ sets the base timestamp to that of the first retained record.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
 
 from wire.records import batch as batches
 from wire.records.batch import (
@@ -27,10 +28,28 @@ from wire.records.batch import (
     Codec,
 )
 from wire.records.compression import compress_pieces
-from wire.records.parsing import RawRecord
+from wire.records.parsing import RawRecord, RawRecords
 from wire.records.record import write_varint
 
 MAX_TIMESTAMP = (1 << 63) - 1
+
+
+class KeptRecords(NamedTuple):
+    """The records to retain. Each span is the start and the end of one or more of them in the decompressed records."""
+
+    spans: list[tuple[int, int]]
+    total: int  # the number of records
+    max_timestamp_delta: int  # 0 if there are none
+    has_tombstones: bool
+
+    @classmethod
+    def of(cls, records: Sequence[RawRecord]) -> KeptRecords:
+        return cls(
+            spans=[(record.start, record.end) for record in records],
+            total=len(records),
+            max_timestamp_delta=max((record.timestamp_delta for record in records), default=0),
+            has_tombstones=any(record.is_tombstone for record in records),
+        )
 
 
 def retain_records(
@@ -43,38 +62,46 @@ def retain_records(
         kept: The records to retain, at least one.
         delete_horizon_ms: The time from which its tombstones may be removed. None keeps the current horizon, if any.
     """
-    return retain_slices(header, [data], [kept], delete_horizon_ms)
+    return retain_slices(header, [data], [KeptRecords.of(kept)], delete_horizon_ms)
 
 
 def retain_slices(
     header: BatchHeader,
     slices: Iterable[bytes],
-    kept: Sequence[Sequence[RawRecord]],
+    kept: Sequence[KeptRecords],
     delete_horizon_ms: int | None = None,
 ) -> bytes:
     """Like `retain_records`, for a batch that is read in slices (slices.py). `kept` has the records to retain of each."""
-    old_base = header.base_timestamp
-    max_timestamp = old_base + max(record.timestamp_delta for records in kept for record in records)
-    header = header._replace(count=sum(map(len, kept)))
+    base_timestamp = header.base_timestamp
+    max_timestamp = header.max_timestamp
+    attributes = header.attributes
     if not header.is_log_append_time:
-        header = header._replace(max_timestamp=max_timestamp)
+        max_timestamp = base_timestamp + max([each.max_timestamp_delta for each in kept if each.total])
     if delete_horizon_ms is not None:
-        base = min(delete_horizon_ms, MAX_TIMESTAMP)
-        header = header._replace(base_timestamp=base, attributes=header.attributes | DELETE_HORIZON_BIT)
+        base_timestamp = min(delete_horizon_ms, MAX_TIMESTAMP)
+        attributes |= DELETE_HORIZON_BIT
 
     def bodies() -> Iterator[bytes]:
         for data, records in zip(slices, kept, strict=True):
-            if delete_horizon_ms is None:
-                yield b"".join([data[record.start : record.end] for record in records])
-            else:
-                yield _shift_timestamps(data, records, old_base - header.base_timestamp)
+            body = b"".join([data[start:end] for start, end in records.spans])
+            if delete_horizon_ms is not None:
+                raw_records = RawRecords(body, header._replace(count=records.total))
+                body = _shift_timestamps(body, raw_records, header.base_timestamp - base_timestamp)
+            yield body
 
-    compressed = b"".join(compress_pieces(header.codec, bodies()))
-    header = header._replace(batch_length=HEADER_SIZE - LOG_OVERHEAD + len(compressed))
-    return batches.pack_header(header, [compressed]) + compressed
+    is_compressed = attributes & CODEC_MASK
+    stored = b"".join(compress_pieces(header.codec, bodies()) if is_compressed else bodies())
+    new_header = header._replace(
+        batch_length=HEADER_SIZE - LOG_OVERHEAD + len(stored),
+        attributes=attributes,
+        base_timestamp=base_timestamp,
+        max_timestamp=max_timestamp,
+        count=sum([each.total for each in kept]),
+    )
+    return batches.pack_header(new_header, [stored]) + stored
 
 
-def _shift_timestamps(data: bytes, kept: Sequence[RawRecord], shift: int) -> bytes:
+def _shift_timestamps(data: bytes, kept: Iterable[RawRecord], shift: int) -> bytes:
     """Encode the records again with `shift` ms added to their timestamp deltas."""
     out = bytearray()
     for record in kept:

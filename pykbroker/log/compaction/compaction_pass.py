@@ -8,6 +8,8 @@ files with its own suffix. `Log.replace_segments` checks that the old segments a
     job.build_offset_map()
     while (cleaned := job.write_next()):
         log.replace_segments(cleaned, token)     on the log's thread
+    summary = job.finish()
+    sync_swaps(files, task)
 
 decisions.py decides what to keep, and segment_swap.py describes the file names.
 """
@@ -54,7 +56,7 @@ from wire.records.batch import (
     InvalidRecord,
     read_header,
 )
-from wire.records.parsing import SmallBatches, is_small_batch
+from wire.records.key_offsets import SmallBatches, is_small_batch
 from wire.records.retain import empty_batch
 
 PACE_BYTES = 64 * 1024  # bytes read or written between calls of `pace`
@@ -73,6 +75,9 @@ class DamagedSegmentError(UncleanableError):
         super().__init__(message)
         self.offset = offset
 
+    def __reduce__(self) -> tuple[type[DamagedSegmentError], tuple[str, int]]:
+        return DamagedSegmentError, (str(self), self.offset)
+
 
 class PassInput(NamedTuple):
     """What a pass knows about its log. `BatchFilter` describes the producers' fields and `all_in_sync`."""
@@ -89,6 +94,15 @@ class PassInput(NamedTuple):
     budget: int  # bytes for the offset map
     now_ms: int
     all_in_sync: bool
+
+
+class PassSummary(NamedTuple):
+    """The result of a complete pass."""
+
+    end_offset: int  # The log is clean below this offset.
+    keys: int
+    bytes_read: int
+    bytes_written: int
 
 
 def sync_swaps(files: Files, task: PassInput) -> None:
@@ -167,7 +181,6 @@ class CompactionJob:
                 continue
             self._transactions.restore(saved)
             return self._write(source, unchanged_bytes)
-        self._map.keys.free()
         return None
 
     def _begin(self) -> BatchFilter:
@@ -298,6 +311,12 @@ class CompactionJob:
                 file.fsync()
             finally:
                 file.close()
+
+    def finish(self) -> PassSummary:
+        """Return the result, and free the offset map, which would take milliseconds on the event loop."""
+        self._batch_filter = None
+        self._map = OffsetMap(self.end_offset, 0)
+        return PassSummary(self.end_offset, self.keys, self.bytes_read, self.bytes_written)
 
     # Reading
 

@@ -34,22 +34,20 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from operator import attrgetter
 from typing import NamedTuple
 
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.log.segments.index import MAX_RELATIVE_OFFSET
 from wire.records.batch import CODEC_MASK, CONTROL_BIT, DELETE_HORIZON_BIT, HEADER_SIZE, BatchHeader, Buffer
 from wire.records.compression import MAX_LIMIT
-from wire.records.parsing import KeyOffsets, RawRecords, SmallBatches
+from wire.records.key_offsets import KeyOffsets, SmallBatches
+from wire.records.parsing import RawRecords
 from wire.records.record import check_record_count, decompress_records
 from wire.records.retain import empty_batch, retain_records, retain_slices
 from wire.records.slices import RecordSlices
 
 MAX_MERGED_SEGMENTS = 50
 """The most segments that are merged into one. The event loop renames three files of each without yielding."""
-
-_is_tombstone = attrgetter("is_tombstone")
 
 
 class UncleanableError(Exception):
@@ -210,15 +208,12 @@ class BatchFilter:
         kept = []
         count = 0
         has_tombstones = False
+        keeps_tombstones = not self._is_expired(header)
         for data, slice_header in slices:
-            records = self.keys.latest_records(data, slice_header)
-            if records and any(map(_is_tombstone, records)):
-                if self._is_expired(header):
-                    records = [record for record in records if not record.is_tombstone]
-                else:
-                    has_tombstones = True
+            records = self.keys.latest_records(data, slice_header, keeps_tombstones)
             kept.append(records)
-            count += len(records)
+            count += records.total
+            has_tombstones |= records.has_tombstones
         if not count:
             return empty_batch(header) if self._is_last_of_producer(header) else None
         needs_horizon = has_tombstones and not header.attributes & DELETE_HORIZON_BIT

@@ -1,9 +1,9 @@
 """The log cleaner, which schedules and runs compaction passes. Kafka counterparts: LogCleaner and LogCleanerManager.
 
 One task starts a pass for each compacted log that is due, the dirtiest first, and at most log.cleaner.threads at a
-time. When nothing is due, it sleeps for log.cleaner.backoff.ms. A worker thread builds the offset map and writes the
-new segments (log/compaction/compaction_pass.py). Each is swapped in on the event loop, which takes a few renames, so every
-append and read sees either the old segments or the new one.
+time. When nothing is due, it sleeps for log.cleaner.backoff.ms. A worker thread or a child process (cleaner/) builds the
+offset map and writes the new segments. Each is swapped in on the event loop, which takes a few renames, so every append and
+read sees either the old segments or the new one.
 
 A pass ends early if the broker shuts down, the partition is closed, a log directory move begins, or the log is truncated or
 loses its segments. It keeps the segments that it has finished. After a disk error it is retried later, whereas a corrupt
@@ -22,7 +22,6 @@ from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.errors import StartError
 from pykbroker.log.compaction.compaction_pass import (
-    CompactionJob,
     DamagedSegmentError,
     remove_pass_files,
     sync_swaps,
@@ -31,18 +30,19 @@ from pykbroker.log.compaction.decisions import CompactionPlan, UncleanableError
 from pykbroker.log.compaction.planning import plan_for_log, prepare_pass
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.fencing import LogToken
+from pykbroker.log.segments.segment_swap import CleanedSegment
 from pykbroker.machine.clock import Clock, ClockJumpDetector
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
+from pykbroker.server.upkeep.cleaner.in_child import ChildFailed, is_worth_a_child, run_in_child
+from pykbroker.server.upkeep.cleaner.in_thread import run_in_thread
+from pykbroker.server.upkeep.cleaner.running_pass import RunningPass
 from pykbroker.server.upkeep.file_deleter import FileDeleter
 from pykbroker.server.upkeep.pauses import interval_seconds
 from zk.disk_reserve import OUT_OF_SPACE
 
 logger = get_logger(__name__)
-
-MIN_WAIT_MS = 0.01  # shorter waits are skipped
-MAX_WAIT_MS = 100  # a throttled thread checks this often whether it was cancelled
 
 SCAN_BATCH_SIZE = 200  # logs between yields, which take 1-2 ms
 
@@ -58,6 +58,7 @@ class LogCleaner:
     """Compacts the logs of this broker.
 
     `partitions`, `config` and `image` return current values. A follower knows the ISR only from the metadata image.
+    With the `package_stamp` of this process, large passes run in child processes.
     """
 
     def __init__(
@@ -70,7 +71,10 @@ class LogCleaner:
         deleter: FileDeleter,
         jumps: ClockJumpDetector | None = None,
         image: Callable[[], ClusterImage] = ClusterImage,
+        package_stamp: str | None = None,
     ) -> None:
+        self._package_stamp = package_stamp
+        self._has_child_failed = False  # in the last large pass
         self._image = image
         self._deleter = deleter
         self._log_dirs = log_dirs
@@ -152,7 +156,8 @@ class LogCleaner:
         """Return whether a pass may start or continue. This can be called from any thread."""
         # A move could copy a record, and then miss the tombstone or marker that the pass removes.
         is_moving = (partition.topic, partition.index) in self._log_dirs.moves
-        return token.is_current and not partition.closed and not is_moving
+        is_wanted = partition.settings.is_compacted and not partition.closed
+        return token.is_current and is_wanted and not is_moving
 
     def _check_aborted(self, partition: Partition, token: LogToken) -> None:
         if not self._may_clean(partition, token):
@@ -175,6 +180,12 @@ class LogCleaner:
             )
             logger.error("Failed to compact %s, will retry: %s%s", partition, error, hint)
 
+    def _log_child_failure(self, partition: Partition, error: ChildFailed) -> None:
+        """Log only the first of consecutive failures, because each large pass tries a child again."""
+        if not self._has_child_failed:
+            self._has_child_failed = True
+            logger.warning("Compacting %s in a thread, which is slower: %s", partition, error)
+
     def _report(self, partition: Partition, error: Exception) -> None:
         if isinstance(error, OSError):
             self._log_failure(partition, error)
@@ -191,7 +202,11 @@ class LogCleaner:
     ) -> None:
         first_offset = partition.log.segments.first_offset
         try:
-            await self._run_pass(nursery, partition, plan, token)
+            try:
+                await self._run_pass(nursery, partition, plan, token, self._package_stamp)
+            except ChildFailed as error:
+                self._log_child_failure(partition, error)
+                await self._run_pass(nursery, partition, plan, token, package_stamp=None)
         except CleaningAborted:
             return
         except Exception as error:
@@ -208,14 +223,54 @@ class LogCleaner:
             self._pass_ended.set()
 
     async def _run_pass(
-        self, nursery: trio.Nursery, partition: Partition, plan: CompactionPlan, token: LogToken
+        self,
+        nursery: trio.Nursery,
+        partition: Partition,
+        plan: CompactionPlan,
+        token: LogToken,
+        package_stamp: str | None,
     ) -> None:
         log = partition.log
-        check_aborted = partial(self._check_aborted, partition, token)
         if log.recovery_point < log.log_end_offset:
             # Otherwise a crash could lose a record or its commit marker after compaction has removed its predecessor.
             await partition.flush()
-        check_aborted()
+        self._check_aborted(partition, token)
+        running = self._prepare(nursery, partition, plan, token)
+        try:
+            if package_stamp is not None and is_worth_a_child(running.task):
+                summary = await run_in_child(running, package_stamp, self._threads)
+                self._has_child_failed = False
+            else:
+                summary = await run_in_thread(running, log.files, self._threads)
+        except BaseException:
+            await partition.run_in_thread(partial(remove_pass_files, log.files, running.task))
+            raise
+        await self._threads.run(sync_swaps, log.files, running.task)
+        self._check_aborted(partition, token)
+        log.cleaned_upto = summary.end_offset
+        logger.info(
+            "Compacted %s up to offset %d: %d keys, %d bytes read, %d bytes written",
+            partition,
+            summary.end_offset,
+            summary.keys,
+            summary.bytes_read,
+            summary.bytes_written,
+        )
+
+    def _prepare(
+        self, nursery: trio.Nursery, partition: Partition, plan: CompactionPlan, token: LogToken
+    ) -> RunningPass:
+        log = partition.log
+
+        def swap_in(cleaned: CleanedSegment) -> None:
+            self._check_aborted(partition, token)
+            obsolete = log.replace_segments(cleaned, token)
+            if obsolete is None:
+                raise CleaningAborted
+            nursery.start_soon(
+                self._deleter.delete_later, log.files, obsolete, log.settings.file_delete_delay_ms
+            )
+
         config = self._config()
         threads = max(1, config.integer("log.cleaner.threads"))
         bytes_per_second = config.number("log.cleaner.io.max.bytes.per.second") / threads
@@ -228,54 +283,4 @@ class LogCleaner:
             unique=self._clock.random_bytes(8),
             all_in_sync=state is None or len(state.isr) == len(state.replicas),
         )
-        job = CompactionJob(log.files, task, CleanerThrottler(check_aborted, bytes_per_second, self._threads))
-        try:
-            await self._threads.run(job.build_offset_map)
-            while (cleaned := await self._threads.run(job.write_next)) is not None:
-                check_aborted()
-                obsolete = log.replace_segments(cleaned, token)
-                if obsolete is None:
-                    raise CleaningAborted
-                nursery.start_soon(
-                    self._deleter.delete_later, log.files, obsolete, log.settings.file_delete_delay_ms
-                )
-        except BaseException:
-            await partition.run_in_thread(partial(remove_pass_files, log.files, task))
-            raise
-        await self._threads.run(sync_swaps, log.files, task)
-        check_aborted()
-        log.cleaned_upto = job.end_offset
-        logger.info(
-            "Compacted %s up to offset %d: %d keys, %d bytes read, %d bytes written",
-            partition,
-            job.end_offset,
-            job.keys,
-            job.bytes_read,
-            job.bytes_written,
-        )
-
-
-class CleanerThrottler:
-    """Throttles a pass from its worker thread, and aborts it if it was cancelled or `check_aborted` raises.
-
-    `bytes_per_second` is this pass's share of log.cleaner.io.max.bytes.per.second.
-    """
-
-    def __init__(self, check_aborted: Callable[[], None], bytes_per_second: float, threads: Threads) -> None:
-        self._check_log = check_aborted
-        self._bytes_per_ms = bytes_per_second / 1000
-        self._threads = threads
-
-    def __call__(self, count: int) -> None:
-        self._threads.share_gil()
-        self._check_aborted()
-        wait_ms = count / self._bytes_per_ms
-        while wait_ms > MIN_WAIT_MS:
-            step_ms = min(wait_ms, MAX_WAIT_MS)
-            self._threads.pause(step_ms / 1000)
-            wait_ms -= step_ms
-            self._check_aborted()
-
-    def _check_aborted(self) -> None:
-        self._threads.pause(0)  # raises if the pass was cancelled
-        self._check_log()
+        return RunningPass(task, bytes_per_second, partial(self._check_aborted, partition, token), swap_in)

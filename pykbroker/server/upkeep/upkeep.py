@@ -53,7 +53,9 @@ class Upkeep:
         threads: Threads,
         server_time: ServerTime | None = None,
         image: Callable[[], ClusterImage] = ClusterImage,
+        package_stamp: str | None = None,
     ) -> None:
+        self._package_stamp = package_stamp
         self._image = image
         self._replicas = replicas
         self._log_dirs = log_dirs
@@ -208,4 +210,5 @@ class Upkeep:
             self._deleter,
             self._jumps,
             self._image,
+            self._package_stamp,
         ).run()

@@ -39,7 +39,7 @@ def install_dummy_extension() -> None:
     )
     built.parent.mkdir()
     built.write_bytes(b"not a shared library")
-    compiling.install_extension(built)
+    compiling.install_extension(built.parent)
 
 
 @pytest.mark.usefixtures("has_compiler")

@@ -1,4 +1,4 @@
-"""Differential fuzzing of wire/records/parsing.py: the C extension against the same source as plain Python.
+"""Differential fuzzing of wire/records: the C extension against the same source as plain Python.
 
     python -m tests.programs.fuzzing.extension --cases 100000 --seed 7
     python -m tests.programs.fuzzing.extension --sanitize     # with ASan and UBSan (Linux, GCC)
@@ -19,11 +19,12 @@ from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
 from random import Random
 from tempfile import TemporaryDirectory
-from types import ModuleType
+from types import ModuleType, SimpleNamespace
+from unittest.mock import patch
 
 from pykbroker.installation import compiling
 from tests.support.wire.frame_mutations import mutate_frame
-from wire.records import parsing
+from wire.records import key_offsets, parsing
 from wire.records.batch import (
     HEADER_SIZE,
     LOG_OVERHEAD,
@@ -32,6 +33,7 @@ from wire.records.batch import (
     InvalidRecord,
     pack_header,
 )
+from wire.records.retain import KeptRecords
 
 SANITIZER_FLAGS = ("-O1", "-g", "-fsanitize=address,undefined", "-fno-sanitize-recover=all")
 RAW_EDGES = [
@@ -43,17 +45,27 @@ LARGE_SIZES = (8191, 8192, 40_000)
 COMPACTION_INTERVAL = 5  # Creating the key maps takes longer than the rest of a case.
 
 
-def load(path: Path) -> ModuleType:
-    """Import parsing.py or an extension from `path`, whichever of them the package itself uses."""
-    spec = spec_from_file_location("fuzzed.parsing", path)
-    assert spec is not None
-    assert spec.loader is not None
-    module = module_from_spec(spec)
-    spec.loader.exec_module(module)
-    return module
+def combined(parser: ModuleType, key_map: ModuleType) -> SimpleNamespace:
+    """Return the names of both modules of the extension."""
+    return SimpleNamespace(**vars(key_map) | vars(parser), key_offsets=key_map)
 
 
-PLAIN = load(compiling.PACKAGE / "parsing.py")
+def load(directory: Path, pattern: str) -> SimpleNamespace:
+    """Import the sources or an extension from `directory`, whichever of them the package itself uses."""
+    modules = []
+    with patch.dict(sys.modules):
+        for name in ("parsing", "key_offsets"):
+            (path,) = directory.glob(name + pattern)
+            spec = spec_from_file_location(f"wire.records.{name}", path)
+            module = module_from_spec(spec)
+            sys.modules[spec.name] = module
+            spec.loader.exec_module(module)
+            modules.append(module)
+    return combined(*modules)
+
+
+PLAIN = load(compiling.PACKAGE, ".py")
+INSTALLED = combined(parsing, key_offsets)
 
 
 def random_records(rng: Random) -> tuple[bytes, int]:
@@ -103,7 +115,7 @@ def random_chunk(rng: Random, data: bytes, header: BatchHeader) -> bytes:
     return mutate_frame(chunk, rng, [chunk]) if rng.random() < 0.2 else chunk
 
 
-def small_batches(module: ModuleType, chunk: bytes) -> object:
+def small_batches(module: SimpleNamespace, chunk: bytes) -> object:
     """Return how far both loops over small batches advance."""
     keys = module.KeyOffsets()
     added = module.SmallBatches(chunk, 0, 0, 2**62)
@@ -120,8 +132,12 @@ def outcome(function: Callable[[], object]) -> object:
         return str(error)
 
 
-def compacted(module: ModuleType, data: bytes, header: BatchHeader) -> object:
-    """Return the size of the records' key map, and the records that it keeps. A dict must agree with both."""
+def with_bytes(kept: KeptRecords, data: bytes) -> object:
+    return kept._replace(spans=b"".join(data[start:end] for start, end in kept.spans))
+
+
+def compacted(module: SimpleNamespace, data: bytes, header: BatchHeader) -> object:
+    """Return the records that their own key map keeps. A dict must agree with the map."""
     keys = module.KeyOffsets()
     try:
         keys.add_records(data, header, 1)
@@ -130,21 +146,29 @@ def compacted(module: ModuleType, data: bytes, header: BatchHeader) -> object:
     records = [record for record in module.RawRecords(data, header) if record.key is not None]
     offsets = {record.key: record.offset for record in records if record.offset >= 1}
     latest = [record for record in records if offsets.get(record.key, -1) <= record.offset]
-    found = keys.count, keys.size, keys.latest_records(data, header)
+    case = f"records {data.hex()} with {header}"
     size = sum(len(key) + module.KEY_OVERHEAD_BYTES for key in offsets)
-    assert found == (len(offsets), size, latest), f"records {data.hex()} with {header}"
+    assert (keys.count, keys.size) == (len(offsets), size), case
+    found = []
+    for keeps_tombstones in (True, False):
+        kept = keys.latest_records(data, header, keeps_tombstones)
+        expected = KeptRecords.of([each for each in latest if keeps_tombstones or not each.is_tombstone])
+        assert with_bytes(kept, data) == with_bytes(expected, data), case
+        found.append(kept)
     return found
 
 
-def compaction_outcomes(module: ModuleType, data: bytes, header: BatchHeader, chunk: bytes) -> list[object]:
+def compaction_outcomes(
+    module: SimpleNamespace, data: bytes, header: BatchHeader, chunk: bytes
+) -> list[object]:
     return [
         outcome(lambda: compacted(module, data, header)),
-        outcome(lambda: module.KeyOffsets().latest_records(data, header)),
+        outcome(lambda: module.KeyOffsets().latest_records(data, header, True)),
         small_batches(module, chunk),
     ]
 
 
-def outcomes(module: ModuleType, data: bytes, header: BatchHeader, time_ms: int) -> dict[str, object]:
+def outcomes(module: SimpleNamespace, data: bytes, header: BatchHeader, time_ms: int) -> dict[str, object]:
     decoded: list[object] = []
     exact = array("B", data)  # A trailing NUL would hide an overread from AddressSanitizer.
     return {
@@ -157,7 +181,7 @@ def outcomes(module: ModuleType, data: bytes, header: BatchHeader, time_ms: int)
     }
 
 
-def fuzz(module: ModuleType, seed: int, cases: int) -> int:
+def fuzz(module: SimpleNamespace, seed: int, cases: int) -> int:
     """Compare `module` with plain Python, and the two parsers with each other. Return how many cases were well-formed."""
     rng = Random(seed)
     valid = 0
@@ -209,11 +233,13 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--cases", type=int, default=20_000)
     parser.add_argument("--sanitize", action="store_true", help="build the extension with sanitizers first")
-    parser.add_argument("--extension", type=Path, help="fuzz this file instead of the installed extension")
+    parser.add_argument(
+        "--extension", type=Path, help="fuzz this directory instead of the installed extension"
+    )
     arguments = parser.parse_args()
     if arguments.sanitize:
         return run_sanitized(arguments.seed, arguments.cases)
-    module = parsing if arguments.extension is None else load(arguments.extension)
+    module = INSTALLED if arguments.extension is None else load(arguments.extension, ".*so")
     if not module.IS_COMPILED:
         parser.error("there is no C extension to compare; run `pykbroker compile`")
     valid = fuzz(module, arguments.seed, arguments.cases)

@@ -28,8 +28,8 @@ from tests.support.log.compacting import compact
 from tests.support.log.log_contents import key_values
 from tests.support.seeds import seeded_random
 from wire.records.batch import iterate_batches, read_header
+from wire.records.key_offsets import KEY_OVERHEAD_BYTES, KeyOffsets
 from wire.records.markers import EndMarker, build_marker
-from wire.records.parsing import KEY_OVERHEAD_BYTES, KeyOffsets
 from wire.records.record import Record, build_batch
 from wire.records.retain import empty_batch
 

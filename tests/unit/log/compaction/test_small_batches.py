@@ -13,8 +13,8 @@ from pykbroker.log.log import Log
 from tests.support.log.compacting import compact
 from tests.support.seeds import seeded_random
 from wire.records.batch import HEADER_SIZE, TRANSACTIONAL_BIT, Codec, pack_header, read_header
+from wire.records.key_offsets import KeyOffsets, SmallBatches
 from wire.records.markers import EndMarker, build_marker
-from wire.records.parsing import KeyOffsets, SmallBatches
 from wire.records.record import Record, build_batch
 
 SETTINGS = {"cleanup_policy": ("compact",), "min_cleanable_dirty_ratio": 0.0, "delete_retention_ms": 1}

@@ -10,7 +10,7 @@ from contextlib import suppress
 
 import pytest
 
-from tests.programs.fuzzing.extension import fuzz
+from tests.programs.fuzzing.extension import INSTALLED, fuzz
 from wire.records import parsing
 from wire.records.batch import HEADER_SIZE, BatchHeader, InvalidRecord, read_header
 from wire.records.record import Record, build_batch
@@ -20,7 +20,7 @@ ONE_RECORD = read_header(build_batch([Record(0, 0, None, None)]))
 
 @pytest.mark.slower
 def test_extension_and_plain_python_agree_on_hostile_records() -> None:
-    assert 300 < fuzz(parsing, seed=1, cases=1500) < 1200
+    assert 300 < fuzz(INSTALLED, seed=1, cases=1500) < 1200
 
 
 @pytest.mark.parametrize("huge", [b"\xfe\xff\xff\xff\x7f", b"\xfe" + b"\xff" * 8 + b"\x01", b"\xff" * 12])

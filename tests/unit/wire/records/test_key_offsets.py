@@ -9,7 +9,7 @@ import pytest
 
 from tests.programs.fuzzing.extension import PLAIN
 from wire.records.batch import HEADER_SIZE, BatchHeader, read_header
-from wire.records.parsing import KeyOffsets
+from wire.records.key_offsets import KeyOffsets
 from wire.records.record import Record, build_batch
 
 # This is enough to reach the test from any allocation of the map in plain Python.
@@ -43,10 +43,8 @@ def test_keys_keep_their_last_offsets_while_the_map_grows() -> None:
     assert offsets.count == len(expected)
 
 
-@pytest.mark.parametrize("page_bytes", [1, 3, 1000])
-def test_keys_with_the_same_hash_stay_distinct(page_bytes, monkeypatch) -> None:
-    monkeypatch.setattr(PLAIN, "_PAGE_BYTES", page_bytes)
-    monkeypatch.setattr(PLAIN, "_HASH_MASK", 0)
+def test_keys_with_the_same_hash_stay_distinct(monkeypatch) -> None:
+    monkeypatch.setattr(PLAIN.key_offsets, "_HASH_MASK", 0)
     keys = [b"ab", b"c", b"a", b"", b"abc", b"ac", b"ab\0"]
     offsets = PLAIN.KeyOffsets()
     offsets.add_records(*records_with(keys), 0)
@@ -62,14 +60,6 @@ def test_map_stays_within_the_memory_that_the_cleaner_counts() -> None:
     assert sum(map(len, keys)) < allocated < offsets.size
 
 
-@pytest.mark.slower
-def test_long_keys_are_stored_in_small_allocations() -> None:
-    keys = [b"%02000d" % number for number in range(2000)]
-    offsets = KeyOffsets()
-    assert max(sizes_allocated_for(offsets, keys)) < 32 * 1024
-    assert [offsets.get(key) for key in keys] == list(range(len(keys)))
-
-
 def test_keys_with_neighboring_slots_need_few_probes() -> None:
     """A producer can find such keys quickly if PYTHONHASHSEED is fixed."""
     probes = count()
@@ -80,10 +70,10 @@ def test_keys_with_neighboring_slots_need_few_probes() -> None:
             return super().__getitem__(slot)
 
     hashes = {b"%d" % number: number << 11 | number % 100 for number in range(1000)}
-    shard = PLAIN._KeyShard()
+    offsets = PLAIN.KeyOffsets()
     for key, key_hash in hashes.items():
-        assert not shard.find(key, key_hash)
-        shard.insert(key, key_hash, 0)
-    shard.slots = CountedSlots(shard.slots)
-    assert all(shard.find(key, key_hash) for key, key_hash in hashes.items())
+        assert not offsets._find(key, key_hash)
+        offsets._insert(key, key_hash, 0)
+    offsets._slots = CountedSlots(offsets._slots)
+    assert all(offsets._find(key, key_hash) for key, key_hash in hashes.items())
     assert next(probes) < 10 * len(hashes)

@@ -60,10 +60,8 @@ BUGS = (
         edits=(
             Edit(
                 "wire/records/retain.py",
-                "    header = header._replace(count=sum(map(len, kept)))\n",
-                "    header = header._replace(\n"
-                "        count=sum(map(len, kept)), base_timestamp=old_base + kept[0][0].timestamp_delta\n"
-                "    )\n",
+                "base_timestamp=base_timestamp,",
+                "base_timestamp=base_timestamp + kept[0].max_timestamp_delta,",
             ),
         ),
     ),
