@@ -152,7 +152,7 @@ class FailedLogDirs:
         return partition.replicas == (self._broker_id,)
 
     def _set_offline(self, partition: Partition, is_offline: bool) -> None:
-        partition.is_offline = is_offline
+        partition.set_offline(is_offline)
         self._update_fetcher(partition)
 
     @property
@@ -173,10 +173,10 @@ class FailedLogDirs:
         """
         if partition is None or self._must_leave_isr(partition):
             self._reported_offline.add(key)
-            if partition is not None:
+            if partition is not None and partition.is_leader:
                 # Kafka's controller sends no LeaderAndIsr to an offline replica, so only the metadata shows the next
                 # leader.
-                partition.in_doubt |= partition.is_leader
+                partition.doubt_leadership()
             return ErrorCode.KAFKA_STORAGE_ERROR
         if key in self._reported_offline and not partition.is_offline:
             self._reported_offline.discard(key)

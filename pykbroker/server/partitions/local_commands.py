@@ -46,7 +46,7 @@ class LocalCommands:
         """Put every leader that has followers in doubt, because the broker's registration is gone (roles.py)."""
         for partition in self._replicas:
             if partition.followers is not None:
-                partition.in_doubt = True
+                partition.doubt_leadership()
 
     def resign_all(self) -> None:
         """Stop leading before metadata recovery, which chooses leaders by their log ends, so the logs must not grow."""

@@ -14,9 +14,9 @@ Invariants:
    the leadership is in doubt (roles.py).
 4. Losing the leadership or the log wakes every waiter.
 
-`Partition` declares all state of a replica. Its parts are `PartitionWaiters`, `LogFlusher` and `DiskFaults`. The functions
-in leader_and_isr.py, follower_tracking.py, offset_lookups.py, record_deletion.py and replication/truncation.py operate on
-it.
+`Partition` declares all state of a replica, and only its methods assign its fields. Its parts are `PartitionWaiters`,
+`LogFlusher` and `DiskFaults`. The functions in follower_tracking.py, offset_lookups.py, record_deletion.py and
+replication/truncation.py operate on it.
 
 Kafka counterparts: Partition, DelayedProduce.
 """
@@ -29,7 +29,7 @@ from functools import partial
 import trio
 
 from pykbroker.config.topic_settings import NEVER, TopicSettings
-from pykbroker.core.cluster.image import NO_LEADER
+from pykbroker.core.cluster.image import NO_LEADER, PartitionImage
 from pykbroker.core.cluster.topics import is_internal
 from pykbroker.core.controller.log_choice import LogEnd, log_end
 from pykbroker.core.replication.in_sync_replicas import LeaderState
@@ -144,7 +144,7 @@ class Partition:
             self.waiters.wake_all()  # A waiting Produce request may now have to start a flush.
         self.settings = settings
         self.flush_messages = 0 if settings.flush_messages == NEVER else settings.flush_messages
-        self.update_min_isr()
+        self._update_min_isr()
         replica = self.index, self.broker_id
         self.is_leader_throttled = is_throttled_replica(
             settings.leader_replication_throttled_replicas, *replica
@@ -162,20 +162,103 @@ class Partition:
         log.version = self.log.version
         self.log = log
         if self.is_leader:
-            self.assign_epoch()
+            self._assign_epoch()
+
+    def set_offline(self, is_offline: bool) -> None:
+        self.is_offline = is_offline
 
     def close(self) -> None:
         self.closed = True
         self.followers = None
-        self.set_role(Role.RESIGNED)
+        self._set_role(Role.RESIGNED)
         self.faults.close()
         self.waiters.wake_all()
 
     # Role changes. roles.py defines the roles and lists the transitions.
 
+    def apply_leader_and_isr(self, image: PartitionImage) -> None:
+        """Apply the leader, epoch and ISR that the controller has sent, unless they are stale. This ends any doubt."""
+        if self._is_stale(image):
+            return
+        is_new_epoch = image.leader_epoch > self.leader_epoch
+        if image.leader == self.broker_id:
+            self._make_leader(image, is_new_epoch)
+        else:
+            self._make_follower(image)
+        has_advanced = self.advance_high_watermark()
+        was_in_doubt = self.in_doubt
+        self.in_doubt = False
+        if is_new_epoch or has_advanced or was_in_doubt:
+            self.waiters.wake_all()
+        else:
+            self.waiters.unpark()  # DeleteRecords may have waited for a replica that is no candidate any more.
+
+    def apply_metadata(self, image: PartitionImage) -> None:
+        """Apply a state from the cluster metadata.
+
+        This ends no doubt, because the state does not come from a controller that knows this broker to be alive.
+        """
+        if image.leader_epoch == self.leader_epoch and self.is_leader:
+            in_doubt = self.in_doubt
+            self.apply_leader_and_isr(image)
+            self.in_doubt = in_doubt
+        elif image.leader_epoch > self.leader_epoch and self.in_doubt:
+            self.resign(Role.DEPOSED)
+
+    def _is_stale(self, image: PartitionImage) -> bool:
+        if image.leader_epoch != self.leader_epoch:
+            return image.leader_epoch < self.leader_epoch
+        if self.role is Role.DEPOSED:
+            return True
+        return self.followers is not None and image.partition_epoch < self.followers.partition_epoch
+
+    def _make_leader(self, image: PartitionImage, is_new_epoch: bool) -> None:
+        if not self._keeps_leading(image.leader_epoch):
+            self.epoch_start_offset = self.log_end_offset
+        self._set_role(Role.LEADER)
+        self._set_assignment(image)
+        if is_new_epoch:
+            self._assign_epoch()
+        if image.replicas == (self.broker_id,):
+            self.followers = None
+        elif self.followers is None or is_new_epoch:
+            self.followers = LeaderState(
+                broker_id=self.broker_id,
+                replicas=image.replicas,
+                isr=image.isr,
+                partition_epoch=image.partition_epoch,
+                epoch_start=self.log.log_end_offset,
+                now_ms=self.clock.monotonic_ms(),
+                min_isr=self.min_isr,
+                lag_ms=self.options.lag_ms,
+                eligible=image.eligible,
+                first_log_start=self.log.replicated_start_offset,
+            )
+        else:
+            self.followers.update(image.replicas, image.isr, image.partition_epoch, image.eligible)
+
+    def _make_follower(self, image: PartitionImage) -> None:
+        self.epoch_start_offset = 0
+        self._set_role(Role.FOLLOWER)
+        self._set_assignment(image)
+        self.followers = None
+
+    def _set_assignment(self, image: PartitionImage) -> None:
+        self.leader = image.leader
+        self.leader_epoch = image.leader_epoch
+        self.isr = image.isr
+        self.replicas = image.replicas
+        self._update_min_isr()
+
+    def _keeps_leading(self, leader_epoch: int) -> bool:
+        """Return whether no other replica can have led before this epoch, so that the high watermark is the latest."""
+        if leader_epoch == self.leader_epoch:
+            return self.role in (Role.LEADER, Role.SUSPENDED)
+        return leader_epoch == self.leader_epoch + 1 and self.is_leader and not self.in_doubt
+
     def resign(self, role: Role = Role.RESIGNED) -> None:
         """Stop leading and forget the followers until the controller names the leader again."""
-        self.set_role(role)
+        self._set_role(role)
         self.leader = NO_LEADER
         self.followers = None
         self.in_doubt = True
@@ -183,16 +266,20 @@ class Partition:
 
     def suspend(self) -> None:
         """Reject clients so that they look for another leader, but keep serving followers."""
-        self.set_role(Role.SUSPENDED)
+        self._set_role(Role.SUSPENDED)
         self.leader = NO_LEADER
         self.waiters.wake_all()
 
     def resume(self) -> None:
         """Serve clients again, in the same leader epoch."""
-        self.set_role(Role.LEADER)
+        self._set_role(Role.LEADER)
         self.leader = self.broker_id
         self.advance_high_watermark()
         self.waiters.wake_all()
+
+    def doubt_leadership(self) -> None:
+        """Record that another leader may have been elected."""
+        self.in_doubt = True
 
     def confirm_leadership(self) -> None:
         """End the doubt: the ZooKeeper session has survived, so no other leader was elected."""
@@ -201,13 +288,13 @@ class Partition:
             self.resume()
         self.waiters.wake_all()
 
-    def set_role(self, role: Role) -> None:
+    def _set_role(self, role: Role) -> None:
         self.role = role
         self.is_leader = role is Role.LEADER
         self._uncommitted_bytes = UNKNOWN_BYTES
         self.log.invalidate_reads()
 
-    def assign_epoch(self) -> None:
+    def _assign_epoch(self) -> None:
         """Record the leader epoch in the log. The checkpoint file may lag, because every batch carries its epoch too."""
         self.log.assign_epoch(self.leader_epoch)
 
@@ -248,7 +335,7 @@ class Partition:
 
     # The size of the ISR.
 
-    def update_min_isr(self) -> None:
+    def _update_min_isr(self) -> None:
         """Cap `min.insync.replicas` at the number of replicas, and compare the ISR with it.
 
         An emulated release without the cap rejects acks=all, but its high watermark still advances.

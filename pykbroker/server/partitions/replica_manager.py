@@ -55,7 +55,6 @@ from pykbroker.program_log import RepetitionCounter, get_logger
 from pykbroker.server.partitions.checkpointer import Checkpointer
 from pykbroker.server.partitions.cold_reads import ColdDataLoader
 from pykbroker.server.partitions.damaged_replicas import DamagedReplicas
-from pykbroker.server.partitions.leader_and_isr import apply_leader_and_isr, apply_metadata
 from pykbroker.server.partitions.offset_lookups import TimestampSearcher
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_settings import PartitionSettings
@@ -241,10 +240,10 @@ class ReplicaManager:
         return -1 if deferred is None else deferred.partition.leader_epoch
 
     def apply_metadata(self, topic: str, partition: PartitionImage) -> None:
-        """See `leader_and_isr.apply_metadata`."""
+        """See `Partition.apply_metadata`."""
         hosted = self._topics.get(topic, {}).get(partition.index)
         if hosted is not None:
-            apply_metadata(hosted, partition)
+            hosted.apply_metadata(partition)
 
     def __iter__(self) -> Iterator[Partition]:
         return chain.from_iterable(map(dict.values, self._topics.values()))
@@ -294,7 +293,7 @@ class ReplicaManager:
             self._open(command)
 
     def _apply_state(self, partition: Partition, image: PartitionImage) -> None:
-        apply_leader_and_isr(partition, image)
+        partition.apply_leader_and_isr(image)
         if self._keeps_resigned and partition.followers is not None:
             partition.resign()
         elif self._keeps_suspended:

@@ -5,9 +5,9 @@ may have expired. Doubt is not a role: a leader in doubt keeps serving clients, 
 even with `acks=1`. Every electable replica has those records, so no acknowledged record is lost, however long two brokers
 both act as the leader. leadership_monitor.py decides when doubt begins and ends.
 
-The transitions are in partition.py and leader_and_isr.py:
+The transitions are methods of `Partition`:
 
-    function              from                to                  cause
+    method                from                to                  cause
     apply_leader_and_isr  any                 LEADER or FOLLOWER  The controller names the leader.
     suspend               LEADER              SUSPENDED           In doubt, and an electable follower has stopped fetching;
                                                                   or the broker shuts down (replication/handover.py).

@@ -33,7 +33,6 @@ from pykbroker.core.replication.in_sync_replicas import IsrProposal
 from pykbroker.errors import ApiError
 from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.follower_tracking import drop_isr_proposal, propose_isr
-from pykbroker.server.partitions.leader_and_isr import apply_leader_and_isr
 from pykbroker.server.partitions.partition import Partition
 from wire.errors import ErrorCode
 from zk.errors import ZkError
@@ -162,7 +161,7 @@ class IsrManager:
                 continue
             result = results.get(partition)
             if isinstance(result, PartitionImage):
-                apply_leader_and_isr(partition, result)
+                partition.apply_leader_and_isr(result)
                 self.schedule_check(partition)  # More followers may have caught up in the meantime.
             elif result in REJECTED_ERRORS:
                 was_scheduled = partition in self._scheduled

@@ -69,7 +69,7 @@ class LeadershipMonitor:
     def _put_all_in_doubt(self) -> None:
         """Put all leaders in doubt, and complete the waiting follower fetches, so that live followers show up soon."""
         for partition in self._replicated_leaders():
-            partition.in_doubt = True
+            partition.doubt_leadership()
             for waiter in tuple(partition.waiters.fetches[READ_ALL]):
                 waiter.wake()
 

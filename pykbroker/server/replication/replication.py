@@ -28,7 +28,6 @@ from pykbroker.server.controller.direct_isr_updates import (
 )
 from pykbroker.server.partitions.failed_log_dirs import FailedLogDirs
 from pykbroker.server.partitions.follower_tracking import forget_dead_follower, shrink_isr
-from pykbroker.server.partitions.leader_and_isr import apply_metadata
 from pykbroker.server.partitions.offset_lookups import EARLIEST_LOCAL, LATEST
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.replica_manager import ReplicaManager
@@ -259,8 +258,9 @@ class Replication:
         states = await shrink_isrs_directly(broker.store, broker.id, broker.metadata.image, changes)
         for key, state in states.items():
             partition = led[key]
-            partition.in_doubt |= state.leader_epoch > partition.leader_epoch  # Another broker leads.
-            apply_metadata(partition, state)
+            if state.leader_epoch > partition.leader_epoch:  # Another broker leads.
+                partition.doubt_leadership()
+            partition.apply_metadata(state)
         async with broker.controller.hold() as image:  # Clients may ask this broker who leads.
             after = with_newer_states(image, states)
             if after is not image:

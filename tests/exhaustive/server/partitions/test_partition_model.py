@@ -20,7 +20,6 @@ from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.partitions import offset_lookups
 from pykbroker.server.partitions.follower_tracking import record_follower_fetch
-from pykbroker.server.partitions.leader_and_isr import apply_leader_and_isr, apply_metadata
 from pykbroker.server.partitions.partition_reads import READ_ALL, READ_COMMITTED, READ_UNCOMMITTED
 from pykbroker.server.partitions.record_deletion import delete_records, wait_low_watermark
 from pykbroker.server.partitions.roles import Role
@@ -140,13 +139,13 @@ class History:
 
     def leader_and_isr(self) -> None:
         state = self.random_state()
-        apply_leader_and_isr(self.partition, state)
+        self.partition.apply_leader_and_isr(state)
         if self.adopt(state):
             self.in_doubt = False
 
     def metadata(self) -> None:
         state = self.random_state()
-        apply_metadata(self.partition, state)
+        self.partition.apply_metadata(state)
         if self.is_leader and state.leader_epoch == self.state.leader_epoch:
             self.adopt(state)
         elif self.in_doubt and state.leader_epoch > self.state.leader_epoch:

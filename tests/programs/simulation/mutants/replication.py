@@ -133,7 +133,13 @@ BUGS = (
         "isr-change-wakes-no-deletion",
         (),
         "DeleteRecords keeps waiting for a replica that has left the ISR and is not eligible.",
-        (Edit("pykbroker/server/partitions/leader_and_isr.py", "partition.waiters.unpark()", "pass"),),
+        (
+            Edit(
+                "pykbroker/server/partitions/partition.py",
+                "self.waiters.unpark()  # DeleteRecords",
+                "pass  #",
+            ),
+        ),
     ),
     Bug(
         "high-watermark-starts-at-log-end",

@@ -11,15 +11,20 @@ import pytest
 import trio
 
 from pykbroker.server.partitions.failed_log_dirs import FailedLogDirs
+from pykbroker.server.partitions.partition import Partition
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.support.world.decorators import in_world
 from zk.errors import ConnectionLoss, SessionExpired
 
 
+class Replica(SimpleNamespace):
+    set_offline = Partition.set_offline
+
+
 def replica() -> Any:
     """Return a stand-in for a partition that has two replicas."""
     log = SimpleNamespace(path="/data/t-0", failure=None)
-    return SimpleNamespace(
+    return Replica(
         topic="t", index=0, replicas=(0, 1), isr=(0, 1), is_offline=False, unreadable_from=None, log=log
     )
 

@@ -13,7 +13,6 @@ from pykbroker.core.cluster.image import PartitionImage
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.partitions.follower_tracking import record_follower_fetch
-from pykbroker.server.partitions.leader_and_isr import apply_leader_and_isr, apply_metadata
 from pykbroker.server.partitions.partition_reads import READ_ALL, READ_COMMITTED, READ_UNCOMMITTED
 from pykbroker.server.partitions.roles import Role
 from pykbroker.server.partitions.waiters import (
@@ -59,10 +58,10 @@ def test_deposed_leader_ignores_a_delayed_leader_and_isr(broker: StorageBroker) 
     broker.set_topics(topic("t", replicas=(0, 1), isr=(0, 1), leader_epoch=5))
     partition = broker.partition()
     partition.in_doubt = True
-    apply_metadata(partition, PartitionImage(0, 1, 6, (1,), (0, 1)))
-    apply_leader_and_isr(partition, PartitionImage(0, 0, 5, (0,), (0, 1)))
+    partition.apply_metadata(PartitionImage(0, 1, 6, (1,), (0, 1)))
+    partition.apply_leader_and_isr(PartitionImage(0, 0, 5, (0,), (0, 1)))
     assert not partition.is_leader
-    apply_leader_and_isr(partition, PartitionImage(0, 0, 7, (0, 1), (0, 1)))
+    partition.apply_leader_and_isr(PartitionImage(0, 0, 7, (0, 1), (0, 1)))
     assert partition.is_leader
 
 

@@ -18,7 +18,6 @@ from pykbroker.server.partitions.follower_tracking import (
     propose_isr,
     record_follower_fetch,
 )
-from pykbroker.server.partitions.leader_and_isr import apply_leader_and_isr
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.replication.isr_manager import (
     REJECTED_BACKOFF_S,
@@ -81,7 +80,7 @@ async def test_rejected_proposal_is_repeated_after_the_backoff_while_a_record_wa
     broker = StorageBroker(tmp_path)
     broker.set_topics(topic("t", replicas=(0, 1, 2), isr=(0,)))
     partition, times, done = broker.partition(), [], trio.Event()
-    apply_leader_and_isr(partition, broker.metadata.image.partition("t", 0)._replace(eligible=(2,)))
+    partition.apply_leader_and_isr(broker.metadata.image.partition("t", 0)._replace(eligible=(2,)))
 
     async def alter_partition(_):
         times.append(trio.current_time())
