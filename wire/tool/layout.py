@@ -29,21 +29,23 @@ class ApiRow(NamedTuple):
 
 
 def api_rows() -> list[ApiRow]:
-    rows = []
-    for key, (request, _) in apis().items():
-        first, last = request.versions
-        known = request.flexible
-        flexible = known.first if known.first <= min(known.last, last) else None
-        spans = [
-            str(Versions(header_version(key, first), header_version(key, last)))
-            for header_version in (request_header_version, response_header_version)
-        ]
-        rows.append(
-            ApiRow(
-                key, request.name.removesuffix("Request"), str(request.versions), flexible, spans[0], spans[1]
-            )
-        )
-    return rows
+    return [_api_row(key, request) for key, (request, _) in apis().items()]
+
+
+def _api_row(key: int, request: Message) -> ApiRow:
+    first, last = request.versions
+    last_flexible = min(request.flexible.last, last)
+    has_flexible_version = request.flexible.first <= last_flexible
+    request_headers = Versions(request_header_version(key, first), request_header_version(key, last))
+    response_headers = Versions(response_header_version(key, first), response_header_version(key, last))
+    return ApiRow(
+        key=key,
+        name=request.name.removesuffix("Request"),
+        versions=str(request.versions),
+        flexible=request.flexible.first if has_flexible_version else None,
+        request_headers=str(request_headers),
+        response_headers=str(response_headers),
+    )
 
 
 def api_lines() -> Iterator[str]:

@@ -29,13 +29,18 @@ USER_VARIABLES = [name + suffix for name in (USERS, LEGACY_NAMES[USERS]) for suf
 
 def remove_missing_file(service: Service, variables: dict[str, str]) -> str | None:
     """Remove the option if the variables define the users instead. Return the path that it named."""
-    if not any(map(variables.get, USER_VARIABLES)) or any(map(service.files.is_file, MOUNTED_JAAS_FILES)):
+    defines_users = any(variables.get(name) for name in USER_VARIABLES)
+    if not defines_users or any(service.files.is_file(path) for path in MOUNTED_JAAS_FILES):
         return None
     missing = None
     for name in JAVA_OPTIONS:
         found = re.search(JAAS_FILE, variables.get(name, ""))
-        if found and not service.files.is_file(path := strip_quotes(found[1])):
-            variables[name], missing = variables[name].replace(found[0], ""), path
+        if found is None:
+            continue
+        path = strip_quotes(found[1])
+        if not service.files.is_file(path):
+            variables[name] = variables[name].replace(found[0], "")
+            missing = path
             service.report.warn(name, f"the JAAS file {path} does not exist; the users are those of {USERS}")
     return missing
 
@@ -45,9 +50,12 @@ def check_file_is_unused(path: str, loaded: LoadedSettings) -> None:
     if JAAS in loaded.origins and loaded.origins[JAAS] not in USER_VARIABLES:
         return  # The service gives its own JAAS configuration for all listeners.
     for listener in broker_listeners(loaded.config):
-        enabled = ListenerSettings(loaded.config, listener.name).name("sasl.enabled.mechanisms")
-        for mechanism in parse_list(loaded.config.raw(enabled) or "") if "SASL" in listener.protocol else ():
-            has_own = ListenerSettings(loaded.config, listener.name, mechanism).name(JAAS) != JAAS
-            if not has_own and (mechanism not in parse_list(MECHANISMS) or JAAS not in loaded.origins):
+        if "SASL" not in listener.protocol:
+            continue
+        setting = ListenerSettings(loaded.config, listener.name).name("sasl.enabled.mechanisms")
+        for mechanism in parse_list(loaded.config.raw(setting) or ""):
+            has_own_config = ListenerSettings(loaded.config, listener.name, mechanism).name(JAAS) != JAAS
+            has_users_from_variables = mechanism in parse_list(MECHANISMS) and JAAS in loaded.origins
+            if not has_own_config and not has_users_from_variables:
                 fix = f"no such file, but {mechanism} on {listener.name} needs it; mount it or correct the JVM option"
                 raise ConfigError("java.security.auth.login.config", path, fix)

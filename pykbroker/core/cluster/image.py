@@ -227,9 +227,6 @@ class ClusterImage(NamedTuple):
         other = self.unified_names.get(unify_collision_chars(name))
         return None if other == name else other
 
-    def with_topic(self, topic: TopicImage) -> ClusterImage:
-        return self.with_topics((topic,))
-
     def with_topics(self, added: Iterable[TopicImage]) -> ClusterImage:
         """Return an image with these topics added, replacing any of the same names."""
         topics: dict[str, TopicImage] = {}

@@ -22,7 +22,6 @@ from pykbroker.registry.values.avro_shapes import (
     time_type,
     union_index,
 )
-from pykbroker.registry.values.avro_writer import AvroWriter
 from pykbroker.registry.values.exact_json import MAX_DEPTH, TOO_DEEP, Json, shortest_float32
 from pykbroker.registry.values.framing import TRUNCATED, read_varint
 from wire.records.json_lines import to_json_value
@@ -166,8 +165,3 @@ def format_bytes(kind: AvroType, data: bytes, avro_json: bool) -> Json:
     if (decimal := decimal_type(kind)) is not None:
         return format_decimal(decimal, data) or {"base64": b64encode(data).decode()}
     return str(UUID(bytes=data)) if is_binary_uuid(kind) else to_json_value(data)
-
-
-def encode_value(kind: AvroType, value: Json) -> bytes:
-    """Encode a value in the readable form. Raises: ValueError."""
-    return AvroWriter().encode(kind, value)

@@ -21,7 +21,7 @@ from typing import Any
 import pytest
 
 from pykbroker_conformance.harness.process import PykbrokerProcess
-from pykbroker_conformance.harness.proxy import DroppingProxy
+from tests.support.processes.dropping_proxy import DroppingProxy
 from tests.support.waiting import DEADLINE_S, eventually
 
 confluent_kafka = pytest.importorskip("confluent_kafka")

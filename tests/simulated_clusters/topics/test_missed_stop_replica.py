@@ -88,7 +88,7 @@ async def send_removal(cluster: Cluster, broker_id: int, leader_epoch: int) -> N
         "controller_epoch": old.controller_epoch,
         "broker_epoch": old.brokers[broker_id].epoch,
     }
-    request = update_metadata(header, old, old.with_topic(topic._replace(partitions=(state,))))
+    request = update_metadata(header, old, old.with_topics([topic._replace(partitions=(state,))]))
     response = await cluster.request(broker_id, "UpdateMetadata", **header, topic_states=request.topic_states)
     assert response.error_code == 0
 

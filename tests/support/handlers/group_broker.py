@@ -56,7 +56,7 @@ class GroupBroker:
         self.config = BrokerConfig(settings)
         self.groups = GroupCoordinator(BROKER_ID, self.config, self.clock, self.partition)
         self.groups.start(nursery)
-        self.set_image(ClusterImage().with_topic(local_topic("t", 4, TOPIC_ID)))
+        self.set_image(ClusterImage().with_topics([local_topic("t", 4, TOPIC_ID)]))
 
     def partition(self, name: str, index: int) -> Any:
         assert name == OFFSETS_TOPIC
@@ -74,7 +74,7 @@ class GroupBroker:
         if self.topic_creation_fails:
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, "there are too few brokers")
         await trio.lowlevel.checkpoint()
-        self.set_image(self.metadata.image.with_topic(local_topic(name, 50, b"o" * 16)))
+        self.set_image(self.metadata.image.with_topics([local_topic(name, 50, b"o" * 16)]))
 
 
 class GroupClient(HandlerClient[GroupBroker]):

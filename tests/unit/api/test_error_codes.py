@@ -55,7 +55,7 @@ def failed_response(api: str, version: int, error: ApiError) -> Any:
     spec = APIS_BY_NAME[api]
     request, _ = spec.messages()
     broker = minimal_broker()
-    broker.metadata = MetadataCache(ClusterImage().with_topic(local_topic(EXISTING_NAME, 2, TOPIC_ID)))
+    broker.metadata = MetadataCache(ClusterImage().with_topics([local_topic(EXISTING_NAME, 2, TOPIC_ID)]))
     broker.controller_id = 0
     broker.log_dirs = SimpleNamespace(dirs=[SimpleNamespace(path="/logs")])
     bound = BoundApi(spec, version)

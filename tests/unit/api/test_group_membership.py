@@ -65,7 +65,7 @@ async def test_leaderless_partition_has_no_coordinator(autojump_clock: MockClock
         image = client.broker.metadata.image
         offsets = image.topics[OFFSETS_TOPIC]
         rows = tuple(row._replace(leader=-1) for row in offsets.partitions)
-        client.broker.set_image(image.with_topic(offsets._replace(partitions=rows)))
+        client.broker.set_image(image.with_topics([offsets._replace(partitions=rows)]))
         response = await client.call("FindCoordinator", 3, key="g")
         assert response.error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE
         assert (await client.join()).error_code == ErrorCode.NOT_COORDINATOR
@@ -148,7 +148,7 @@ async def test_missing_rebalance_timeout_defaults_to_session_timeout(
 
 async def test_other_broker_returns_not_coordinator(autojump_clock: MockClock) -> None:
     async with group_client() as client:
-        client.broker.set_image(ClusterImage().with_topic(local_topic("t", 4, b"t" * 16)))
+        client.broker.set_image(ClusterImage().with_topics([local_topic("t", 4, b"t" * 16)]))
         joined = await client.join(member_id="m")
         assert (joined.error_code, joined.member_id) == (ErrorCode.NOT_COORDINATOR, "m")
         heartbeat = await client.call("Heartbeat", 0, group_id="g", generation_id=1, member_id="m")

@@ -104,7 +104,7 @@ def test_unclean_elections_and_isr_changes_are_counted() -> None:
             PartitionImage(index, 0, 0, isr, (0, 1), leader_recovery_state=state)
             for index, (isr, state) in enumerate(partitions)
         )
-        return ClusterImage(controller_id=1).with_topic(TopicImage("t", bytes(16), rows))
+        return ClusterImage(controller_id=1).with_topics([TopicImage("t", bytes(16), rows)])
 
     before = image(((0, 1), 0), ((0, 1), 0), ((0,), 1))
     after = image(((0,), 1), ((0, 1), 0), ((0, 1), 0), ((0,), 1))

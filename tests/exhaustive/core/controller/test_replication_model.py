@@ -339,7 +339,7 @@ class History:
     def _reassign(self, *target: int) -> None:
         topic = TopicImage("t", bytes(16), (self.partition,))
         with suppress(ApiError):  # No target replica is in sync.
-            image = ClusterImage(brokers=self.known).with_topic(topic)
+            image = ClusterImage(brokers=self.known).with_topics([topic])
             self.partition = plan_reassignment(image, "t", 0, target, allow_resize=True)
 
     def complete_reassignment(self, _: int) -> None:

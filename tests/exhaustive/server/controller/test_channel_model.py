@@ -189,7 +189,7 @@ class History:
             states[index] = self.random_state(index, states[index].leader_epoch + 1)
         else:
             states[index] = states[index]._replace(isr=states[index].replicas[: 3 - len(states[index].isr)])
-        self.publish(self.image.with_topic(topic._replace(partitions=tuple(states))))
+        self.publish(self.image.with_topics([topic._replace(partitions=tuple(states))]))
 
     def delete_topic(self) -> None:
         if topic := self.image.topics.get(self.rng.choice(NAMES)):

@@ -61,7 +61,7 @@ class History:
         return PartitionImage(index, replicas[0], epoch, replicas, replicas, epoch)
 
     def publish(self, topic: TopicImage) -> None:
-        self.image = self.image.with_topic(topic)
+        self.image = self.image.with_topics([topic])
 
     # Changes of the metadata.
 

@@ -24,8 +24,8 @@ def test_topics_are_found_by_name_and_by_id() -> None:
 
 
 def test_update_keeps_the_old_image_and_shares_unchanged_parts() -> None:
-    before = ClusterImage().with_topic(topic("a"))
-    after = before.with_topic(topic("b", 2)).without_topics(["nothing"])
+    before = ClusterImage().with_topics([topic("a")])
+    after = before.with_topics([topic("b", 2)]).without_topics(["nothing"])
     assert list(before.topics) == ["a"]
     assert after.topics["a"] is before.topics["a"]
     assert after.brokers is before.brokers
@@ -35,7 +35,7 @@ def test_update_keeps_the_old_image_and_shares_unchanged_parts() -> None:
 
 
 def test_recreated_topic_is_found_only_by_its_new_id() -> None:
-    image = ClusterImage().with_topic(topic("a", 1)).with_topic(topic("a", 2))
+    image = ClusterImage().with_topics([topic("a", 1)]).with_topics([topic("a", 2)])
     assert image.topic_by_id(b"\x01" * 16) is None
     assert image.topic_by_id(b"\x02" * 16) is image.topics["a"]
 
@@ -49,7 +49,7 @@ def test_names_that_differ_in_dot_and_underscore_collide() -> None:
 
 
 def test_configuration_is_replaced_entirely_and_an_empty_one_is_removed() -> None:
-    image = ClusterImage().with_topic(topic("a")).with_config("brokers/0", {"k": "v"})
+    image = ClusterImage().with_topics([topic("a")]).with_config("brokers/0", {"k": "v"})
     assert image.config("brokers/0") == {"k": "v"}
     assert image.config("brokers/1") == {}
     assert image.with_config("brokers/0", {}).configs == {}

@@ -31,7 +31,7 @@ def test_change_of_one_topic_scans_no_others():
     old, names = ClusterImage().with_topics(map(topic, range(1, 2000))), TopicNameVersions()
     names.view_of(old.topic_names)
     with at_most_lines(1000):
-        new = old.with_topic(topic(2000)).without_topics(["t7"]).with_topic_config("t8", {"a": "b"})
+        new = old.with_topics([topic(2000)]).without_topics(["t7"]).with_topic_config("t8", {"a": "b"})
         commands = commands_for(0, old, new)
         assert ([each.topic for each in commands.host], [each.topic for each in commands.stop]) == (
             ["t2000"],

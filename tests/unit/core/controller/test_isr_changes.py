@@ -52,7 +52,7 @@ def test_change_for_an_unknown_partition_or_from_a_follower_is_rejected() -> Non
 
 
 def test_only_a_later_partition_epoch_replaces_a_state() -> None:
-    image = ClusterImage().with_topic(TOPIC._replace(partitions=(PARTITION, PARTITION._replace(index=1))))
+    image = ClusterImage().with_topics([TOPIC._replace(partitions=(PARTITION, PARTITION._replace(index=1)))])
     for epoch in (8, 9):
         stale = PARTITION._replace(isr=(1,), partition_epoch=epoch)
         assert with_newer_states(image, {("t", 0): stale, ("deleted", 0): stale}) is image

@@ -22,7 +22,7 @@ ALIVE = dict.fromkeys(range(1, 6), 1)
 
 def cluster(partition: PartitionImage) -> ClusterImage:
     brokers = {each: BrokerImage(each, 1, (), incarnation=incarnation) for each, incarnation in ALIVE.items()}
-    return ClusterImage(brokers=brokers).with_topic(TopicImage("t", bytes(16), (partition,)))
+    return ClusterImage(brokers=brokers).with_topics([TopicImage("t", bytes(16), (partition,))])
 
 
 def partition(replicas: Replicas, isr: Replicas | None = None, leader: int | None = None) -> PartitionImage:

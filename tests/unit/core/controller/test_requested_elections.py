@@ -71,7 +71,7 @@ def test_leaders_are_rebalanced_above_the_imbalance_percentage() -> None:
     def image(elsewhere: int) -> ClusterImage:
         rows = [PartitionImage(n, 2 if n < elsewhere else 1, 0, (1, 2), (1, 2)) for n in range(10)]
         brokers = {each: BrokerImage(each, 1, ()) for each in (1, 2)}
-        return ClusterImage(brokers=brokers).with_topic(TopicImage("t", bytes(16), tuple(rows)))
+        return ClusterImage(brokers=brokers).with_topics([TopicImage("t", bytes(16), tuple(rows))])
 
     assert imbalanced_partitions(image(1), 10) == []
     assert imbalanced_partitions(image(2), 10) == [("t", 0), ("t", 1)]

@@ -23,7 +23,9 @@ TOPIC_ID = b"\x07" * 16
 
 def cluster(brokers: int = 3) -> ClusterImage:
     image = ClusterImage(brokers={number: BrokerImage(number, 1, ()) for number in range(brokers)})
-    return image.with_topic(TopicImage("have.it", b"\x01" * 16, (PartitionImage(0, 1, 0, (1, 2), (1, 2)),)))
+    return image.with_topics(
+        [TopicImage("have.it", b"\x01" * 16, (PartitionImage(0, 1, 0, (1, 2), (1, 2)),))]
+    )
 
 
 def validate_config(config: Mapping[str, str | None]) -> dict[str, str]:
@@ -173,5 +175,5 @@ def test_invalid_partition_request_is_rejected(
 def test_no_partitions_are_added_during_a_reassignment() -> None:
     moving = TopicImage("m", b"\x02" * 16, (PartitionImage(0, 0, 0, (0,), (0, 1), adding=(1,)),))
     with pytest.raises(ApiError) as refused:
-        plan_partitions(cluster().with_topic(moving), NewPartitions("m", 2))
+        plan_partitions(cluster().with_topics([moving]), NewPartitions("m", 2))
     assert refused.value.code is ErrorCode.REASSIGNMENT_IN_PROGRESS

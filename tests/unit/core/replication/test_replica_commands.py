@@ -36,7 +36,7 @@ def test_new_topic_is_hosted_by_its_replicas() -> None:
 def test_unchanged_partitions_get_no_command() -> None:
     t = ONE.topics["t"]
     moved = t.partitions[1]._replace(leader=1, leader_epoch=1)
-    after = ONE.with_topic(t._replace(partitions=(t.partitions[0], moved)))
+    after = ONE.with_topics([t._replace(partitions=(t.partitions[0], moved))])
     assert commands_for(0, ONE, after) == (4, {}, (), (HostReplica("t", t.topic_id, moved),))
     assert commands_for(0, ONE, ONE.with_topic_config("t", {})) == (4, {"t": {}}, (), ())
 
@@ -44,7 +44,7 @@ def test_unchanged_partitions_get_no_command() -> None:
 def test_reassigned_and_deleted_replicas_are_stopped() -> None:
     t = ONE.topics["t"]
     away = t.partitions[0]._replace(replicas=(1,), isr=(1,), leader=1, leader_epoch=7)
-    after = ONE.with_topic(t._replace(partitions=(away, t.partitions[1])))
+    after = ONE.with_topics([t._replace(partitions=(away, t.partitions[1]))])
     assert commands_for(0, ONE, after).stop == (StopReplica("t", 0, 7, True),)
     gone = ONE.without_topics(["t"])
     deleted = gone._replace(deleted={t.topic_id: DeletedTopic("t", t.topic_id, {0: (0, 1)})})
@@ -56,7 +56,7 @@ def test_reassigned_and_deleted_replicas_are_stopped() -> None:
 
 
 def test_recreated_topic_is_stopped_and_hosted_again() -> None:
-    after = ONE.with_topic(topic("t", generation=1))
+    after = ONE.with_topics([topic("t", generation=1)])
     commands = commands_for(0, ONE, after)
     assert [command.index for command in commands.stop] == [0, 1]
     assert [command.topic_id for command in commands.host] == [after.topics["t"].topic_id]
@@ -65,8 +65,8 @@ def test_recreated_topic_is_stopped_and_hosted_again() -> None:
 def test_added_replica_receives_the_existing_topic_configuration() -> None:
     """Otherwise the broker would apply the default retention, and a compacted topic would lose keys."""
     u = ONE.with_topic_config("u", {"cleanup.policy": "compact"}).topics["u"]
-    before = ONE.with_topic(u)
-    after = ONE.with_topic(u._replace(partitions=(u.partitions[0]._replace(replicas=(1, 0)),)))
+    before = ONE.with_topics([u])
+    after = ONE.with_topics([u._replace(partitions=(u.partitions[0]._replace(replicas=(1, 0)),))])
     assert commands_for(0, before, after).configs == {"u": {"cleanup.policy": "compact"}}
     assert commands_for(1, before, after).configs == {}
 
@@ -74,7 +74,7 @@ def test_added_replica_receives_the_existing_topic_configuration() -> None:
 def test_deletion_missed_by_a_broker_stops_its_replicas_unless_they_belong_to_a_new_topic() -> None:
     t, old_id = ONE.topics["t"], b"\xff" * 16
     out_of_sync = t.partitions[1]._replace(isr=(1,), leader=1)
-    before = ONE.with_topic(t._replace(partitions=(t.partitions[0], out_of_sync)))
+    before = ONE.with_topics([t._replace(partitions=(t.partitions[0], out_of_sync))])
     after = before._replace(deleted={old_id: DeletedTopic("t", old_id, {0: (0, 1, 2)})})
     assert commands_for(0, before, after).stop == tuple(
         StopReplica("t", index, EPOCH_DURING_DELETE, True) for index in (1, 2)

@@ -9,7 +9,7 @@ import pytest
 from pykbroker.registry import schemas
 from pykbroker.registry.schemas import InvalidSchema, Reference, budget, parse
 from pykbroker.registry.schemas.avro.schema import AvroSchema
-from pykbroker.registry.values.avro_reader import encode_value
+from pykbroker.registry.values.avro_writer import AvroWriter
 
 
 @pytest.mark.parametrize(
@@ -49,7 +49,7 @@ def test_nested_defaults_are_validated_once() -> None:
         text = f'{{"type": "record", "name": "R{number}", "fields": [{fields}]}}'
     schema = parse("AVRO", text)
     assert isinstance(schema, AvroSchema)
-    assert encode_value(schema.root, {}) == b""
+    assert AvroWriter().encode(schema.root, {}) == b""
 
 
 def test_too_many_pattern_matches_are_incompatible() -> None:

@@ -13,7 +13,7 @@ import pytest
 from pykbroker.registry.schemas import parse
 from pykbroker.registry.schemas.avro.schema import AvroSchema
 from pykbroker.registry.schemas.avro.types import AvroType
-from pykbroker.registry.values.avro_reader import AvroReader, encode_value
+from pykbroker.registry.values.avro_reader import AvroReader
 from pykbroker.registry.values.avro_writer import AvroWriter, JsonForm
 from pykbroker.registry.values.exact_json import parse_typed
 from tests.support.cost_counters import at_most_lines
@@ -62,7 +62,7 @@ ROUND_TRIPS: list[tuple[Any, Any, bytes]] = [
 @pytest.mark.parametrize(("schema", "value", "data"), ROUND_TRIPS)
 def test_value_converts_in_both_directions(schema: Any, value: Any, data: bytes) -> None:
     assert AvroReader(data).read(kind(schema)) == value
-    assert encode_value(kind(schema), value) == data
+    assert AvroWriter().encode(kind(schema), value) == data
 
 
 def test_missing_fields_get_their_defaults() -> None:
@@ -75,7 +75,7 @@ def test_missing_fields_get_their_defaults() -> None:
             {"name": "next", "type": ["null", "a.Node"], "default": None},
         ],
     }
-    data = encode_value(kind(schema), {"next": {}})
+    data = AvroWriter().encode(kind(schema), {"next": {}})
     node = {"at": "1970-01-01T00:00:00.001Z", "raw": {"base64": "/w=="}}
     assert AvroReader(data).read(kind(schema)) == node | {"next": node | {"next": None}}
 
@@ -100,7 +100,7 @@ def test_missing_fields_get_their_defaults() -> None:
 )
 def test_value_that_does_not_fit_is_rejected(schema: Any, value: Any, reason: str) -> None:
     with pytest.raises(ValueError, match=reason):
-        encode_value(kind(schema), value)
+        AvroWriter().encode(kind(schema), value)
 
 
 @pytest.mark.parametrize(
@@ -142,7 +142,7 @@ def test_random_values_match_fastavro() -> None:
     for _ in range(100):
         value, stream = random_value(0), io.BytesIO()
         fastavro.schemaless_writer(stream, schema, value)
-        assert encode_value(kind(schema), value) == stream.getvalue()
+        assert AvroWriter().encode(kind(schema), value) == stream.getvalue()
         assert AvroReader(stream.getvalue()).read(kind(schema)) == value
     assert math.isinf(float(AvroReader(b"\0\0\x80\x7f").read(kind("float"))))
 
@@ -181,7 +181,7 @@ def record(name: str, **fields: Any) -> dict[str, Any]:
     ],
 )
 def test_typed_value_is_written_exactly(schema: Any, typed: str, printed: Any) -> None:
-    assert AvroReader(encode_value(kind(schema), parse_typed(typed))).read(kind(schema)) == printed
+    assert AvroReader(AvroWriter().encode(kind(schema), parse_typed(typed))).read(kind(schema)) == printed
 
 
 @pytest.mark.parametrize(
@@ -207,18 +207,21 @@ def test_typed_value_is_written_exactly(schema: Any, typed: str, printed: Any) -
 )
 def test_value_that_would_change_is_rejected(schema: Any, typed: str, reason: str) -> None:
     with pytest.raises(ValueError, match=reason):
-        encode_value(kind(schema), parse_typed(typed))
+        AvroWriter().encode(kind(schema), parse_typed(typed))
 
 
 def test_bytes_inside_a_default_are_latin_1() -> None:
     field = {"name": "a", "type": {"type": "array", "items": ["bytes", "null"]}, "default": ["\u00ff"]}
-    assert encode_value(kind({"type": "record", "name": "A", "fields": [field]}), {}) == b"\x02\0\x02\xff\0"
+    assert (
+        AvroWriter().encode(kind({"type": "record", "name": "A", "fields": [field]}), {})
+        == b"\x02\0\x02\xff\0"
+    )
 
 
 def test_default_that_exceeds_the_precision_is_rejected() -> None:
     field = {"name": "a", "type": logical("bytes", "decimal", precision=1), "default": "a"}
     with pytest.raises(ValueError, match=r"its default .* more than 1 digits"):
-        encode_value(kind({"type": "record", "name": "A", "fields": [field]}), {})
+        AvroWriter().encode(kind({"type": "record", "name": "A", "fields": [field]}), {})
 
 
 def test_avro_json_requires_wrapped_unions() -> None:
@@ -234,4 +237,4 @@ def test_nested_ambiguous_unions_take_linear_time() -> None:
     for _ in range(60):
         value = {"next": value}
     with at_most_lines(50_000), pytest.raises(ValueError, match="is 1, which does not fit"):
-        encode_value(schema, value)
+        AvroWriter().encode(schema, value)

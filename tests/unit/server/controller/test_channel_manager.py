@@ -44,8 +44,8 @@ async def test_live_brokers_are_sent_before_leader_and_isr() -> None:
     """An Apache Kafka broker skips a partition whose leader it does not know, and the request is not repeated."""
     peer = RecordingPeer()
     channels = ControllerChannelManager(0, lambda _: peer)
-    image = ClusterImage("c", 0, 1, {0: broker(0), 1: broker(1)}).with_topic(
-        TopicImage("t", bytes(16), (partition(0),))
+    image = ClusterImage("c", 0, 1, {0: broker(0), 1: broker(1)}).with_topics(
+        [TopicImage("t", bytes(16), (partition(0),))]
     )
 
     async def publish(image: ClusterImage) -> list[str]:
@@ -64,9 +64,9 @@ async def test_live_brokers_are_sent_before_leader_and_isr() -> None:
         assert leader_and_isr.topic_states[0].topic_name == everything.topic_states[0].topic_name == "t"
         assert peer.take() == ["UpdateMetadataRequest", "LeaderAndIsrRequest", "UpdateMetadataRequest"]
 
-        led = image.with_topic(TopicImage("t", bytes(16), (partition(1, 1),)))
+        led = image.with_topics([TopicImage("t", bytes(16), (partition(1, 1),))])
         assert await publish(led) == ["LeaderAndIsrRequest", "UpdateMetadataRequest"]
-        shrunk = led.with_topic(TopicImage("t", bytes(16), (partition(1, 1, (1,)),)))
+        shrunk = led.with_topics([TopicImage("t", bytes(16), (partition(1, 1, (1,)),))])
         assert await publish(shrunk) == ["UpdateMetadataRequest"]
         assert await publish(shrunk.without_topics(["t"])) == ["UpdateMetadataRequest", "StopReplicaRequest"]
         nursery.cancel_scope.cancel()
@@ -86,8 +86,8 @@ async def test_requests_are_resent_after_stale_broker_epoch(autojump_clock: Any)
 
     peer = StaleEpochPeer()
     channels = ControllerChannelManager(0, lambda _: peer)
-    image = ClusterImage("c", 0, 1, {0: broker(0), 1: broker(1)}).with_topic(
-        TopicImage("t", bytes(16), (partition(0),))
+    image = ClusterImage("c", 0, 1, {0: broker(0), 1: broker(1)}).with_topics(
+        [TopicImage("t", bytes(16), (partition(0),))]
     )
     async with trio.open_nursery() as nursery:
         nursery.start_soon(channels.run)

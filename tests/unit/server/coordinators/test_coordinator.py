@@ -40,7 +40,7 @@ def led_by(image: ClusterImage, leader: int, epoch: int) -> ClusterImage:
     """Return the image with every partition of the offsets topic led by one broker."""
     offsets = image.topics[OFFSETS_TOPIC]
     rows = tuple(PartitionImage(row.index, leader, epoch, (leader,), (leader,)) for row in offsets.partitions)
-    return image.with_topic(offsets._replace(partitions=rows))
+    return image.with_topics([offsets._replace(partitions=rows)])
 
 
 async def test_groups_are_spread_over_the_partitions_by_their_hash(autojump_clock: MockClock) -> None:
@@ -132,7 +132,7 @@ async def test_adding_partitions_to_the_offsets_topic_moves_no_group(autojump_cl
     async with group_client() as client:
         await commit(client, "g", 1)
         client.broker.set_image(
-            client.broker.metadata.image.with_topic(local_topic(OFFSETS_TOPIC, 60, b"o" * 16))
+            client.broker.metadata.image.with_topics([local_topic(OFFSETS_TOPIC, 60, b"o" * 16)])
         )
         assert await committed(client, "g") == 1
 
@@ -145,7 +145,7 @@ async def test_recreated_offsets_topic_starts_empty(autojump_clock: MockClock) -
         with pytest.raises(ApiError, match="NOT_COORDINATOR"):
             await committed(client, "g")
         broker.partitions.clear()
-        broker.set_image(broker.metadata.image.with_topic(local_topic(OFFSETS_TOPIC, 3, b"p" * 16)))
+        broker.set_image(broker.metadata.image.with_topics([local_topic(OFFSETS_TOPIC, 3, b"p" * 16)]))
         assert await committed(client, "g") == -1
 
 
@@ -190,7 +190,7 @@ async def test_offsets_of_a_deleted_topic_are_removed_one_shard_at_a_time(
     """Every group may have offsets for the topic, so other tasks run between the shards."""
     async with group_client(clock=BusyClock()) as client:
         broker = client.broker
-        broker.set_image(broker.metadata.image.with_topic(local_topic("t", 1, b"t" * 16)))
+        broker.set_image(broker.metadata.image.with_topics([local_topic("t", 1, b"t" * 16)]))
         for group_id in GROUPS:
             await commit(client, group_id, 7)
         used = [partition for partition in broker.partitions.values() if partition.log.batches]

@@ -127,7 +127,7 @@ def test_stale_controller_cannot_delete_a_replica(broker: StorageBroker) -> None
     """It may not know that it has been replaced, or which topics were created since."""
     old = broker.metadata.image._replace(controller_epoch=1)
     broker.set_image(old)
-    broker.set_image(old._replace(controller_epoch=2).with_topic(topic("t")))
+    broker.set_image(old._replace(controller_epoch=2).with_topics([topic("t")]))
     append_batch(broker.partition())
     commands = commands_for(BROKER_ID, broker.metadata.image, old)
     assert commands.stop
@@ -221,7 +221,7 @@ def test_unknown_log_is_renamed_to_stray_instead_of_deleted(broker: StorageBroke
     broker.set_topics(topic("t"), topic("u"))
     append_batch(broker.partition("t"))
     append_batch(broker.partition("u"))
-    broker.metadata.swap(broker.metadata.image.without_topics(["t"]).with_topic(topic("u", generation=1)))
+    broker.metadata.swap(broker.metadata.image.without_topics(["t"]).with_topics([topic("u", generation=1)]))
     broker.restart()
     assert broker.partition("u").log_end_offset == 0
     names = sorted(path.name for path in (tmp_path / "log0").iterdir() if path.is_dir())

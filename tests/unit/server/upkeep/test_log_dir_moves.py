@@ -207,7 +207,7 @@ def test_invalid_move_requests_are_rejected(broker: StorageBroker) -> None:
     assert error_code("t", 0, source) is None
     assert error_code("t", 0, "/no/such") == ErrorCode.LOG_DIR_NOT_FOUND
     assert error_code("t", 1, target) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-    image: ClusterImage = broker.metadata.image.with_topic(topic("u", replicas=(1,), leader=1))
+    image: ClusterImage = broker.metadata.image.with_topics([topic("u", replicas=(1,), leader=1)])
     broker.set_image(image)
     for path in (target, source):
         assert error_code("u", 0, path) == ErrorCode.REPLICA_NOT_AVAILABLE
