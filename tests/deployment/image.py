@@ -117,7 +117,7 @@ def container(folder, user="0:0", variables=None, volumes=None, is_read_only=Fal
         yield Container(host, root, user, variables or {})
 
 
-def publish(host, port):
+def publish(host, port, container_port=9092):
     """Forward a port of this host's loopback interface to another host, as `docker run -p` does."""
     server = socket.create_server(("127.0.0.1", port))
 
@@ -129,7 +129,7 @@ def publish(host, port):
 
     def accept():
         while True:
-            ends = server.accept()[0], socket.create_connection((host.address, port))
+            ends = server.accept()[0], socket.create_connection((host.address, container_port))
             for source, target in (ends, ends[::-1]):
                 threading.Thread(target=copy, args=(source, target), daemon=True).start()
 
@@ -187,6 +187,24 @@ def test_health_check_of_the_compose_file_passes_only_with_a_broker(tmp_path, co
         with box.running(*shlex.split(service["command"] if command is None else command)):
             eventually(lambda: subprocess.run(check).returncode == 0)
             assert is_open(box.host, 9090) == (command is None)
+
+
+@isolated
+def test_compose_file_keeps_the_data_after_the_edits_that_it_describes(tmp_path):
+    text = (ROOT / "docs/container/compose.yaml").read_text()
+    document = yaml.safe_load(text.replace("# volumes:", "volumes:"))
+    service = document["services"]["kafka"]
+    name, path = service["volumes"][0].split(":")
+    assert name in document["volumes"]
+    volume = tmp_path / name
+    volume.mkdir()
+    with container(tmp_path, variables=service["environment"], volumes={path: volume}) as box:
+        publish(box.host, 9092, container_port=19092)
+        with box.running():
+            check_output(tmp_path, *PYKBROKER, "produce", "orders", "a book")
+        with box.running():
+            assert check_output(tmp_path, *PYKBROKER, "consume", "orders", "--stop-at-end") == "a book\n"
+    assert list(volume.rglob("orders-0"))
 
 
 @isolated
