@@ -1,4 +1,4 @@
-# Three nodes in the namespace kafka, for Kubernetes 1.28 or newer. docs/cluster/production.md creates the secret that they mount.
+# Three nodes in the namespace kafka, for Kubernetes 1.28 or newer. docs/cluster/kubernetes.md creates the secret that they mount.
 apiVersion: v1
 kind: Service
 metadata: {name: pykbroker, namespace: kafka}
@@ -17,8 +17,8 @@ kind: PodDisruptionBudget
 metadata: {name: pykbroker, namespace: kafka}
 spec:
   maxUnavailable: 1
-  # A pod that is not ready can be evicted while the other two are ready. Do not use AlwaysAllow: no pod is ready while
-  # one registered broker is unreachable, and drains could then evict all three.
+  # A pod that is not ready can be evicted while all others are ready. Do not use AlwaysAllow: no pod is ready while
+  # one registered broker is unreachable, and drains could then evict all pods.
   unhealthyPodEvictionPolicy: IfHealthyBudget
   selector:
     matchLabels: {app: pykbroker}
@@ -28,11 +28,12 @@ kind: StatefulSet
 metadata: {name: pykbroker, namespace: kafka}
 spec:
   serviceName: pykbroker
+  # Change this whenever you scale. Otherwise `kubectl apply` removes brokers that still have partitions.
   replicas: 3
   # A new cluster starts only when all voters are up.
   podManagementPolicy: Parallel
-  # A rolling update would not wait for /health on the other pods, so restart the pods by hand.
-  updateStrategy: {type: OnDelete}
+  # A rollout waits for each pod that it has restarted, but begins even if another one is down. Check /health first.
+  updateStrategy: {type: RollingUpdate}
   selector:
     matchLabels: {app: pykbroker}
   template:
@@ -57,20 +58,34 @@ spec:
                 matchLabels: {app: pykbroker}
       containers:
         - name: pykbroker
-          image: registry.example.com/pykbroker:latest
+          image: registry.example.com/pykbroker:1.4.0
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: INDEX
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
             - {name: DOMAIN, value: pykbroker.kafka.svc.cluster.local}
+            - name: VOTERS
+              value: 0@pykbroker-0.$(DOMAIN):9093,1@pykbroker-1.$(DOMAIN):9093,2@pykbroker-2.$(DOMAIN):9093
+            # An emptyDir for /tmp would make `kubectl drain` refuse the pod.
+            - {name: TMPDIR, value: /dev/shm}
+          # A pod that is not among the voters is only a broker.
+          command:
+            - sh
+            - -c
+            - |
+              case ",$VOTERS" in
+                *",$INDEX@"*) exec pykbroker container "$@" ;;
+                *) exec pykbroker container "$@" --set=process.roles=broker ;;
+              esac
+            - sh
           args:
             - pykbroker
             - serve
             - --config=/etc/pykbroker/server.properties
             - --set=node.id=$(INDEX)
             - --set=advertised.listeners=CLIENTS://$(POD).$(DOMAIN):9092
-            - --set=controller.quorum.voters=0@pykbroker-0.$(DOMAIN):9093,1@pykbroker-1.$(DOMAIN):9093,2@pykbroker-2.$(DOMAIN):9093
+            - --set=controller.quorum.voters=$(VOTERS)
           ports:
             - {name: clients, containerPort: 9092}
             - {name: controller, containerPort: 9093}
@@ -95,6 +110,8 @@ spec:
             successThreshold: 8
           resources:
             requests: {cpu: "1", memory: 1Gi}
+            # The broker derives its memory for requests from this limit (docs/broker/limits.md).
+            limits: {memory: 2Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -102,12 +119,9 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/pykbroker}
             - {name: config, mountPath: /etc/pykbroker, readOnly: true}
-            - {name: tmp, mountPath: /tmp}
       volumes:
         - name: config
           secret: {secretName: pykbroker, defaultMode: 288} # 0440
-        - name: tmp
-          emptyDir: {}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:

@@ -1,23 +1,23 @@
 """Run three nodes on separate test hosts, with docs/deploy/server.properties and the arguments and probe of kubernetes.yaml.
 
-The test drains them, silences a name server and kills them all, while a client writes. It prints the longest stalls.
-STALE_S=30 keeps each name stale for that long, and also waits for the probe's successThreshold.
+The test drains them, silences a name server and kills them all, while a client writes, and then adds a fourth.
+It prints the longest stalls. STALE_S=30 keeps each name stale for that long, and also
+waits for the probe's successThreshold.
 """
 
 import os
 import re
 import subprocess
-import threading
 import time
-from contextlib import closing, contextmanager
+from contextlib import closing
 from http.client import HTTPConnection
 
 import pytest
-import yaml
-from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from pykbroker.tls.dev_certificates import create_certificates
+from tests.deployment.counting_client import producing, stored_values
+from tests.deployment.manifest import CONTAINER, DOMAIN, pod_arguments
 from tests.support.processes.doc_examples import DOCS
 from tests.support.processes.hosts import NAME_SERVER, SILENT_NAME_SERVER, Hosts, isolated
 from tests.support.processes.process import ENVIRON, PYKBROKER
@@ -25,16 +25,13 @@ from tests.support.waiting import DEADLINE_S, eventually
 
 STALE_S = float(os.environ.get("STALE_S", "0"))
 PODS = range(3)
-*_, STATEFUL_SET = yaml.safe_load_all((DOCS / "deploy/kubernetes.yaml").read_text())
-(CONTAINER,) = STATEFUL_SET["spec"]["template"]["spec"]["containers"]
-VARIABLES = {each["name"]: each.get("value") for each in CONTAINER["env"]}
 PORTS = {each["name"]: each["containerPort"] for each in CONTAINER["ports"]}
 PROBE = CONTAINER["readinessProbe"]
 READINESS = PROBE["httpGet"]["path"]
 
 
 def name_of(pod):
-    return f"pykbroker-{pod}.{VARIABLES['DOMAIN']}"
+    return f"pykbroker-{pod}.{DOMAIN}"
 
 
 class Pods:
@@ -42,7 +39,7 @@ class Pods:
 
     def __init__(self, hosts, folder):
         self._network, self._folder, self._hosts, self._processes = hosts, folder, {}, {}
-        self._certificates = create_certificates(str(folder / "tls"), [f"*.{VARIABLES['DOMAIN']}"])
+        self._certificates = create_certificates(str(folder / "tls"), [f"*.{DOMAIN}"])
         self.use_name_servers(NAME_SERVER)
 
     def use_name_servers(self, *addresses):
@@ -60,13 +57,10 @@ class Pods:
         for name, source in (("node.pem", self._certificates.broker), ("trusted.pem", self._certificates.ca)):
             if not (home / name).exists():
                 (home / name).symlink_to(source)
-        variables = VARIABLES | {"POD": f"pykbroker-{pod}", "INDEX": str(pod)}
-        arguments = [
-            re.sub(r"\$\((\w+)\)", lambda name: variables[name[1]], each) for each in CONTAINER["args"]
-        ]
+        arguments = pod_arguments(pod)
         host = self._hosts[pod] = self._network.add()
         script = 'mount --bind pods.conf /etc/resolv.conf && exec "$@"'
-        command = [*host.prefix, "unshare", "--mount", "sh", "-c", script, "sh", *PYKBROKER, "container"]
+        command = [*host.prefix, "unshare", "--mount", "sh", "-c", script, "sh", *PYKBROKER]
         with open(self._folder / f"{pod}.log", "a") as log:
             self._processes[pod] = subprocess.Popen(
                 [*command, *map(localize, arguments)], cwd=self._folder, env=ENVIRON, stdout=log, stderr=log
@@ -107,7 +101,7 @@ class Pods:
         return next(each for each in self._hosts if 'current_state="leader"' in self.get(each, "/metrics")[1])
 
     def logs(self):
-        return "".join((self._folder / f"{pod}.log").read_text() for pod in PODS)
+        return "".join(log.read_text() for log in sorted(self._folder.glob("*.log")))
 
     def client_settings(self):
         return {
@@ -121,51 +115,9 @@ class Pods:
         }
 
 
-@contextmanager
-def producing(pods, acknowledged, during):
-    """Write 20 records per second with acks=all, and check that each one is acknowledged."""
-    producer, stopped = Producer(pods.client_settings() | {"enable.idempotence": True}), threading.Event()
-    reports = []
-
-    def write():
-        for number in range(len(acknowledged), 10**9):
-            producer.produce(
-                "orders", b"%d" % number, partition=number % 3, on_delivery=lambda *each: reports.append(each)
-            )
-            producer.poll(0)
-            if stopped.wait(0.05):
-                return
-
-    (writer := threading.Thread(target=write)).start()
-    try:
-        eventually(lambda: len(reports) > 3)
-        yield
-    finally:
-        stopped.set()
-        writer.join()
-    assert (producer.flush(DEADLINE_S), [error for error, _ in reports if error]) == (0, [])
-    acknowledged += [message.value() for _, message in reports]
-    print(
-        f"The slowest of {len(reports)} writes during {during} took {max(each.latency() for _, each in reports):.1f} s"
-    )
-
-
 def create_topic(pods, name, replicas):
     admin = AdminClient(pods.client_settings())
     admin.create_topics([NewTopic(name, 3, replicas)], request_timeout=DEADLINE_S)[name].result()
-
-
-def stored_values(pods):
-    settings = {"group.id": "check", "enable.partition.eof": True, "enable.auto.commit": False}
-    with closing(Consumer(pods.client_settings() | settings)) as consumer:
-        consumer.assign([TopicPartition("orders", each, 0) for each in range(3)])
-        values, ends = [], set()
-        while len(ends) < 3:
-            if (message := consumer.poll(DEADLINE_S)).error():
-                ends.add(message.partition())
-            else:
-                values.append(message.value())
-    return values
 
 
 def start_all(pods):
@@ -173,6 +125,15 @@ def start_all(pods):
         pods.start(pod)
         pods.publish(pod)
     pods.wait_for(READINESS)
+
+
+def add_broker(pods):
+    """Start a fourth pod, as `kubectl scale` does, and give it replicas."""
+    pods.start(3)
+    pods.publish(3)
+    pods.wait_for(READINESS)
+    create_topic(pods, "refunds", 4)
+    pods.wait_for("/health")
 
 
 def drain(pods):
@@ -214,14 +175,15 @@ def test_cluster_survives_a_drain_slow_lookups_and_a_full_outage(tmp_path):
         try:
             start_all(pods)
             create_topic(pods, "orders", 3)
-            with producing(pods, acknowledged, "the drain"):
+            with producing(pods.client_settings(), acknowledged, "the drain"):
                 drain(pods)
-            with producing(pods, acknowledged, "the slow lookups"):
+            with producing(pods.client_settings(), acknowledged, "the slow lookups"):
                 stop_quorum_leader_with_slow_lookups(pods)
             pods.kill_all()
             start_all(pods)
             pods.wait_for("/health")
-            assert sorted(stored_values(pods)) == sorted(acknowledged)
+            assert sorted(stored_values(pods.client_settings())) == sorted(acknowledged)
+            add_broker(pods)
             assert "Traceback" not in pods.logs()
         except BaseException:
             print(pods.logs())

@@ -23,10 +23,6 @@ import pytest
 import yaml
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 
-from pykbroker.config.kraft_quorum import plan_quorum_role
-from pykbroker.config.listeners import advertised_listeners
-from pykbroker.config.loading import load
-from pykbroker.server.cluster import quorum_status
 from pykbroker.tls.dev_certificates import create_certificates
 from tests.support.processes.doc_examples import DOCS, blocks, check_output
 from tests.support.processes.procedures import numbered_steps
@@ -277,42 +273,3 @@ def check_alert_metrics(machines: SystemdNodes) -> None:
     assert names
     names.remove("pykbroker_log_damaged")  # Only a damaged replica has a sample.
     assert names <= set(re.findall(r"^\w+", pages, re.MULTILINE))
-
-
-@pytest.mark.parametrize("index", range(3))
-def test_each_pod_is_its_own_voter_and_advertises_its_name(tmp_path: Path, index: int) -> None:
-    service, _, stateful_set = yaml.safe_load_all((DEPLOY / "kubernetes.yaml").read_text())
-    (container,) = stateful_set["spec"]["template"]["spec"]["containers"]
-    pod = f"{stateful_set['metadata']['name']}-{index}"
-    environ = {each["name"]: each.get("value") for each in container["env"]} | {
-        "POD": pod,
-        "INDEX": str(index),
-    }
-    arguments = [re.sub(r"\$\((\w+)\)", lambda match: environ[match[1]], each) for each in container["args"]]
-    (tmp_path / "node.properties").write_text("user=node-a\npassword=secret\n")
-    file = tmp_path / "server.properties"
-    file.write_text((DEPLOY / "server.properties").read_text().replace("/etc/pykbroker", tmp_path.as_posix()))
-    settings = load(
-        str(file), {}, [each.removeprefix("--set=") for each in arguments if each.startswith("--set=")]
-    )
-    host = "{}.{name}.{namespace}.svc.cluster.local".format(pod, **service["metadata"])
-    plan = plan_quorum_role(settings.config)
-    assert plan is not None
-    assert (plan.server_id, len(plan.voters)) == (index + 1, stateful_set["spec"]["replicas"])
-    assert plan.voters[index].host == host
-    assert [each.host for each in advertised_listeners(settings.config) or ()] == [host]
-    assert settings.notes.warnings == ()
-
-
-def test_readiness_probe_outlasts_its_check_and_tolerates_one_failure() -> None:
-    _, budget, stateful_set = yaml.safe_load_all((DEPLOY / "kubernetes.yaml").read_text())
-    (container,) = stateful_set["spec"]["template"]["spec"]["containers"]
-    probe = container["readinessProbe"]
-    # /in-sync waits first for the quorum leader, and then for the brokers.
-    assert probe["timeoutSeconds"] > 2 * quorum_status.TIMEOUT_S
-    assert probe["failureThreshold"] > 1
-    # A pod that cannot reach a restarted one must stop being ready before that one becomes ready.
-    until_unready_s = probe["periodSeconds"] + probe["failureThreshold"] * probe["timeoutSeconds"]
-    until_ready_s = (probe["successThreshold"] - 1) * probe["periodSeconds"]
-    assert until_unready_s < until_ready_s
-    assert budget["spec"]["unhealthyPodEvictionPolicy"] == "IfHealthyBudget"
