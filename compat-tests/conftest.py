@@ -26,7 +26,7 @@ from pykbroker_conformance.former_names import serve_former_names  # noqa: E402
 from pykbroker_conformance.frame import known_failures, plugin, time_limits  # noqa: E402
 from pykbroker_conformance.frame.broker_info import Account, BrokerInfo, read_credentials  # noqa: E402
 from pykbroker_conformance.frame.cases import NotObservable  # noqa: E402
-from pykbroker_conformance.frame.check_results import case_of  # noqa: E402
+from pykbroker_conformance.frame.check_results import case_of, kind_of  # noqa: E402
 from pykbroker_conformance.frame.cleanup import clean_up  # noqa: E402
 from pykbroker_conformance.frame.connector import connector_from_settings  # noqa: E402
 from pykbroker_conformance.frame.housekeeping import ensure_scram_users, protect_foreign_resources  # noqa: E402
@@ -383,16 +383,23 @@ def is_slow(item: pytest.Item) -> bool:
     return case is not None and case.slow
 
 
-def running_order(item: pytest.Item) -> tuple[bool, bool, bool, str]:
+def running_order(item: pytest.Item) -> tuple[bool, bool, bool, bool, str]:
     """Return a test's sort key.
 
     Tests from other directories run first, so that the broker is not idle meanwhile. Restart tests run next: later the
     broker has thousands of topics, with which Kafka takes half a minute to start. The slow cases follow, so that the other
-    workers have checks to run while they wait.
+    workers have checks to run while they wait. The hostile cases run last, because they may crash the broker.
     """
     restarts = not {"own_broker", "outages"}.isdisjoint(getattr(item, "fixturenames", ()))
     case = case_of(item)
-    return HERE in item.path.parents, not restarts, not is_slow(item), (case and case.profile) or ""
+    is_hostile = kind_of(item.nodeid) == "hostile"
+    return (
+        HERE in item.path.parents,
+        is_hostile,
+        not restarts,
+        not is_slow(item),
+        (case and case.profile) or "",
+    )
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

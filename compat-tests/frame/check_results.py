@@ -70,7 +70,7 @@ def result_of(
         verdict = getattr(call.excinfo and call.excinfo.value, "verdict", NOT_OBSERVABLE)
         reason = str(call.excinfo.value) if call.excinfo else ""
     result = Result(
-        id=item.nodeid, kind=_kind(item), verdict=verdict, reason=reason, duration_s=call.duration
+        id=item.nodeid, kind=kind_of(str(item.path)), verdict=verdict, reason=reason, duration_s=call.duration
     )
     if verdict == FAIL and call.excinfo is not None:
         result.statement = _statement(item, call.excinfo)
@@ -228,9 +228,9 @@ def _without_passwords(message: str, passwords: list[str]) -> str:
     return message
 
 
-def _kind(item: pytest.Item) -> str:
-    """Return "schema", "behaviour" or "hostile" (the directory in cases/), or "client"."""
-    parts = item.path.parts
+def kind_of(check: str) -> str:
+    """Return "schema", "behaviour" or "hostile" (the directory in cases/), or "client", for a check's ID or file."""
+    parts = Path(check.partition("::")[0]).parts
     return parts[parts.index("cases") + 1] if "cases" in parts[:-2] else "client"
 
 

@@ -18,13 +18,23 @@ from pykbroker_conformance.former_cases import former_id
 from pykbroker_conformance.frame import known_failures
 from pykbroker_conformance.frame.broker_info import BrokerInfo
 from pykbroker_conformance.frame.cases import Case, Check
-from pykbroker_conformance.frame.check_results import ROOT, Operands, case_of, controls_brokers, result_of
+from pykbroker_conformance.frame.check_results import (
+    ROOT,
+    Operands,
+    case_of,
+    controls_brokers,
+    kind_of,
+    result_of,
+)
 from pykbroker_conformance.frame.housekeeping import detect_topic_ids
 from pykbroker_conformance.frame.kafka import Kafka
 from pykbroker_conformance.frame.needs import Feature
 from pykbroker_conformance.frame.report.results import (
     BLOCKED,
+    NOT_RUN,
+    PASS,
     SKIP_REASONS,
+    UNREACHABLE,
     Result,
     Results,
     label,
@@ -191,6 +201,29 @@ class Reporter:
         self.results.date = datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC")
         self._started_s = time.monotonic()
         self._failed_steps: set[str] = set()
+        self._planned: list[str] = []
+        self._running: set[str] = set()
+
+    def pytest_runtest_logstart(self, nodeid: str) -> None:
+        self._running.add(nodeid)
+
+    def pytest_runtest_logfinish(self, nodeid: str) -> None:
+        self._running.discard(nodeid)
+
+    def record_unreachable_broker(self, failed_check: str) -> None:
+        """Record the checks that may have crashed the broker, and count all unfinished ones as not run."""
+        self.results.ended_by = failed_check
+        self.results.suspects = sorted(self._running | {failed_check})
+        self._discard_unfinished_passes()
+        for check in self._planned:
+            if check not in self.results.checks:
+                self.results.add(Result(check, kind_of(check), NOT_RUN, reason=UNREACHABLE))
+
+    def _discard_unfinished_passes(self) -> None:
+        """Forget the running checks that have not failed, because a successful setup alone is recorded as a pass."""
+        for check in self._running & self.results.checks.keys():
+            if self.results.checks[check].verdict == PASS:
+                del self.results.checks[check]
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> Iterator[None]:
@@ -207,14 +240,20 @@ class Reporter:
         return (yield)
 
     def pytest_collection_finish(self, session: pytest.Session) -> None:
-        self.results.collected = max(self.results.collected, len(session.items))
+        self._plan([item.nodeid for item in session.items])
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_xdist_node_collection_finished(self, node: Any, ids: list[str]) -> None:
-        self.results.collected = max(self.results.collected, len(ids))
+        self._plan(ids)
+
+    def _plan(self, checks: list[str]) -> None:
+        if len(checks) > len(self._planned):
+            self._planned = checks
+            self.results.collected = len(checks)
 
     @pytest.hookimpl(trylast=True)
     def pytest_sessionfinish(self) -> None:
+        self._discard_unfinished_passes()
         self.results.duration_s = time.monotonic() - self._started_s
         if path := self._config.getoption("--report-json", None):
             write_json(self.results, Path(path))

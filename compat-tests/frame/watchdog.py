@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import socket
 import time
+from typing import Any
 
 import pytest
 
 from pykbroker_conformance.frame.plugin import Reporter
+from pykbroker_conformance.frame.report.verdict import unreachable_notice
 from pykbroker_conformance.harness.rawwire import parse_address
 
 RESTART_TIMEOUT_S = 15.0  # Time for a supervisor to restart the broker.
@@ -24,11 +26,17 @@ class Watchdog:
         self._reporter = reporter
         self._timeout_s = timeout_s
 
+    @pytest.hookimpl(optionalhook=True)
+    def pytest_xdist_make_scheduler(self, config: pytest.Config, log: Any) -> Any:
+        from pykbroker_conformance.frame.scheduling import HostileLastScheduling  # Requires pytest-xdist.
+
+        return HostileLastScheduling(config, log) if config.getoption("dist") == "worksteal" else None
+
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if report.failed and not self._is_reachable():
-            self._reporter.results.ended_by = report.nodeid
-            pytest.exit(f"the broker has been unreachable since {report.nodeid}", returncode=1)
+            self._reporter.record_unreachable_broker(report.nodeid)
+            pytest.exit(unreachable_notice(self._reporter.results), returncode=1)
 
     def _is_reachable(self) -> bool:
         deadline = time.monotonic() + self._timeout_s

@@ -32,7 +32,7 @@ SKIP_REASONS = {
     NOT_OBSERVABLE: "for lack of a broker setting or a command-line option (most often: {most})",
     OTHER_LINE: "for another Kafka version",
     CLIENT_CANNOT: "for features that a client library lacks",
-    NOT_RUN: "because of a time limit",
+    NOT_RUN: "because of a time limit or an unreachable broker",
     BLOCKED: "because a setup step failed (most often: {most})",
 }
 """The verdicts of skipped checks, with the words that follow their count in the summary."""
@@ -42,7 +42,8 @@ VERDICTS = PASS, FAIL, KNOWN, *SKIP_REASONS  # In column order.
 NOW_PASSES = "A known failure passes: remove it from the file, or start its reason with `flaky:`"
 HISTORY_HEADING = ", after this history:"
 NO_TOPIC = "cannot create the topic for the check"
-CANNOT_RESTART = "the suite cannot restart a broker given with --bootstrap"
+CANNOT_RESTART = "the suite can restart only a broker that it starts (--start)"
+UNREACHABLE = "the broker became unreachable"
 
 
 def label(verdict: str) -> str:
@@ -90,6 +91,7 @@ class Results:
         self.duration_s = 0.0
         self.collected = 0  # The number of planned checks.
         self.ended_by = ""  # The check after which the broker stayed unreachable, if any.
+        self.suspects: list[str] = []  # The checks that were running then, including that one.
         self.warnings: list[str] = []  # About the run's options. They do not fail it.
 
     def add(self, result: Result) -> None:

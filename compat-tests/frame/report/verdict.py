@@ -16,6 +16,7 @@ from pykbroker_conformance.frame.report.results import (
     KNOWN,
     PASS,
     SKIP_REASONS,
+    UNREACHABLE,
     Results,
 )
 
@@ -34,17 +35,9 @@ def verdict(results: Results, name: str) -> list[str]:
     others = f" No failure, but not all checks ran: {incomplete}." if incomplete else ""
     failures = f"; {failed:,} failed, in {count_cases(cases)}" if failed else ""
     known = f" Known failures: {counts[KNOWN]:,}." if counts[KNOWN] else ""
-    remaining = results.collected - len(results.checks)
-    lines = (
-        [unreachable_notice(results)]
-        if results.ended_by
-        else [f"Interrupted with {remaining:,} checks remaining."]
-        if remaining > 0
-        else []
-    )
     totals = f"{name} matches Apache Kafka in {counts[PASS]:,} of {asked:,} checks{failures}."
     return [
-        *lines,
+        *_early_end_notice(results),
         totals if asked else f"No check ran on {name}.",
         f"Failing areas: {failing or 'none'}. Passing areas: {passing or 'none'}.{others}{known}",
         f"Skipped: {'; '.join(skip_summaries(results)) or 'none'}.",
@@ -60,13 +53,24 @@ def skip_summaries(results: Results) -> Iterator[str]:
             yield f"{count:,} check{'' if count == 1 else 's'} {why.format(most=most)}"
 
 
-def unreachable_notice(results: Results) -> str:
-    case = short_id(results.ended_by)
-    name = case.rpartition("::")[2].partition("[")[0]
+def _early_end_notice(results: Results) -> list[str]:
+    if results.ended_by:
+        return [unreachable_notice(results)]
     remaining = results.collected - len(results.checks)
+    return [f"Interrupted with {remaining:,} checks remaining."] if remaining > 0 else []
+
+
+def unreachable_notice(results: Results) -> str:
+    checks = [short_id(check) for check in results.suspects or [results.ended_by]]
+    cases = sorted({check.partition("[")[0].rpartition("::")[2] for check in checks})
+    others = " and ".join(f"not {case}" for case in cases)
+    during = (
+        checks[0] if len(checks) == 1 else f"these checks, any of which may be the cause: {', '.join(checks)}"
+    )
+    not_run = sum(check.reason == UNREACHABLE for check in results.checks.values())
     return (
-        f"The broker became unreachable after {case}, with {remaining:,} checks remaining. Skip that case with "
-        f"-k {quote_argument(f'not {name}')}, or have the broker restarted within 15 s."
+        f"The broker became unreachable during {during}. Checks not run: {not_run:,}. Use --start COMMAND, so that the "
+        f"suite restarts the broker and reports the check that crashed it, or run the rest with -k {quote_argument(others)}."
     )
 
 

@@ -10,7 +10,7 @@ from pykbroker_conformance.frame.report.results import Results
 
 
 def write_json(results: Results, path: Path) -> None:
-    """Write the JSON report. It has fewer "checks" than "collected" if the run was aborted.
+    """Write the JSON report. It has fewer "checks" than "collected" if the run was interrupted.
 
     Programs compare reports by "id", so a renamed case keeps its former one there.
     """
@@ -20,6 +20,7 @@ def write_json(results: Results, path: Path) -> None:
         "broker": results.broker,
         "counts": results.counts(),
         "collected": results.collected,
+        "running_when_unreachable": [former_id(check) for check in results.suspects],
         "checks": [
             result.as_dict() | {"id": former_id(result.id), "current_id": result.id}
             for result in results.checks.values()
