@@ -8,7 +8,8 @@ Each attack gets a fresh broker, on which a bystander process repeatedly produce
 After a restart, the broker must have every acknowledged record. `loop ms` is the maximum CPU time of the event loop
 during one such cycle; on a busy machine it is more reliable than latency.
 
-Targets on two idle cores: 5 ms median, 50 ms maximum, and under 250 MB of memory with a limit of 128 MiB.
+Targets on two idle cores: 5 ms median, 50 ms maximum, and at most 120 MB of memory above the default of
+`queued.max.request.bytes`, which depends on the machine.
 """
 
 from __future__ import annotations
@@ -316,6 +317,8 @@ def run_bystander(bootstrap: str, pid: int) -> None:
         latencies["fetch"].append(time.perf_counter() - begin)
         if offset >= WARM_UP_REQUESTS:
             loop_s = max(loop_s, loop_cpu_s(pid) - before)
+        if offset == WARM_UP_REQUESTS:
+            print("ready", flush=True)
         offset += 1
         time.sleep(0.002)
     figures = {
@@ -356,7 +359,8 @@ def measure(name: str, attack: Callable[[Client], None], idle: int) -> str:
             stdout=subprocess.PIPE,
             text=True,
         ) as bystander:
-            time.sleep(1)  # Let the bystander start.
+            assert bystander.stdout is not None
+            bystander.stdout.readline()  # It has warmed up.
             begin = time.monotonic()
             attack(client)
             duration = time.monotonic() - begin
