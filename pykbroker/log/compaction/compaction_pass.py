@@ -21,10 +21,10 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
-from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.log.compaction.decisions import (
     BatchFilter,
     OffsetMap,
+    PassSettings,
     SealedSegment,
     SegmentGroup,
     UncleanableError,
@@ -75,9 +75,6 @@ class DamagedSegmentError(UncleanableError):
         super().__init__(message)
         self.offset = offset
 
-    def __reduce__(self) -> tuple[type[DamagedSegmentError], tuple[str, int]]:
-        return DamagedSegmentError, (str(self), self.offset)
-
 
 class PassInput(NamedTuple):
     """What a pass knows about its log. `BatchFilter` describes the producers' fields and `all_in_sync`."""
@@ -86,7 +83,7 @@ class PassInput(NamedTuple):
     suffix: str  # of the files that the pass writes
     sources: list[SealedSegment]
     first_dirty: int
-    settings: TopicSettings
+    settings: PassSettings
     last_offsets: dict[int, int]
     epochs: dict[int, int]
     aborted: list[AbortedTransaction]

@@ -64,6 +64,15 @@ class SealedSegment(NamedTuple):
     first_timestamp: int  # the max_timestamp of the first batch, or -1
 
 
+class PassSettings(NamedTuple):
+    """The topic's settings that a running pass needs."""
+
+    segment_bytes: int
+    segment_index_bytes: int
+    index_interval_bytes: int
+    delete_retention_ms: int
+
+
 class CompactionPlan(NamedTuple):
     """The range that a pass would clean, and whether it is due. `first_uncleanable` is a segment's base offset."""
 
@@ -116,7 +125,7 @@ class SegmentGroup(NamedTuple):
     size: int  # bytes
     index_size: int  # bytes in the larger of its two indexes
 
-    def can_add(self, following: SealedSegment, index_size: int, settings: TopicSettings) -> bool:
+    def can_add(self, following: SealedSegment, index_size: int, settings: PassSettings) -> bool:
         """Return whether the segment `following` and its index fit too, even if all its records are kept."""
         return (
             self.size + following.size <= settings.segment_bytes

@@ -6,6 +6,7 @@ from pykbroker.config.topic_settings import NEVER, TopicSettings
 from pykbroker.log.compaction.compaction_pass import PassInput
 from pykbroker.log.compaction.decisions import (
     CompactionPlan,
+    PassSettings,
     SealedSegment,
     first_dirty_offset,
     plan_compaction,
@@ -48,7 +49,12 @@ def prepare_pass(
         suffix=segment_swap.pass_suffix(unique),
         sources=sources,
         first_dirty=plan.first_dirty,
-        settings=log.settings,
+        settings=PassSettings(
+            segment_bytes=log.settings.segment_bytes,
+            segment_index_bytes=log.settings.segment_index_bytes,
+            index_interval_bytes=log.settings.index_interval_bytes,
+            delete_retention_ms=log.settings.delete_retention_ms,
+        ),
         last_offsets={key: entry.batches[-1].last_offset for key, entry in producers if entry.batches},
         epochs={key: entry.epoch for key, entry in producers if not entry.batches},
         # A transaction with records in the sources may have its abort marker in a later segment.

@@ -53,6 +53,7 @@ class MemoryPartition:
 
     topic = "__consumer_offsets"
     index = 0
+    closed = False
 
     def __init__(self, log: MemoryLog | None = None) -> None:
         self.log = log or MemoryLog()

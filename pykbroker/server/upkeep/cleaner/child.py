@@ -4,16 +4,15 @@ The child has no authority: it reads sealed segments, and writes and deletes onl
 child that is late, dead or orphaned can only waste time. It talks to the broker over its standard input and output:
 
 1. The child writes its package stamp as a line. The broker continues only if that is its own.
-2. The broker writes the pickled `PassInput` and I/O limit.
-3. The child writes messages, each as a line with a pickle in hexadecimal digits. After a `CleanedSegment`, it waits for
-   `CONTINUE`. The last message is a `PassSummary` or an error. An empty line is a heartbeat.
+2. The broker writes the task (messages.py).
+3. The child writes its results. After a `CleanedSegment`, it waits for `CONTINUE`. The last result is a `PassSummary` or an
+   error. An empty line is a heartbeat.
 
 A pipe that breaks tells the child that its broker is gone. It then deletes its files and exits.
 """
 
 from __future__ import annotations
 
-import pickle
 import sys
 import threading
 from contextlib import suppress
@@ -24,6 +23,7 @@ from pykbroker.log.compaction.compaction_pass import CompactionJob, PassInput, r
 from pykbroker.log.compaction.decisions import UncleanableError
 from pykbroker.log.fencing import LogFiles
 from pykbroker.machine.files import DiskFiles, Files
+from pykbroker.server.upkeep.cleaner import messages
 from pykbroker.server.upkeep.cleaner.throttle import throttle
 
 CONTINUE = b"+"
@@ -42,8 +42,8 @@ class BrokerPipe:
             sys.stdout.buffer.write(text.encode() + b"\n")
             sys.stdout.buffer.flush()
 
-    def send(self, message: object) -> None:
-        self.write_line(pickle.dumps(message).hex())
+    def send(self, result: messages.Result) -> None:
+        self.write_line(messages.encode_result(result))
 
     def pause(self, seconds: float) -> None:
         if self._closed.wait(seconds):
@@ -75,7 +75,7 @@ def main() -> None:
     """Run the pass. After an unexpected exception, the broker repeats it in a thread, and reports the bug from there."""
     broker = BrokerPipe()
     broker.write_line(package_stamp() or "")
-    task, bytes_per_second = pickle.load(sys.stdin.buffer)
+    task, bytes_per_second = messages.decode_task(sys.stdin.buffer.readline())
     files = LogFiles(DiskFiles())
     threading.Thread(target=broker.send_heartbeats).start()
     try:

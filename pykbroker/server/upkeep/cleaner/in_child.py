@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import pickle
 import subprocess
 import sys
 from contextlib import suppress
@@ -16,7 +15,7 @@ from pykbroker.machine.cpus import usable_cpus
 from pykbroker.machine.memory import usable_memory_bytes
 from pykbroker.machine.threads import Threads
 from pykbroker.processes.programs import NEW_PROCESS_GROUP
-from pykbroker.server.upkeep.cleaner import child
+from pykbroker.server.upkeep.cleaner import child, messages
 from pykbroker.server.upkeep.cleaner.running_pass import RunningPass
 
 # A pass of either size takes about as long as the start of an interpreter.
@@ -56,7 +55,7 @@ async def run_in_child(running: RunningPass, package_stamp: str, threads: Thread
         pipes = ChildPipes(process.stdio, running)
         if await pipes.receive_line() != package_stamp.encode():
             raise ChildFailed("the installed package has changed since this broker started")
-        await pipes.send(await threads.run(pickle.dumps, (running.task, running.bytes_per_second)))
+        await pipes.send(await threads.run(messages.encode_task, running.task, running.bytes_per_second))
         while isinstance(message := await pipes.receive_message(), CleanedSegment):
             running.swap_in(message)
             await pipes.send(child.CONTINUE)
@@ -101,14 +100,13 @@ class ChildPipes:
         except (trio.BrokenResourceError, trio.TooSlowError) as error:
             raise ChildFailed("the child process has stopped reading its input") from error
 
-    async def receive_message(self) -> CleanedSegment | PassSummary | Exception:
+    async def receive_message(self) -> messages.Result:
         while not (line := await self.receive_line()):
             pass  # a heartbeat
         try:
-            message: CleanedSegment | PassSummary | Exception = pickle.loads(bytes.fromhex(line.decode()))
+            return messages.decode_result(line)
         except ValueError as error:
             raise ChildFailed(f"the child process has printed {line[:100]!r}") from error
-        return message
 
     async def receive_line(self) -> bytes:
         while b"\n" not in self._received:
