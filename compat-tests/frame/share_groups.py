@@ -14,6 +14,7 @@ from typing import Any
 from pykbroker_conformance.frame.brokers import Topic, eventually
 from pykbroker_conformance.frame.kafka import Kafka
 from pykbroker_conformance.frame.needs import Feature
+from pykbroker_conformance.frame.polling import NeverTrue
 from pykbroker_conformance.frame.setup_steps import setup_step
 from wire.messages.incremental_alter_configs import (
     AlterableConfig,
@@ -37,6 +38,8 @@ OPEN, CLOSE = 0, -1  # session epochs
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
 GROUP_RESOURCE = 32
 INTERVAL_MS = 7000  # Differs from the default, and is within every broker's bounds.
+APPLIES_INTERVAL = "applies share.heartbeat.interval.ms"  # A key of BrokerInfo.shared.
+FIRST_PROBE_TIMEOUT_S = 10.0
 
 # First offset, last offset, and one type for all or one per offset.
 Acknowledgement = tuple[int, int, int | list[int]]
@@ -165,10 +168,7 @@ def acquired(row: Any) -> list[tuple[int, int, int]]:
 
 @setup_step("configure a share group")
 def share_group(kafka: Kafka, **settings: Any) -> str:
-    """Return a new group that starts at the earliest offset. `settings` omit "share." and use `_` for `.`.
-
-    Settings apply asynchronously, so a probe member waits until it receives the configured heartbeat interval.
-    """
+    """Return a new group that starts at the earliest offset. `settings` omit "share." and use `_` for `.`."""
     group = kafka.group()
     requested = {"auto_offset_reset": "earliest", "heartbeat_interval_ms": INTERVAL_MS} | settings
     configs = [
@@ -178,11 +178,30 @@ def share_group(kafka: Kafka, **settings: Any) -> str:
     resource = AlterConfigsResource(resource_type=GROUP_RESOURCE, resource_name=group, configs=configs)
     (row,) = kafka.request(IncrementalAlterConfigsRequest(resources=[resource])).responses
     assert row.error_code == 0, row.error_message
+    _wait_for_settings(kafka, group, requested["heartbeat_interval_ms"])
+    return group
+
+
+def _wait_for_settings(kafka: Kafka, group: str, interval_ms: int) -> None:
+    """Wait until a member receives the group's heartbeat interval, because settings apply asynchronously.
+
+    If a broker ignores the interval, only the first group waits in vain. The case for that setting reports it.
+    """
+    shared = kafka.broker_info.shared
     probe = ShareMember(kafka, group)
     probe.join(subscribed_topic_names=["no-topic"])
-    eventually(lambda: probe.heartbeat().heartbeat_interval_ms == requested["heartbeat_interval_ms"])
+
+    def has_the_interval() -> bool:
+        return bool(probe.heartbeat().heartbeat_interval_ms == interval_ms)
+
+    if APPLIES_INTERVAL not in shared:
+        try:
+            shared[APPLIES_INTERVAL] = eventually(has_the_interval, FIRST_PROBE_TIMEOUT_S)
+        except NeverTrue:
+            shared[APPLIES_INTERVAL] = False
+    elif shared[APPLIES_INTERVAL]:
+        eventually(has_the_interval)
     assert probe.leave().error_code == 0
-    return group
 
 
 @setup_step("join a share group")
