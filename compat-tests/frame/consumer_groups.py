@@ -11,12 +11,13 @@ from typing import Any
 
 from pykbroker_conformance.frame.brokers import Topic, eventually
 from pykbroker_conformance.frame.kafka import Kafka
-from pykbroker_conformance.frame.needs import Feature
+from pykbroker_conformance.frame.needs import Feature, Setting
 from pykbroker_conformance.frame.setup_steps import setup_step
 from wire.messages.consumer_group_describe import ConsumerGroupDescribeRequest
 from wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest, TopicPartitions
 
 CONSUMER_GROUPS = (Feature("group.version"),)  # Kafka 3.9 advertises the APIs even when they are disabled.
+MIGRATION = (*CONSUMER_GROUPS, Setting("group.consumer.migration.policy", one_of=("bidirectional",)))
 JOIN, LEAVE, LEAVE_STATIC = 0, -1, -2  # member epochs
 
 Partitions = dict[bytes, list[int]]

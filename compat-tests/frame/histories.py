@@ -60,6 +60,9 @@ class Model(ABC):
     def close(self) -> None:
         """Remove what the cleanup after the run would not."""
 
+    def finish(self) -> None:  # noqa: B027
+        """Check the state that `check_state` cannot read without changing it."""
+
     def apply(self, step: Step) -> None:
         getattr(self, step.action)(**step.arguments)
         self.wait_for_state()
@@ -97,7 +100,7 @@ def check_history(kafka: Kafka, kind: type[Model], seed: int, length: int) -> No
             model.settle_timeout_s = settle_timeout_s
             return _first_failure(model, steps)
 
-    failure = run(random_history(kind, seed, length), SETTLE_TIMEOUT_S)
+    failure = run([*random_history(kind, seed, length), Step("finish", {})], SETTLE_TIMEOUT_S)
     if failure is None:
         return
     failure = shortest(failure, run)

@@ -13,7 +13,14 @@ from pykbroker_conformance.frame.brokers import Topic, eventually
 from pykbroker_conformance.frame.kafka import Kafka
 from pykbroker_conformance.frame.needs import Feature
 from wire.messages.streams_group_describe import StreamsGroupDescribeRequest
-from wire.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest, Subtopology, TaskIds, Topology
+from wire.messages.streams_group_heartbeat import (
+    Endpoint,
+    KeyValue,
+    StreamsGroupHeartbeatRequest,
+    Subtopology,
+    TaskIds,
+    Topology,
+)
 
 STREAMS_GROUPS = (Feature("streams.version"),)
 JOIN, LEAVE = 0, -1  # member epochs
@@ -38,8 +45,17 @@ def tasks_of(rows: Any) -> Tasks:
     return {row.subtopology_id: sorted(row.partitions) for row in rows}
 
 
+def process_fields(number: int) -> dict[str, Any]:
+    """Return the optional heartbeat fields that describe a process, with values that depend on its number."""
+    return {
+        "rack_id": f"rack-{number}",
+        "user_endpoint": Endpoint(host="localhost", port=7000 + number),
+        "client_tags": [KeyValue(key="zone", value=str(number))],
+    }
+
+
 class StreamsMember:
-    """A group member. `active` holds the tasks that it reports as running."""
+    """A group member. `active` and `standby` hold the tasks that it reports as running."""
 
     def __init__(self, kafka: Kafka, group: str, topology: Any = None, **fields: Any) -> None:
         self.kafka, self.group = kafka, group
@@ -54,6 +70,7 @@ class StreamsMember:
         } | fields
         self.epoch = JOIN
         self.active: Tasks = {}
+        self.standby: Tasks = {}
 
     def heartbeat(self, **changes: Any) -> Any:
         """Send a minimal heartbeat with `changes`, and apply the response if it succeeds."""
@@ -63,15 +80,20 @@ class StreamsMember:
             self.epoch = response.member_epoch
             if response.active_tasks is not None:
                 self.active = tasks_of(response.active_tasks)
+                self.standby = tasks_of(response.standby_tasks or ())
         return response
 
     def join(self, **changes: Any) -> Any:
-        self.epoch, self.active = JOIN, {}
+        self.epoch = JOIN
+        self.active = {}
+        self.standby = {}
         return self.heartbeat(**self.fields | {"active_tasks": []} | changes)
 
     def run(self) -> Any:
         """Send a heartbeat that reports all assigned tasks as running."""
-        return self.heartbeat(active_tasks=rows_of(self.active), standby_tasks=[], warmup_tasks=[])
+        return self.heartbeat(
+            active_tasks=rows_of(self.active), standby_tasks=rows_of(self.standby), warmup_tasks=[]
+        )
 
     def settle(self, until: Tasks) -> Tasks:
         """Send heartbeats until the member runs exactly these tasks."""
