@@ -18,11 +18,22 @@ from wire.messages.describe_acls import DescribeAclsRequest
 
 TOPICS, GROUPS, CLUSTER, TRANSACTIONS, TOKENS, USERS = range(2, 8)  # ResourceType
 CLUSTER_NAME = "kafka-cluster"
-ANY, ALL = 1, 2  # AclOperation. ANY has this value in every filter enum.
+ANY = 1  # It has this value in every filter enum.
+
+# AclOperation
+ALL = 2
 READ, WRITE, CREATE, DELETE, ALTER, DESCRIBE = range(3, 9)
 CLUSTER_ACTION, DESCRIBE_CONFIGS, ALTER_CONFIGS, IDEMPOTENT_WRITE = range(9, 13)
-DENY, ALLOW = 2, 3
-MATCH, LITERAL, PREFIXED = 2, 3, 4  # PatternType
+
+# AclPermissionType
+DENY = 2
+ALLOW = 3
+
+# PatternType
+MATCH = 2
+LITERAL = 3
+PREFIXED = 4
+
 APIS = (CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest)
 
 

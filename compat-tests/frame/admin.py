@@ -22,7 +22,11 @@ from wire.messages.create_topics import (
 from wire.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResource
 from wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 
-TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP_CONFIG = 2, 4, 8, 16, 32
+TOPIC = 2
+BROKER = 4
+BROKER_LOGGER = 8
+CLIENT_METRICS = 16
+GROUP_CONFIG = 32
 SET, DELETE, APPEND, SUBTRACT = range(4)
 TOPIC_CONFIG, DYNAMIC_BROKER, DYNAMIC_DEFAULT_BROKER, STATIC_BROKER, DEFAULT = range(1, 6)
 DYNAMIC_LOGGER, DYNAMIC_CLIENT_METRICS, DYNAMIC_GROUP = range(6, 9)
@@ -138,9 +142,7 @@ def override(kafka: Kafka, kind: int, name: str, settings: dict[str, Any]) -> No
     ]
     result = alter(kafka, kind, name, *changes)
     assert result.error_code == 0, result.error_message
-    own = {TOPIC: TOPIC_CONFIG, GROUP_CONFIG: DYNAMIC_GROUP, CLIENT_METRICS: DYNAMIC_CLIENT_METRICS}.get(
-        kind, DYNAMIC_BROKER if name else DYNAMIC_DEFAULT_BROKER
-    )
+    own = _source_of_overrides(kind, name)
 
     def overrides(node: int) -> dict[str, Any]:
         configs = describe(kafka, kind, name, to=node).configs
@@ -149,8 +151,17 @@ def override(kafka: Kafka, kind: int, name: str, settings: dict[str, Any]) -> No
         }
 
     expected = {key: value for key, _, value in changes if value is not None}
-    for node in [int(name)] if kind == BROKER and name else kafka.nodes:
+    is_one_broker = kind == BROKER and name
+    nodes = [int(name)] if is_one_broker else list(kafka.nodes)
+    for node in nodes:
         eventually(lambda node=node: overrides(node) == expected)
+
+
+def _source_of_overrides(kind: int, name: str) -> int:
+    sources = {TOPIC: TOPIC_CONFIG, GROUP_CONFIG: DYNAMIC_GROUP, CLIENT_METRICS: DYNAMIC_CLIENT_METRICS}
+    if kind in sources:
+        return sources[kind]
+    return DYNAMIC_BROKER if name else DYNAMIC_DEFAULT_BROKER
 
 
 @contextmanager
@@ -179,7 +190,8 @@ def replace(
 
 def _broker_of(kind: int, name: str, to: int | None = None) -> int | None:
     """Route a request for a broker's settings to that broker."""
-    return int(name) if to is None and kind in (BROKER, BROKER_LOGGER) and name.isdecimal() else to
+    names_a_broker = kind in (BROKER, BROKER_LOGGER) and name.isdecimal()
+    return int(name) if to is None and names_a_broker else to
 
 
 # Former name, kept for third-party cases.

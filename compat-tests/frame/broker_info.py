@@ -23,9 +23,12 @@ from wire.schema import Message
 from wire.text_encoding import decode_text
 
 BROKER_RESOURCE = 4  # ConfigResource.Type.BROKER
-METADATA, FIRST_4X_METADATA = 3, 13  # Metadata v13 was added in Kafka 4.0.
+METADATA = 3  # The API key.
+FIRST_4X_METADATA = 13  # Metadata v13 was added in Kafka 4.0.
 FIRST_4X_METADATA_LEVEL = 22  # metadata.version of 4.0-IV0
 FIRST_METADATA_WITH_IDS = 10
+FIRST_API_VERSIONS_WITH_FEATURES = 3
+ZOOKEEPER_MODE_APIS = {4, 6}  # The keys of LeaderAndIsr and UpdateMetadata.
 LAST_BY_TOPIC_NAME = {0: 12, 1: 12, 8: 9, 9: 9}  # By API key: Produce, Fetch, OffsetCommit and OffsetFetch.
 
 
@@ -94,8 +97,10 @@ class BrokerInfo:
         )
         response = self._request(request, 0)
         rows = {row.api_key: row for row in response.api_keys}
-        highest = min(rows[18].max_version, ApiVersionsRequest.versions.last) if 18 in rows else 0
-        if highest < 3:
+        if ApiVersionsRequest.key not in rows:
+            return response
+        highest = min(rows[ApiVersionsRequest.key].max_version, ApiVersionsRequest.versions.last)
+        if highest < FIRST_API_VERSIONS_WITH_FEATURES:
             return response
         try:
             return self._request(request, highest)
@@ -113,7 +118,10 @@ class BrokerInfo:
         return {row.name: row.max_version_level for row in self._versions.finalized_features}
 
     def announces(self, message: Message, version: int) -> bool:
-        lowest, highest = self.announced.get(message.key or 0, (1, 0))
+        key = message.key or 0
+        if key not in self.announced:
+            return False
+        lowest, highest = self.announced[key]
         return lowest <= version <= highest
 
     def version(self, message: Message) -> int:
@@ -123,7 +131,8 @@ class BrokerInfo:
         """
         key = message.key or 0
         _, highest = self.announced.get(key, (0, message.versions.last))
-        if highest > LAST_BY_TOPIC_NAME.get(key, highest) and not self.provides_topic_ids:
+        needs_topic_ids = key in LAST_BY_TOPIC_NAME and highest > LAST_BY_TOPIC_NAME[key]
+        if needs_topic_ids and not self.provides_topic_ids:
             highest = LAST_BY_TOPIC_NAME[key]
         return min(highest, message.versions.last)
 
@@ -136,8 +145,9 @@ class BrokerInfo:
         """The Kafka release line that the broker resembles: "3.9", "4.x" or None."""
         if self.given_line:
             return None if self.given_line == "none" else self.given_line
-        if 4 in self.announced and 6 in self.announced and self.announced[METADATA][1] < FIRST_4X_METADATA:
-            return "3.9"  # ZooKeeper mode advertises the inter-broker APIs.
+        is_zookeeper_mode = ZOOKEEPER_MODE_APIS.issubset(self.announced)
+        if is_zookeeper_mode and self.announced[METADATA][1] < FIRST_4X_METADATA:
+            return "3.9"
         level = self.features.get("metadata.version")
         if level is None:
             return None
@@ -261,9 +271,11 @@ def read_credentials(path: Path) -> tuple[dict[str, Account], str | None]:
 
 def is_same_address(one: tuple[str, int], other: tuple[str, int]) -> bool:
     """Return whether both resolve to one address, as localhost and 127.0.0.1 do."""
-    return one == other or (
-        one[1] == other[1] and not resolve_host(one[0]).isdisjoint(resolve_host(other[0]))
-    )
+    if one == other:
+        return True
+    host, port = one
+    other_host, other_port = other
+    return port == other_port and not resolve_host(host).isdisjoint(resolve_host(other_host))
 
 
 def resolve_host(name: str) -> set[object]:

@@ -74,9 +74,8 @@ class Brokers:
         self._children: list[Brokers] = []
         self._router = self  # Does the routing lookups, for which a SASL user may lack permission.
         self._coordinators: dict[Coordinator, int] = {}
-        self._common_coordinators: dict[
-            int, int
-        ] = {}  # Coordinator type -> coordinator of all the case's keys.
+        # For each coordinator type, the coordinator of all the case's keys.
+        self._common_coordinators: dict[int, int] = {}
 
     def require(self, *needs: Need) -> None:
         """Skip the check unless these needs are met. Use it for needs that only some checks of a case have."""
@@ -219,21 +218,17 @@ class Brokers:
     @property
     def _bootstrap(self) -> tuple[str, int]:
         """The bootstrap address of the listener in use."""
-        return (
-            self.broker_info.address
-            if self._login is None
-            else parse_address(self.broker_info.listeners[self._login.protocol])
-        )
+        if self._login is None:
+            return self.broker_info.address
+        return parse_address(self.broker_info.listeners[self._login.protocol])
 
     @cached_property
     def nodes(self) -> dict[int, tuple[str, int]]:
         """The address of each broker ID, on the listener in use."""
-        if self._login is None or len(self.broker_info.nodes) == 1:
-            return (
-                dict.fromkeys(self.broker_info.nodes, self._bootstrap)
-                if self._login
-                else self.broker_info.nodes
-            )
+        if self._login is None:
+            return self.broker_info.nodes
+        if len(self.broker_info.nodes) == 1:
+            return dict.fromkeys(self.broker_info.nodes, self._bootstrap)
         request = MetadataRequest(topics=[])
         response = self._connection_to(self._bootstrap).request(request, self.broker_info.metadata_version)
         return {broker.node_id: (broker.host, broker.port) for broker in response.brokers}
@@ -244,7 +239,8 @@ class Brokers:
         return sorted(self.nodes)[self.number % len(self.nodes)]
 
     def _address(self, request: Any, to: int | None) -> tuple[str, int]:
-        if to is None and self._login is not None and self._login.uses_sasl and self._login.user is None:
+        is_unauthenticated = self._login is not None and self._login.uses_sasl and self._login.user is None
+        if to is None and is_unauthenticated:
             return self._bootstrap  # `nodes` needs Metadata, which a broker rejects before authentication.
         if to is None and request is not None and len(self.nodes) > 1:
             to = self._router.node_of(request)
@@ -268,11 +264,10 @@ class Brokers:
     def leader(self, topic: Topic | str | bytes, partition: int = 0) -> int | None:
         """Return the partition's current leader, if it has one. `topic` can also be a name or an ID."""
         key = topic.name if isinstance(topic, Topic) else topic
-        requested = (
-            MetadataRequestTopic(name=key)
-            if isinstance(key, str)
-            else MetadataRequestTopic(topic_id=bytes(key), name=None)
-        )
+        if isinstance(key, str):
+            requested = MetadataRequestTopic(name=key)
+        else:
+            requested = MetadataRequestTopic(topic_id=bytes(key), name=None)
         (found,) = self._metadata([requested]).topics
         for row in found.partitions:
             if row.partition_index == partition and row.leader_id >= 0:
@@ -298,6 +293,7 @@ class Brokers:
             )
             return None if row.error_code else int(row.node_id)
 
+        # The tuple makes broker 0 a true result.
         found = eventually(lambda: (node := find()) is not None and (node,))
         assert found
         return found[0]

@@ -130,7 +130,8 @@ class Check(NamedTuple):
         case, api, version = self
         if case.line is not None and case.line != (broker_info.line or "4.x"):
             raise OtherLine(f"applies only to Apache Kafka {case.line}", _use_item_location=True)
-        for required in (*((api,) if api else ()), *case.also):
+        required_apis = (api, *case.also) if api else case.also
+        for required in required_apis:
             if required.key not in broker_info.announced:
                 raise NotSupported(
                     f"the broker does not advertise {api_name(required)}", _use_item_location=True
@@ -201,7 +202,17 @@ def case(
             raise TypeError(f"a case takes requests, but {api.name} is a {api.kind}")
     differs = differs and CURRENT_NAMES.get(differs, differs)
     declared = Case(
-        apis, versions, feature, why, also, needs, line, differs, guards_data, slow or bool(profile), profile
+        apis=apis,
+        versions=versions,
+        feature=feature,
+        why=why,
+        also=also,
+        needs=needs,
+        line=line,
+        differs=differs,
+        guards_data=guards_data,
+        slow=slow or bool(profile),
+        profile=profile,
     )
     if not list(declared.checks()):
         raise TypeError(f"no version of {', '.join(api.name for api in apis)} is in {versions!r}")

@@ -58,59 +58,89 @@ def result_of(
     item: pytest.Item, call: pytest.CallInfo[None], report: pytest.TestReport, operands: Operands | None
 ) -> Result:
     """Return the result of one phase of a check. `operands` are those of the last comparison that failed in it."""
-    case = case_of(item)
-    verdict = PASS
-    reason = ""
-    culprit = None
-    if report.failed:
-        verdict, reason = FAIL, _failure_text(call, report)
-    elif getattr(report, "wasxfail", None):
-        verdict, reason = KNOWN, report.wasxfail
-    elif report.skipped:
-        verdict = getattr(call.excinfo and call.excinfo.value, "verdict", NOT_OBSERVABLE)
-        reason = str(call.excinfo.value) if call.excinfo else ""
+    verdict, reason = _verdict_and_reason(call, report)
     result = Result(
         id=item.nodeid, kind=kind_of(str(item.path)), verdict=verdict, reason=reason, duration_s=call.duration
     )
-    if verdict == FAIL and call.excinfo is not None:
-        result.statement = _statement(item, call.excinfo)
-        result.ended = getattr(report, "broker_ended", "")
-    function = getattr(item, "obj", None)
-    result.expected = (
-        inspect.cleandoc(function.__doc__) if function is not None and function.__doc__ else item.name
-    )
-    result.feature = case.feature if case else item.path.stem.removeprefix("test_").replace("_", " ")
-    if case is not None:
-        result.why, result.line, result.difference = case.why, case.line, case.differs
-        result.differs = case.differs and FORMER_NAMES.get(case.differs, case.differs)
-        funcargs = getattr(item, "funcargs", {})
-        planned = item.callspec.params.get("check") if hasattr(item, "callspec") else None
-        found = funcargs.get("check") or planned
-        if found is not None and found.api is not None:
-            result.api, result.key, result.version = api_name(found.api), found.api.key, found.version
-        kafka = funcargs.get("kafka")
-        if isinstance(kafka, Kafka) and not _may_change_cluster(item, [*case.needs, *kafka.trace.needs]):
+    _add_description(result, item)
+
+    case = case_of(item)
+    kafka = getattr(item, "funcargs", {}).get("kafka")
+    culprit = None
+    if case is not None and isinstance(kafka, Kafka):
+        if not _may_change_cluster(item, [*case.needs, *kafka.trace.needs]):
             result.undeclared = kafka.trace.cluster_change
-        if verdict in (FAIL, KNOWN) and isinstance(kafka, Kafka):
-            passwords = [account.password for account in kafka.broker_info.accounts.values()]
+        if verdict in (FAIL, KNOWN):
             if call.excinfo is not None:
                 culprit = _culprit(call.excinfo, operands, list(kafka.trace.exchanges), result.api)
-            result.exchanges = kafka.trace.shown(result.key, passwords, culprit)
-            result.reason = _without_passwords(result.reason, passwords)
-            if report.failed and result.reason != reason:
-                report.longrepr = result.reason  # For the JUnit report.
-            if report.failed:
-                report.sections.append(("last exchange", _last_exchange(result)))
-    if verdict == FAIL and call.excinfo is not None:
-        _add_diagnosis(result, call.excinfo, operands, culprit)
-        has_evidence = not (result.step or call.excinfo.errisinstance(NO_EVIDENCE))
-        if case is not None and case.guards_data and has_evidence:
-            result.severity = DATA_LOSS
-        if result.severity == DATA_LOSS and culprit is not None and _explains_missing_data(culprit):
-            result.severity = CLIENT_FAILS
-    elif verdict == FAIL:
-        result.title, result.severity = NOW_PASSES, COSMETIC
+            _add_exchanges(result, report, kafka, culprit)
+
+    if verdict != FAIL:
+        return result
+    if call.excinfo is None:
+        # Only a known failure that passes fails without an exception.
+        result.title = NOW_PASSES
+        result.severity = COSMETIC
+        return result
+    result.statement = _statement(item, call.excinfo)
+    result.ended = getattr(report, "broker_ended", "")
+    _add_diagnosis(result, call.excinfo, operands, culprit)
+    has_evidence = not (result.step or call.excinfo.errisinstance(NO_EVIDENCE))
+    if case is not None and case.guards_data and has_evidence:
+        result.severity = DATA_LOSS
+    if result.severity == DATA_LOSS and culprit is not None and _explains_missing_data(culprit):
+        result.severity = CLIENT_FAILS
     return result
+
+
+def _verdict_and_reason(call: pytest.CallInfo[None], report: pytest.TestReport) -> tuple[str, str]:
+    if report.failed:
+        return FAIL, _failure_text(call, report)
+    if getattr(report, "wasxfail", None):
+        return KNOWN, report.wasxfail
+    if not report.skipped:
+        return PASS, ""
+    if call.excinfo is None:
+        return NOT_OBSERVABLE, ""
+    skip = call.excinfo.value
+    return getattr(skip, "verdict", NOT_OBSERVABLE), str(skip)
+
+
+def _add_description(result: Result, item: pytest.Item) -> None:
+    """Set the fields that say what the check tests."""
+    function = getattr(item, "obj", None)
+    has_docstring = function is not None and function.__doc__
+    result.expected = inspect.cleandoc(function.__doc__ or "") if has_docstring else item.name
+    case = case_of(item)
+    if case is None:
+        result.feature = item.path.stem.removeprefix("test_").replace("_", " ")
+        return
+    result.feature = case.feature
+    result.why = case.why
+    result.line = case.line
+    result.difference = case.differs
+    result.differs = case.differs and FORMER_NAMES.get(case.differs, case.differs)
+
+    # A skipped check has no resolved version, so the planned one is reported.
+    resolved = getattr(item, "funcargs", {}).get("check")
+    planned = item.callspec.params.get("check") if hasattr(item, "callspec") else None
+    check = resolved or planned
+    if check is not None and check.api is not None:
+        result.api = api_name(check.api)
+        result.key = check.api.key
+        result.version = check.version
+
+
+def _add_exchanges(result: Result, report: pytest.TestReport, kafka: Kafka, culprit: Exchange | None) -> None:
+    """Add the last exchanges to the result and to pytest's report, and hide the passwords in both."""
+    passwords = [account.password for account in kafka.broker_info.accounts.values()]
+    result.exchanges = kafka.trace.shown(result.key, passwords, culprit)
+    public_reason = _without_passwords(result.reason, passwords)
+    if report.failed:
+        if public_reason != result.reason:
+            report.longrepr = public_reason  # For the JUnit report.
+        report.sections.append(("last exchange", _last_exchange(result)))
+    result.reason = public_reason
 
 
 def controls_brokers(item: pytest.Item) -> bool:
@@ -145,13 +175,13 @@ def _culprit(
     differences = differences_of(error.value, statement_at(*stack[-1]), operands)
     is_left_side = differences and differences[0].operator not in ("in", "not in")
     found = origin_of(differences[0].source if is_left_side else None, stack, exchanges)
+    if found:
+        return found
     # A connection fails in the last request, whereas a wrong value usually comes from the API under test.
-    tested = (
-        []
-        if error.errisinstance(NO_EVIDENCE)
-        else [exchange for exchange in exchanges if exchange.api == api]
-    )
-    return found or next(reversed(tested or exchanges), None)
+    tested = [exchange for exchange in exchanges if exchange.api == api]
+    if tested and not error.errisinstance(NO_EVIDENCE):
+        return tested[-1]
+    return exchanges[-1] if exchanges else None
 
 
 def _add_diagnosis(
@@ -174,7 +204,8 @@ def _add_diagnosis(
     codes = error_codes(response) if response else set()
     if codes and result.severity == DATA_LOSS and api in DATA_APIS:
         result.severity = CLIENT_FAILS  # The broker rejected the write.
-    if error.errisinstance(pytest.fail.Exception) and culprit and culprit.api and culprit.received is None:
+    was_waiting = culprit and culprit.api and culprit.received is None
+    if error.errisinstance(pytest.fail.Exception) and was_waiting:
         text = "timed out waiting for a response"
     if isinstance(error.value, NeverTrue) and not text and codes:
         text = f"the error stays {ErrorCode(min(codes)).name}"
@@ -187,12 +218,10 @@ def _add_diagnosis(
     elif result.kind == "hostile" and result.severity != DATA_LOSS:
         result.severity = COSMETIC  # Correct clients do not send such requests.
     step = failed_step(error.value)
-    if (
-        step is not None
-        and not result.ended
-        and (api != result.api or isinstance(error.value, StepKeepsFailing))
-    ):
-        result.step, result.severity = step, CLIENT_FAILS
+    failed_in_tested_api = api == result.api and not isinstance(error.value, StepKeepsFailing)
+    if step is not None and not result.ended and not failed_in_tested_api:
+        result.step = step
+        result.severity = CLIENT_FAILS
         result.title = f"The suite cannot {step}. {result.title}"
 
 

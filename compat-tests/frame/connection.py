@@ -156,7 +156,8 @@ class Connection:
             exchange.note = str(error)
             raise
         self._waiting.popleft()
-        exchange.received, exchange.answered_at_s = data, self._trace.now_s()
+        exchange.received = data
+        exchange.answered_at_s = self._trace.now_s()
         try:
             correlation_id, exchange.response = parse_response(sent.message, version, data)
             exchange.version = version

@@ -18,7 +18,12 @@ from wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 
 CONSUMER_GROUPS = (Feature("group.version"),)  # Kafka 3.9 advertises the APIs even when they are disabled.
 MIGRATION = (*CONSUMER_GROUPS, Setting("group.consumer.migration.policy", one_of=("bidirectional",)))
-JOIN, LEAVE, LEAVE_STATIC = 0, -1, -2  # member epochs
+
+# Member epochs
+JOIN = 0
+LEAVE = -1
+LEAVE_STATIC = -2
+
 
 Partitions = dict[bytes, list[int]]
 
@@ -39,7 +44,9 @@ class Consumer:
         id: str | None = None,
         **fields: Any,
     ) -> None:
-        self.kafka, self.group, self.instance = kafka, group, instance
+        self.kafka = kafka
+        self.group = group
+        self.instance = instance
         self.id = kafka.name("member") if id is None else id
         self.fields = {
             "rebalance_timeout_ms": 30_000,
@@ -55,11 +62,9 @@ class Consumer:
         fields = {"group_id": self.group, "member_id": self.id, "member_epoch": self.epoch} | changes
         response = self.kafka.request(ConsumerGroupHeartbeatRequest(**fields))
         if response.error_code == 0 and response.member_epoch >= 0:
-            self.id, self.epoch, self.interval_ms = (
-                response.member_id,
-                response.member_epoch,
-                response.heartbeat_interval_ms,
-            )
+            self.id = response.member_id
+            self.epoch = response.member_epoch
+            self.interval_ms = response.heartbeat_interval_ms
             if response.assignment is not None:
                 self.owned = partitions_of(response.assignment)
         return response
@@ -68,7 +73,8 @@ class Consumer:
         return self.heartbeat(**self.fields | {"topic_partitions": owned_rows(self.owned)} | changes)
 
     def join(self, **changes: Any) -> Any:
-        self.epoch, self.owned = JOIN, {}
+        self.epoch = JOIN
+        self.owned = {}
         return self.full_heartbeat(**changes)
 
     def settle(self, until: Partitions | None = None, epoch: int = 1) -> Partitions:

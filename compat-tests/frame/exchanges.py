@@ -18,7 +18,11 @@ MAX_REPORTED = 8
 MAX_HEX_DUMP_BYTES = 768
 MAX_KEPT_BYTES = 4096  # Limit for the one exchange that a report shows in full.
 MAX_FORMATTED_BYTES = 1 << 20  # Larger messages are not formatted field by field.
-LINES, COLUMNS = 150, 300  # Limits for a formatted message.
+
+# Limits for a formatted message.
+LINES = 150
+COLUMNS = 300
+
 SECRET_FIELDS = {"auth_bytes", "hmac", "salted_password"}
 
 
@@ -35,9 +39,8 @@ class Exchange:
     response: Any = None
     answered_at_s: float | None = None
     note: str = ""  # What was wrong with the response.
-    callers: list[tuple[str, int]] = field(
-        default_factory=list
-    )  # The file and line of each call that led to it.
+    # The file and line of each call that led to it.
+    callers: list[tuple[str, int]] = field(default_factory=list)
 
     def note_callers(self) -> None:
         frame = inspect.currentframe()
@@ -74,12 +77,13 @@ class Exchange:
 
     def shown(self) -> dict[str, Any]:
         """Return the exchange as it appears in the JSON report."""
+        latency_ms = None
+        if self.answered_at_s is not None:
+            latency_ms = round((self.answered_at_s - self.sent_at_s) * 1000, 1)
         return {
             "peer": self.peer,
             "sent_at_ms": round(self.sent_at_s * 1000, 1),
-            "answered_after_ms": None
-            if self.answered_at_s is None
-            else round((self.answered_at_s - self.sent_at_s) * 1000, 1),
+            "answered_after_ms": latency_ms,
             "request": format_message(self.request, self.version, self.sent) or "(raw bytes)",
             "sent_hex": hex_dump(self.sent),
             "response": format_message(self.response, self.version, self.received or b""),
@@ -161,7 +165,9 @@ def format_message(obj: Any, version: int | None, data: bytes) -> str:
         return f"{obj._group.name}, {len(data)} bytes"
     lines = fields(obj, version).splitlines()
     shown = [line if len(line) <= COLUMNS else f"{line[:COLUMNS]} ..." for line in lines[:LINES]]
-    return "\n".join([*shown, f"... {len(lines)} lines in total"] if len(lines) > LINES else shown)
+    if len(lines) > LINES:
+        shown.append(f"... {len(lines)} lines in total")
+    return "\n".join(shown)
 
 
 def fields(obj: Any, version: int | None) -> str:

@@ -112,7 +112,11 @@ def _identifiers(value: Any, field: str = "") -> Iterator[str | bytes]:
     elif isinstance(value, list | tuple):
         for each in value:
             yield from _identifiers(each, field)
-    elif (
-        isinstance(value, str) and field.endswith(("name", "names", "topic", "group_id", "transactional_id"))
-    ) or (isinstance(value, bytes) and field == "topic_id"):
+    elif _is_identifier(value, field):
         yield value
+
+
+def _is_identifier(value: Any, field: str) -> bool:
+    if isinstance(value, str):
+        return field.endswith(("name", "names", "topic", "group_id", "transactional_id"))
+    return isinstance(value, bytes) and field == "topic_id"

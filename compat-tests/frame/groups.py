@@ -62,7 +62,10 @@ class Member:
         session_timeout_ms: int = SESSION_MS,
         rebalance_timeout_ms: int = SESSION_MS,
     ) -> None:
-        self.kafka, self.group, self.id, self.instance = kafka, group, id, instance
+        self.kafka = kafka
+        self.group = group
+        self.id = id
+        self.instance = instance
         self.protocols = {"range": subscription("any")} if protocols is None else protocols
         self.protocol_type = protocol_type
         self.session_timeout_ms = session_timeout_ms
@@ -135,11 +138,9 @@ class Member:
         """Receive the JoinGroup response, and apply it if it succeeds."""
         response = self.connection.receive(timeout_s=timeout_s)
         if response.error_code == 0:
-            self.id, self.generation, self.protocol = (
-                response.member_id,
-                response.generation_id,
-                response.protocol_name,
-            )
+            self.id = response.member_id
+            self.generation = response.generation_id
+            self.protocol = response.protocol_name
             self.joined = response
         return response
 
@@ -261,9 +262,11 @@ def described(kafka: Kafka, group: str) -> Any:
 
 def commit_request(group: str, topic: Topic, offset: int = 1, partition: int = 0, **changes: Any) -> Any:
     """Build an OffsetCommit for one partition. `changes` are fields of the request or the partition."""
-    rows = {k: changes.pop(k) for k in list(changes) if k.startswith(("committed_", "commit_"))}
+    partition_fields = [name for name in changes if name.startswith(("committed_", "commit_"))]
+    partition_changes = {name: changes.pop(name) for name in partition_fields}
     row = OffsetCommitRequestPartition(
-        **{"committed_metadata": "", "partition_index": partition, "committed_offset": offset} | rows
+        **{"committed_metadata": "", "partition_index": partition, "committed_offset": offset}
+        | partition_changes
     )
     topics = [OffsetCommitRequestTopic(name=topic.name, topic_id=topic.id, partitions=[row])]
     return OffsetCommitRequest(**{"group_id": group, "topics": topics} | changes)

@@ -122,12 +122,16 @@ def listed_topics(kafka: Kafka) -> Iterator[str | bytes]:
 
 
 def listed_groups(kafka: Kafka) -> Iterator[str]:
-    for node in kafka.nodes if kafka.announces(ListGroupsRequest) else ():
+    if not kafka.announces(ListGroupsRequest):
+        return
+    for node in kafka.nodes:
         with suppress(AssertionError):
             yield from (each.group_id for each in kafka.request(ListGroupsRequest(), to=node).groups)
 
 
 def listed_transactions(kafka: Kafka) -> Iterator[Any]:
-    for node in kafka.nodes if kafka.announces(ListTransactionsRequest) else ():
+    if not kafka.announces(ListTransactionsRequest):
+        return
+    for node in kafka.nodes:
         with suppress(AssertionError):
             yield from kafka.request(ListTransactionsRequest(), to=node).transaction_states

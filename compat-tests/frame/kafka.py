@@ -37,7 +37,10 @@ from wire.messages.produce import PartitionProduceData, ProduceRequest, TopicPro
 from wire.records.record import Record
 
 NO_ID = bytes(16)
-LATEST, EARLIEST = -1, -2  # Special timestamps of ListOffsets.
+
+# Special timestamps of ListOffsets.
+LATEST = -1
+EARLIEST = -2
 
 
 class Kafka(Brokers):
@@ -111,12 +114,9 @@ class Kafka(Brokers):
                 (row,) = rows
                 if bytes(row.topic_id) in self.broker_info.deleted_topic_ids:
                     raise AssertionError("Metadata returns the ID of the deleted topic for the new one")
-                good = row.error_code == 0 and len(row.partitions) >= partitions
-                return (
-                    row
-                    if good and all(p.leader_id >= 0 and p.error_code == 0 for p in row.partitions)
-                    else None
-                )
+                has_partitions = row.error_code == 0 and len(row.partitions) >= partitions
+                has_leaders = all(state.leader_id >= 0 and state.error_code == 0 for state in row.partitions)
+                return row if has_partitions and has_leaders else None
 
             row = eventually(ready_topic)
             topic_id = row.topic_id
@@ -143,7 +143,8 @@ class Kafka(Brokers):
         def candidate() -> str | None:
             name = self.name(prefix)
             node = self.coordinator(name, kind)
-            return name if self._common_coordinators.setdefault(kind, node) == node else None
+            common_node = self._common_coordinators.setdefault(kind, node)
+            return name if node == common_node else None
 
         return eventually(candidate, every_s=0)
 
@@ -167,15 +168,14 @@ class Kafka(Brokers):
     @setup_step("wait for a transaction coordinator")
     def transactional_id(self, *, ready: bool = True) -> str:
         """Return a new transactional ID. With `ready`, wait until its coordinator has loaded."""
-        key = self._coordinated("txn", TRANSACTION) if ready else self.name("txn")
-        if ready:
+        if not ready:
+            return self.name("txn")
+        key = self._coordinated("txn", TRANSACTION)
+        if self.announces(DescribeTransactionsRequest):
             request = DescribeTransactionsRequest(transactional_ids=[key])
-            if self.announces(DescribeTransactionsRequest):
-                eventually(
-                    lambda: (
-                        self.request(request).transaction_states[0].error_code not in COORDINATOR_NOT_READY
-                    )
-                )
+            eventually(
+                lambda: self.request(request).transaction_states[0].error_code not in COORDINATOR_NOT_READY
+            )
         return key
 
     # --- records

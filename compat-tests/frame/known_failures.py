@@ -52,7 +52,10 @@ def read(path: Path) -> dict[str, str]:
 def split_line(line: str) -> tuple[str, str]:
     """Return the name and the reason. A `#` inside the brackets of a check's parameters belongs to the name."""
     found = re.fullmatch(r"([^#\[]*\[.*?\])\s*#(.*)", line)
-    return (found[1], found[2]) if found else line.partition("#")[::2]
+    if found:
+        return found[1], found[2]
+    name, _, reason = line.partition("#")
+    return name, reason
 
 
 def write(results: Results, path: Path) -> None:
@@ -72,7 +75,8 @@ def _reason_to_list(check: Result) -> str | None:
         return f"{NOT_RUN_PREFIXES[0]} {check.reason}"
     if check.verdict != FAIL or check.title == NOW_PASSES:
         return None
-    return f"{NOT_RUN_PREFIXES[0]} {check.title}" if check.duration_s > SLOW_S or check.step else check.title
+    would_delay_the_run = check.duration_s > SLOW_S or check.step
+    return f"{NOT_RUN_PREFIXES[0]} {check.title}" if would_delay_the_run else check.title
 
 
 def mark(items: list[pytest.Item], known: dict[str, str]) -> None:

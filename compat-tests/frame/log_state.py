@@ -26,7 +26,9 @@ class LogState:
     """Fills partition 0 with a deleted record, an aborted, a committed and an open transaction, and a bumped epoch."""
 
     def __init__(self, kafka: Kafka, topic: Topic) -> None:
-        self._kafka, self._topic, self._latest_ms = kafka, topic, now_ms() + 600_000
+        self._kafka = kafka
+        self._topic = topic
+        self._latest_ms = now_ms() + 600_000
         assert kafka.produce(topic, b"deleted").error_code == 0
         self._writer = transactional(kafka, timeout_ms=LONG_TRANSACTION_MS)
         for end in self._writer.abort, self._writer.commit, None:
@@ -50,7 +52,9 @@ class LogState:
         self._writer.abort()
 
     def _observe(self) -> dict[str, Any]:
-        kafka, topic, producer = self._kafka, self._topic, self._producer
+        kafka = self._kafka
+        topic = self._topic
+        producer = self._producer
         retry = producer.send(topic, b"idempotent", sequence=1)
         fenced = producer.send(topic, b"fenced", sequence=0, producer_epoch=producer.epoch - 1)
         return {

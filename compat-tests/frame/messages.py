@@ -92,7 +92,8 @@ def error_codes(response: Any) -> set[int]:
         value = getattr(response, field.name)
         if field.name.endswith("error_code") and value:
             found.add(int(value))
-        for each in value if isinstance(value, list | tuple) else (value,):
-            if hasattr(each, "_group"):
-                found |= error_codes(each)
+        items = value if isinstance(value, list | tuple) else (value,)
+        for item in items:
+            if hasattr(item, "_group"):
+                found |= error_codes(item)
     return found

@@ -89,10 +89,8 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     marker = metafunc.definition.get_closest_marker("case")
     if marker is not None:
         checks = list(marker.args[0].checks())
-        if (
-            metafunc.config.getoption("--case-versions", "all") == "some"
-            and "behaviour" in metafunc.module.__name__
-        ):
+        samples_versions = metafunc.config.getoption("--case-versions", "all") == "some"
+        if samples_versions and "behaviour" in metafunc.module.__name__:
             # Renaming a case must not change its versions, which known-failures files list.
             name = former_id(metafunc.definition.nodeid).rpartition("::")[2]
             checks = [check for check in checks if not check.is_between(name)]
@@ -232,7 +230,8 @@ class Reporter:
         if found is not None:
             if found["step"] in self._failed_steps:
                 found |= {"verdict": BLOCKED, "reason": f"the suite cannot {found['step']}", "exchanges": []}
-                report.outcome, report.longrepr = "skipped", (report.fspath, 0, f"Blocked: {found['reason']}")
+                report.outcome = "skipped"
+                report.longrepr = (report.fspath, 0, f"Blocked: {found['reason']}")
             elif found["step"]:
                 self._failed_steps.add(found["step"])
             self.results.add(Result(**found))

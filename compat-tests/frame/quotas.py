@@ -18,7 +18,9 @@ from pykbroker_conformance.frame.setup_steps import setup_step
 from wire.messages.alter_client_quotas import AlterClientQuotasRequest
 from wire.messages.describe_client_quotas import DescribeClientQuotasRequest
 
-CLIENT_ID, USER, IP = "client-id", "user", "ip"
+CLIENT_ID = "client-id"
+USER = "user"
+IP = "ip"
 QUOTA_APIS = (AlterClientQuotasRequest, DescribeClientQuotasRequest)
 
 Entity = Mapping[str, str | None]

@@ -23,7 +23,10 @@ from wire.records.record import Record, build_batch, read_records
 
 __all__ = ["BatchHeader", "Codec", "Record", "batch", "batches_in", "now_ms", "records_in"]
 
-LAST_OFFSET_DELTA_AT, MAX_TIMESTAMP_AT, COUNT_AT = 23, 35, 57  # Byte positions in a v2 batch.
+# Byte positions in a v2 batch.
+LAST_OFFSET_DELTA_AT = 23
+MAX_TIMESTAMP_AT = 35
+COUNT_AT = 57
 
 
 def now_ms() -> int:

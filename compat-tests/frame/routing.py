@@ -7,7 +7,11 @@ from typing import Any, NamedTuple
 from pykbroker_conformance.frame.cases import api_name
 from pykbroker_conformance.frame.messages import message_of
 
-GROUP, TRANSACTION, SHARE = 0, 1, 2  # coordinator types of FindCoordinator
+# Coordinator types of FindCoordinator
+GROUP = 0
+TRANSACTION = 1
+SHARE = 2
+
 
 _BY_LEADER = {
     "Produce", "Fetch", "ListOffsets", "OffsetForLeaderEpoch", "DeleteRecords", "DescribeProducers",
@@ -77,24 +81,27 @@ def destination_of(request: Any) -> Destination:
 
 
 def _first_partition(request: Any) -> Leader | None:
-    for topic in _first(request, "topic_data", "topics") or ():
-        partition = 0
-        for entry in _first(topic, "partition_data", "partitions", "partition_indexes") or ():
-            partition = (
-                entry
-                if isinstance(entry, int)
-                else _first(entry, "partition_index", "partition", "index") or 0
-            )
-            break
-        key = _first(topic, "name", "topic", "topic_id")
-        return Leader(key, partition) if key and any(key) else None
-    return None
+    topics = _first(request, "topic_data", "topics")
+    if not topics:
+        return None
+    key = _first(topics[0], "name", "topic", "topic_id")
+    if not key or not any(key):  # A topic ID of zeros names no topic.
+        return None
+    entries = _first(topics[0], "partition_data", "partitions", "partition_indexes")
+    return Leader(key, _partition_index(entries[0]) if entries else 0)
+
+
+def _partition_index(entry: Any) -> int:
+    if isinstance(entry, int):
+        return entry
+    return _first(entry, "partition_index", "partition", "index") or 0
 
 
 def _group(request: Any) -> str | None:
     if found := _first(request, "group_id"):
         return str(found)
-    for group in _first(request, "groups", "group_ids", "groups_names") or ():
+    if groups := _first(request, "groups", "group_ids", "groups_names"):
+        group = groups[0]
         return str(group if isinstance(group, str) else group.group_id)
     return getattr(request, "group_id", None)  # An empty ID also has a coordinator.
 
@@ -102,7 +109,8 @@ def _group(request: Any) -> str | None:
 def _transactional_id(request: Any) -> str | None:
     if found := _first(request, "transactional_id", "v3_and_below_transactional_id"):
         return str(found)
-    for transaction in _first(request, "transactions", "transactional_ids") or ():
+    if transactions := _first(request, "transactions", "transactional_ids"):
+        transaction = transactions[0]
         return str(transaction if isinstance(transaction, str) else transaction.transactional_id)
     return None
 

@@ -58,7 +58,8 @@ class Exchange:
         handshake(connection, "SCRAM-SHA-256")
         self.challenge = token(connection, b"n,," + self.first.encode()).auth_bytes.decode()
         self.parts = dict(part.split("=", 1) for part in self.challenge.split(","))
-        salt, iterations = base64.b64decode(self.parts["s"]), int(self.parts["i"])
+        salt = base64.b64decode(self.parts["s"])
+        iterations = int(self.parts["i"])
         self.salted = hashlib.pbkdf2_hmac("sha256", secret(kafka), salt, iterations)
 
     def final(self, nonce: str) -> bytes:

@@ -33,8 +33,15 @@ from wire.messages.share_group_describe import ShareGroupDescribeRequest
 from wire.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
 
 SHARE_GROUPS = (Feature("share.version"),)
-JOIN, LEAVE = 0, -1  # member epochs
-OPEN, CLOSE = 0, -1  # session epochs
+
+# Member epochs
+JOIN = 0
+LEAVE = -1
+
+# Session epochs
+OPEN = 0
+CLOSE = -1
+
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
 GROUP_RESOURCE = 32
 INTERVAL_MS = 7000  # Differs from the default, and is within every broker's bounds.
@@ -54,7 +61,9 @@ class ShareMember:
     """A group member. `epoch` is its member epoch, and `session` the share session epoch of its next request."""
 
     def __init__(self, kafka: Kafka, group: str, *topics: Topic, id: str | None = None) -> None:
-        self.kafka, self.group, self.topics = kafka, group, topics
+        self.kafka = kafka
+        self.group = group
+        self.topics = topics
         self.id = member_id() if id is None else id
         self.epoch = JOIN
         self.session = OPEN
@@ -66,7 +75,8 @@ class ShareMember:
         fields = {"group_id": self.group, "member_id": self.id, "member_epoch": self.epoch} | changes
         response = self.kafka.request(ShareGroupHeartbeatRequest(**fields))
         if response.error_code == 0 and response.member_epoch >= 0:
-            self.id, self.epoch = response.member_id, response.member_epoch
+            self.id = response.member_id
+            self.epoch = response.member_epoch
             if response.assignment is not None:
                 self.assigned = {
                     bytes(row.topic_id): sorted(row.partitions)

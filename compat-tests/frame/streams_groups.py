@@ -23,7 +23,11 @@ from wire.messages.streams_group_heartbeat import (
 )
 
 STREAMS_GROUPS = (Feature("streams.version"),)
-JOIN, LEAVE = 0, -1  # member epochs
+
+# Member epochs
+JOIN = 0
+LEAVE = -1
+
 
 Tasks = dict[str, list[int]]  # subtopology -> partitions
 
@@ -58,7 +62,8 @@ class StreamsMember:
     """A group member. `active` and `standby` hold the tasks that it reports as running."""
 
     def __init__(self, kafka: Kafka, group: str, topology: Any = None, **fields: Any) -> None:
-        self.kafka, self.group = kafka, group
+        self.kafka = kafka
+        self.group = group
         self.id = kafka.name("member")
         self.fields = {
             "topology": topology,

@@ -168,7 +168,8 @@ class Producer:
         request = EndTxnRequest(**(self._identity() | {"committed": committed} | changed))
         response = self.kafka.request(request, self._capped_version(EndTxnRequest, version))
         if not response.error_code and response.producer_id >= 0:
-            self.id, self.epoch = response.producer_id, response.producer_epoch
+            self.id = response.producer_id
+            self.epoch = response.producer_epoch
             self.sequences.clear()
         return response
 
@@ -306,7 +307,9 @@ def committed_values(kafka: Kafka, topic: Topic, offset: int = 0, partition: int
 def committed_records(result: Any) -> list[Record]:
     """Return the records of a partition's Fetch response that are not part of an aborted transaction."""
     aborted = sorted((row.first_offset, row.producer_id) for row in result.aborted_transactions or ())
-    data, aborted_producers, records = bytes(result.records or b""), set(), []
+    data = bytes(result.records or b"")
+    aborted_producers = set()
+    records = []
     for position, header in iterate_batches(data):
         while aborted and aborted[0][0] <= header.last_offset:
             aborted_producers.add(aborted.pop(0)[1])

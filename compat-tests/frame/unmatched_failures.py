@@ -23,7 +23,8 @@ class UnmatchedFailures:
     """
 
     def __init__(self, config: pytest.Config, listed: Iterable[str]) -> None:
-        self._config, self._listed = config, list(listed)
+        self._config = config
+        self._listed = list(listed)
         self._has_all_versions = config.getoption("--case-versions", "all") == "all"
         self.names = {name for name in self._listed if not self._names_a_file(name)}
 
@@ -50,11 +51,9 @@ class UnmatchedFailures:
         }
         for name in self._listed:
             listed_file, _, test = name.partition("::")
-            if (
-                listed_file == file
-                and self._comparable(test) not in valid
-                and re.split(r"\[|::", test)[0] not in others
-            ):
+            is_check = self._comparable(test) in valid
+            is_other_test = re.split(r"\[|::", test)[0] in others
+            if listed_file == file and not is_check and not is_other_test:
                 yield name
 
     def _comparable(self, test: str) -> str:

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from pykbroker_conformance.frame.report.results import CLIENT_FAILS, COSMETIC, DATA_LOSS
+from pykbroker_conformance.frame.report.results import CLIENT_FAILS, COSMETIC, DATA_LOSS, SEVERITIES
 from pykbroker_conformance.frame.report.subjects import Definitions, field_with, subject_of
 from pykbroker_conformance.harness.process import StartFailed
 from wire.errors import ErrorCode
@@ -107,18 +107,18 @@ def diagnose(
     test = _asserted(statement) if isinstance(error, AssertionError) else None
     if differences := differences_of(error, statement, operands):
         found = [_describe(each, api, context) for each in differences]
-        severity = next(
-            each for each in (DATA_LOSS, CLIENT_FAILS, COSMETIC) if each in {d.severity for d in found}
-        )
+        severity = min((diagnosis.severity for diagnosis in found), key=SEVERITIES.index)
         return Diagnosis("; ".join(each.text for each in found[:2]), severity)
     if test is not None:
         source = ast.unparse(test)
         return Diagnosis(_describe_condition(test, definitions), _severity_of(source))
     for kind, words, meaning in EXCEPTIONS:
         if isinstance(error, kind) and words in str(error):
-            if isinstance(error, ValueError) and (text := _describe_count(error, statement, definitions)):
-                return Diagnosis(text, _severity_of(statement) if meaning == MISSING_ENTRY else CLIENT_FAILS)
-            return Diagnosis(meaning, _severity_of(statement) if meaning == MISSING_ENTRY else CLIENT_FAILS)
+            severity = _severity_of(statement) if meaning == MISSING_ENTRY else CLIENT_FAILS
+            wrong_count = (
+                _describe_count(error, statement, definitions) if isinstance(error, ValueError) else None
+            )
+            return Diagnosis(wrong_count or meaning, severity)
     if isinstance(error, AssertionError):
         return Diagnosis("", _severity_of(str(error)) if "`" in str(error) else CLIENT_FAILS)
     return Diagnosis("the case cannot interpret the response")
@@ -184,7 +184,8 @@ def _differences(whole: Comparison) -> Iterator[Comparison]:
 
 
 def _describe(found: Comparison, api: str, context: Context) -> Diagnosis:
-    source, relation = ast.unparse(found.source), RELATIONS.get(found.operator, found.operator)
+    source = ast.unparse(found.source)
+    relation = RELATIONS.get(found.operator, found.operator)
     wanted = [*found.expected] if isinstance(found.expected, tuple | list | set) else [found.expected]
     subject = subject_of(found.source, context.definitions) or field_with(found.actual, context.response)
     is_code = (subject or source).endswith("error_code") or any(
@@ -214,7 +215,8 @@ def _severity_of(source: str) -> str:
 def _severity_of_code(actual: int, wanted: list[int], api: str) -> str:
     """One rejection instead of another is cosmetic, unless a client would retry only one of them."""
     if not actual:
-        return DATA_LOSS if api in DATA_APIS and not FENCING_ERRORS.isdisjoint(wanted) else CLIENT_FAILS
+        accepts_a_fenced_write = api in DATA_APIS and not FENCING_ERRORS.isdisjoint(wanted)
+        return DATA_LOSS if accepts_a_fenced_write else CLIENT_FAILS
     codes = [ErrorCode(each) for each in (actual, *wanted)]
     is_final = all(each and each != ErrorCode.UNKNOWN_SERVER_ERROR and not each.retriable for each in codes)
     return COSMETIC if is_final else CLIENT_FAILS

@@ -77,11 +77,11 @@ class Finding:
         example = self.example
         if HISTORY_HEADING in example.reason:
             return EXCEPTION_PREFIX.sub("", example.reason, count=1)
+        if example.ended:
+            return example.ended
         reason = shorten_reason(example.reason)
         is_python_error = example.title and PYTHON_ERROR.match(example.reason)
-        return example.ended or (
-            f"{example.title.partition(': ')[2]} ({reason})" if is_python_error else reason
-        )
+        return f"{example.title.partition(': ')[2]} ({reason})" if is_python_error else reason
 
     @property
     def severity(self) -> str:
@@ -107,12 +107,15 @@ class Problem:
     @property
     def title(self) -> str:
         example = self.findings[0].example
+        if fatal := fatal_symptom(example):
+            return fatal
         titles = {finding.example.title for finding in self.findings}
-        if common := fatal_symptom(example) or (example.title if len(titles) == 1 else self.symptom):
+        common = example.title if len(titles) == 1 else self.symptom
+        if common:
             return common
-        return (
-            f"{example.api}: {example.feature}" if example.api and example.feature else self.findings[0].where
-        )
+        if example.api and example.feature:
+            return f"{example.api}: {example.feature}"
+        return self.findings[0].where
 
 
 def problems(results: Results) -> list[Problem]:
@@ -190,9 +193,9 @@ def request_name(exchange: Mapping[str, Any]) -> str:
 
 def shorten_reason(reason: str) -> str:
     """Reduce pytest's failure message to the failed comparison or the assertion's own message."""
-    text = ERROR_CODE.sub(
-        r"\1 (\2)", reason.removeprefix(raised[0] if (raised := EXCEPTION_PREFIX.match(reason)) else "")
-    )
+    if exception_name := EXCEPTION_PREFIX.match(reason):
+        reason = reason.removeprefix(exception_name[0])
+    text = ERROR_CODE.sub(r"\1 (\2)", reason)
     message, has_both, _ = text.partition("\nassert ")
     return message if has_both else text.partition("\n")[0].removeprefix("assert ")
 

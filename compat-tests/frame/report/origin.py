@@ -52,9 +52,11 @@ def _assignments(location: Location) -> Iterator[tuple[ast.expr, ast.expr, bool]
             elif isinstance(node, ast.Assign):
                 target = node.targets[0]
                 value = node.value
-                is_pairwise = isinstance(target, ast.Tuple) and isinstance(value, ast.Tuple)
-                pairs = zip(target.elts, value.elts, strict=False) if is_pairwise else [(target, value)]  # type: ignore[attr-defined]
-                yield from ((one, other, True) for one, other in pairs)
+                if isinstance(target, ast.Tuple) and isinstance(value, ast.Tuple):
+                    for element, element_value in zip(target.elts, value.elts, strict=False):
+                        yield element, element_value, True
+                else:
+                    yield target, value, True
 
 
 def _names_in(node: ast.AST) -> list[str]:

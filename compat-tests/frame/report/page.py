@@ -150,7 +150,8 @@ def cell(checks: Iterable[Result]) -> Cell:
     if not counts:
         return Cell("none", "", "")
     style = next(CLASSES[verdict] for verdict in COLOUR_ORDER if counts[verdict])
-    failed, ran = counts[FAIL] + counts[KNOWN], counts[FAIL] + counts[KNOWN] + counts[PASS]
+    failed = counts[FAIL] + counts[KNOWN]
+    ran = failed + counts[PASS]
     text = f"{failed}/{ran}" if failed else str(ran or "")
     return Cell(
         style,

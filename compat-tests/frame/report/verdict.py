@@ -28,7 +28,8 @@ def verdict(results: Results, name: str) -> list[str]:
     found = areas(results)
     cases = sum(not finding.is_known for finding in findings(results))
     counts = results.counts()
-    asked, failed = sum(counts[each] for each in RAN), counts[FAIL]
+    asked = sum(counts[each] for each in RAN)
+    failed = counts[FAIL]
     failing = ", ".join(f"{area.name} ({area.failed:,} of {area.ran:,})" for area in found if area.failed)
     passing = ", ".join(area.name for area in found if area.state == PASSING)
     incomplete = ", ".join(area.name for area in found if area.state == INCOMPLETE)

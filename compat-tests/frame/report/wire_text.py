@@ -39,13 +39,15 @@ def request_text(exchange: dict[str, Any]) -> WireText:
 
 def response_text(exchange: dict[str, Any]) -> WireText | None:
     """Return None if there is no response or the request's API key is unknown."""
-    sent, received = bytes.fromhex(exchange["sent"]), exchange.get("received")
+    sent = bytes.fromhex(exchange["sent"])
+    received = exchange.get("received")
     known = apis().get(int.from_bytes(sent[4:6], "big", signed=True))
     if not received or known is None:
         return None
     version = int.from_bytes(sent[6:8], "big", signed=True)
-    decoded = decode_response(bytes.fromhex(received), known[1], version, framed=False)
-    name = known[1].name.removesuffix("Response")
+    response_type = known[1]
+    decoded = decode_response(bytes.fromhex(received), response_type, version, framed=False)
+    name = response_type.name.removesuffix("Response")
     return WireText(received, f"--response {name} --version {version} ", "\n".join(format_decoded(decoded)))
 
 

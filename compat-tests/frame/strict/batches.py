@@ -11,11 +11,17 @@ from crc32c import crc32c
 from pykbroker_conformance.frame.strict.codecs import Unreadable, decompress, require
 
 PREFIX = struct.Struct(">qi")  # The offset and the length, with which every batch and message starts.
-MAGIC_AT, CHECKED_FROM, LAST_DELTA_END, COUNT_AT, RECORDS_AT = 16, 21, 27, 57, 61
+MAGIC_AT = 16
+CHECKED_FROM = 21
+LAST_DELTA_END = 27
+COUNT_AT = 57
+RECORDS_AT = 61
 HEADER = struct.Struct(">qiibIhi")  # Up to the last offset delta.
 MIN_MESSAGE_BYTES = 14
-CODEC_MASK, CONTROL = 0x07, 0x20
-VARINT_BYTES, VARLONG_BYTES = 5, 10
+CODEC_MASK = 0x07
+CONTROL = 0x20
+VARINT_BYTES = 5
+VARLONG_BYTES = 10
 
 
 def check_records(

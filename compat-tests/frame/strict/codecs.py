@@ -20,7 +20,11 @@ NAMES = ("uncompressed", "gzip", "snappy", "lz4", "zstd")
 SNAPPY_MAGIC = b"\x82SNAPPY\0"
 SNAPPY_VERSIONS = b"\0\0\0\1\0\0\0\1"  # The format's version, and the oldest one that can read it.
 LZ4_MAGIC = b"\x04\x22\x4d\x18"
-INDEPENDENT_BLOCKS, BLOCK_CHECKSUMS, CONTENT_SIZE, CONTENT_CHECKSUM, RESERVED = 0x20, 0x10, 0x08, 0x04, 0x03
+INDEPENDENT_BLOCKS = 0x20
+BLOCK_CHECKSUMS = 0x10
+CONTENT_SIZE = 0x08
+CONTENT_CHECKSUM = 0x04
+RESERVED = 0x03
 STORED_BLOCK = 1 << 31
 
 
@@ -70,7 +74,8 @@ def _snappy(data: bytes) -> bytes:
         versions == SNAPPY_VERSIONS,
         f"snappy: the header's version fields are {versions.hex()}, but kafka-python 2 needs {SNAPPY_VERSIONS.hex()}",
     )
-    blocks, at = [], 16
+    blocks = []
+    at = 16
     while at < len(data):
         end = at + 4 + int.from_bytes(data[at : at + 4], "big")
         require(end <= len(data), "snappy: a block is truncated")
@@ -87,7 +92,8 @@ def _lz4(data: bytes, magic: int) -> bytes:
     require(flags & INDEPENDENT_BLOCKS, "lz4: the blocks are linked, but Java reads only independent ones")
     require(descriptor in (0x40, 0x50, 0x60, 0x70), f"lz4: invalid block descriptor {descriptor:#04x}")
     max_bytes = 1 << (8 + (descriptor >> 3))
-    blocks, at = [], 15 if flags & CONTENT_SIZE else 7
+    blocks = []
+    at = 15 if flags & CONTENT_SIZE else 7
     while header := int.from_bytes(data[at : at + 4], "little"):
         size = header & ~STORED_BLOCK
         block = data[at + 4 : at + 4 + size]

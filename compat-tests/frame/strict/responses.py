@@ -8,7 +8,10 @@ from pykbroker_conformance.frame.exchanges import Trace
 from pykbroker_conformance.frame.strict.batches import check_records, has_complete_batch, is_batch_in
 from pykbroker_conformance.frame.strict.codecs import Unreadable, require
 
-FETCH, SHARE_FETCH = 1, 78  # API keys
+# API keys
+FETCH = 1
+SHARE_FETCH = 78
+
 NEWEST_MAGIC = {0: 0, 1: 0, 2: 1, 3: 1}  # By Fetch version. Later ones know format v2.
 FIRST_WITH_COMPLETE_BATCH = 3  # KIP-74
 
