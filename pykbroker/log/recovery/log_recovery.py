@@ -199,6 +199,8 @@ class LogRecovery:
         failed_markers = self._index_and_replay(segment, reader)
         loaded.bytes_since_snapshot += reader.position - position
         loaded.log_end_offset = reader.next_offset
+        if not self._compacted:
+            self._mark_suspect(reader.suspect_offsets)
 
         has_invalid_tail = reader.position < segment.size
         has_lost_batch = False
@@ -217,6 +219,14 @@ class LogRecovery:
             return False
         self._roll(segment, following)
         return True
+
+    def _mark_suspect(self, offsets: range) -> None:
+        """Mark a last batch whose offset damage may have raised, because a follower would never fetch the gap before it.
+
+        The batch stays, because the gap can also be from a time when the topic was compacted.
+        """
+        first_offset = max(offsets.start, self._loaded.log_start_offset)
+        self._loaded.damage.add(range(first_offset, offsets.stop), "the last batch has an unexpected offset")
 
     def _roll(self, segment: LogSegment, following: LogSegment) -> None:
         """Seal a recovered segment, and prepare the scan of the next one."""

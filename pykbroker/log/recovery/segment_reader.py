@@ -39,6 +39,9 @@ class SegmentReader:
 
     Both attributes then move past each batch, and past the damage that is skipped. `flushed_upto` is the offset below
     which all batches were written completely, and `pace` is as in `LogLoader`.
+
+    Attributes:
+        suspect_offsets: Those of the log's last batch and of the gap before it, if damage may have raised its offset.
     """
 
     def __init__(
@@ -51,11 +54,13 @@ class SegmentReader:
         pace: Callable[[int], None],
     ) -> None:
         self._segment = segments[index]
+        self._is_first = index == 0
         self._next_segment = segments[index + 1] if index + 1 < len(segments) else None
         self.position = position
         self.next_offset = next_offset
         self._flushed_upto = flushed_upto
         self._pace = pace
+        self.suspect_offsets = range(0)
 
     def batches(self, on_damage: Callable[[Damage], None]) -> Iterator[tuple[int, BatchHeader, memoryview]]:
         """Yield the position, header and bytes of each valid batch, and pass the skipped damage to `on_damage`."""
@@ -71,6 +76,8 @@ class SegmentReader:
                         has_gap = header.base_offset != self.next_offset
                         if header.last_offset > max_offset or (has_gap and self._has_wrong_offset(header)):
                             break
+                        if has_gap and self._is_suspect(header):
+                            self.suspect_offsets = range(self.next_offset, header.next_offset)
                         self.next_offset = header.next_offset
                     self.position = position + len(batch)
                     yield item
@@ -96,6 +103,15 @@ class SegmentReader:
             return True
         following = self._following_offset(header)
         return following is not None and self.next_offset < following < header.next_offset
+
+    def _is_suspect(self, header: BatchHeader) -> bool:
+        """Return whether a batch after a gap is the log's last, and would end at `flushed_upto` without that gap."""
+        # Deleted records can precede the first batch (segment_shrink.py).
+        is_first_batch = self._is_first and not self.position
+        end_without_gap = self.next_offset + header.last_offset_delta + 1
+        if is_first_batch or end_without_gap != self._flushed_upto:
+            return False
+        return self._following_offset(header) is None
 
     def _following_offset(self, header: BatchHeader) -> int | None:
         """Return the base offset of the batch or segment after the one at `position`, or None if there is none."""

@@ -34,12 +34,12 @@ def killed_log(offsets):
     return disk
 
 
-def recovered(disk, offset, wrong_offset, recovery_point):
+def recovered(disk, offset, wrong_offset, recovery_point, settings=SETTINGS):
     disk = disk.after_kill()
     data = disk.inode(f"{PATH}/{offset // ROLL * ROLL:020}.log").data
     position = data.index(offset.to_bytes(8) + BATCH[8:])
     data[position : position + 8] = wrong_offset.to_bytes(8, signed=True)
-    return Log.open(disk, PATH, "t", 0, SETTINGS, 0, recovery_point=recovery_point)
+    return Log.open(disk, PATH, "t", 0, settings, 0, recovery_point=recovery_point)
 
 
 @pytest.mark.slower(keep=10)
@@ -69,4 +69,17 @@ def test_last_batch_after_a_gap_stays_if_the_topic_is_no_longer_compacted(recove
     disk = killed_log((3, 4, 7)).after_kill()
     log = Log.open(disk, PATH, "t", 0, TopicSettings(), 0, recovery_point=recovery_point)
     assert [each.header.base_offset for each in stored_batches(log)] == [3, 4, 7]
-    assert (log.log_end_offset, log.damage.offsets) == (END, range(0))
+    assert log.log_end_offset == END
+    # With this recovery point, the disk is that of a log whose last offset was raised from 5 to 7.
+    assert log.damage.offsets == (range(5, END) if recovery_point == 6 else range(0))
+
+
+@pytest.mark.parametrize(("last", "wrong"), [*product((2, ROLL, 6), (7, 12, 1 << 20))])
+def test_raised_offset_of_the_last_flushed_batch_marks_the_replica(last, wrong):
+    disk = killed_log(range(last + 1))
+    log = recovered(disk, last, wrong, recovery_point=last + 1, settings=TopicSettings())
+    assert log.truncated_bytes == 0
+    assert log.damage.offsets == range(last, wrong + 1)
+    assert not recovered(disk, last, wrong, recovery_point=last + 1).damage.offsets, (
+        "compaction leaves such gaps"
+    )
