@@ -122,7 +122,7 @@ def test_log_keeps_a_segment_and_its_first_error_after_failed_truncations(
             rejected()
 
 
-@pytest.mark.parametrize("operation", ["open", "atomic_write", "sync_directory"])
+@pytest.mark.parametrize("operation", ["open", "rename", "sync_directory"])
 def test_failed_close_leaves_no_file_open(monkeypatch: pytest.MonkeyPatch, operation: str) -> None:
     log = append(open_log(disk := MemoryDisk()), 0, COUNT)
     monkeypatch.setattr(disk, operation, Mock(side_effect=OSError(errno.EIO, "the disk has failed")))
