@@ -57,10 +57,11 @@ def check_type(expected: type, **given: object) -> None:
 def check_names(argument: str, names: Iterable[str]) -> list[str]:
     """Return the names as a list. Raise TypeError for a single string, which would be read as its characters."""
     __tracebackhide__ = True
-    found = [*names] if isinstance(names, Iterable) and not isinstance(names, str) else None
-    if found is None or not all(isinstance(each, str) for each in found):
-        raise TypeError(f'{argument} must be a list of names, such as ["orders"], not {names!r}')
-    return found
+    if isinstance(names, Iterable) and not isinstance(names, str):
+        found = [*names]
+        if all(isinstance(name, str) for name in found):
+            return found
+    raise TypeError(f'{argument} must be a list of names, such as ["orders"], not {names!r}')
 
 
 def check_amount(name: str, value: float) -> float:

@@ -142,11 +142,12 @@ class Broker(DataApi):
         warn_of_unknown(given)
         self._has_default_host |= "listeners" not in given
         self._security = make_security(sasl, tls, users)
-        listener_settings = {
-            "listeners": f"{self._security.protocol}://{HOST}:{port}"
-        } | self._security.settings()
-        defaults = listener_settings | TEST_DEFAULTS
-        self._settings = defaults | given if self._has_loaded_settings else resolve_settings(defaults, given)
+        listener = f"{self._security.protocol}://{HOST}:{port}"
+        defaults = {"listeners": listener} | self._security.settings() | TEST_DEFAULTS
+        if self._has_loaded_settings:
+            self._settings = defaults | given
+        else:
+            self._settings = resolve_settings(defaults, given)
         config = validate_settings(self._settings, {})
         self._security = self._security.for_config(config)
         # If the log does not propagate, a command is running and has already logged these warnings with their origins.
@@ -199,10 +200,13 @@ class Broker(DataApi):
             lambda seconds: self._connected.postpone(self._server, seconds),
             self._check_expiry,
         )
-        files = (
-            (self._memory_disk or MemoryDisk(now_ms=time.now_ms)) if self._data_dir is None else DiskFiles()
-        )
-        paths = self._memory_paths if self._data_dir is None else from_data_dir(self._data_dir)
+        files: MemoryDisk | DiskFiles
+        if self._data_dir is None:
+            files = self._memory_disk or MemoryDisk(now_ms=time.now_ms)
+            paths = self._memory_paths
+        else:
+            files = DiskFiles()
+            paths = from_data_dir(self._data_dir)
         wrappers = (  # Innermost first.
             self._consumers.wrap_handler,
             self._isolation.wrap_handler,  # A fault can delay a request until the next test.
@@ -228,7 +232,9 @@ class Broker(DataApi):
 
     def _check_expiry(self) -> None:
         __tracebackhide__ = True
-        produced = self.requests.of("Produce") if self.is_running else None
+        if not self.is_running:
+            return
+        produced = self.requests.of("Produce")
         if produced and (message := self._node.run(explain_early_expiry, produced)):
             warn(message)
 
@@ -290,7 +296,8 @@ class Broker(DataApi):
 
     @property
     def _address(self) -> str:
-        return f"{HOST}:{self._server.ports.sockets[0][1].port}"
+        _, socket = self._server.ports.sockets[0]
+        return f"{HOST}:{socket.port}"
 
     @property
     def listeners(self) -> list[ListenerAddress]:
@@ -400,10 +407,12 @@ class Broker(DataApi):
         Elsewhere it lasts as long as the broker.
         """
         __tracebackhide__ = True
-        topics, groups = check_names("topics", topics), check_names("groups", groups)
+        topics = check_names("topics", topics)
+        groups = check_names("groups", groups)
         for name in topics:
             is_own = is_internal(name) or name == contents.SCHEMAS_TOPIC
-            if reason := "it is internal" if is_own else invalid_topic_name(name):
+            reason = "it is internal" if is_own else invalid_topic_name(name)
+            if reason:
                 raise ValueError(f"cannot share the topic {name!r}: {reason}")
         self._fixtures.declare(topics, groups)
 
@@ -418,11 +427,15 @@ class Broker(DataApi):
         self, server: Server, topics: Mapping[str, contents.Topic]
     ) -> tuple[Outcome, dict[str, str]]:
         """Reset the broker. Also describe what that removes, if it could belong to a fixture's application."""
-        fixtures, schemas = self._fixtures, self._fixtures.schemas()
-        if self.has_schema_registry and (schemas or fixtures.may_hold_schema_ids):
+        fixtures = self._fixtures
+        schemas = fixtures.schemas()
+        keeps_schema_ids = bool(schemas) or fixtures.may_hold_schema_ids
+        if self.has_schema_registry and keeps_schema_ids:
             from pykbroker.testing.data import kept_schemas  # noqa: PLC0415
 
-            schemas = kept_schemas.soft_deleted(await kept_schemas.read_records(server)) + schemas
+            earlier_schemas = await kept_schemas.read_records(server)
+            schemas = kept_schemas.soft_deleted(earlier_schemas) + schemas
+
         startup_topics = {each.name for each in server.startup_topics}
         topics = {name: topic for name, topic in topics.items() if name not in startup_topics}
         fixtures.find_shared(topics)
@@ -433,9 +446,9 @@ class Broker(DataApi):
         self._deleted.clear()
         if schemas:
             await kept_schemas.write_records(server, schemas)
-        removed = (
-            describe_removal(before, setup, outcome.kept_topics, deleted) if fixtures.may_have_clients else ()
-        )
+        if not fixtures.may_have_clients:
+            return outcome, {}
+        removed = describe_removal(before, setup, outcome.kept_topics, deleted)
         return outcome, dict(removed)
 
     def _restart_and_clear(self) -> tuple[Outcome, dict[str, str]]:
@@ -457,9 +470,8 @@ class Broker(DataApi):
         """
         security = self._security
         settings = {name: value for name, value in self._settings.items() if name != "listeners"}
-        copy = Broker(
-            settings, sasl=security.sasl, tls=security.tls, users=(security.sasl and security.users) or None
-        )
+        users = security.users if security.sasl and security.users else None
+        copy = Broker(settings, sasl=security.sasl, tls=security.tls, users=users)
         copy._fixtures.inherit(self._fixtures)
         if self.has_schema_registry:
             copy.open_schema_registry()
@@ -489,7 +501,9 @@ class Broker(DataApi):
 
     def renew(self) -> None:
         """Call `clear`, or start the broker again at the same address if it was stopped."""
-        if not self._restart_if_stopped() or self._fixtures.active:
+        has_restarted = self._restart_if_stopped()
+        # A new broker lacks what the fixtures have set up, which a reset restores.
+        if not has_restarted or self._fixtures.active:
             self.clear()
 
     def _restart_if_stopped(self) -> bool:
@@ -516,11 +530,9 @@ class Broker(DataApi):
         registry, self._registry = self._registry, None
         if registry is not None:
             registry.close()
-        if (
-            not self._has_fixed_port
-            and not self._loop.has_ended
-            and (self.has_clients or not self.is_running)
-        ):
+        # The clients of a broker that is down keep trying to connect.
+        may_have_clients = not self._loop.has_ended and (self.has_clients or not self.is_running)
+        if may_have_clients and not self._has_fixed_port:
             closed_ports.closed.extend((HOST, socket.port) for _, socket in self._server.ports.sockets)
         with self._environment:
             self._loop.stop(self._supervisor.stop)

@@ -145,12 +145,15 @@ class VirtualClock:
         """
         from trio.testing import wait_all_tasks_blocked  # Some versions of Trio import pytest here (0.2 s).  # noqa: PLC0415
 
-        end, step = self.for_trio.current_time() + seconds, FIRST_STEP_S
+        end = self.for_trio.current_time() + seconds
+        step = FIRST_STEP_S
+        max_step = max(MAX_STEP_FRACTION * seconds, FIRST_STEP_S)
         while (remaining := end - self.for_trio.current_time()) > 0:
             await wait_all_tasks_blocked()
-            before(min(step, remaining))
-            self.advance(min(step, remaining))
-            step = min(STEP_GROWTH * step, max(MAX_STEP_FRACTION * seconds, FIRST_STEP_S))
+            jump = min(step, remaining)
+            before(jump)
+            self.advance(jump)
+            step = min(STEP_GROWTH * step, max_step)
         await wait_all_tasks_blocked()
 
 

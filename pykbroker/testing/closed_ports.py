@@ -25,4 +25,5 @@ def listen_until_exit() -> None:
         socket.close(_listening.pop())
     while closed:
         with suppress(OSError):  # Another program has the port now.
-            _listening.append(socket.create_server(closed.pop()).detach())
+            server = socket.create_server(closed.pop())
+            _listening.append(server.detach())

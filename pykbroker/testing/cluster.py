@@ -86,7 +86,9 @@ class Cluster(DataApi):
         check_type(int, count=count)
         if count < 1:
             raise ValueError(f"a cluster needs at least one broker, not {count}")
-        own_settings, ports = broker_settings or {}, [0] * count if ports is None else ports
+        own_settings = broker_settings or {}
+        if ports is None:
+            ports = [0] * count
         if unknown := [each for each in own_settings if each not in range(count)]:
             raise ValueError(f"broker_settings names broker {unknown[0]!r}, but the IDs are 0 to {count - 1}")
         if len(ports) != count:
@@ -125,6 +127,7 @@ class Cluster(DataApi):
                 self._launcher.own(f"broker-{number}", partial(Broker.stop, broker))
                 self.brokers.append(broker)
                 broker.faults.of_cluster = self.faults
+            # Clients need a certificate if any broker requires one.
             self._security = max((each._security for each in self.brokers), key=lambda each: each.is_mutual)
             self._router.wait_until_known("all brokers", lambda image: len(image.brokers) == count)
         except BaseException:
@@ -190,7 +193,8 @@ class Cluster(DataApi):
     ) -> Broker:
         """Wait until a running broker coordinates a group or a transactional ID, and return it, or raise TimeoutError."""
         __tracebackhide__ = True
-        return self.leader(*self._coordinator_partition(group, transactional_id), timeout)
+        topic, partition = self._coordinator_partition(group, transactional_id)
+        return self.leader(topic, partition, timeout)
 
     def move_leader(
         self,
@@ -213,7 +217,8 @@ class Cluster(DataApi):
         """
         __tracebackhide__ = True
         target = None if to is None else self._broker("to", to).id
-        return self.brokers[move_leader(self._router, topic, partition, target, timeout)]
+        leader_id = move_leader(self._router, topic, partition, target, timeout)
+        return self.brokers[leader_id]
 
     def move_coordinator(
         self,
@@ -229,7 +234,8 @@ class Cluster(DataApi):
         partition.
         """
         __tracebackhide__ = True
-        return self.move_leader(*self._coordinator_partition(group, transactional_id), to=to, timeout=timeout)
+        topic, partition = self._coordinator_partition(group, transactional_id)
+        return self.move_leader(topic, partition, to=to, timeout=timeout)
 
     def _coordinator_partition(self, group: str | None, transactional_id: str | None) -> tuple[str, int]:
         """Return the partition that stores a group or a transactional ID, and create its topic if necessary."""
@@ -237,16 +243,18 @@ class Cluster(DataApi):
         key = group or transactional_id
         if not key or (group and transactional_id):
             raise TypeError("give either a group or a transactional_id")
-        router, topic = self._router, OFFSETS_TOPIC if group else TRANSACTION_STATE_TOPIC
+        router = self._router
+        topic = OFFSETS_TOPIC if group else TRANSACTION_STATE_TOPIC
         if topic not in router.image().topics:
             self._create(ensure_topic, topic)
-        return topic, partition_of(key, len(router.image().topics[topic].partitions))
+        partition_count = len(router.image().topics[topic].partitions)
+        return topic, partition_of(key, partition_count)
 
     def _broker(self, argument: str, given: Broker | int) -> Broker:
         __tracebackhide__ = True
-        for each in self.brokers:
-            if given in (each, each.id):
-                return each
+        for broker in self.brokers:
+            if given in (broker, broker.id):
+                return broker
         raise ValueError(
             f"{argument} must be one of the cluster's brokers, such as cluster.brokers[0],"
             f" or an ID from 0 to {len(self.brokers) - 1}, not {given!r}"
@@ -264,18 +272,21 @@ class Cluster(DataApi):
         """Restart the killed brokers, and reset the cluster as `Broker.clear` resets a broker."""
         self.faults.clear()
         brokers = [each for each in self.brokers if not each._loop.has_ended]
-        for each in sorted(brokers, key=lambda each: not each.is_running):  # A restart needs healthy peers.
-            each.end_faults()
-        router, topics = self._router, self.topics
+        # A restart needs healthy peers.
+        running_first = sorted(brokers, key=lambda broker: not broker.is_running)
+        for broker in running_first:
+            broker.end_faults()
+        router = self._router
+        topics = self.topics
         router.retry(self._abort_transactions)
         controller = router.retry(router.controller)
         setup = reset.Setup(self.brokers[0]._initial_configs)
         router.retry(partial(router.ask, controller, reset.clear, setup))
         router.wait_until_known("the reset", lambda image: image.configs == router.image().configs)
         wait_until_settled(controller)
-        for each in brokers:
-            each.reset_races()
-            each._forget_clients(topics)
+        for broker in brokers:
+            broker.reset_races()
+            broker._forget_clients(topics)
         self.requests.clear()
         self.faults._checks.clear()
 

@@ -48,7 +48,9 @@ class _Container:
         self._command: list[str] = []
         self._stack: Stack | None = None
         self._host_ports: dict[int, int] = {}
-        self.with_envs(**env or {}).with_exposed_ports(*ports or ()).with_command(command or [])
+        self.with_envs(**(env or {}))
+        self.with_exposed_ports(*(ports or ()))
+        self.with_command(command or [])
         for volume in volumes or ():
             self.with_volume_mapping(*volume)
 
@@ -98,31 +100,34 @@ class _Container:
     @suspend_patches()
     def start(self, timeout: float = 30) -> Self:
         """Start the broker and return when it is ready. `timeout` has no effect. Raises: StartError."""
-        if self._stack is None:
-            service = Service(self._name, self.image, hostnames={self._name.lower()})
-            service.environment = dict(self.env)
-            service.ports = {container: [host or 0] for container, host in self.ports.items()}
-            for target, source in self._volumes.items():
-                service.files.mount(target, source)
-            self._configure(service)
-            plan = Plan([service])
-            if not plan.spec.clusters:
-                raise ValueError(
-                    f"the image {self.image} with the command {self._command} does not start a broker"
-                )
-            self._stack = Stack(plan.spec)
-            try:
-                run_setup(plan, self._stack)
-            except BaseException:
-                self.stop()
-                raise
-            bound = {each.name: each.port for each in self.broker.listeners}
-            self._host_ports = {
-                port: bound[name] for name, port in plan.container_ports[self._name].items() if name in bound
-            }
-            for url in self._stack.registry_urls.values():
-                self._host_ports[RedpandaContainer.schema_registry_port] = int(url.rpartition(":")[2])
+        if self._stack is not None:
+            return self
+        plan = Plan([self._as_service()])
+        if not plan.spec.clusters:
+            raise ValueError(
+                f"the image {self.image} with the command {self._command} does not start a broker"
+            )
+        self._stack = Stack(plan.spec)
+        try:
+            run_setup(plan, self._stack)
+        except BaseException:
+            self.stop()
+            raise
+        bound = {listener.name: listener.port for listener in self.broker.listeners}
+        container_ports = plan.container_ports[self._name]
+        self._host_ports = {port: bound[name] for name, port in container_ports.items() if name in bound}
+        for url in self._stack.registry_urls.values():
+            self._host_ports[RedpandaContainer.schema_registry_port] = int(url.rpartition(":")[2])
         return self
+
+    def _as_service(self) -> Service:
+        service = Service(self._name, self.image, hostnames={self._name.lower()})
+        service.environment = dict(self.env)
+        service.ports = {container: [host or 0] for container, host in self.ports.items()}
+        for target, source in self._volumes.items():
+            service.files.mount(target, source)
+        self._configure(service)
+        return service
 
     def _configure(self, service: Service) -> None:
         raise NotImplementedError
@@ -152,6 +157,7 @@ class _Container:
 
     def get_exposed_port(self, port: int | str) -> int:
         """Return the port of this machine that a container port is published at. Raises: ValueError."""
+        # Reading `broker` raises if the container is not running.
         if self.broker and int(port) not in self._host_ports:
             raise ValueError(
                 f"nothing listens at container port {port}; the ports are {sorted(self._host_ports)}"
@@ -184,8 +190,9 @@ class KafkaContainer(_Container):
         self.kraft_enabled = False
         self.cluster_id = "MkU3OEVBNTcwNTJENDM2Qk"  # testcontainers' default
         self.with_exposed_ports(port)
+        inter_broker_port = 9093 if port == 9092 else 9092
         self.env = {
-            "KAFKA_LISTENERS": f"{listener_name}://:{port},BROKER://:{9092 if port != 9092 else 9093}",
+            "KAFKA_LISTENERS": f"{listener_name}://:{port},BROKER://:{inter_broker_port}",
             "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": f"BROKER:PLAINTEXT,{listener_name}:{security_protocol}",
             "KAFKA_INTER_BROKER_LISTENER_NAME": "BROKER",
             "KAFKA_BROKER_ID": "1",
@@ -226,7 +233,8 @@ class RedpandaContainer(_Container):
         self.with_exposed_ports(self.redpanda_port, self.schema_registry_port)
 
     def _configure(self, service: Service) -> None:
-        service.image, service.command = "redpandadata/redpanda", self._command
+        service.image = "redpandadata/redpanda"
+        service.command = self._command
 
     def get_bootstrap_server(self) -> str:
         """Return HOST:PORT for `bootstrap.servers`."""

@@ -131,7 +131,8 @@ class DataApi:
     def delete_topic(self, name: str) -> None:
         """Delete a topic and its records. Kafka's errors are raised as `ApiError`."""
         __tracebackhide__ = True
-        topic_id = self._router.retry(self._router.controller).run(contents.delete_topic, name)
+        controller = self._router.retry(self._router.controller)
+        topic_id = controller.run(contents.delete_topic, name)
         self.faults._checks.waive(("topic", name))
         self._router.wait_until_known(
             f"that {name} was deleted", lambda image: topic_id not in image.topic_names
@@ -142,7 +143,8 @@ class DataApi:
         """Create a topic on the controller, and wait until every broker shows it."""
         __tracebackhide__ = True
         try:
-            topic_id = self._router.retry(self._router.controller).run(create, name, *arguments)
+            controller = self._router.retry(self._router.controller)
+            topic_id = controller.run(create, name, *arguments)
         except ApiError as error:
             is_degraded = not all(each.supervisor.is_up for each in self._router.targets())
             if error.code is ErrorCode.INVALID_REPLICATION_FACTOR and is_degraded:
@@ -196,7 +198,8 @@ class DataApi:
             )
         check_type(int, partition=partition, timestamp_ms=timestamp_ms)
         key_bytes = contents.as_bytes(key)
-        batch = [*map(contents.as_bytes, values)], key_bytes, contents.as_headers(headers)
+        encoded_values = [*map(contents.as_bytes, values)]
+        encoded_headers = contents.as_headers(headers)
         key_hash = None if partitioner is None else contents.hash_key(partitioner, key_bytes, partition)
         if is_internal(topic):  # The coordinators would not see such records, or could not parse them.
             raise ApiError(
@@ -214,8 +217,11 @@ class DataApi:
             router.ask(leader, contents.check_leader, topic, partition)
             return leader
 
+        leader = router.retry(find_leader)
         # The append is never repeated, because a failure could come after the records were written.
-        return router.retry(find_leader).run(contents.produce, topic, *batch, partition, timestamp_ms)
+        return leader.run(
+            contents.produce, topic, encoded_values, key_bytes, encoded_headers, partition, timestamp_ms
+        )
 
     @overload
     def records(
@@ -261,7 +267,8 @@ class DataApi:
         """
         __tracebackhide__ = True
         check_type(int, count=count)
-        router, ended = self._router, EndedTransactions(self._router, topic)
+        router = self._router
+        ended = EndedTransactions(self._router, topic)
 
         def read() -> list[StoredRecord]:
             ended.check_complete()
@@ -275,19 +282,11 @@ class DataApi:
         def explain(reason: str) -> str:
             if reason:
                 return f"{reason} after {timeout:g} s"
-            found, written = (
-                len(router.retry(partial(self._read, topic, each))) for each in (uncommitted, True)
-            )
-            missing = "" if topic in self.topics else f", which does not exist{existing_names(self.topics)},"
-            hidden = (
-                f"; {written - found} more belong to open or aborted transactions" if written > found else ""
-            )
-            is_sent = written or any(each.faults._requests.of("Produce") for each in router.running())
-            hint = "" if is_sent else "; no Produce request has arrived, so check that the producer flushes"
-            return f"{found} of {count} records are in {topic}{missing} after {timeout:g} s{hidden}{hint}"
+            return self._explain_too_few_records(topic, count, uncommitted, timeout)
 
         stored = router.wait(read, timeout, explain) if count else router.retry(read, timeout)
-        if stored or any(topic in each.server.metadata.image.topics for each in router.targets()):
+        topic_exists = any(topic in node.server.metadata.image.topics for node in router.targets())
+        if stored or topic_exists:
             self.faults._checks.waive(("topic", topic))
         else:
             self.faults._checks.add(("topic", topic), partial(self._explain_missing_topic, topic))
@@ -296,6 +295,21 @@ class DataApi:
         from pykbroker.testing.data.decoded import decoded_records  # noqa: PLC0415
 
         return decoded_records(stored, self.schema_registry_url, self._security)
+
+    def _explain_too_few_records(self, topic: str, count: int, uncommitted: bool, timeout: float) -> str:
+        router = self._router
+        found = len(router.retry(partial(self._read, topic, uncommitted=uncommitted)))
+        written = len(router.retry(partial(self._read, topic, uncommitted=True)))
+        message = f"{found} of {count} records are in {topic}"
+        if topic not in self.topics:
+            message += f", which does not exist{existing_names(self.topics)},"
+        message += f" after {timeout:g} s"
+        if written > found:
+            message += f"; {written - found} more belong to open or aborted transactions"
+        is_sent = written > 0 or any(node.faults._requests.of("Produce") for node in router.running())
+        if not is_sent:
+            message += "; no Produce request has arrived, so check that the producer flushes"
+        return message
 
     def _explain_missing_topic(self, topic: str) -> str | None:
         known = {name for each in self._router.targets() for name in each.server.metadata.image.topics}
@@ -335,7 +349,9 @@ class DataApi:
             try:
                 lag = group_contents.lag(self._router, group, topic)
             except ApiError as error:
-                raise (NotYet(str(error)) if error.code.retriable else error) from None
+                if error.code.retriable:
+                    raise NotYet(str(error)) from None
+                raise error from None
             if lag:
                 raise NotYet(f"{lag} offsets are not committed")
 
@@ -357,18 +373,21 @@ class DataApi:
         history = ConsumerHistory(self._router, group, topic)
         if history.has_skipped_everything():
             return f"the group {group} has committed {topic} without reading it: {USE_EARLIEST}"
-        if not history.has_clients and all(each.supervisor.is_up for each in self._router.targets()):
-            missing = self._missing_group(group)
-            return (
-                missing and f"wait_consumed() returned only because {topic} was empty; for {group}, {missing}"
-            )
+        are_all_up = all(node.supervisor.is_up for node in self._router.targets())
+        if history.has_clients or not are_all_up:
+            return None
+        if missing := self._missing_group(group):
+            return f"wait_consumed() returned only because {topic} was empty; for {group}, {missing}"
         return None
 
     def assignment(self, group: str) -> list[Member]:
         """Return the members of a group with their current partitions, ordered by client ID. A missing group has none."""
         __tracebackhide__ = True
         found = self._router.retry(partial(group_contents.assignment, self._router, group))
-        return [] if found is None else found[1]
+        if found is None:
+            return []
+        _, members = found
+        return members
 
     def wait_assigned(
         self, group: str, members: int | None = None, timeout: float = DEFAULT_TIMEOUT_S
@@ -387,7 +406,9 @@ class DataApi:
         def check() -> list[Member]:
             state, found = group_contents.assignment(self._router, group) or ("Dead", [])
             count = sum(len(each.partitions) for each in found)
-            if state != "Stable" or not count or members not in (None, len(found)):
+            is_assigned = state == "Stable" and count > 0
+            has_expected_size = members is None or members == len(found)
+            if not (is_assigned and has_expected_size):
                 expected = "" if members is None else f" of {members}"
                 raise NotYet(f"it is {state}, with {len(found)}{expected} members and {count} partitions")
             return found

@@ -85,7 +85,8 @@ class Kdc:
 
     def __init__(self, realm: str, lifetime_s: int = 365 * 86400) -> None:
         self._programs = find_programs()
-        self.realm, self._lifetime_s = realm, lifetime_s
+        self.realm = realm
+        self._lifetime_s = lifetime_s
         self.folder = tempfile.mkdtemp(prefix="pykbroker-kdc-")
         self.config = self.path("krb5", "conf")
         self._supervisor: subprocess.Popen[str] | None = None
@@ -172,8 +173,8 @@ class Kdc:
 
     def add_service(self, keytab: str, *principals: str) -> str:
         """Create principals with random keys, and return the path of the keytab of this name, which has all of them."""
-        for each in principals:
-            self.admin("addprinc", "-randkey", each)
+        for principal in principals:
+            self.admin("addprinc", "-randkey", principal)
         self.admin("ktadd", "-norandkey", "-k", self.path(keytab, "keytab"), *principals)
         return self.path(keytab, "keytab")
 

@@ -19,11 +19,10 @@ from pykbroker.config.kerberos import SERVICE_NAME
 from pykbroker.server.peers.kerberos_library import CONFIG_FILE
 from pykbroker.testing.kdc import HOST, Kdc
 
-REALM, SERVICE = "PYKBROKER.TEST", "kafka"
-SERVICE_HOSTS = (
-    HOST,
-    "localhost",
-)  # Java looks up the name of a broker's address, and the others use it as it is.
+REALM = "PYKBROKER.TEST"
+SERVICE = "kafka"
+# Java looks up the name of a broker's address, and the others use it as it is.
+SERVICE_HOSTS = (HOST, "localhost")
 JAVA_OPTIONS = "JAVA_TOOL_OPTIONS"
 USER_NAME = re.compile(rf"(?!({SERVICE}|krbtgt|kadmin|K)/)\w[\w.-]*(/\w[\w.-]*)?", re.ASCII)
 

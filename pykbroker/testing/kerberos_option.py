@@ -36,8 +36,9 @@ def write_client_files(security: Security, bootstrap: str) -> tuple[dict[str, st
         with open(kdc.path(user, "properties"), "w", encoding="utf-8") as file:
             for name, value in settings.items():
                 file.write(escape_for_java(f"{escaped_line(name, value, OPTION)}\n"))
+    first_user = next(iter(security.users))
     variables = kerberos_realm().held_variables() | {
-        "PYKBROKER_COMMAND_CONFIG": kdc.path(next(iter(security.users)), "properties"),
+        "PYKBROKER_COMMAND_CONFIG": kdc.path(first_user, "properties"),
         "PYKBROKER_KERBEROS_DIR": kdc.folder,
     }
     script = kdc.path("variables", "sh")

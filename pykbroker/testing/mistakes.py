@@ -61,5 +61,6 @@ class FinalChecks:
 
     def run(self) -> list[tuple[str, tuple[str, int]]]:
         """Run and remove the checks. Return each mistake with the location of the call that added its check."""
-        checks, self._checks = [*self._checks.values()], {}
+        checks = [*self._checks.values()]
+        self._checks = {}
         return [(message, location) for check, location in checks if (message := check())]

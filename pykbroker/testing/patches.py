@@ -69,8 +69,11 @@ def sleep(seconds: float) -> None:
     """Sleep in the test's thread. Under gevent or eventlet, let the application's greenlets run meanwhile."""
     from pykbroker.testing.unpatched import time  # noqa: PLC0415
 
-    current = sys.modules["time"].sleep
-    (current if defining_package(current) in GREEN_LIBRARIES else time.sleep)(seconds)
+    patched_sleep = sys.modules["time"].sleep
+    if defining_package(patched_sleep) in GREEN_LIBRARIES:
+        patched_sleep(seconds)
+    else:
+        time.sleep(seconds)
 
 
 @contextmanager
@@ -96,15 +99,15 @@ def _find_patches() -> Iterator[tuple[object, str, object]]:
     if builtins.open is not _io.open:
         yield builtins, "open", _io.open
     shared = import_module("socket")
-    if any(
-        defining_package(each) not in ("socket", "pykbroker") for each in (shared.socket, shared.socketpair)
-    ):
+    packages = {defining_package(shared.socket), defining_package(shared.socketpair)}
+    has_patched_sockets = not packages.issubset({"socket", "pykbroker"})
+    if has_patched_sockets:
         yield shared, "socket", socket.socket
         yield shared, "socketpair", socket.socketpair
     if (ssl := sys.modules.get("ssl")) is not None and defining_package(ssl.SSLContext) != "ssl":
-        for each in ssl._SSLContext.__subclasses__():
-            if each.__module__ == "ssl":
-                yield ssl, "SSLContext", each
+        for subclass in ssl._SSLContext.__subclasses__():
+            if subclass.__module__ == "ssl":
+                yield ssl, "SSLContext", subclass
 
 
 @cache
@@ -113,10 +116,10 @@ def _hide_from_pyfakefs(patcher_class: Any) -> None:
         require_real_threads()
         import_module("crc32c")  # It reads its version from a file.
         for name in PRELOADED:
-            for each in walk_packages(import_module(name).__path__, f"{name}.", lambda _: None):
-                if not each.name.endswith("__main__"):
+            for module_info in walk_packages(import_module(name).__path__, f"{name}.", lambda _: None):
+                if not module_info.name.endswith("__main__"):
                     with suppress(ImportError):  # It needs an extra that is not installed.
-                        import_module(each.name)
+                        import_module(module_info.name)
     own = {module for name, module in [*sys.modules.items()] if name.partition(".")[0] in OWN_PACKAGES}
     patcher_class.SKIPMODULES.update(own)
     for module in own:

@@ -35,7 +35,8 @@ MARKER = (
     " brokers is the size of kafka_cluster"
 )
 SECURITY_ARGUMENTS = ("sasl", "tls", "users")
-EMULATE, RACES = "pykbroker.emulate", "pykbroker.races"
+EMULATE = "pykbroker.emulate"
+RACES = "pykbroker.races"
 RACES_HELP = "make Kafka's races happen every time in the Kafka fixtures, to find missing waits"
 
 
@@ -165,12 +166,13 @@ def kafka_session_broker(request: pytest.FixtureRequest) -> Iterator[Broker]:
     `kafka_always_reset = true` resets the broker before every test. The ini option `kafka_export` names environment
     variables that get its address before `conftest.py` is imported.
     """
-    new_broker, config = load_broker(), request.config
+    new_broker = load_broker()
+    config = request.config
     from pykbroker.testing import plugin_session  # noqa: PLC0415
 
-    broker = export_address(config) or start_or_fail(
-        lambda: plugin_session.start(config, partial(new_broker, settings_of(config)))
-    )
+    broker = export_address(config)
+    if broker is None:
+        broker = start_or_fail(lambda: plugin_session.start(config, partial(new_broker, settings_of(config))))
     yield broker
     broker.warn_of_mistakes()
     plugin_session.release(broker)
@@ -247,14 +249,16 @@ def settings_of(config: pytest.Config) -> dict[str, str]:
     """Return the broker settings that pytest.ini or pyproject.toml gives to all fixtures."""
     # TOML needs the quotes, and an ini file keeps them.
     version = config.getini("kafka_emulate").strip("\"'")
-    has_races = config.getini("kafka_races") or any(  # Before conftest.py, only the second has the options.
-        getattr(each, "kafka_races", False) for each in (config.option, config.known_args_namespace)
-    )
-    return (
-        listed_settings(config)
-        | ({EMULATE: version} if version else {})
-        | ({RACES: "true"} if has_races else {})
-    )
+    # Before conftest.py is imported, only the second has the options.
+    namespaces = (config.option, config.known_args_namespace)
+    has_races_option = any(getattr(namespace, "kafka_races", False) for namespace in namespaces)
+    has_races = config.getini("kafka_races") or has_races_option
+    settings = listed_settings(config)
+    if version:
+        settings[EMULATE] = version
+    if has_races:
+        settings[RACES] = "true"
+    return settings
 
 
 def listed_settings(config: pytest.Config) -> dict[str, str]:
@@ -302,11 +306,8 @@ def merge_markers(item: pytest.Item) -> MarkerArguments | None:
     merged = MarkerArguments({}, {})
     for marker in reversed(markers):  # The closest marker wins.
         given: Mapping[str, object] = marker.kwargs.get("settings", {})
-        if (
-            marker.args
-            or marker.kwargs.keys() - {"settings", "emulate", "races", "brokers", *SECURITY_ARGUMENTS}
-            or not isinstance(given, Mapping)
-        ):
+        unknown = marker.kwargs.keys() - {"settings", "emulate", "races", "brokers", *SECURITY_ARGUMENTS}
+        if marker.args or unknown or not isinstance(given, Mapping):
             pytest.fail(
                 "@pytest.mark.kafka takes settings={...}, sasl=..., tls=..., users={...}, emulate=...,"
                 " races=... and brokers=..., and nothing else",

@@ -84,17 +84,15 @@ def location_of(item: pytest.Item) -> tuple[str, int]:
 
 def mistakes_of(item: pytest.Item, has_failed: bool = False) -> list[tuple[str, tuple[str, int]]]:
     """Return the likely mistakes of a test, each with its file and line."""
-    found = [mistake for each in fixtures_of(item) for mistake in each.find_mistakes()]
-    if not isinstance(item, pytest.Function) or not fixtures_of(item):
-        return found
     ours = fixtures_of(item)
+    found = [mistake for fixture in ours for mistake in fixture.find_mistakes()]
+    if not isinstance(item, pytest.Function) or not ours:
+        return found
     names = {name for name, value in item.funcargs.items() if any(value is each for each in ours)}
     requested = signature_of(item)
-    if (
-        "kafka_topic" in item.funcargs
-        and names >= {"kafka_broker", "kafka_cluster"}
-        and "kafka_broker" not in requested
-    ):
+    has_broker_and_cluster = names >= {"kafka_broker", "kafka_cluster"}
+    is_broker_only_for_topic = "kafka_topic" in item.funcargs and "kafka_broker" not in requested
+    if has_broker_and_cluster and is_broker_only_for_topic:
         message = (
             "kafka_topic is on kafka_broker, not on kafka_cluster; call kafka_cluster.create_topic instead"
         )
@@ -141,7 +139,8 @@ def explain_two_brokers(
         return None
     knows_address = any(each.harness.is_address_known for each in getattr(own, "brokers", [own]))
     has_produced = produce_count(shared) != item.stash.get(PRODUCE_COUNT, produce_count(shared))
-    if not has_produced and (knows_address or not has_failed):
+    has_failed_without_address = has_failed and not knows_address
+    if not (has_produced or has_failed_without_address):
         return None
     if name == "kafka_cluster":
         cause = "kafka_cluster has its own brokers"
@@ -168,10 +167,9 @@ def fixtures_of(item: pytest.Item) -> list[DataApi]:
         return []
     from pykbroker.testing.data_api import DataApi  # noqa: PLC0415
 
+    fixtures = getattr(item, "funcargs", None) or {}
     # isinstance would evaluate a lazy proxy, and would accept a mock.
-    return [
-        each for each in (getattr(item, "funcargs", None) or {}).values() if issubclass(type(each), DataApi)
-    ]
+    return [fixture for fixture in fixtures.values() if issubclass(type(fixture), DataApi)]
 
 
 @pytest.hookimpl(wrapper=True)
@@ -189,7 +187,8 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 
 def runs_on_trio_by_default(item: pytest.Item) -> bool:
     """Return whether anyio's own fixture, which takes every installed backend, has chosen Trio for a test."""
-    definitions = getattr(getattr(item, "_fixtureinfo", None), "name2fixturedefs", {}).get("anyio_backend")
+    fixture_info = getattr(item, "_fixtureinfo", None)
+    definitions = getattr(fixture_info, "name2fixturedefs", {}).get("anyio_backend")
     if not definitions or getattr(definitions[-1].func, "__module__", None) != "anyio.pytest_plugin":
         return False
     backend = getattr(item, "funcargs", {}).get("anyio_backend")
@@ -197,15 +196,14 @@ def runs_on_trio_by_default(item: pytest.Item) -> bool:
 
 
 def report_sections(item: pytest.Item, failure: str) -> list[tuple[str, str]]:
-    brokers, sections = brokers_of(item), []
+    brokers = brokers_of(item)
+    sections = []
     notes = [message for message, _ in mistakes_of(item, has_failed=True)]
     for broker in reporting_brokers(item):
         notes += broker.harness.notes
         used = {topic for each in requests_of(item, broker) for topic in each.topics}
-        used |= {
-            *broker.harness.server.metadata.image.topics,
-            *TOPIC_NAME.findall("\n".join([failure, *notes])),
-        }
+        used.update(broker.harness.server.metadata.image.topics)
+        used.update(TOPIC_NAME.findall("\n".join([failure, *notes])))
         notes += broker.harness.report_lines(used)
     notes += explain_auto_creation(item)
     if notes:
@@ -221,22 +219,15 @@ def explain_auto_creation(item: pytest.Item) -> list[str]:
     """Return a line for the topics that a test only looked up, and that Kafka would not have returned at once."""
     brokers = reporting_brokers(item)
     requests = [each for broker in brokers for each in requests_of(item, broker)]
-    created = {
-        topic
-        for broker in brokers
-        if broker.harness.server.config.boolean("auto.create.topics.enable")
-        and not broker.harness.server.config.behavior.auto_creation_error
-        for each in requests_of(item, broker)
-        for topic in each.missing_topics
-        if topic and (not each.errors or topic in broker.harness.server.metadata.image.topics)
-    }
+    created = {topic for broker in brokers for topic in _topics_created_at_once(item, broker)}
     if created:
         created -= {topic for each in requests if each.api in RECORD_APIS for topic in each.topics}
         snapshots = filter(None, (broker.harness.try_snapshot() for broker in brokers))
         created -= {topic for each in snapshots for topic, end in each.written.items() if end}
     if not created:
         return []
-    names = f"topic{'s' * (len(created) > 1)} {', '.join(sorted(created))[:MAX_LINE_CHARS]}"
+    noun = "topics" if len(created) > 1 else "topic"
+    names = f"{noun} {', '.join(sorted(created))[:MAX_LINE_CHARS]}"
     return [
         f"a Metadata request auto-created the {names}, which this test never used. pykbroker returns such a topic at"
         ' once, whereas Kafka first reports it as missing. Set kafka_emulate = "4.4" in pytest\'s configuration to get'
@@ -244,13 +235,29 @@ def explain_auto_creation(item: pytest.Item) -> list[str]:
     ]
 
 
+def _topics_created_at_once(item: pytest.Item, broker: Broker) -> set[str]:
+    """Return the topics that a test's Metadata requests have auto-created, unless the broker emulates Kafka's error."""
+    server = broker.harness.server
+    if not server.config.boolean("auto.create.topics.enable") or server.config.behavior.auto_creation_error:
+        return set()
+    created = set()
+    for request in requests_of(item, broker):
+        for topic in request.missing_topics:
+            was_created = not request.errors or topic in server.metadata.image.topics
+            if topic and was_created:
+                created.add(topic)
+    return created
+
+
 def brokers_of(item: pytest.Item) -> list[tuple[str, Broker]]:
     """Return the brokers that a test got from a fixture or from KafkaMixin, each with the title of its report section."""
     arguments = getattr(item, "funcargs", None) or {}
     cluster: Any = arguments.get("kafka_cluster")
-    if any(cluster is each for each in fixtures_of(item)) and not is_broker(cluster):
-        each = enumerate(cluster.brokers)
-        return [(f"{SECTION_TITLE} to broker {number}", broker) for number, broker in each]
+    is_ours = any(cluster is fixture for fixture in fixtures_of(item))
+    if is_ours and not is_broker(cluster):
+        return [
+            (f"{SECTION_TITLE} to broker {number}", broker) for number, broker in enumerate(cluster.brokers)
+        ]
     shared = session_broker_of(item)
     known = (
         arguments.get("kafka_broker"),
@@ -258,17 +265,22 @@ def brokers_of(item: pytest.Item) -> list[tuple[str, Broker]]:
         arguments.get(SESSION_FIXTURE),
         shared if shared is not None and requests_of(item, shared) else None,
     )
-    return [(SECTION_TITLE, broker) for broker in known if is_broker(broker)][:1]
+    for broker in known:
+        if is_broker(broker):
+            return [(SECTION_TITLE, broker)]
+    return []
 
 
 def session_broker_of(item: pytest.Item) -> Broker | None:
     """Return the session broker if a test may have used it, if only through its address."""
     resets = item.config.stash[RESETS]
-    shared, test = resets.broker, resets.test
+    shared = resets.broker
+    test = resets.test
     if shared is None or test is None:
         return None
     is_known = resets.exported or SESSION_FIXTURE in getattr(item, "fixturenames", ())
-    return shared if is_known or shared in test.reset_brokers or shared.harness.has_report else None
+    may_be_used = is_known or shared in test.reset_brokers or shared.harness.has_report
+    return shared if may_be_used else None
 
 
 def reporting_brokers(item: pytest.Item) -> list[Broker]:

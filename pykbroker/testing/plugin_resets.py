@@ -40,12 +40,15 @@ FORKED = (
 
 def is_broker(value: object) -> TypeGuard[Broker]:
     """Return whether a value is a `Broker`. isinstance would evaluate a lazy proxy, and would accept a mock."""
-    return issubclass(type(value), getattr(sys.modules.get("pykbroker.testing.broker"), "Broker", ()))
+    # No broker exists before its module is imported, and no type is a subclass of an empty tuple.
+    broker_class = getattr(sys.modules.get("pykbroker.testing.broker"), "Broker", ())
+    return issubclass(type(value), broker_class)
 
 
 def uses_our_fixture(item: pytest.Item) -> bool:
     """Return whether a test is known to get the session broker from `kafka_broker`, which a project may override."""
-    definitions = getattr(getattr(item, "_fixtureinfo", None), "name2fixturedefs", {})
+    fixture_info = getattr(item, "_fixtureinfo", None)
+    definitions = getattr(fixture_info, "name2fixturedefs", {})
     if FIXTURE not in getattr(item, "fixturenames", ()) or item.get_closest_marker("kafka"):
         return False
     for definition in reversed(definitions.get(FIXTURE, ())):
@@ -189,14 +192,20 @@ class Resets:
         if broker is None or not (is_due or self._has_leftovers):
             return
         self._has_leftovers = False
-        if is_due or self._leftovers is None or self._leftovers == broker.harness.try_snapshot():
+        if is_due or self._has_only_leftovers(broker):
             broker.harness.try_reset()  # The test's own reset reports a failure.
+
+    def _has_only_leftovers(self, broker: Broker) -> bool:
+        """Return whether the tests without a reset have left the broker as they found it (rule 2)."""
+        return self._leftovers is None or self._leftovers == broker.harness.try_snapshot()
 
     def _begin_function_scope(self, test: CurrentTest) -> None:
         if not test.is_in_function_scope:
             test.is_in_function_scope = True
             # Different modules may have overridden the fixture with different brokers.
-            if is_broker(own := (getattr(test.item, "funcargs", None) or {}).get(SESSION_FIXTURE)):
+            fixtures = getattr(test.item, "funcargs", None) or {}
+            own = fixtures.get(SESSION_FIXTURE)
+            if is_broker(own):
                 self.broker = own
             if self.broker is not None:
                 self._prepare(test, self.broker)
@@ -210,7 +219,8 @@ class Resets:
         else:
             broker.harness.skip_reset()
             is_first = self._has_leftovers and self._leftovers is None
-            if is_first or "request" in getattr(test.item, "fixturenames", ()):
+            may_reset_late = "request" in getattr(test.item, "fixturenames", ())
+            if is_first or may_reset_late:
                 test.before = broker.harness.try_snapshot()
             if is_first:
                 self._leftovers = test.before
@@ -250,7 +260,9 @@ class Resets:
     def hand_over(self, item: pytest.Item, broker: Broker) -> None:
         """Let `kafka_broker` give the session broker to a test, after a late reset if it has had none."""
         __tracebackhide__ = True
-        test = self.test if self.test is not None and self.test.item is item else self._begin_test(item)
+        test = self.test
+        if test is None or test.item is not item:
+            test = self._begin_test(item)
         if test.error is not None:
             raise test.error
         if broker not in test.reset_brokers:

@@ -97,7 +97,7 @@ def report_export(config: pytest.Config) -> None:
     for warning in (*found, *replaced):
         if config.getini("kafka_strict"):
             raise pytest.UsageError(f"kafka_strict: {warning}")
-        with suppress(KafkaTestWarning):  # A filter has made it an error, which only kafka_strict may do.
+        try:
             config.issue_config_time_warning(warning, stacklevel=2)
-            continue
-        warnings.showwarning(warning, KafkaTestWarning, str(config.inipath), 1)
+        except KafkaTestWarning:  # A filter has made it an error, which only kafka_strict may do.
+            warnings.showwarning(warning, KafkaTestWarning, str(config.inipath), 1)

@@ -42,15 +42,17 @@ class Filter:
         return ", ".join(given) or "any"
 
     def matches(self, request: Request) -> bool:
-        return (
-            self.api in (None, request.api)
-            and matches_client(self.client_id, request.client_id)
-            and (self.group is None or self.group in request.groups)
-            and (self.transactional_id is None or self.transactional_id in request.transactional_ids)
-            and (
-                not self.has_topic_or_partition or any(map(self.matches_partition, request.topic_partitions))
-            )
-        )
+        if self.api is not None and self.api != request.api:
+            return False
+        if not matches_client(self.client_id, request.client_id):
+            return False
+        if self.group is not None and self.group not in request.groups:
+            return False
+        if self.transactional_id is not None and self.transactional_id not in request.transactional_ids:
+            return False
+        if self.has_topic_or_partition:
+            return any(map(self.matches_partition, request.topic_partitions))
+        return True
 
     @property
     def has_topic_or_partition(self) -> bool:
@@ -58,9 +60,9 @@ class Filter:
 
     def matches_partition(self, place: NamedPartition) -> bool:
         """Return whether a partition of a request is selected. An entry without a partition stands for all of its topic."""
-        return self.topic in (None, place.topic) and (
-            self.partition is None or place.partition in (None, self.partition)
-        )
+        matches_topic = self.topic in (None, place.topic)
+        matches_index = self.partition is None or place.partition in (None, self.partition)
+        return matches_topic and matches_index
 
     # The former names.
     takes = matches
@@ -156,8 +158,11 @@ class Request:
 
         :meta private:
         """
-        if isinstance(body := self._body, bytes):  # The broker did not have to decode it.
-            body = self._body = SERVED_BY_NAME[self.api].messages()[0].parse(self.version, body)[0]
+        body = self._body
+        if isinstance(body, bytes):  # The broker did not have to decode it.
+            request_class, _ = SERVED_BY_NAME[self.api].messages()
+            body, _ = request_class.parse(self.version, body)
+            self._body = body
         return body
 
     @body.setter
@@ -199,7 +204,8 @@ class Request:
         faults = f" ({', '.join(self.faults)})" if self.faults else ""
         errors = f": {', '.join(self.errors[:5])}" if self.errors else ""
         client = self.client_id or self.peer
-        return f"<{' '.join([self.api, f'v{self.version}', *subjects])} from {client}{faults}{errors}>"
+        summary = " ".join([self.api, f"v{self.version}", *subjects])
+        return f"<{summary} from {client}{faults}{errors}>"
 
 
 class Requests:

@@ -26,7 +26,8 @@ if TYPE_CHECKING:
 
 MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "GSSAPI")
 CLIENT_AUTH = "ssl.client.auth"
-USER, PASSWORD = "tester", "tester-secret"
+USER = "tester"
+PASSWORD = "tester-secret"
 
 
 class Security(NamedTuple):
@@ -65,7 +66,10 @@ class Security(NamedTuple):
 
     def hold_environment(self) -> Callable[[], None]:
         """Point the environment to the Kerberos realm, if there is one, until the returned function is called."""
-        return kerberos_realm().hold(next(iter(self.users))) if self.uses_kerberos else lambda: None
+        if not self.uses_kerberos:
+            return lambda: None
+        first_user = next(iter(self.users))
+        return kerberos_realm().hold(first_user)
 
     def settings(self) -> dict[str, str]:
         """Return the broker settings for a listener that is named after the protocol."""
@@ -144,9 +148,8 @@ def librdkafka(client: ClientConfig) -> dict[str, Any]:
     settings = {"bootstrap.servers": client.bootstrap, "security.protocol": client.protocol}
     if client.mechanism == "GSSAPI":
         settings |= {"sasl.mechanism": "GSSAPI", "sasl.kerberos.service.name": "kafka"}
-        settings["sasl.kerberos.min.time.before.relogin"] = (
-            "0"  # The cache has a ticket, so do not run kinit.
-        )
+        # The cache has a ticket, so do not run kinit.
+        settings["sasl.kerberos.min.time.before.relogin"] = "0"
     elif client.password is not None:
         settings |= {"sasl.mechanism": client.mechanism or ""}
         settings |= {"sasl.username": client.user, "sasl.password": client.password}

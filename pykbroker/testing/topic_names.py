@@ -28,11 +28,14 @@ class NamesAtVersion(Mapping[bytes, str]):
     __slots__ = ("_history", "_version")
 
     def __init__(self, history: History, version: int) -> None:
-        self._history, self._version = history, version
+        self._history = history
+        self._version = version
 
     def __getitem__(self, topic_id: bytes) -> str:
         name, created_in = self._history.names[topic_id]
-        if not created_in <= self._version < self._history.deleted_in.get(topic_id, self._version + 1):
+        deleted_in = self._history.deleted_in.get(topic_id)
+        is_deleted = deleted_in is not None and deleted_in <= self._version
+        if created_in > self._version or is_deleted:
             raise KeyError(topic_id)
         return name
 
@@ -47,7 +50,8 @@ class TopicNameVersions:
     """The versions of one broker's topic names. Only the broker's thread uses it."""
 
     def __init__(self) -> None:
-        self._history, self._version = History(), 0
+        self._history = History()
+        self._version = 0
         self._latest: TopicNames = {}
         self._view = NamesAtVersion(self._history, 0)
 
@@ -59,10 +63,13 @@ class TopicNameVersions:
             created = {each for each in changed if each not in self._latest}
             # A restarted broker may show a topic again. An old history is freed with the last request that uses it.
             is_back = not self._history.deleted_in.keys().isdisjoint(created)
-            if is_back or len(self._history.deleted_in) > len(current) + SPARE_NAMES:
-                self._history, created = History(), set(current)
+            is_mostly_deleted = len(self._history.deleted_in) > len(current) + SPARE_NAMES
+            if is_back or is_mostly_deleted:
+                self._history = History()
+                created = set(current)
             else:
                 self._history.deleted_in |= {each: self._version for each in changed if each not in current}
             self._history.names |= {each: (current[each], self._version) for each in created}
-            self._latest, self._view = current, NamesAtVersion(self._history, self._version)
+            self._latest = current
+            self._view = NamesAtVersion(self._history, self._version)
         return self._view

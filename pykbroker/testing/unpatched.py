@@ -46,7 +46,8 @@ if TYPE_CHECKING:
     from os import getpid
 else:
     getpid = (sys.modules.get("posix") or sys.modules["nt"]).getpid  # Tests patch the name in `os`.
-    socket, time = _copy_source("socket"), _copy_builtin("time")
+    socket = _copy_source("socket")
+    time = _copy_builtin("time")
 
 
 @cache
@@ -65,9 +66,7 @@ def wall_clock_ns() -> int:
     return time.time_ns()
 
 
-system.socket, system.time, system.http_client, system.wall_clock_ns = (
-    socket,
-    time,
-    http_client,
-    wall_clock_ns,
-)
+system.socket = socket
+system.time = time
+system.http_client = http_client
+system.wall_clock_ns = wall_clock_ns

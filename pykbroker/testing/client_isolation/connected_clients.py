@@ -47,7 +47,8 @@ class ConnectedClients:
 
     def wrap_handler(self, bound: BoundApi) -> Hooks:
         """Return the hook that records the sender's connection. A cached Produce request has no transactional ID."""
-        handle, fields = bound.handle, SENDER_FIELDS.get(bound.api.name)
+        handle = bound.handle
+        fields = SENDER_FIELDS.get(bound.api.name)
         if fields is None:
             return Hooks()
 
@@ -62,7 +63,8 @@ class ConnectedClients:
         self._connections.pop(name, None)
         self._connections[name] = connection
         if len(self._connections) > MAX_TRACKED_CLIENTS:
-            del self._connections[next(iter(self._connections))]
+            least_recent = next(iter(self._connections))
+            del self._connections[least_recent]
         if connection not in self._watched:
             self._watched.add(connection)
             connection.on_close = partial(self._on_close, connection.on_close)
@@ -84,10 +86,12 @@ class ConnectedClients:
             server._sharing.manager.postpone_timers(seconds)
         milliseconds = round(seconds * 1000)
         machines: Iterable[Any] = server.transactions.loaded_machines()
-        for transactions in [machine.transactions for machine in machines]:
-            for name, each in transactions.items():  # Transactional IDs expire after a week without use.
+        # Transactional IDs expire after a week without use.
+        for machine in machines:
+            for name, transaction in machine.transactions.items():
                 if self._connections.get((name,)) is not None:
-                    transactions[name] = each._replace(updated_ms=each.updated_ms + milliseconds)
+                    updated_ms = transaction.updated_ms + milliseconds
+                    machine.transactions[name] = transaction._replace(updated_ms=updated_ms)
         for listener in server.ports.listeners:
             for connection in listener.connections:
                 connection.last_active_ms += milliseconds

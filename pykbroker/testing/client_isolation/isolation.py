@@ -90,9 +90,9 @@ class Isolation:
         """Call this before the broker is cleared, so that no late batch arrives in between."""
         if self._ended:
             last = self._ended[-1]
-            last.may_have_leaked = (self._is_shared or last.first_connection > 0) and (
-                has_clients or not last.has_traffic
-            )
+            knew_address = self._is_shared or last.first_connection > 0
+            may_be_connecting = not last.has_traffic
+            last.may_have_leaked = knew_address and (has_clients or may_be_connecting)
         self.current = Period(name, self._clock.now_ms())
         return self.current
 
@@ -129,19 +129,19 @@ class Isolation:
 
     def wrap_handler(self, bound: BoundApi) -> Hooks:
         """Return the hooks that notice the clients of earlier tests."""
-        handle, api = bound.handle, bound.api.name
+        handle = bound.handle
+        api = bound.api.name
 
         def handle_isolated(ctx: Context, request: Any) -> Any:
             current = self.current
-            if (
-                current is None
-                or ctx.client_id == OBSERVER_CLIENT_ID
-                or self._admit(current, api, ctx, request)
-            ):
+            if current is None or ctx.client_id == OBSERVER_CLIENT_ID:
                 return handle(ctx, request)
-            return (
-                build_error_response(bound, ctx, request, ApiError(ErrorCode.NONE)) if request.acks else None
-            )
+            if self._admit(current, api, ctx, request):
+                return handle(ctx, request)
+            # The batch is discarded, and acknowledged if its producer expects that.
+            if not request.acks:
+                return None
+            return build_error_response(bound, ctx, request, ApiError(ErrorCode.NONE))
 
         def on_cached(ctx: Context, body: bytes) -> None:
             if (current := self.current) is not None and ctx.client_id != OBSERVER_CLIENT_ID:
@@ -155,12 +155,14 @@ class Isolation:
         """Report a request of an earlier test's client. Return False for a Produce request that must be discarded."""
         owner = self._owner_of(ctx) or current
         timestamps = timestamps_of(request) if api == "Produce" else []
-        if owner is current and (not timestamps or min(timestamps) >= current.start_ms):
+        has_earlier_timestamp = bool(timestamps) and min(timestamps) < current.start_ms
+        if owner is current and not has_earlier_timestamp:
             current.has_traffic |= api in ("Produce", "Fetch")
             return True
         client = f"the client {shorten(ctx.client_id or ctx.connection.peer, MAX_CLIENT_ID_CHARS)}"
         origins = {self._origin_of(each, current) for each in timestamps}
-        if timestamps and (origins != {owner} or min(timestamps) < owner.start_ms):
+        is_from_outside_owner = bool(timestamps) and (origins != {owner} or min(timestamps) < owner.start_ms)
+        if is_from_outside_owner:
             owner.kept_connections.add(ctx.connection.number)
         may_discard = owner is not current and ctx.connection.number not in owner.kept_connections
         if may_discard and timestamps and request.transactional_id is None:
@@ -192,7 +194,8 @@ class Isolation:
         at = bisect_left(self._with_address, ctx.connection.number, key=lambda each: each.first_connection)
         if self._is_shared or not at:
             return None
-        owner, client_id = self._with_address[at - 1], ctx.client_id or ""
+        owner = self._with_address[at - 1]
+        client_id = ctx.client_id or ""
         if NUMBERED_CLIENT_ID.fullmatch(client_id) and len(self._numbered_clients) < MAX_NUMBERED_CLIENTS:
             first = self._numbered_clients.setdefault(client_id, owner)
             if first.may_have_leaked:
@@ -203,9 +206,12 @@ class Isolation:
 
     def _origin_of(self, at_ms: int, current: Period) -> Period:
         """Return the earlier test in which a timestamp lies, or else the current one."""
-        at = bisect_right(self._ended, at_ms, key=lambda each: each.start_ms)
-        is_late = at and at_ms <= self._ended[at - 1].end_ms and at_ms < current.start_ms
-        return self._ended[at - 1] if is_late else current
+        started_count = bisect_right(self._ended, at_ms, key=lambda period: period.start_ms)
+        if not started_count:
+            return current
+        last_started = self._ended[started_count - 1]
+        is_late = at_ms <= last_started.end_ms and at_ms < current.start_ms
+        return last_started if is_late else current
 
 
 def timestamps_of(request: Any) -> list[int]:

@@ -85,39 +85,44 @@ class ResetReport:
 
     def add_consumers(self, consumers: Iterable[Consumer], fixtures: WiderFixtures) -> None:
         """Report the consumers that were connected during a reset. Only a suite that declares can fail for them."""
-        shared_topics, shared_groups = fixtures.shared_topics, fixtures.shared_groups
-        for each in consumers:
-            is_of_fixture = each.origin in fixtures.active
-            origin = each.origin.name if isinstance(each.origin, WiderFixture) else each.origin
-            client = f"the consumer {shorten(each.client_id, MAX_NAME_CHARS)}"
-            groups, topics = {each.group} - {""} - shared_groups, each.topics - shared_topics
-            if each.group in shared_groups and not is_of_fixture:
-                self.add_line(
-                    f"the shared group {each.group} includes {client}, which connected during {origin}"
-                )
-            if each.group in shared_groups:
-                topics -= fixtures.topics()
-            if not groups and not topics:
-                continue
-            what, call = describe(groups, topics), share_call(groups, topics)
-            if each.group in shared_groups:
-                text = f"the reset kept {what} for the shared group {each.group}, with default settings; add {call}"
-            elif each.is_kept and is_of_fixture:
-                self.add_line(
-                    f"the reset kept {what} for {client} of {origin}, so offsets do not restart at 0"
-                )
-                continue
+        for consumer in consumers:
+            self._add_consumer(consumer, fixtures)
+
+    def _add_consumer(self, consumer: Consumer, fixtures: WiderFixtures) -> None:
+        group = consumer.group
+        is_in_shared_group = group in fixtures.shared_groups
+        is_of_fixture = consumer.origin in fixtures.active
+        origin = consumer.origin.name if isinstance(consumer.origin, WiderFixture) else consumer.origin
+        client = f"the consumer {shorten(consumer.client_id, MAX_NAME_CHARS)}"
+        if is_in_shared_group and not is_of_fixture:
+            self.add_line(f"the shared group {group} includes {client}, which connected during {origin}")
+
+        undeclared_groups = [group] if group and not is_in_shared_group else []
+        undeclared_topics = consumer.topics - fixtures.shared_topics
+        if is_in_shared_group:
+            undeclared_topics -= fixtures.topics()
+        if not undeclared_groups and not undeclared_topics:
+            return
+
+        what = describe(undeclared_groups, undeclared_topics)
+        call = share_call(undeclared_groups, undeclared_topics)
+        if is_in_shared_group:
+            text = f"the reset kept {what} for the shared group {group}, with default settings; add {call}"
+        elif consumer.is_kept and is_of_fixture:
+            self.add_line(f"the reset kept {what} for {client} of {origin}, so offsets do not restart at 0")
+            return
+        else:
+            if consumer.is_kept:
+                effect = f"so the reset kept {what}, and offsets do not restart at 0"
             else:
-                effect = (
-                    f"so the reset kept {what}, and offsets do not restart at 0"
-                    if each.is_kept
-                    else f"but the reset deleted {what}"
-                )
-                text = (
-                    f"{client} that connected during {origin} is still running, {effect};"
-                    f" close it, or call {call} in the fixture of a shared application"
-                )
-            self.add_line(text, (origin, each.client_id, each.group), may_fail=fixtures.has_declarations)
+                effect = f"but the reset deleted {what}"
+            text = (
+                f"{client} that connected during {origin} is still running, {effect};"
+                f" close it, or call {call} in the fixture of a shared application"
+            )
+        self.add_line(
+            text, warning_key=(origin, consumer.client_id, group), may_fail=fixtures.has_declarations
+        )
 
     def add_removed(self, removed: Mapping[str, str], test: str) -> None:
         """Remember what a reset has removed. The first line for a name stays, because a later test may have recreated it."""
@@ -185,17 +190,18 @@ def deleted_names(old: ClusterImage, new: ClusterImage) -> list[str]:
 
 
 def describe(groups: Collection[str], topics: Collection[str]) -> str:
-    parts = [(kind, names) for kind, names in (("group", groups), ("topic", topics)) if names]
-    return " and ".join(
-        f"the {kind}{'s' * (len(names) > 1)} {listing(sorted(names))}" for kind, names in parts
-    )
+    parts = []
+    for kind, names in (("group", groups), ("topic", topics)):
+        if names:
+            plural = "s" if len(names) > 1 else ""
+            parts.append(f"the {kind}{plural} {listing(sorted(names))}")
+    return " and ".join(parts)
 
 
 def share_call(groups: Collection[str], topics: Collection[str]) -> str:
     arguments = (("topics", topics), ("groups", groups))
-    return (
-        f"share({', '.join(f'{name}={sorted(values)[:MAX_NAMES]}' for name, values in arguments if values)})"
-    )
+    given = [f"{name}={sorted(values)[:MAX_NAMES]}" for name, values in arguments if values]
+    return f"share({', '.join(given)})"
 
 
 def listing(names: list[str]) -> str:

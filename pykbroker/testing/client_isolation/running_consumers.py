@@ -72,7 +72,8 @@ class Fetched:
     """A connection of a consumer, with the topics that it has fetched."""
 
     def __init__(self, client_id: str, origin: WiderFixture | str) -> None:
-        self.client_id, self.origin = client_id, origin
+        self.client_id = client_id
+        self.origin = origin
         self.topic_ids: set[bytes] = set()
         self.last_cached: tuple[BoundApi, bytes] | None = None
 
@@ -104,11 +105,12 @@ class RunningConsumers:
 
         def handle_fetch(ctx: Context, request: Any) -> Any:
             if ctx.client_id != OBSERVER_CLIENT_ID:
-                fetched, image = self._fetched_by(ctx), ctx.broker.metadata.image
+                fetched = self._fetched_by(ctx)
+                image = ctx.broker.metadata.image
                 for topic in request.topics:
-                    if (
-                        known := image.topics.get(image.topic_names.get(topic.topic_id, topic.topic))
-                    ) is not None:
+                    name = image.topic_names.get(topic.topic_id, topic.topic)
+                    known = image.topics.get(name)
+                    if known is not None:
                         fetched.topic_ids.add(known.topic_id)
                         skip_deleted(topic.partitions, self._starts.get(known.topic_id, {}))
             return handle(ctx, request)
@@ -128,7 +130,8 @@ class RunningConsumers:
         def handle_join(ctx: Context, request: Any) -> Any:
             self._fetched_by(ctx)
             kept = self._members.get(request.group_id)
-            if not kept or request.member_id in kept or getattr(request, "member_epoch", 0) != 0:
+            is_joining = getattr(request, "member_epoch", 0) == 0
+            if not kept or request.member_id in kept or not is_joining:
                 return handle(ctx, request)
             return replace_members(ctx, request, self._members.pop(request.group_id))
 
@@ -143,7 +146,8 @@ class RunningConsumers:
         return Hooks(handle_fetch, on_cached=on_cached) if bound.api.name == "Fetch" else Hooks()
 
     def _fetched_by(self, ctx: Context) -> Fetched:
-        if (connection := ctx.connection) not in self._fetched:
+        connection = ctx.connection
+        if connection not in self._fetched:
             if len(self._fetched) >= MAX_TRACKED_CONNECTIONS:
                 self._forget_closed()
             self._fetched[connection] = Fetched(ctx.client_id or connection.peer, self._fixtures.running())
@@ -156,31 +160,35 @@ class RunningConsumers:
 
     async def clear(self, server: Server, setup: reset.Setup) -> Outcome:
         """Reset the broker, as `reset.clear` does, but keep the shared groups and topics."""
-        self._groups, self._members, self._unclaimed = {}, {}, set()
+        self._groups = {}
+        self._members = {}
+        self._unclaimed = set()
         self._forget_closed()
         if self._fetched:
             for _ in range(2):  # The poller then has seen the connections that the last test closed.
                 await trio.lowlevel.checkpoint()
             self._forget_closed()
         kept, consumers = await self._choose_kept(server, setup)
-        fenced = await reset.clear(server, setup, kept | ({OFFSETS_TOPIC} if self._groups else set()))
-        self._unclaimed, self._of_fixtures = kept - setup.topics.keys(), set(setup.topics)
+        kept_internal = {OFFSETS_TOPIC} if self._groups else set()
+        fenced = await reset.clear(server, setup, kept | kept_internal)
+        self._unclaimed = kept - setup.topics.keys()
+        self._of_fixtures = set(setup.topics)
         topics = server.metadata.image.topics
         self._starts = {topics[name].topic_id: {} for name in (*kept, *setup.topics)}
-        for each in server.replicas if kept else ():
-            if each.topic in kept:
-                self._starts[each.topic_id][each.index] = each.log_start_offset
+        if kept:
+            for partition in server.replicas:
+                if partition.topic in kept:
+                    self._starts[partition.topic_id][partition.index] = partition.log_start_offset
         return Outcome(kept, consumers, fenced)
 
     async def _choose_kept(self, server: Server, setup: reset.Setup) -> tuple[set[str], list[Consumer]]:
         """Return the topics to keep and the connected consumers. Delete the groups that do not stay, if others do."""
-        image, fixtures = server.metadata.image, self._fixtures
+        image = server.metadata.image
+        fixtures = self._fixtures
         if not self._fetched and not fixtures.has_declarations:
             return set(), []
-        guesses, shared_groups = (
-            fixtures.may_have_clients and not fixtures.has_declarations,
-            fixtures.shared_groups,
-        )
+        guesses = fixtures.may_have_clients and not fixtures.has_declarations
+        shared_groups = fixtures.shared_groups
         offsets = image.topics.get(OFFSETS_TOPIC)
         groups = await group_contents.group_names(server, range(len(offsets.partitions))) if offsets else []
         consumers: list[Consumer] = []
@@ -191,13 +199,8 @@ class RunningConsumers:
             if topics := fetched.topic_names(image) - of_groups:
                 consumers.append(Consumer(fetched.client_id, "", topics, fetched.origin, guesses))
         used = fixtures.shared_topics.union(*(each.topics for each in consumers if each.is_kept))
-        counts = {each.name: each.partitions for each in server.startup_topics}
-        counts |= {name: topic.partitions for name, topic in setup.topics.items()}
-        changed = {  # A topic cannot lose partitions, so it is recreated.
-            name
-            for name, count in counts.items()
-            if name in image.topics and len(image.topics[name].partitions) != count
-        }
+        # A topic cannot lose partitions, so it is recreated.
+        changed = _resized_topics(server, image, setup)
         self._groups = {group: topics for group, topics in self._groups.items() if not topics & changed}
         if self._groups:
             await delete_groups(server, [each for each in groups if each not in self._groups])
@@ -246,15 +249,17 @@ class RunningConsumers:
             topics: Sequence[NewTopic], validate_only: bool = False, *others: Any
         ) -> Created:
             claimed = {}
-            for topic in topics if self._unclaimed and not validate_only else ():
-                if topic.name in self._unclaimed and (result := await self._claim(server, topic)) is not None:
-                    claimed[topic.name] = result
+            if not validate_only:
+                for topic in topics:
+                    if topic.name not in self._unclaimed:
+                        continue
+                    result = await self._claim(server, topic)
+                    if result is not None:
+                        claimed[topic.name] = result
             results = await create(topics, validate_only, *others)
-            return (
-                [claimed.get(topic.name, each) for topic, each in zip(topics, results, strict=True)]
-                if claimed
-                else results
-            )
+            if not claimed:
+                return results
+            return [claimed.get(topic.name, each) for topic, each in zip(topics, results, strict=True)]
 
         server.controller.topics.create = create_or_claim  # type: ignore[method-assign, assignment]
 
@@ -262,18 +267,22 @@ class RunningConsumers:
         """Give a kept topic the requested settings and return it. Return None if the usual creation must decide."""
         self._unclaimed.remove(new.name)
         topic = server.metadata.image.topics.get(new.name)
-        logs = (each.log for each in server.replicas if each.topic == new.name)
-        if (
-            topic is None
-            or topic.topic_id not in self._starts
-            or any(each.log_end_offset > each.log_start_offset for each in logs)
-        ):
+        if topic is None or topic.topic_id not in self._starts:
             return None
-        count = server.config.integer("num.partitions") if new.partitions == USE_DEFAULT else new.partitions
-        if (len(new.assignments) or count) != len(topic.partitions) or new.replication_factor > 1:
-            await delete_groups(
-                server, [group for group, topics in self._groups.items() if new.name in topics]
-            )
+        logs = (partition.log for partition in server.replicas if partition.topic == new.name)
+        has_records = any(log.log_end_offset > log.log_start_offset for log in logs)
+        if has_records:
+            return None
+        if new.assignments:
+            count = len(new.assignments)
+        elif new.partitions == USE_DEFAULT:
+            count = server.config.integer("num.partitions")
+        else:
+            count = new.partitions
+        must_recreate = count != len(topic.partitions) or new.replication_factor > 1
+        if must_recreate:
+            its_groups = [group for group, topics in self._groups.items() if new.name in topics]
+            await delete_groups(server, its_groups)
             await reset.delete_topics(server, [new.name])
             return None
         try:
@@ -283,10 +292,23 @@ class RunningConsumers:
         return server.metadata.image.topics[new.name]
 
 
+def _resized_topics(server: Server, image: ClusterImage, setup: reset.Setup) -> set[str]:
+    """Return the topics of the startup and of `setup` that have another number of partitions in `image`."""
+    counts = {topic.name: topic.partitions for topic in server.startup_topics}
+    counts |= {name: topic.partitions for name, topic in setup.topics.items()}
+    return {
+        name
+        for name, count in counts.items()
+        if name in image.topics and len(image.topics[name].partitions) != count
+    }
+
+
 def skip_deleted(partitions: Iterable[Any], starts: dict[int, int]) -> None:
-    for each in partitions if starts else ():
-        if each.fetch_offset >= 0:
-            each.fetch_offset = max(each.fetch_offset, starts.get(each.partition, 0))
+    if not starts:
+        return
+    for requested in partitions:
+        if requested.fetch_offset >= 0:
+            requested.fetch_offset = max(requested.fetch_offset, starts.get(requested.partition, 0))
 
 
 async def delete_groups(server: Server, groups: Iterable[str]) -> None:

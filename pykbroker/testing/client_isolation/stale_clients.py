@@ -38,7 +38,8 @@ class StaleClients:
     def on_clear(self, topics: Iterable[str]) -> None:
         """Record that the broker was cleared, and which topics it had."""
         known = self._former | self._members  # A client may be idle during an entire test.
-        self._former, self._members = {each for each in known if not each[0].closed}, set()
+        self._former = {(connection, group) for connection, group in known if not connection.closed}
+        self._members = set()
         self._topics = frozenset(topics)
 
     def wrap_handler(self, bound: BoundApi) -> Handle:

@@ -34,7 +34,8 @@ class Snapshot(NamedTuple):
 
 
 async def take_snapshot(server: Server, has_registry: bool) -> Snapshot:
-    image, schemas = server.metadata.image, []
+    image = server.metadata.image
+    schemas = []
     topics = contents.topics(image)
     if has_registry and contents.SCHEMAS_TOPIC in topics:
         from pykbroker.testing.data.kept_schemas import read_records  # noqa: PLC0415
@@ -42,9 +43,9 @@ async def take_snapshot(server: Server, has_registry: bool) -> Snapshot:
         del topics[contents.SCHEMAS_TOPIC]
         schemas = await read_records(server)
     written = dict.fromkeys(topics, 0)
-    for each in server.replicas:
-        if each.topic in written:
-            written[each.topic] += each.log.log_end_offset
+    for partition in server.replicas:
+        if partition.topic in written:
+            written[partition.topic] += partition.log.log_end_offset
     return Snapshot(Setup(image.configs, topics, current_acls(server)), written, schemas)
 
 
@@ -83,7 +84,8 @@ class WiderFixtures:
         self._lasting: list[Declaration] = []  # Those from outside of any fixture's setup.
 
     def inherit(self, other: WiderFixtures) -> None:
-        self.active, self._lasting = other.active, other._lasting
+        self.active = other.active
+        self._lasting = other._lasting
 
     def running(self) -> WiderFixture | str:
         """Return the innermost fixture that is being set up, or else the name of the test."""
@@ -112,10 +114,10 @@ class WiderFixtures:
         return {name for each in self._declarations() for name in each.groups}
 
     def on_address_read(self, *, of_registry: bool = False) -> None:
-        for each in self.active:
-            if each.after is None:
-                each.uses_broker = True
-                each.uses_registry |= of_registry
+        for fixture in self.active:
+            if fixture.after is None:
+                fixture.uses_broker = True
+                fixture.uses_registry |= of_registry
 
     @property
     def may_have_clients(self) -> bool:
@@ -134,28 +136,32 @@ class WiderFixtures:
 
     def find_shared(self, existing: Mapping[str, Topic]) -> None:
         """Remember the partitions and settings of the declared topics that exist for the first time."""
-        for each in self._declarations():
-            if new := (each.topics & existing.keys()) - each.found.keys():
+        for declaration in self._declarations():
+            if new := (declaration.topics & existing.keys()) - declaration.found.keys():
                 known = {**existing, **self.apply(Setup({})).topics}
-                each.found |= {name: known[name] for name in new}
+                declaration.found |= {name: known[name] for name in new}
 
     def apply(self, setup: Setup) -> Setup:
         """Return `setup` with the declared topics and the changes of all fixtures."""
-        for each in self._declarations():
-            setup = setup._replace(topics={**setup.topics, **each.found})
-        for _, (before, *_), (after, *_) in self._changes():
+        for declaration in self._declarations():
+            setup = setup._replace(topics={**setup.topics, **declaration.found})
+        for _, before, after in self._changes():
+            removed_acls = before.setup.acls - after.setup.acls
+            added_acls = after.setup.acls - before.setup.acls
             setup = Setup(
-                with_changes(setup.configs, before.configs, after.configs),
-                with_changes(setup.topics, before.topics, after.topics),
-                setup.acls - (before.acls - after.acls) | (after.acls - before.acls),
+                configs=with_changes(setup.configs, before.setup.configs, after.setup.configs),
+                topics=with_changes(setup.topics, before.setup.topics, after.setup.topics),
+                acls=(setup.acls - removed_acls) | added_acls,
             )
         return setup
 
     def schemas(self) -> list[SchemaRecord]:
         """Return the records that the fixtures have added to the registry's topic."""
         added = []
-        for _, (*_, before), (*_, after) in self._changes():
-            added += after[len(before) :] if after[: len(before)] == before else after
+        for _, before, after in self._changes():
+            earlier_count = len(before.schemas)
+            has_only_appended = after.schemas[:earlier_count] == before.schemas
+            added += after.schemas[earlier_count:] if has_only_appended else after.schemas
         return added
 
     def describe_deleted_records(self) -> list[str]:

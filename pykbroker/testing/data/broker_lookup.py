@@ -29,10 +29,10 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 DEFAULT_TIMEOUT_S = 10.0
-RESPONSE_TIMEOUT_S = (
-    60.0  # For a broker that is paused. Reading a large topic on a busy machine can take long too.
-)
-FIRST_POLL_S, LAST_POLL_S = 0.002, 0.02
+# For a broker that is paused. Reading a large topic on a busy machine can take long too.
+RESPONSE_TIMEOUT_S = 60.0
+FIRST_POLL_S = 0.002
+LAST_POLL_S = 0.02
 MISROUTED = (
     ErrorCode.NOT_LEADER_OR_FOLLOWER,
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
@@ -79,7 +79,8 @@ class Node:
     ) -> None:
         self.faults = faults
         self.supervisor = supervisor
-        self.call, self.check_process = loop.call, loop.check_process
+        self.call = loop.call
+        self.check_process = loop.check_process
         self.expire_session = expire_session
         self._loop = loop
         self._cluster = cluster
@@ -138,19 +139,21 @@ class Router:
         if not up:
             targets[0].run(do_nothing)  # This raises the error that fits a stopped or a killed broker.
             raise BrokerDownError
-        return [*up, *(each for each in up[0].others() if each not in targets and each.supervisor.is_up)]
+        others = [node for node in up[0].others() if node not in targets and node.supervisor.is_up]
+        return up + others
 
     def image(self) -> ClusterImage:
         """Return the newest metadata, which is the controller's."""
         servers = (each.server for each in self.running())
-        return max(
-            servers, key=lambda each: (each.metadata.image.controller_epoch, each.controller.active)
-        ).metadata.image
+        newest = max(
+            servers, key=lambda server: (server.metadata.image.controller_epoch, server.controller.active)
+        )
+        return newest.metadata.image
 
     def node(self, broker_id: int, role: str) -> Node:
-        for each in self.running():
-            if each.server.id == broker_id:
-                return each
+        for node in self.running():
+            if node.server.id == broker_id:
+                return node
         if broker_id < 0:
             raise NotYet(f"there is no {role}")
         raise NotYet(f"the {role} is broker {broker_id}, which is not running in this process")
@@ -168,11 +171,10 @@ class Router:
         if (found := image.partition(topic, index)) is not None:
             return found
         known = image.topics.get(topic)
-        reason = (
-            "the topic does not exist"
-            if known is None
-            else f"the topic's partition count is {len(known.partitions)}"
-        )
+        if known is None:
+            reason = "the topic does not exist"
+        else:
+            reason = f"the topic's partition count is {len(known.partitions)}"
         raise ApiError(
             ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no partition {topic}-{index}: {reason}"
         )
@@ -184,10 +186,13 @@ class Router:
 
     def leaders(self, topic: str) -> dict[Node, list[int]]:
         """Return the partitions of a topic by their leader. A missing topic has none."""
-        found: dict[Node, list[int]] = {}
         image = self.image().topics.get(topic)
-        for each in () if image is None else image.partitions:
-            found.setdefault(self.node(each.leader, f"leader of {topic}-{each.index}"), []).append(each.index)
+        if image is None:
+            return {}
+        found: dict[Node, list[int]] = {}
+        for partition in image.partitions:
+            leader = self.node(partition.leader, f"leader of {topic}-{partition.index}")
+            found.setdefault(leader, []).append(partition.index)
         return found
 
     def coordinator_partition(self, topic: str, key: str) -> int | None:
@@ -209,7 +214,7 @@ class Router:
                 f"broker {node.server.id} has not completed the operation within {RESPONSE_TIMEOUT_S:g} s"
             ) from None
         except BrokerDownError:
-            self.running()
+            self.running()  # This raises if all targets are down.
             raise NotYet(f"broker {node.server.id} is down") from None
         except ApiError as error:
             if error.code in MISROUTED:
@@ -240,17 +245,17 @@ class Router:
         """Wait until the metadata of every running broker has a change."""
 
         def check() -> None:
-            if unaware := [
-                each.server.id for each in self.running() if not is_known(each.server.metadata.image)
-            ]:
-                raise NotYet(f"broker {unaware[0]} does not know {change}")
+            for node in self.running():
+                if not is_known(node.server.metadata.image):
+                    raise NotYet(f"broker {node.server.id} does not know {change}")
 
         self.retry(check)
 
 
 def poll(attempt: Callable[[], T], timeout: float, *transient: type[Exception]) -> T:
     __tracebackhide__ = True
-    deadline, pause_s = time.perf_counter() + timeout, FIRST_POLL_S
+    deadline = time.perf_counter() + timeout
+    pause_s = FIRST_POLL_S
     while True:
         try:
             return attempt()

@@ -18,7 +18,8 @@ class ConsumerHistory:
     """The requests of a group's clients. Fetch and ListOffsets name no group, so they are selected by client ID."""
 
     def __init__(self, router: Router, group: str, topic: str = "") -> None:
-        self._group, self._topic = group, topic
+        self._group = group
+        self._topic = topic
         nodes = {*router.targets(), *router.targets()[0].others()}
         self._requests = [each for node in nodes for each in node.faults._requests]
         self._requests.sort(key=lambda each: each.at_ms)
@@ -50,7 +51,10 @@ class ConsumerHistory:
         fetched = {(index, row.fetch_offset) for index, row in self._rows("Fetch")}
         commits = (*self._rows("OffsetCommit"), *self._rows("TxnOffsetCommit"))
         positions = fetched | {(index, row.committed_offset) for index, row in commits}
-        return len(positions) == len(dict(positions)) and any(offset > 0 for _, offset in positions)
+        partitions = {index for index, _ in positions}
+        has_moved = len(positions) > len(partitions)
+        had_records = any(offset > 0 for _, offset in positions)
+        return had_records and not has_moved
 
     def explain_no_members(self) -> str | None:
         """Return why no consumer has tried to join the group, or None if one may have."""

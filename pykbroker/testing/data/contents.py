@@ -177,7 +177,8 @@ async def produce(
     now_ms = server.clock.now_ms() if timestamp_ms is None else timestamp_ms
     target = server.replicas.partition(topic, index)
     limit = min(target.settings.max_message_bytes, target.settings.segment_bytes)
-    batches = [*build_batches([Record(0, now_ms, key, value, headers) for value in values], limit)]
+    new_records = [Record(0, now_ms, key, value, headers) for value in values]
+    batches = [*build_batches(new_records, limit)]
     oversized = [each for each in batches if len(each) > limit]
     if oversized and len(batches) > 1:  # The log would reject it only after it has appended the earlier ones.
         raise ApiError(
@@ -196,7 +197,9 @@ def build_batches(records: Sequence[Record], limit: int) -> Iterator[bytes]:
     if len(batch) <= limit or len(records) == 1:
         yield batch
         return
-    step = max(len(records) * limit // len(batch) // 2, 1)
+    # The records may differ in size, so each part gets half of those that fit on average.
+    fitting_count = len(records) * limit // len(batch)
+    step = max(fitting_count // 2, 1)
     for start in range(0, len(records), step):
         yield from build_batches(records[start : start + step], limit)
 
@@ -216,8 +219,10 @@ def hash_key(partitioner: str, key: bytes | None, partition: int) -> int:
 def as_bytes(data: Data) -> bytes | None:
     if isinstance(data, str):
         return data.encode()
-    if data is None or isinstance(data, bytes | bytearray | memoryview):
-        return data if data is None else bytes(data)
+    if data is None:
+        return None
+    if isinstance(data, bytes | bytearray | memoryview):
+        return bytes(data)
     __tracebackhide__ = True
     hint = ", or pass several values as *values" if isinstance(data, list | tuple | Iterator) else ""
     raise TypeError(
@@ -247,13 +252,12 @@ async def records(
         image = server.metadata.image.topics.get(topic)
         indexes = range(0 if image is None else len(image.partitions))
     isolation = READ_UNCOMMITTED if uncommitted else READ_COMMITTED
-    return [
-        StoredRecord(topic, index, offset, timestamp_ms, key, value, tuple(headers))
-        for index in indexes
-        for offset, timestamp_ms, key, value, headers in read_all(
-            led_partition(server, topic, index), isolation
-        )
-    ]
+    found = []
+    for index in indexes:
+        partition = led_partition(server, topic, index)
+        for offset, timestamp_ms, key, value, headers in read_all(partition, isolation):
+            found.append(StoredRecord(topic, index, offset, timestamp_ms, key, value, tuple(headers)))
+    return found
 
 
 def read_all(partition: Partition, isolation: int, offset: int = 0) -> Iterator[Record]:
@@ -285,9 +289,10 @@ async def ending_transactions(server: Server, indexes: Iterable[int], topic: str
     found: set[tuple[str, int]] = set()
     for index in indexes:
         pending = server.transactions.shard_at(index).post(ListTransactions())
-        for each in pending.result if pending.is_done else await pending.wait():
-            if each.state in DECIDED and any(name == topic for name, _ in each.partitions):
-                found.add((each.transactional_id, each.started_ms))
+        transactions = pending.result if pending.is_done else await pending.wait()
+        for transaction in transactions:
+            if transaction.state in DECIDED and any(name == topic for name, _ in transaction.partitions):
+                found.add((transaction.transactional_id, transaction.started_ms))
     return found
 
 

@@ -116,33 +116,35 @@ class GroupAccess:
         if described is None:
             return None
         assigned = partitions_by_member(described, self._server.metadata.image.topic_names)
-        ids = [(each.client_id, each.member_id) for each in described.members]
-        members = (
-            Member(*each, tuple(sorted(partitions))) for each, partitions in zip(ids, assigned, strict=True)
-        )
+        described_members: Sequence[AnyMember] = described.members
+        members = [
+            Member(member.client_id, member.member_id, tuple(sorted(assigned[index])))
+            for index, member in enumerate(described_members)
+        ]
         return described.state, sorted(members)
 
     async def share_progress(self, group: str, topic: str, index: int) -> ShareProgress:
         """Return a share group's progress. The start is -1 if the group has not begun to read the partition."""
         key = ShareKey(group, led_partition(self._server, topic, index).topic_id, index)
-        if (
-            loaded := self._server.sharing.manager.get_loaded(key)
-        ) is not None:  # It is newer than the stored state.
-            states = (
-                (each, each.state if each.pending is None else each.pending[0]) for each in loaded.in_flight
-            )
-            return ShareProgress(
-                loaded.start,
-                [range(each.first, each.last + 1) for each, state in states if state in TERMINAL_STATES],
-            )
+        # A loaded partition is newer than the stored state.
+        loaded = self._server.sharing.manager.get_loaded(key)
+        if loaded is None:
+            return await self._stored_share_progress(key)
+        done = []
+        for batch in loaded.in_flight:
+            state = batch.state if batch.pending is None else batch.pending[0]
+            if state in TERMINAL_STATES:
+                done.append(range(batch.first, batch.last + 1))
+        return ShareProgress(loaded.start, done)
+
+    async def _stored_share_progress(self, key: ShareKey) -> ShareProgress:
         summary = await self._server.sharing.persister.submit(ReadSummary(key))
         if summary.error.retriable:
             raise NotYet(f"the share coordinator reports {ApiError(summary.error)}")
         if summary.start_offset < 0 or summary.complete_count == 0:
             return ShareProgress(summary.start_offset, [])
-        stored = await self._server.sharing.persister.submit(
-            ReadState(key, summary.leader_epoch)
-        )  # It fences no leader.
+        # A read with the stored epoch fences no leader.
+        stored = await self._server.sharing.persister.submit(ReadState(key, summary.leader_epoch))
         if stored.error:
             raise NotYet(f"the share coordinator reports {ApiError(stored.error)}")
         done = [range(each.first, each.last + 1) for each in stored.batches if each.state in TERMINAL_STATES]
@@ -151,9 +153,8 @@ class GroupAccess:
     async def require_group(self, group: str) -> AnyGroup:
         """Describe a group, or raise ValueError if it is missing or empty."""
         description: AnyGroup | None = None
-        if (
-            self._server.metadata.image.topics.get(OFFSETS_TOPIC) is not None
-        ):  # Without it, no group has ever existed.
+        # Without this topic, no group has ever existed.
+        if OFFSETS_TOPIC in self._server.metadata.image.topics:
             description = await self.describe_group(group)
         if description is None or not description.members:
             raise ValueError(f"the group {group} has no members")
@@ -165,56 +166,70 @@ class GroupAccess:
             raise ValueError(f"the group {group} has no member with the client ID {client_id}")
 
     async def rebalance(self, group: str) -> None:
+        """Let a temporary member join the group and leave it again."""
         description = await self.require_group(group)
         if isinstance(description, ShareGroupDescription):
-            topics = [topic for member in description.members for topic in member.topics]
-            await self._groups.submit(
-                group, ShareHeartbeat(group, TEMPORARY_MEMBER, 0, TEMPORARY_MEMBER, topics=topics)
-            )
-            await self._groups.submit(group, ShareHeartbeat(group, TEMPORARY_MEMBER, LEAVE_EPOCH))
-            return
-        if isinstance(description, StreamsGroupDescription):
-            heartbeat = StreamsHeartbeat(
-                group, TEMPORARY_MEMBER, 0, TEMPORARY_MEMBER, topology=description.topology, owned=Tasks()
-            )
-            await self._groups.submit(
-                group, heartbeat._replace(rebalance_timeout_ms=TEMPORARY_CLIENT_TIMEOUT_MS)
-            )
-            await self._groups.submit(group, StreamsHeartbeat(group, TEMPORARY_MEMBER, LEAVE_EPOCH))
-            return
-        if isinstance(description, ConsumerGroupDescription):
-            topics = [topic for member in description.members for topic in member.topics]
-            consumer_heartbeat = ConsumerHeartbeat(
-                group,
-                TEMPORARY_MEMBER,
-                0,
-                TEMPORARY_MEMBER,
-                rebalance_timeout_ms=TEMPORARY_CLIENT_TIMEOUT_MS,
-                topics=topics,
-                owned={},
-            )
-            await self._groups.submit(group, consumer_heartbeat)
-            await self._groups.submit(group, ConsumerHeartbeat(group, TEMPORARY_MEMBER, LEAVE_EPOCH))
-            return
+            await self._rebalance_share_group(group, description)
+        elif isinstance(description, StreamsGroupDescription):
+            await self._rebalance_streams_group(group, description)
+        elif isinstance(description, ConsumerGroupDescription):
+            await self._rebalance_consumer_group(group, description)
+        else:
+            await self._rebalance_classic_group(group, description)
+
+    async def _rebalance_share_group(self, group: str, description: ShareGroupDescription) -> None:
+        topics = [topic for member in description.members for topic in member.topics]
+        join = ShareHeartbeat(group, TEMPORARY_MEMBER, epoch=0, client_id=TEMPORARY_MEMBER, topics=topics)
+        await self._groups.submit(group, join)
+        await self._groups.submit(group, ShareHeartbeat(group, TEMPORARY_MEMBER, LEAVE_EPOCH))
+
+    async def _rebalance_streams_group(self, group: str, description: StreamsGroupDescription) -> None:
+        join = StreamsHeartbeat(
+            group,
+            TEMPORARY_MEMBER,
+            epoch=0,
+            client_id=TEMPORARY_MEMBER,
+            rebalance_timeout_ms=TEMPORARY_CLIENT_TIMEOUT_MS,
+            topology=description.topology,
+            owned=Tasks(),
+        )
+        await self._groups.submit(group, join)
+        await self._groups.submit(group, StreamsHeartbeat(group, TEMPORARY_MEMBER, LEAVE_EPOCH))
+
+    async def _rebalance_consumer_group(self, group: str, description: ConsumerGroupDescription) -> None:
+        topics = [topic for member in description.members for topic in member.topics]
+        join = ConsumerHeartbeat(
+            group,
+            TEMPORARY_MEMBER,
+            epoch=0,
+            client_id=TEMPORARY_MEMBER,
+            rebalance_timeout_ms=TEMPORARY_CLIENT_TIMEOUT_MS,
+            topics=topics,
+            owned={},
+        )
+        await self._groups.submit(group, join)
+        await self._groups.submit(group, ConsumerHeartbeat(group, TEMPORARY_MEMBER, LEAVE_EPOCH))
+
+    async def _rebalance_classic_group(self, group: str, description: GroupDescription) -> None:
         if not description.protocol_name:
             return  # A rebalance is already in progress.
-        protocols = (JoinProtocol(description.protocol_name, b""),)
         join = Join(
-            group,
-            "",
-            None,
-            TEMPORARY_MEMBER,
-            "",
-            TEMPORARY_CLIENT_TIMEOUT_MS,
-            TEMPORARY_CLIENT_TIMEOUT_MS,
-            description.protocol_type,
-            protocols,
-            TEMPORARY_MEMBER,
+            group_id=group,
+            member_id="",
+            instance_id=None,
+            client_id=TEMPORARY_MEMBER,
+            client_host="",
+            session_timeout_ms=TEMPORARY_CLIENT_TIMEOUT_MS,
+            rebalance_timeout_ms=TEMPORARY_CLIENT_TIMEOUT_MS,
+            protocol_type=description.protocol_type,
+            protocols=(JoinProtocol(description.protocol_name, b""),),
+            fresh_uuid=TEMPORARY_MEMBER,
         )
-        join = join._replace(member_id=(await self._groups.submit(group, join)).member_id)
-        self._groups.post(
-            group, join
-        )  # Not awaited: it completes when all have rejoined, or when this member leaves.
+        # The first join only gets the member ID.
+        first_result = await self._groups.submit(group, join)
+        join = join._replace(member_id=first_result.member_id)
+        # The second is not awaited: it completes when all have rejoined, or when this member leaves.
+        self._groups.post(group, join)
         await self._groups.submit(group, Leave(group, (LeavingMember(join.member_id),)))
 
 
@@ -228,10 +243,8 @@ def partitions_by_member(
         is_consumer = group.protocol_type == "consumer"
         return [parse_assignment(each.assignment) if is_consumer else () for each in group.members]
     if isinstance(group, StreamsGroupDescription):
-        inputs = {
-            each.id: [*each.input_topics()]
-            for each in (group.topology.subtopologies if group.topology else ())
-        }
+        subtopologies = group.topology.subtopologies if group.topology else ()
+        inputs = {each.id: [*each.input_topics()] for each in subtopologies}
         return [
             [
                 (topic, index)

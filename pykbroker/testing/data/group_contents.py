@@ -10,9 +10,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC
-from pykbroker.core.groups.commands import (
-    ListGroups,
-)
+from pykbroker.core.groups.commands import ListGroups
 from pykbroker.server.partitions.partition_reads import READ_COMMITTED
 from pykbroker.testing.data.broker_lookup import NotYet, Router
 from pykbroker.testing.data.contents import Group, Member, led_partition, read_all
@@ -56,9 +54,11 @@ def groups(router: Router) -> dict[str, Group]:
             if described is None:
                 continue
             offsets, shared = positions(router, node, name)
-            for each in shared:
-                if (start := router.ask(router.leader(*each), share_progress, name, *each).start) >= 0:
-                    offsets[each] = start
+            for topic, index in shared:
+                leader = router.leader(topic, index)
+                progress = router.ask(leader, share_progress, name, topic, index)
+                if progress.start >= 0:
+                    offsets[topic, index] = progress.start
             clients = tuple(sorted(member.client_id for member in described.members))
             found[name] = Group(name, described.state, clients, offsets)
     return dict(sorted(found.items()))
@@ -96,7 +96,8 @@ async def group_names(server: Server, indexes: Iterable[int]) -> list[str]:
     names: list[str] = []
     for index in indexes:
         pending = server.groups.shard_at(index).post(ListGroups())
-        names += (each.group_id for each in (pending.result if pending.is_done else await pending.wait()))
+        listed = pending.result if pending.is_done else await pending.wait()
+        names += [group.group_id for group in listed]
     return names
 
 
@@ -110,16 +111,20 @@ async def partition_lag(server: Server, group: str, topic: str, index: int, know
     Offsets that no consumer sees, such as a trailing transaction marker, do not keep the lag above 0. Records that are
     still being replicated do, because a producer with acks=1 already has their acknowledgment.
     """
-    start, done = ShareProgress(known.committed.get((topic, index), -1), [])
     if (topic, index) in known.shared:
         start, done = await share_progress(server, group, topic, index)
+    else:
+        start = known.committed.get((topic, index), -1)
+        done = []
     partition = led_partition(server, topic, index)
     start = max(start, partition.log_start_offset)
     unreplicated = partition.log.log_end_offset - partition.high_watermark
     left = partition.last_stable_offset - start
-    if left > 0 and any(
-        all(record.offset not in offsets for offsets in done)
-        for record in read_all(partition, READ_COMMITTED, start)
-    ):
-        return max(left - sum(map(len, done)), 1) + unreplicated
+    if left <= 0:
+        return unreplicated
+    for record in read_all(partition, READ_COMMITTED, start):
+        is_done = any(record.offset in offsets for offsets in done)
+        if not is_done:
+            done_count = sum(map(len, done))
+            return max(left - done_count, 1) + unreplicated
     return unreplicated

@@ -36,19 +36,18 @@ def soft_deleted(records: Iterable[SchemaRecord]) -> list[SchemaRecord]:
                 document = json.loads(value) | {"deleted": True}
                 versions[key] = read_version(document, 0), json.dumps(document).encode()
     last = {(each.subject, each.id): (each.subject, each.version) for each, _ in versions.values()}
-    needed = {
-        *last.values(),
-        *(target for each, _ in versions.values() for target in reference_targets(each)),
-    }
+    needed = set(last.values())
+    for version, _ in versions.values():
+        needed.update(reference_targets(version))
     return [(key, value) for key, (each, value) in versions.items() if (each.subject, each.version) in needed]
 
 
 async def write_records(server: Server, records: Sequence[SchemaRecord]) -> None:
     """Create the registry's topic with these records."""
     await contents.create_topic(server, TOPIC, 1, {"cleanup.policy": "compact"})
-    partition, now_ms = server.replicas.partition(TOPIC, 0), server.clock.now_ms()
-    batch = [Record(0, now_ms, key, value, ()) for key, value in records]
-    for each in contents.build_batches(batch, partition.settings.max_message_bytes):
-        await partition.wait_high_watermark(
-            partition.append_as_leader(each, AppendOrigin.CLIENT).last_offset + 1
-        )
+    partition = server.replicas.partition(TOPIC, 0)
+    now_ms = server.clock.now_ms()
+    new_records = [Record(0, now_ms, key, value, ()) for key, value in records]
+    for batch in contents.build_batches(new_records, partition.settings.max_message_bytes):
+        appended = partition.append_as_leader(batch, AppendOrigin.CLIENT)
+        await partition.wait_high_watermark(appended.last_offset + 1)

@@ -12,6 +12,7 @@ from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
     from pykbroker.assembly.broker import Broker as Server
+    from pykbroker.core.cluster.image import ClusterImage
 
 
 def ready_leader(router: Router, topic: str, index: int) -> Node:
@@ -42,11 +43,12 @@ def move_leader(router: Router, topic: str, index: int, target: int | None, time
         if ready_leader(router, topic, index).server.id != target:
             raise NotYet(f"broker {target} does not lead {topic}-{index}")
 
+    def knows_new_leader(image: ClusterImage) -> bool:
+        partition = image.partition(topic, index)
+        return partition is None or partition.leader == target
+
     router.retry(advance, timeout)
-    router.wait_until_known(
-        f"the new leader of {topic}-{index}",
-        lambda image: (partition := image.partition(topic, index)) is None or partition.leader == target,
-    )
+    router.wait_until_known(f"the new leader of {topic}-{index}", knows_new_leader)
     wait_until_settled(router.running()[0], topic)
     return target
 

@@ -36,32 +36,38 @@ def wait_until_settled(node: Node, topic: str | None = None) -> None:
 
 def check_settled(router: Router, node: Node, topic: str | None) -> None:
     running = {each.server.id: each for each in router.running()}
-    image, own_id = router.image(), node.server.id
+    image = router.image()
+    own_id = node.server.id
     unnoticed = image.brokers.keys() - running.keys() - {own_id}  # They are down, but still have sessions.
     if image.controller_id in unnoticed:
         return
-    router.controller()
+    router.controller()  # This raises NotYet unless one is active.
     is_up = own_id in running
-    if (own_id in image.brokers) != is_up:
+    is_registered = own_id in image.brokers
+    if is_registered != is_up:
         raise NotYet(f"the controller does not know that broker {own_id} is {'up' if is_up else 'down'}")
     expected = visible_state(image, topic)
-    for number, each in running.items():
-        if visible_state(each.server.metadata.image, topic) != expected:
+    for number, broker in running.items():
+        if visible_state(broker.server.metadata.image, topic) != expected:
             raise NotYet(f"broker {number} has outdated metadata")
     is_healthy = not unnoticed and not any(each.faults.can_affect_brokers() for each in running.values())
     led: dict[int, list[tuple[str, int]]] = {}
     for name in selected_topics(image, topic):
         for partition in image.topics[name].partitions:
             if partition.leader < 0:
-                if is_healthy and running.keys() >= set(partition.replicas):
+                are_replicas_running = running.keys() >= set(partition.replicas)
+                if is_healthy and are_replicas_running:
                     raise NotYet(f"{name}-{partition.index} has no leader")
                 continue
             if not is_up and own_id in partition.isr:
                 raise NotYet(f"broker {own_id} is still in the ISR of {name}-{partition.index}")
-            if is_up and is_healthy and own_id in partition.replicas and own_id not in partition.isr:
+            is_out_of_sync = own_id in partition.replicas and own_id not in partition.isr
+            if is_up and is_healthy and is_out_of_sync:
                 raise NotYet(f"broker {own_id} is not in the ISR of {name}-{partition.index}")
             led.setdefault(partition.leader, []).append((name, partition.index))
-    for leader in led.keys() & running.keys() if is_healthy else ():
+    if not is_healthy:
+        return
+    for leader in led.keys() & running.keys():
         try:
             running[leader].run(check_ready, led[leader], timeout=DEFAULT_TIMEOUT_S)
         except (ApiError, TimeoutError) as error:

@@ -66,26 +66,31 @@ async def clear(server: Server, setup: Setup, kept: Collection[str] = ()) -> lis
         server.races.pause()
     image = server.metadata.image
     fenced = await contents.abort_transactions(server) if TRANSACTION_STATE_TOPIC in image.topics else []
-    await delete_topics(
-        server, [name for name in image.topics if name not in (TRANSACTION_STATE_TOPIC, *kept)]
-    )
+    obsolete = [name for name in image.topics if name not in (TRANSACTION_STATE_TOPIC, *kept)]
+    await delete_topics(server, obsolete)
     await restore_configs(server, setup.configs)
     await restore_acls(server, setup.acls)
+    await _restore_topics(server, setup, kept)
+    await contents.reset_races(server)
+    return fenced
+
+
+async def _restore_topics(server: Server, setup: Setup, kept: Collection[str]) -> None:
+    """Empty the kept topics and restore their settings. Create the other topics of the startup and of `setup`."""
     wanted = {each.name: each for each in server.startup_topics}
     wanted |= {
         name: NewTopic(name, each.partitions, config=each.config) for name, each in setup.topics.items()
     }
     for name in kept:
         if name != OFFSETS_TOPIC:
-            await set_topic_config(server, name, wanted.pop(name, NewTopic(name)).config)
+            original = wanted.pop(name, NewTopic(name))
+            await set_topic_config(server, name, original.config)
             delete_all_records(server, name)
     if wanted:
         created = await server.controller.topic_auto_creation.create_via_controller([*wanted.values()])
         for name, result in zip(wanted, created, strict=True):
             if isinstance(result, ApiError) and name in setup.topics:
                 raise result
-    await contents.reset_races(server)
-    return fenced
 
 
 async def delete_topics(server: Server, names: list[str]) -> None:
@@ -96,8 +101,8 @@ async def delete_topics(server: Server, names: list[str]) -> None:
 
 def delete_all_records(server: Server, topic: str) -> None:
     """Move each log start offset to the end. Unlike DeleteRecords, this also applies to a compacted topic."""
-    for each in server.metadata.image.topics[topic].partitions:
-        partition = server.replicas.partition(topic, each.index)
+    for image in server.metadata.image.topics[topic].partitions:
+        partition = server.replicas.partition(topic, image.index)
         if partition.high_watermark > partition.log_start_offset:
             # The old segment's timestamps may be from an advanced clock, and would delay the retention of new records.
             partition.log.roll_segment(partition.log.log_end_offset, server.clock.now_ms())
@@ -122,7 +127,8 @@ async def restore_configs(server: Server, configs: Mapping[str, Mapping[str, str
     current = server.metadata.image.configs
     for entity in sorted(current.keys() | configs.keys()):
         kind, _, name = entity.partition("/")
-        if current.get(entity, {}) == (config := configs.get(entity, {})):
+        config = configs.get(entity, {})
+        if current.get(entity, {}) == config:
             continue
         if kind in RESOURCE_TYPES:
             name = "" if name == DEFAULT_ENTITY else desanitize(name)

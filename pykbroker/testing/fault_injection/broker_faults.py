@@ -73,9 +73,9 @@ class BrokerFaults:
 
     def _stop_each(self, stop: Callable[[Supervisor], Coroutine[Any, Any, None]]) -> None:
         self._on_each(stop)
-        if (
-            len(nodes := self._router.targets()) > 1
-        ):  # The first to restart would wait for the others' sessions.
+        nodes = self._router.targets()
+        if len(nodes) > 1:
+            # The first to restart would wait for the others' sessions.
             for node in nodes:
                 node.expire_session()
 
@@ -156,13 +156,12 @@ class BrokerFaults:
         def count_hits() -> int:
             return sum(node.supervisor.disk_faults.hits[field] for node in self._router.targets())
 
-        before, message = (
-            count_hits(),
-            f"the fault {kind} had no effect: the broker did no such disk operation",
-        )
+        before = count_hits()
+        message = f"the fault {kind} had no effect: the broker did no such disk operation"
         self._checks.add(kind, lambda: message if count_hits() == before else None)
         set_on_disks(value)
-        return self._activate(kind, partial(set_on_disks, type(value)()), **details)
+        healthy_value = type(value)()  # False, or no delay
+        return self._activate(kind, partial(set_on_disks, healthy_value), **details)
 
     @broker_fault
     def disk_full(self) -> ActiveFault:
@@ -223,9 +222,8 @@ class BrokerFaults:
         leader = self._router.retry(partial(self._router.leader, topic, partition))
         running = self._router.running()
         can_replicate = not any(each.faults.can_affect_brokers() for each in running)
-        leader.run(
-            lose_records, topic, partition, before, [each.server.id for each in running if can_replicate]
-        )
+        followers = [node.server.id for node in running] if can_replicate else []
+        leader.run(lose_records, topic, partition, before, followers)
 
     _registry_faults: tuple[RegistryFault, ...] = ()
 
@@ -234,7 +232,8 @@ class BrokerFaults:
 
         :meta private:
         """
-        for fault in (*self._registry_faults, *(self.of_cluster._registry_faults if self.of_cluster else ())):
+        shared = self.of_cluster._registry_faults if self.of_cluster else ()
+        for fault in self._registry_faults + shared:
             fault.apply(method)
 
     def _add_registry_fault(self, kind: str, fault: RegistryFault, **details: Any) -> ActiveFault:
@@ -325,10 +324,9 @@ async def expire_transaction(server: Server, transactional_id: str) -> None:
     server.transactions.shard_for(transactional_id).send(timed_out)
     while True:
         now = await require_transaction(server, transactional_id)
-        if now.state not in DECIDED and (now.state, now.started_ms) != (
-            TxnState.ONGOING,
-            description.started_ms,
-        ):
+        is_still_open = now.state is TxnState.ONGOING and now.started_ms == description.started_ms
+        is_ending = now.state in DECIDED
+        if not (is_still_open or is_ending):
             return
         await trio.sleep(POLL_INTERVAL_S)
 

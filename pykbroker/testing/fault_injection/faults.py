@@ -125,11 +125,14 @@ class Fault(ActiveFault):
         :meta private:
         """
         on = self.on
-        if (on.apis is not None and request.api not in on.apis) or not on.filter.matches(request):
+        applies_to_api = on.apis is None or request.api in on.apis
+        if not applies_to_api or not on.filter.matches(request):
             return False
         with self._lock:  # The brokers of a cluster share its faults.
             self._match_count += 1
-            if self._match_count < on.nth or (on.times is not None and self.hits >= on.times):
+            is_too_early = self._match_count < on.nth
+            is_used_up = on.times is not None and self.hits >= on.times
+            if is_too_early or is_used_up:
                 return False
             if on.probability < 1 and self._rng.random() >= on.probability:
                 return False
@@ -166,7 +169,8 @@ class Fault(ActiveFault):
             del self._running[id(hit)]
 
     def _explain_no_effect(self) -> str | None:
-        on, running = self.on, [*self._running.values()]
+        on = self.on
+        running = [*self._running.values()]
         if self._has_effect or any(each.has_effect for each in running):
             return None
         if self.hits:
@@ -175,12 +179,15 @@ class Fault(ActiveFault):
             reason = f"nth and probability selected none of the {self._match_count} matching requests"
         elif on.apis is not None and on.filter.api not in (None, *on.apis):
             reason = f"it applies only to {', '.join(sorted(on.apis))}"
+        elif on.apis:
+            reason = explain_mismatch(on.apis, on.filter) or NO_MATCH
         else:
-            reason = (explain_mismatch(on.apis, on.filter) if on.apis else None) or NO_MATCH
+            reason = NO_MATCH
         return reason and f"the fault {self.kind} ({on.filter}) had no effect: {reason}"
 
     async def _wait_removed(self) -> None:
-        removed, token = trio.Event(), trio.lowlevel.current_trio_token()
+        removed = trio.Event()
+        token = trio.lowlevel.current_trio_token()
         notify = partial(token.run_sync_soon, removed.set)
         self._waiting.append(notify)
         try:
@@ -194,7 +201,8 @@ class Fault(ActiveFault):
         self._is_removed = True
         while self._waiting:
             with suppress(trio.RunFinishedError):
-                self._waiting.pop()()
+                notify = self._waiting.pop()
+                notify()
 
 
 class Faults(BrokerFaults):
@@ -245,7 +253,8 @@ class Faults(BrokerFaults):
         __tracebackhide__ = True
         check_type(int, nth=nth, times=times)
         check_type(float, probability=probability)
-        if nth < 1 or not 0 <= probability <= 1 or (times is not None and times < 1):
+        has_valid_counts = nth >= 1 and (times is None or times >= 1)
+        if not has_valid_counts or not 0 <= probability <= 1:
             raise ValueError("nth and times must be at least 1, and probability must be between 0 and 1")
         if times is None and nth > 1:
             times = 1
@@ -296,13 +305,11 @@ class Faults(BrokerFaults):
 
         :meta private:
         """
-        shared = () if self.of_cluster is None else self.of_cluster._active
-        return any(
-            each.on.filter.client_id is None or purpose_of(each.on.filter.client_id) is not None
-            if isinstance(each, Fault)
-            else each.kind != "down"
-            for each in (*self._active, *(each for each in shared if not isinstance(each, Fault)))
-        )
+        faults = [*self._active]
+        if self.of_cluster is not None:
+            # A cluster's request faults apply only to clients.
+            faults += [fault for fault in self.of_cluster._active if not isinstance(fault, Fault)]
+        return any(map(_can_affect_brokers, faults))
 
     def _set(self, active: tuple[ActiveFault, ...]) -> None:
         self._active = active
@@ -320,14 +327,16 @@ class Faults(BrokerFaults):
 
         :meta private:
         """
-        handle, name = bound.handle, bound.api.name
+        handle = bound.handle
+        name = bound.api.name
 
         def record(ctx: Context, body: Any) -> None:
             if ctx.client_id == OBSERVER_CLIENT_ID:
                 return
             broker = ctx.broker
             size = ctx.request_bytes + (LARGE_REQUEST_BYTES if ctx.is_large else TYPICAL_REQUEST_BYTES)
-            at_ms, names = broker.clock.now_ms(), self._topic_names.view_of(broker.metadata.image.topic_names)
+            at_ms = broker.clock.now_ms()
+            names = self._topic_names.view_of(broker.metadata.image.topic_names)
             ctx.recorded = Request(
                 name, ctx.version, ctx.client_id, ctx.connection.peer, at_ms, body, names, size
             )
@@ -341,11 +350,8 @@ class Faults(BrokerFaults):
 
         def handle_with_faults(ctx: Context, request: Any) -> Any:
             record(ctx, copy_produce(request) if name == "Produce" else request)
-            if (
-                name == "Metadata"
-                and request.allow_auto_topic_creation
-                and ctx.client_id != OBSERVER_CLIENT_ID
-            ):
+            may_create_topics = name == "Metadata" and request.allow_auto_topic_creation
+            if may_create_topics and ctx.client_id != OBSERVER_CLIENT_ID:
                 known = ctx.broker.metadata.image.topics
                 ctx.recorded._missing_topics = [
                     each.name for each in request.topics or () if each.name not in known
@@ -371,6 +377,13 @@ class Faults(BrokerFaults):
         if self.of_cluster is None or is_broker_client(ctx.client_id):
             return self._request_faults
         return self._request_faults + self.of_cluster._request_faults
+
+
+def _can_affect_brokers(fault: ActiveFault) -> bool:
+    if not isinstance(fault, Fault):
+        return fault.kind != "down"
+    client_id = fault.on.filter.client_id
+    return client_id is None or purpose_of(client_id) is not None
 
 
 def copy_produce(request: Any) -> Any:

@@ -9,6 +9,7 @@ and quirks.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, NoReturn
@@ -39,7 +40,9 @@ CallNext = Callable[[Any], Awaitable[Any]]
 Action = Callable[["FaultHit", Any, CallNext], Awaitable[Any]]
 TRICKLE_PIECES = 20
 FULL_PAUSE_S = 0.01  # While the peer's buffer is full.
-BATCH_LENGTH_AT, BATCH_LENGTH_END = 8, 12  # The legacy formats have the same layout.
+# The legacy formats have the same layout.
+BATCH_LENGTH_AT = 8
+BATCH_LENGTH_END = 12
 PARTITION_ERRORS = (
     ErrorCode.LEADER_NOT_AVAILABLE,
     ErrorCode.LISTENER_NOT_FOUND,
@@ -65,11 +68,10 @@ class FaultHit:
         return build_error_response(self.bound, self.ctx, request, ApiError(code))
 
     def split(self, request: Any) -> tuple[Any, Any | None]:
-        return (
-            split(request, self.names, self.filter.matches_partition)
-            if self.filter.has_topic_or_partition
-            else (request, None)
-        )
+        """Return the selected part of a request, and the rest if there is any."""
+        if not self.filter.has_topic_or_partition:
+            return request, None
+        return split(request, self.names, self.filter.matches_partition)
 
     def close(self) -> NoReturn:
         """Close the connection, which aborts the request and its remaining faults."""
@@ -82,9 +84,8 @@ def fail(code: ErrorCode, *, after: bool = False) -> Action:
 
     async def act(hit: FaultHit, request: Any, call_next: CallNext) -> Any:
         if hit.bound.api.name == "Metadata":
-            return fail_metadata(
-                hit, await call_next(request), error_for_request(code, request), uses_topic_ids(request)
-            )
+            response = await call_next(request)
+            return fail_metadata(hit, response, error_for_request(code, request), uses_topic_ids(request))
         selected, rest = hit.split(request)
         if after:
             await call_next(selected)
@@ -101,7 +102,9 @@ def when(predicate: Callable[[Any], bool], action: Action) -> Action:
 
     async def act(hit: FaultHit, request: Any, call_next: CallNext) -> Any:
         hit.has_effect = predicate(request)
-        return await (action(hit, request, call_next) if hit.has_effect else call_next(request))
+        if hit.has_effect:
+            return await action(hit, request, call_next)
+        return await call_next(request)
 
     return act
 
@@ -111,7 +114,9 @@ def fail_by_api(codes: Mapping[str, ErrorCode]) -> Action:
 
     async def act(hit: FaultHit, request: Any, call_next: CallNext) -> Any:
         api = hit.bound.api.name
-        return await fail(error_codes.client_code(api, hit.ctx.version, codes[api]))(hit, request, call_next)
+        code = error_codes.client_code(api, hit.ctx.version, codes[api])
+        action = fail(code)
+        return await action(hit, request, call_next)
 
     return act
 
@@ -136,14 +141,16 @@ def fail_metadata(hit: FaultHit, response: Any, code: ErrorCode, by_id: bool) ->
             for each in topic.partitions
             if hit.filter.matches_partition(NamedPartition(name, index_of(each)))
         ]
-        if not hit.filter.matches_partition(NamedPartition(name, None)) and not chosen:
+        is_topic_selected = hit.filter.matches_partition(NamedPartition(name, None))
+        if not is_topic_selected and not chosen:
             rows.append(topic)
         elif code in PARTITION_ERRORS and chosen:
             partitions = [without_leader(each, code) if each in chosen else each for each in topic.partitions]
             rows.append(with_field(topic, "partitions", partitions))
         else:
             unknown = with_field(topic, "name", None) if by_id else with_field(topic, "topic_id", NO_ID)
-            rows.append(with_field(with_field(unknown, "partitions", []), "error_code", int(code)))
+            unknown = with_field(unknown, "partitions", [])
+            rows.append(with_field(unknown, "error_code", int(code)))
     return with_field(response, "topics", rows)
 
 
@@ -244,7 +251,7 @@ def trickle(seconds: float) -> Action:
 
     async def act(hit: FaultHit, request: Any, call_next: CallNext) -> Any:
         frame = encode_frame(hit, await call_next(request))
-        size = -(-len(frame) // TRICKLE_PIECES) or 1
+        size = max(math.ceil(len(frame) / TRICKLE_PIECES), 1)
         for start in range(0, len(frame), size):
             piece = frame[start : start + size]
             await trio.sleep(seconds * len(piece) / len(frame))
@@ -256,9 +263,8 @@ def trickle(seconds: float) -> Action:
 def encode_frame(hit: FaultHit, response: Any) -> bytes:
     if response is None:
         return b""
-    return b"".join(
-        map(as_bytes, frame_response(hit.bound, hit.ctx.correlation_id, hit.bound.build(response)))
-    )
+    parts = frame_response(hit.bound, hit.ctx.correlation_id, hit.bound.build(response))
+    return b"".join(map(as_bytes, parts))
 
 
 async def send(hit: FaultHit, data: bytes) -> None:

@@ -29,7 +29,8 @@ def request_fault(
     make: Callable[Concatenate[RequestSelector, P], Action],
 ) -> Callable[Concatenate[RequestSelector, P], Fault]:
     """Turn a method that returns an action into one that adds a fault with that action."""
-    REQUEST_FAULTS[make.__name__] = method = adding_fault(make.__name__, make)
+    method = adding_fault(make.__name__, make)
+    REQUEST_FAULTS[make.__name__] = method
     return method
 
 
@@ -105,8 +106,10 @@ class RequestSelector:
     ) -> None:
         self.faults = faults
         self.filter = self.about = request_filter  # `about` is the former name.
-        self.nth, self.times = nth, times
-        self.probability, self.seed = probability, seed
+        self.nth = nth
+        self.times = times
+        self.probability = probability
+        self.seed = seed
         # The APIs that this kind of fault applies to, or None for all.
         self.apis: frozenset[str] | None = None
 

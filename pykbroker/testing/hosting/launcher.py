@@ -11,7 +11,7 @@ import threading
 from collections.abc import Callable, Hashable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, nullcontext
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import trio
 
@@ -66,11 +66,14 @@ class LaunchedBroker(Broker):
     ) -> None:
         self._has_default_host = has_default_host
         self._memory_disk = disk
-        self._network, self._store, self._chroot = network, network.store, chroot
+        self._network = network
+        self._store = network.store
+        self._chroot = chroot
         if network.store is not None:
             settings = {"zookeeper.connect": f"{STORE_HOST}:2181{chroot}", **settings}
         # DescribeLogDirs reports these paths, although they exist only in memory.
-        if isinstance(log_dirs := settings.get("log.dirs"), str) and parse_list(log_dirs):
+        log_dirs = settings.get("log.dirs")
+        if isinstance(log_dirs, str) and parse_list(log_dirs):
             self._memory_paths = self._memory_paths._replace(log_dirs=tuple(parse_list(log_dirs)))
         super().__init__(settings, **options)
 
@@ -101,18 +104,25 @@ def quiet_brokers() -> Iterator[None]:
         logger.setLevel(level)
 
 
+class _Resource(NamedTuple):
+    """Something that a service owns."""
+
+    service: str
+    stop: Callable[[], object]
+
+
 class Launcher:
     """The running services. Any thread may add and remove them."""
 
     def __init__(self) -> None:
         self._lock = threading.RLock()
-        self._stops: list[tuple[str, Callable[[], object]]] = []  # in the order of starting
+        self._stops: list[_Resource] = []  # in the order of starting
         self._stores: dict[Hashable, tuple[MetadataStore, list[str]]] = {}  # with the services that use each
 
     def own(self, service: str, stop: Callable[[], object]) -> None:
         """Call `stop` when the service is removed, before whatever the service already owns is stopped."""
         with self._lock:
-            self._stops.append((service, stop))
+            self._stops.append(_Resource(service, stop))
 
     def store(
         self, service: str, key: Hashable = None, four_letter_words: frozenset[str] | None = None
@@ -138,24 +148,24 @@ class Launcher:
     def adding(self, service: str) -> Iterator[None]:
         """Stop whatever the block has started for a service if the block fails."""
         with self._lock:
-            before = {id(each) for each in self._stops if each[0] == service}
+            before = {id(resource) for resource in self._stops if resource.service == service}
         try:
             yield
         except BaseException:
-            self._stop(lambda each: each[0] == service and id(each) not in before)
+            self._stop(lambda resource: resource.service == service and id(resource) not in before)
             raise
 
     def remove(self, service: str) -> None:
         """Stop everything that a service owns. Raises whatever ended one of its brokers earlier."""
-        self._stop(lambda each: each[0] == service)
+        self._stop(lambda resource: resource.service == service)
 
     def stop(self) -> None:
         """Remove all services, the last one first. Raises whatever ended a broker earlier."""
         with quiet_brokers() if self._stores else nullcontext():
-            self._stop(lambda each: True)
+            self._stop(lambda resource: True)
 
-    def _stop(self, is_selected: Callable[[tuple[str, Callable[[], object]]], bool]) -> None:
+    def _stop(self, is_selected: Callable[[_Resource], bool]) -> None:
         with ExitStack() as stops, self._lock:  # The lock is released before anything is stopped.
-            for _, stop in filter(is_selected, self._stops):
-                stops.callback(stop)
+            for resource in filter(is_selected, self._stops):
+                stops.callback(resource.stop)
             self._stops = [each for each in self._stops if not is_selected(each)]

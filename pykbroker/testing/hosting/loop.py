@@ -104,7 +104,8 @@ class LoopThread:
 
     def freeze(self) -> Callable[[], None]:
         """Block the loop, as SIGSTOP blocks a process, until the returned function is called. Its clock keeps running."""
-        frozen, thawed = threading.Event(), threading.Event()
+        frozen = threading.Event()
+        thawed = threading.Event()
 
         def block() -> None:
             frozen.set()

@@ -78,7 +78,8 @@ class MetadataStore:
 
     def listen(self, port: ListeningSocket) -> Callable[[], None]:
         """Accept ZooKeeper clients at `port`. Return a function that disconnects them and closes the port."""
-        scope, closed = trio.CancelScope(), trio.Event()
+        scope = trio.CancelScope()
+        closed = trio.Event()
 
         async def serve() -> None:
             with scope:

@@ -87,7 +87,8 @@ class UnpatchedNetwork(SocketNetwork):
 
 async def connect_ipv4(address: str, port: int) -> trio.SocketStream:
     """Connect to a numeric IPv4 address, or raise OSError."""
-    sock = TrioSocket(raw := socket.socket())
+    raw = socket.socket()
+    sock = TrioSocket(raw)
     try:
         try:
             raw.connect((address, port))

@@ -74,7 +74,9 @@ class Supervisor:
         self._run_scope = trio.CancelScope()
         self._changed = trio.Event()  # Set when the broker goes up or down, or a start is requested.
         self._call_scopes: set[trio.CancelScope] = set()
-        self._may_start = self._stopping = self._awaits_restart = False
+        self._may_start = False
+        self._stopping = False
+        self._awaits_restart = False
         self._start_error: StartError | None = None  # Why the last start failed.
         self.server = self._create_server()
         self._settings["listeners"] = ",".join(  # A restart uses the same ports.
@@ -135,7 +137,8 @@ class Supervisor:
         try:
             self.server = self._create_server()
         except StartError as error:
-            self._may_start, self._start_error = False, error
+            self._may_start = False
+            self._start_error = error
             self._notify()
             return False
         self._run_scope = trio.CancelScope()
@@ -157,7 +160,8 @@ class Supervisor:
         shutdown.
         """
         self.disk_faults.delay_s = 0.0
-        self._stopping = self._may_start = True
+        self._stopping = True
+        self._may_start = True
         self.server.stop()
         self._notify()
 
@@ -196,7 +200,8 @@ class Supervisor:
     async def start(self) -> None:
         """Start the broker if it is down, and wait until it is ready. After a StartError, it stays down."""
         if not self.is_up:
-            self._may_start, self._start_error = True, None
+            self._may_start = True
+            self._start_error = None
             self._notify()
             while not self.is_up:
                 await self._changed.wait()
@@ -240,8 +245,8 @@ async def flush_recovered_logs(server: Server) -> None:
     for topic in list(server.metadata.image.topics.values()):
         if server.replicas.settings.resolve(topic.config).flush_messages == NEVER:
             continue
-        for each in topic.partitions:
+        for image in topic.partitions:
             with suppress(ApiError, OSError):  # The replica is on another broker, or a disk fault is active.
-                partition = server.replicas.partition(topic.name, each.index)
+                partition = server.replicas.partition(topic.name, image.index)
                 if partition.needs_flush and partition.log.failure is None:
                     await partition.flush()
