@@ -77,8 +77,8 @@ class BrokerPool:
             if len(self._running) > MAX_BROKERS:
                 unused = self._eviction_candidate()
                 replaced.append((unused, self._running.pop(unused)))
-        for each in replaced:
-            stop(*each)
+        for replaced_name, replaced_broker in replaced:
+            stop(replaced_name, replaced_broker)
         if (name, broker) in replaced:
             raise HttpError(
                 409, f"all {MAX_BROKERS} brokers have connected clients; stop one that is not needed"
@@ -97,11 +97,9 @@ class BrokerPool:
             if broker is None and (permanent := self.permanent.get(name)) is not None:
                 return permanent
             if broker is None:
-                fix = (
-                    f"these run: {', '.join(self.permanent)}"
-                    if self.permanent
-                    else "POST /brokers starts one"
-                )
+                fix = "POST /brokers starts one"
+                if self.permanent:
+                    fix = f"these run: {', '.join(self.permanent)}"
                 raise HttpError(404, f"there is no broker {name[:100]!r}; {fix}")
             self._running[name] = broker
         return broker
@@ -109,11 +107,13 @@ class BrokerPool:
     def only_permanent(self) -> Broker:
         """Return the only permanent broker, or raise `HttpError`."""
         names = [*self.permanent]
-        if len(names) != 1:
-            several = (
-                f"several brokers run; choose one of {', '.join(names)} with /brokers/NAME or --broker NAME"
+        if not names:
+            raise HttpError(409, "no broker runs; start a Kafka container first")
+        if len(names) > 1:
+            raise HttpError(
+                409,
+                f"several brokers run; choose one of {', '.join(names)} with /brokers/NAME or --broker NAME",
             )
-            raise HttpError(409, several if names else "no broker runs; start a Kafka container first")
         return self.named(names[0])
 
     def all(self) -> dict[str, Broker]:

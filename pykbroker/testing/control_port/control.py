@@ -60,11 +60,11 @@ class ControlPort:
             ) from error
         self.port = self._port.number
         self.url = self._port.url
-        if (
-            broker is not None
-            and not is_loopback(self._port.host)
-            and any(each.protocol != "PLAINTEXT" for each in broker.listeners)
-        ):
+        if broker is not None and not is_loopback(self._port.host):
+            self._warn_if_secured(broker)
+
+    def _warn_if_secured(self, broker: Broker) -> None:
+        if any(listener.protocol != "PLAINTEXT" for listener in broker.listeners):
             logger.warning(
                 "The control port %s:%d has no authentication: any host that reaches it can read and write records,"
                 " regardless of the listeners' security; --control 127.0.0.1:%d restricts it to this machine",
@@ -96,9 +96,9 @@ class ControlServer(WebServer):
         self.broker = broker
         self.pool = pool
         self.number = port.number
-        self.hosts = (
-            {f"{name}:{port.number}" for name in (HOST, LOCALHOST, "[::1]")} if port.host == HOST else None
-        )
+        self.hosts: set[str] | None = None
+        if port.host == HOST:
+            self.hosts = {f"{name}:{port.number}" for name in (HOST, LOCALHOST, "[::1]")}
         super().__init__(port, Handler)
 
 
@@ -106,26 +106,29 @@ class Handler(WebHandler):
     server: ControlServer
 
     def do_GET(self) -> None:
-        try:
-            status, result = 200, self._dispatch()
-        except HttpError as error:
-            status, result = error.status, {"error": str(error)}
-        except ApiError as error:
-            status, result = 409, {"error": str(error)}
-        except (ValueError, StartError) as error:
-            status, result = 400, {"error": str(error)}
-        except TimeoutError as error:
-            status, result = 504, {"error": str(error)}
-        except OSError as error:  # An injected disk fault.
-            status, result = 409, {"error": f"the broker's disk failed: {error.strerror}"}
-        except trio.RunFinishedError:
-            status, result = 503, {"error": "the broker has stopped"}
-        except Exception as error:
-            logger.exception("The control port failed to handle %s %s", self.command, self.path)
-            status, result = 500, {"error": f"internal error: {error!r}"}
+        status, result = self._status_and_result()
         self.send_json(status, result)
 
     do_POST = do_DELETE = do_GET
+
+    def _status_and_result(self) -> tuple[int, Any]:
+        try:
+            return 200, self._dispatch()
+        except HttpError as error:
+            return error.status, {"error": str(error)}
+        except ApiError as error:
+            return 409, {"error": str(error)}
+        except (ValueError, StartError) as error:
+            return 400, {"error": str(error)}
+        except TimeoutError as error:
+            return 504, {"error": str(error)}
+        except OSError as error:  # An injected disk fault.
+            return 409, {"error": f"the broker's disk failed: {error.strerror}"}
+        except trio.RunFinishedError:
+            return 503, {"error": "the broker has stopped"}
+        except Exception as error:
+            logger.exception("The control port failed to handle %s %s", self.command, self.path)
+            return 500, {"error": f"internal error: {error!r}"}
 
     def _dispatch(self) -> Any:
         """Check the request, call its route and return the result."""
@@ -145,17 +148,23 @@ class Handler(WebHandler):
         if segments[0] == "brokers" and len(segments) > 2:
             broker = self.server.pool.named(segments[1])
             del segments[:2]
-        path, rest = f"{self.command} /{segments[0]}", segments[1:]
+        path = f"{self.command} /{segments[0]}"
+        rest = segments[1:]
         if path == "POST /clock" and rest == ["advance"]:
-            path, rest = "POST /clock/advance", []
-        if len(rest) > (path in ROUTES_WITH_ID) or not (path in ROUTES or path in POOL_ROUTES):
+            path = "POST /clock/advance"
+            rest = []
+        is_route = path in ROUTES or path in POOL_ROUTES
+        max_ids = 1 if path in ROUTES_WITH_ID else 0
+        if not is_route or len(rest) > max_ids:
             known = ", ".join([*ROUTES, *POOL_ROUTES])
             raise HttpError(404, f"there is no route {self.command} {url.path[:100]}; the routes are {known}")
         host = self.headers.get("Host", f"{HOST}:{self.server.number}")
         request = ControlRequest(host, tuple(rest), dict(parse_qsl(url.query)), body)
         if path in POOL_ROUTES:
             return POOL_ROUTES[path](self.server.pool, request)
-        return ROUTES[path](self.server.pool.only_permanent() if broker is None else broker, request)
+        if broker is None:
+            broker = self.server.pool.only_permanent()
+        return ROUTES[path](broker, request)
 
     def json_default(self, value: Any) -> Any:
         return json_default(value)

@@ -17,10 +17,10 @@ REQUEST_TIMEOUT_S = 30.0
 
 def parse_pairs(pairs: Sequence[str]) -> dict[str, str]:
     """Parse NAME=VALUE arguments, or raise ValueError."""
-    for each in pairs:
-        if "=" not in each:
-            raise ValueError(f"{each} is not NAME=VALUE")
-    return dict(each.split("=", 1) for each in pairs)
+    for pair in pairs:
+        if "=" not in pair:
+            raise ValueError(f"{pair} is not NAME=VALUE")
+    return dict(pair.split("=", 1) for pair in pairs)
 
 
 class ControlTarget(NamedTuple):
@@ -58,7 +58,8 @@ def call_control_port(
         return 1
     if result == [] and if_none:
         print(if_none, file=sys.stderr)
-    for line in result if isinstance(result, list) else [result]:
+    lines = result if isinstance(result, list) else [result]
+    for line in lines:
         print(" ".join(f"{name}={value}" for name, value in line.items()))
     return 0
 

@@ -119,24 +119,53 @@ def settings_of(plan: DevPlan) -> dict[str, str]:
     settings = load_settings(plan.config, environ, plan.sets, warns_of_log_dirs=plan.data_dir is None)
     if plan.schema_registry is not None:
         reject_security_variables(environ, "pykbroker dev")
-        if broker_listeners(BrokerConfig(settings))[0].protocol != "PLAINTEXT":
-            fix = "--schema-registry needs the first listener to be PLAINTEXT; reorder them, or use `pykbroker serve`"
-            raise ConfigError("listeners", settings["listeners"], fix)
-    if (
-        plan.port is not None and "listeners" in settings
-    ):  # the listeners keep their names, and so their security
-        first, *others = broker_listeners(BrokerConfig(settings))
-        settings["listeners"] = ",".join(map(str, [first._replace(host=HOST, port=plan.port), *others]))
+        _require_plaintext_for_registry(settings)
+    if plan.port is not None and "listeners" in settings:
+        settings["listeners"] = _listeners_with_port(settings, plan.port)
     return settings
+
+
+def _require_plaintext_for_registry(settings: dict[str, str]) -> None:
+    first = broker_listeners(BrokerConfig(settings))[0]
+    if first.protocol != "PLAINTEXT":
+        fix = "--schema-registry needs the first listener to be PLAINTEXT; reorder them, or use `pykbroker serve`"
+        raise ConfigError("listeners", settings["listeners"], fix)
+
+
+def _listeners_with_port(settings: dict[str, str], port: int) -> str:
+    """Return `listeners` with the first one at a port on loopback. All keep their names, and so their security."""
+    first, *others = broker_listeners(BrokerConfig(settings))
+    first = first._replace(host=HOST, port=port)
+    return ",".join(str(listener) for listener in [first, *others])
 
 
 def _reject_multi_node_quorum(config: BrokerConfig) -> None:
     """Each node would otherwise report that it is ready, as a cluster of its own. Raises: ConfigError."""
-    place = plan_quorum_role(config)
-    name = next((each for each in (VOTERS, SERVERS) if config.listing(each)), VOTERS)
-    if place is not None and ("zookeeper.connect" in place.settings or len(config.listing(name)) > 1):
+    role = plan_quorum_role(config)
+    if role is None:
+        return
+    has_only_bootstrap_servers = not config.listing(VOTERS) and bool(config.listing(SERVERS))
+    name = SERVERS if has_only_bootstrap_servers else VOTERS
+    has_other_nodes = "zookeeper.connect" in role.settings or len(config.listing(name)) > 1
+    if has_other_nodes:
         fix = "this command cannot join other nodes; `pykbroker serve` makes one cluster of these nodes"
         raise ConfigError(name, config.value(name), fix)
+
+
+def _start_broker(plan: DevPlan, settings: dict[str, str], security: Security) -> DevBroker:
+    users = None
+    if security.uses_kerberos:
+        users = security.users
+        # The realm replaces any other krb5.conf.
+        settings = settings | security.settings()
+    return DevBroker(
+        settings,
+        has_default_host=plan.port is not None,
+        port=DEFAULT_PORT if plan.port is None else plan.port,
+        data_dir=plan.data_dir,
+        sasl=security.sasl,
+        users=users,
+    )
 
 
 def run(plan: DevPlan, open_console: Callable[[Broker, BrokerPool | None], str]) -> int:
@@ -160,21 +189,11 @@ def run(plan: DevPlan, open_console: Callable[[Broker, BrokerPool | None], str])
             if "zookeeper.connect" not in settings:
                 reject_cluster_directory(DiskFiles(), data_dir)
             stack.enter_context(ignored_by_git(DiskFiles(), data_dir))
-        port = DEFAULT_PORT if plan.port is None else plan.port
         security = Security() if plan.kerberos is None else kerberos_security(plan.kerberos, settings)
-        users = security.users if security.uses_kerberos else None
-        if security.uses_kerberos:  # The realm replaces any other krb5.conf.
-            settings |= security.settings()
-        broker = DevBroker(
-            settings,
-            has_default_host=plan.port is not None,
-            port=port,
-            data_dir=plan.data_dir,
-            sasl=security.sasl,
-            users=users,
-        )
+        broker = _start_broker(plan, settings, security)
         stack.callback(broker.stop)  # The end of a `with` block would warn about unused faults.
-        pool, endpoints = None, ""
+        pool = None
+        endpoints = ""
         if plan.schema_registry is not None:
             host, port = parse_host_port(plan.schema_registry, host=LOCALHOST)
             broker.open_schema_registry(port, host or LOCALHOST)
@@ -185,9 +204,8 @@ def run(plan: DevPlan, open_console: Callable[[Broker, BrokerPool | None], str])
             pool = control.pool
             endpoints += f"; faults, requests and time at {control.url}"
         if security.uses_kerberos:
-            endpoints += (
-                f"; Kerberos variables in {write_client_files(security, broker.bootstrap_servers)[1]}"
-            )
+            _, script = write_client_files(security, broker.bootstrap_servers)
+            endpoints += f"; Kerberos variables in {script}"
         # Programs parse this line, so its existing parts must not change.
         line = f"pykbroker is ready on {broker.bootstrap_servers}; data in {plan.data_dir or 'memory'}"
         if [each.name for each in broker.listeners] != ["PLAINTEXT"]:

@@ -72,26 +72,43 @@ def check_arguments(kind: str, given: Mapping[str, Any], known: Mapping[str, Par
 def convert(name: str, value: Any, parameter: Parameter) -> Any:
     """Convert a value to the type of the parameter's annotation, such as `int | None`, or raise ValueError."""
     type_name = str(parameter.annotation).partition(" |")[0]
+    converted: object
     if type_name == "str":
-        if isinstance(value, str):
-            return value
-    elif type_name in ("bool", "Mapping[str, object]"):
-        if type_name == "bool" and isinstance(value, str):
-            with suppress(ValueError):
-                return parse_bool(value)
-        if isinstance(value, bool if type_name == "bool" else Mapping):
-            return value
-    elif type(value) is int and abs(value) <= MAX_JSON_INTEGER:
-        return value
-    elif isinstance(value, str | float):
-        try:
-            number = float(value)
-            if abs(number) <= MAX_JSON_INTEGER and (type_name == "float" or number.is_integer()):
-                return number if type_name == "float" else int(number)
-        except ValueError:
-            pass
+        converted = value if isinstance(value, str) else None
+    elif type_name == "Mapping[str, object]":
+        converted = value if isinstance(value, Mapping) else None
+    elif type_name == "bool":
+        converted = _as_bool(value)
+    else:
+        converted = _as_number(value, allows_fraction=type_name == "float")
+    if converted is not None:
+        return converted
     kinds = {"str": "a string", "int": "an integer", "float": "a number", "bool": "true or false"}
     raise ValueError(f"{name} must be {kinds.get(type_name, 'a JSON object')}, not {str(value)[:100]!r}")
+
+
+def _as_bool(value: object) -> bool | None:
+    if isinstance(value, str):
+        with suppress(ValueError):
+            return parse_bool(value)
+    return value if isinstance(value, bool) else None
+
+
+def _as_number(value: object, allows_fraction: bool) -> float | None:
+    if type(value) is int:  # isinstance would accept a bool.
+        return value if abs(value) <= MAX_JSON_INTEGER else None
+    if not isinstance(value, str | float):
+        return None
+    try:
+        number = float(value)
+    except ValueError:
+        return None
+    is_in_range = abs(number) <= MAX_JSON_INTEGER  # NaN is not.
+    if not is_in_range:
+        return None
+    if allows_fraction:
+        return number
+    return int(number) if number.is_integer() else None
 
 
 def describe_fault(fault: ActiveFault) -> dict[str, Any]:
@@ -117,7 +134,8 @@ def fault_table(kinds: Mapping[str, Callable[..., Any]]) -> str:
     rows = ["| fault | effect |", "|---|---|"]
     for name, method in kinds.items():
         arguments = ", ".join(map(_argument, parameters(method).values()))
-        rows.append(f"| `{name}({arguments})` | {' '.join((getdoc(method) or '').split())} |")
+        effect = " ".join((getdoc(method) or "").split())
+        rows.append(f"| `{name}({arguments})` | {effect} |")
     return "\n".join(rows)
 
 

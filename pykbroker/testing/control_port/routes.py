@@ -57,7 +57,8 @@ def add_fault(broker: Broker, request: ControlRequest) -> Any:
     `{"kind": "fail", "error": "NOT_LEADER_OR_FOLLOWER", "api": "Produce", "nth": 3}`.
     """
     given = dict(request.body)
-    fault = json_faults.add(broker.faults, str(given.pop("kind", "")), given)
+    kind = str(given.pop("kind", ""))
+    fault = json_faults.add(broker.faults, kind, given)
     return {"done": True} if fault is None else json_faults.describe_fault(fault)
 
 
@@ -83,7 +84,9 @@ def list_requests(broker: Broker, request: ControlRequest) -> Any:
     """Return the latest 1,000 requests that match filters such as `?api=Produce&topic=orders`. `count=2` waits for two."""
     known = json_faults.parameters(Requests.wait) | json_faults.parameters(Filter.__init__)
     del known["filters"]
-    matching = broker.requests.wait(**{"count": 0} | wait_arguments("requests", request, known))
+    arguments = wait_arguments("requests", request, known)
+    arguments.setdefault("count", 0)
+    matching = broker.requests.wait(**arguments)
     return [request_as_json(each) for each in matching[-MAX_REQUESTS:]]
 
 
@@ -114,9 +117,8 @@ def now(broker: Broker, _: ControlRequest) -> Any:
 
 def advance(broker: Broker, request: ControlRequest) -> Any:
     """Advance the broker's clock, and respond when everything that was due has finished: `{"days": 7}`."""
-    amounts = json_faults.check_arguments(
-        "advance", request.body, json_faults.parameters(type(broker.clock).advance)
-    )
+    known = json_faults.parameters(type(broker.clock).advance)
+    amounts = json_faults.check_arguments("advance", request.body, known)
     if any(not 0 <= each <= MAX_ADVANCE for each in amounts.values()):
         raise ValueError(f"each of days, hours, minutes and seconds must be between 0 and {MAX_ADVANCE}")
     broker.clock.advance(**amounts)
@@ -130,9 +132,8 @@ def list_topics(broker: Broker, _: ControlRequest) -> Any:
 
 def create_topic(broker: Broker, request: ControlRequest) -> Any:
     """Create a topic: `{"name": "orders", "partitions": 3, "config": {"retention.ms": "1000"}}`."""
-    broker.create_topic(
-        **json_faults.check_arguments("a topic", request.body, json_faults.parameters(Broker.create_topic))
-    )
+    known = json_faults.parameters(Broker.create_topic)
+    broker.create_topic(**json_faults.check_arguments("a topic", request.body, known))
     return {"done": True}
 
 
@@ -195,16 +196,14 @@ def record_as_json(record: StoredRecord) -> dict[str, Any]:
 
 def list_groups(broker: Broker, _: ControlRequest) -> Any:
     """Return the groups with their members and committed offsets."""
-    return [
-        group._asdict()
-        | {
-            "offsets": [
-                {"topic": topic, "partition": partition, "offset": offset}
-                for (topic, partition), offset in group.offsets.items()
-            ]
-        }
-        for group in broker.groups.values()
-    ]
+    groups = []
+    for group in broker.groups.values():
+        offsets = [
+            {"topic": topic, "partition": partition, "offset": offset}
+            for (topic, partition), offset in group.offsets.items()
+        ]
+        groups.append(group._asdict() | {"offsets": offsets})
+    return groups
 
 
 def wait_consumed(broker: Broker, request: ControlRequest) -> Any:
@@ -229,9 +228,8 @@ def start_broker(brokers: BrokerPool, request: ControlRequest) -> Any:
     """Start an additional broker, and return its `name`, `bootstrap_servers` and `control` URL. The optional fields are
     `name`, `settings`, `sasl`, `tls` and `users`, as for `Broker`.
     """
-    name = brokers.start(
-        **json_faults.check_arguments("a broker", request.body, json_faults.parameters(BrokerPool.start))
-    )
+    known = json_faults.parameters(BrokerPool.start)
+    name = brokers.start(**json_faults.check_arguments("a broker", request.body, known))
     return described(name, brokers.named(name), request)
 
 
@@ -247,7 +245,11 @@ def described(name: str, broker: Broker, request: ControlRequest) -> Any:
 
 def stop_brokers(brokers: BrokerPool, request: ControlRequest) -> Any:
     """Stop all additional brokers, or one with `/brokers/NAME`."""
-    ended = sum(map(brokers.end, request.rest or brokers.all()))
+    names = request.rest or tuple(brokers.all())
+    ended = 0
+    for name in names:
+        if brokers.end(name):
+            ended += 1
     if request.rest and not ended:
         raise HttpError(404, "there is no such broker; it may have been stopped already")
     return {"ended": ended}

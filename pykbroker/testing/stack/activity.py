@@ -23,7 +23,9 @@ class Activity:
 
     def clear(self) -> None:
         with self._lock:
-            self.has_clients, self._failures, self._omitted = False, {}, 0
+            self.has_clients = False
+            self._failures = {}
+            self._omitted = 0
 
     def add(self, request: Request) -> None:
         if request.is_from_broker:
@@ -34,7 +36,8 @@ class Activity:
             with self._lock:
                 self._failures[line] = self._failures.pop(line, 0) + 1
                 if len(self._failures) > MAX_KINDS:
-                    self._omitted += self._failures.pop(next(iter(self._failures)))
+                    oldest = next(iter(self._failures))
+                    self._omitted += self._failures.pop(oldest)
 
     def failed_requests(self) -> list[str]:
         """Return one line for each of the most recent kinds of failed request, with its count."""

@@ -34,7 +34,8 @@ class StackBroker(LaunchedBroker):
     def client_address(self) -> str:
         """HOST:PORT of the first listener. With TLS the host is "localhost", which test certificates usually name."""
         first = self.listeners[0]
-        return f"{'localhost' if first.protocol.endswith('SSL') else HOST}:{first.port}"
+        host = "localhost" if first.protocol.endswith("SSL") else HOST
+        return f"{host}:{first.port}"
 
     @property
     def has_rejected_clients(self) -> bool:
@@ -146,5 +147,6 @@ async def _check_peers(server: Server) -> None:
 
 async def _store_credential(server: Server, credential: ScramCredential) -> None:
     user, mechanism, password = credential
-    stored = stored_credential(password, mechanism, make_salt(server.clock.random_bytes(SALT_BYTES)))
+    salt = make_salt(server.clock.random_bytes(SALT_BYTES))
+    stored = stored_credential(password, mechanism, salt)
     await server.controller.configs.change(f"users/{sanitize(user)}", lambda old: {**old, mechanism: stored})

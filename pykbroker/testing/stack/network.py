@@ -39,15 +39,18 @@ class ContainerClients:
         """If a connection was registered, let the broker see the container as its client."""
         connection, host = self._by_address.pop((accepted.peer_host, accepted.peer_port), (None, ""))
         if connection is not None and connection.fileno() >= 0:  # Otherwise another socket has its port now.
-            accepted.local_host, accepted.peer_host = CONTAINER_NETWORK, host
+            accepted.local_host = CONTAINER_NETWORK
+            accepted.peer_host = host
 
 
 class MarkingSocket(ListeningSocket):
     """A listening socket that marks the connections of real containers."""
 
     def __init__(self, bound: ListeningSocket, clients: ContainerClients) -> None:
-        self._bound, self._clients = bound, clients
-        self.host, self.port = bound.host, bound.port
+        self._bound = bound
+        self._clients = clients
+        self.host = bound.host
+        self.port = bound.port
 
     def accept_nowait(self) -> Transport | None:
         if (accepted := self._bound.accept_nowait()) is not None:
@@ -87,7 +90,9 @@ class LoopbackNetwork(StoreNetwork):
         addresses: ContainerAddresses,
     ) -> None:
         super().__init__(store)
-        self._hosts, self._clients, self._addresses = hosts, clients, addresses
+        self._hosts = hosts
+        self._clients = clients
+        self._addresses = addresses
 
     def listen(self, host: str, port: int, **options: Any) -> ListeningSocket:
         return MarkingSocket(super().listen(LOCALHOST, port, **options), self._clients)
@@ -96,7 +101,9 @@ class LoopbackNetwork(StoreNetwork):
         return self._addresses.get(broker_id, {}).get(listener) if local_host == CONTAINER_NETWORK else None
 
     async def connect(self, host: str, port: int) -> trio.abc.Stream:
-        return await super().connect(host if host == STORE_HOST and self.store else self._resolve(host), port)
+        is_store = host == STORE_HOST and self.store is not None
+        address = host if is_store else self._resolve(host)
+        return await super().connect(address, port)
 
     async def connect_transport(self, host: str, port: int) -> Transport:
         return await super().connect_transport(self._resolve(host), port)

@@ -25,6 +25,7 @@ def start_registry(
     """Start a registry, and return it when it has read its topic. Raises: StartError."""
     settings = spec.settings
     ports = [each.port for broker in brokers for each in broker.listeners if each.name == spec.listener]
+    servers = ",".join(f"{HOST}:{port}" for port in ports)
     # The certificate is still verified, but not its host name: the brokers are in this process, whatever it names.
     client = ClientSettings(settings.kafkastore.client.values | {HOSTNAME_VERIFICATION: ""})
 
@@ -37,9 +38,7 @@ def start_registry(
         brokers[0].faults.apply_to_registry(method)
 
     # With this client ID, the registry's own requests neither count as a client's nor meet injected faults.
-    kafkastore = ClusterAccess(
-        ",".join(f"{HOST}:{port}" for port in ports), client, OBSERVER_CLIENT_ID, connector
-    )
+    kafkastore = ClusterAccess(servers, client, OBSERVER_CLIENT_ID, connector)
     kafkastore.connect().close()  # reports wrong credentials at once
     options = settings.options._replace(advertised_host=None, advertised_port=None)
     authenticator = ScramUsers(brokers[0]) if spec.accepts_scram_users else settings.authenticator

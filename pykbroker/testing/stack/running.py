@@ -65,9 +65,8 @@ class Stack:
         self.registry_urls: dict[str, str] = {}
         self.addresses: list[tuple[str, str]] = []
         self.activity = Activity()
-        self.race_hits: deque[RaceHit] = deque(
-            maxlen=MAX_RACE_HITS
-        )  # Those of the brokers that have stopped.
+        # Those of the brokers that have stopped.
+        self.race_hits: deque[RaceHit] = deque(maxlen=MAX_RACE_HITS)
         self.hosts = None if spec.hosts is None else {*spec.hosts}
         self.container_clients = ContainerClients()
         self._container_addresses: dict[Hashable, ContainerAddresses] = {}  # by cluster
@@ -89,20 +88,25 @@ class Stack:
 
     def _add_cluster(self, spec: ClusterSpec) -> None:
         store = None if spec.store is None else id(spec.store)
-        # A topic can be created only when there are enough brokers for its replicas.
         topics = ",".join(filter(None, (each.settings.get(CREATE_TOPICS) for each in spec.brokers)))
+        distinct_topics = ",".join(dict.fromkeys(topics.split(",")))
         brokers = []
-        for each in spec.brokers:
-            own_topics = ",".join(dict.fromkeys(topics.split(","))) if each is spec.brokers[-1] else ""
-            brokers.append(
-                self.add_broker(each, store, spec.chroot, {CREATE_TOPICS: own_topics} if topics else {})
-            )
+        for broker_spec in spec.brokers:
+            overrides = {}
+            if topics:
+                # A topic can be created only when there are enough brokers for its replicas.
+                is_last = broker_spec is spec.brokers[-1]
+                overrides[CREATE_TOPICS] = distinct_topics if is_last else ""
+            brokers.append(self.add_broker(broker_spec, store, spec.chroot, overrides))
             if len(brokers) == 1:  # It is the controller, and the others may need these credentials to join.
                 for credential in (credential for other in spec.brokers for credential in other.scram):
                     brokers[0].add_scram_credential(credential)
         for broker in brokers:
             broker.wait_for_brokers(len(brokers))
-        if store is not None or not any(each.settings.get("zookeeper.connect") for each in spec.brokers):
+        has_external_store = store is None and any(
+            each.settings.get("zookeeper.connect") for each in spec.brokers
+        )
+        if not has_external_store:
             _warn_about_replicas(topics, len(brokers))
         if len(brokers) > 1:
             with errors_of_service(spec.brokers[0].name):
@@ -121,9 +125,9 @@ class Stack:
         with self._launcher.adding(service):
             running = self.use_store(service, store, words)
             sockets = [self._listen(service, port) for port in ports]
-            for each in sockets:
-                self._launcher.own(service, running.listen(each))
-        return [each.port for each in sockets]
+            for socket in sockets:
+                self._launcher.own(service, running.listen(socket))
+        return [socket.port for socket in sockets]
 
     def add_broker(
         self,
@@ -138,7 +142,8 @@ class Stack:
         with self._launcher.adding(name), errors_of_service(name):
             addresses = self._container_addresses.setdefault((store, chroot), {})
             if spec.container_addresses:
-                addresses[BrokerConfig(spec.settings).integer("broker.id")] = spec.container_addresses
+                broker_id = BrokerConfig(spec.settings).integer("broker.id")
+                addresses[broker_id] = spec.container_addresses
             running = None if store is None else self.use_store(name, store)
             network = LoopbackNetwork(self.hosts, running, self.container_clients, addresses)
             settings = {**spec.settings, **overrides}
@@ -193,7 +198,7 @@ class Stack:
         """Stop a service and discard its data. Raises whatever ended its broker earlier."""
         self.brokers.pop(service, None)
         self.registry_urls.pop(service, None)
-        self.addresses[:] = [each for each in self.addresses if each[0] != service]
+        self.addresses[:] = [(name, address) for name, address in self.addresses if name != service]
         self._launcher.remove(service)
 
     def stop(self) -> None:
@@ -208,5 +213,8 @@ def _warn_about_replicas(topics: str, broker_count: int) -> None:
             logger.warning(
                 "Cannot create topic %s from %s: its replication factor is %d, but the number of brokers is %d "
                 "(INVALID_REPLICATION_FACTOR)",
-                *(topic.name, CREATE_TOPICS, topic.replication_factor, broker_count),
+                topic.name,
+                CREATE_TOPICS,
+                topic.replication_factor,
+                broker_count,
             )

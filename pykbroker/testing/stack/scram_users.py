@@ -22,7 +22,8 @@ class ScramUsers:
     def check(self, authorization: str | None) -> None:
         """Raise HttpError unless an Authorization header has the name and the password of an allowed user."""
         scheme, _, encoded = (authorization or "").partition(" ")
-        user = password = ""
+        user = ""
+        password = ""
         with suppress(ValueError):
             if scheme.lower() == "basic":
                 user, _, password = b64decode(encoded, validate=True).decode().partition(":")

@@ -53,7 +53,8 @@ def _start_late_registries(plan: Plan, stack: Stack, names: Collection[str]) -> 
     for cluster, registry in plan.late_registries:
         if registry.name in names and registry.name not in stack.registry_urls:
             count = len(cluster.registries) + sum(each is cluster for each, _ in plan.late_registries)
-            stack.add_registry(registry, [stack.brokers[each.name] for each in cluster.brokers], count == 1)
+            brokers = [stack.brokers[broker.name] for broker in cluster.brokers]
+            stack.add_registry(registry, brokers, is_alone=count == 1)
 
 
 def _run_hook(service: Service, hook: Hook, network: Network) -> list[SetupFailure]:
@@ -68,9 +69,8 @@ def _endpoints(plan: Plan, stack: Stack, caller: Service) -> list[Endpoint]:
     found = []
     for server in plan.servers.values():
         service = server.service
-        shares_network = service.ports is caller.ports or (
-            service.uses_host_network and caller.uses_host_network
-        )
+        are_both_on_host = service.uses_host_network and caller.uses_host_network
+        shares_network = service.ports is caller.ports or are_both_on_host
         for endpoint in _endpoints_of(server, plan, stack):
             found.append(endpoint._replace(is_own=shares_network))
             found += [
@@ -83,24 +83,23 @@ def _endpoints(plan: Plan, stack: Stack, caller: Service) -> list[Endpoint]:
 
 
 def _endpoints_of(server: Server, plan: Plan, stack: Stack) -> Iterator[Endpoint]:
-    name, ports = server.service.name, server.ports.container_ports
+    name = server.service.name
+    ports = server.ports.container_ports
     endpoint = partial(Endpoint, server.service.hostnames, is_own=False)
     broker = stack.brokers.get(name)
-    for listener in broker.listeners if broker else ():
-        if listener.name in ports:
-            yield endpoint(ports[listener.name], "kafka", listener.port, broker)
+    if broker is not None:
+        for listener in broker.listeners:
+            if listener.name in ports:
+                yield endpoint(ports[listener.name], "kafka", listener.port, broker)
     if name in stack.registry_urls:
-        yield endpoint(
-            ports.get("registry", 8081), "registry", int(stack.registry_urls[name].rpartition(":")[2]), None
-        )
+        registry_port = int(stack.registry_urls[name].rpartition(":")[2])
+        yield endpoint(ports.get("registry", 8081), "registry", registry_port, None)
     if server.role is Role.ZOOKEEPER:
         users = (
             stack.brokers.get(other) for other, each in plan.servers.items() if each.store is server.store
         )
-        yield endpoint(
-            ports.get("zookeeper", ZOOKEEPER_PORT), "zookeeper", 0, next(filter(None, users), None)
-        )
-    elif server.node and server.node.settings.get(
-        ZOOKEEPER_CONNECT
-    ):  # it may run ZooKeeper in its own container
+        first_broker = next(filter(None, users), None)
+        yield endpoint(ports.get("zookeeper", ZOOKEEPER_PORT), "zookeeper", 0, first_broker)
+    elif server.node and server.node.settings.get(ZOOKEEPER_CONNECT):
+        # It may run ZooKeeper in its own container.
         yield endpoint(server.zookeeper_port, "zookeeper", 0, broker)
