@@ -33,13 +33,15 @@ class Alarm:
             if deadline >= self._registered_deadline:
                 return
             deadlines.remove(self._registered_deadline, self)
-        self._deadlines, self._registered_deadline = deadlines, deadline
+        self._deadlines = deadlines
+        self._registered_deadline = deadline
         deadlines.add(deadline, self)
 
     def cancel(self, _reason: object = None) -> None:
         """Fire the alarm. Trio's loop calls this at the deadline."""
         self._deadlines.remove(self._registered_deadline, self)
-        self._deadlines, self._registered_deadline = None, math.inf
+        self._deadlines = None
+        self._registered_deadline = math.inf
         self._call()
 
     _cancel = cancel  # Later versions of Trio call this name.

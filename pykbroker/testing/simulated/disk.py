@@ -52,7 +52,8 @@ class Inode:
         return duplicate
 
     def write(self, position: int, data: Buffer) -> None:
-        size, end = len(self.data), position + len(data)
+        size = len(self.data)
+        end = position + len(data)
         self.unsynced.append((position, bytes(self.data[position:end]), size))
         if size < position:
             self.data.extend(bytes(position - size))
@@ -71,7 +72,8 @@ class Inode:
 
     def after_crash(self, rng: random.Random | None) -> Inode:
         """Return the file as a crash would leave it. Without `rng`, only synced data survives."""
-        data, undo = bytearray(self.data), list(self.unsynced)
+        data = bytearray(self.data)
+        undo = list(self.unsynced)
         kept = rng.randint(0, len(undo)) if rng is not None else 0
         for position, overwritten, size in reversed(undo[kept:]):
             data[position : position + len(overwritten)] = overwritten
@@ -122,13 +124,16 @@ class DirectoryTree:
             del self.entries[path]
 
     def move(self, old: str, new: str) -> None:
-        (old_parent, old_name), (new_parent, new_name) = split(old), split(new)
-        inode = self.entries[new_parent][new_name] = self.entries[old_parent].pop(old_name)
+        old_parent, old_name = split(old)
+        new_parent, new_name = split(new)
+        inode = self.entries[old_parent].pop(old_name)
+        self.entries[new_parent][new_name] = inode
         if inode is None:
             self._move_entries(old, new)
 
     def _move_entries(self, old: str, new: str) -> None:
-        entries = self.entries[new] = self.entries.pop(old)
+        entries = self.entries.pop(old)
+        self.entries[new] = entries
         for name, inode in entries.items():
             if inode is None:
                 self._move_entries(f"{old}/{name}", f"{new}/{name}")
@@ -161,7 +166,8 @@ class MemoryDisk:
     def __init__(self, capacity: int | None = None, now_ms: Callable[[], int] = lambda: START_MS) -> None:
         self.capacity = capacity
         self.now_ms = now_ms
-        self.truncate_fails = self.fsync_fails = False
+        self.truncate_fails = False
+        self.fsync_fails = False
         self.renames_left: int | None = None
         self.before: Callable[[str], None] = lambda kind: None
         self.fsyncs = 0
@@ -212,9 +218,9 @@ class MemoryDisk:
         inode = self.inode(path)
         parent, name = split(path)
         named = self._synced.entries.get(parent, {})
-        return (name in named or inode in named.values()) and all(
-            position >= len(inode.data) for position, _, _ in inode.unsynced
-        )
+        has_synced_name = name in named or inode in named.values()
+        has_unsynced_data = any(position < len(inode.data) for position, _, _ in inode.unsynced)
+        return has_synced_name and not has_unsynced_data
 
     def room(self, wanted: int) -> int:
         """Return how many of `wanted` additional bytes fit."""
@@ -239,12 +245,15 @@ class MemoryDisk:
         A later crash can still lose the unsynced data.
         """
         disk = self._empty_copy()
+        # One copy of all three, because they share their inodes.
         disk._names, disk._synced, disk._changes = deepcopy((self._names, self._synced, self._changes))
         return disk
 
     def _empty_copy(self) -> MemoryDisk:
         disk = type(self)(self.capacity, self.now_ms)
-        disk.copies, disk.file_numbers, disk.before = self.copies, self.file_numbers, self.before
+        disk.copies = self.copies
+        disk.file_numbers = self.file_numbers
+        disk.before = self.before
         return disk
 
     def _with_tree(self, names: DirectoryTree, keep: Callable[[Inode], Inode]) -> MemoryDisk:
@@ -252,7 +261,8 @@ class MemoryDisk:
         for entries in names.entries.values():
             for name, inode in entries.items():
                 entries[name] = None if inode is None else keep(inode)
-        disk._names, disk._synced = names, copy(names)
+        disk._names = names
+        disk._synced = copy(names)
         return disk
 
     def _change(self, change: Callable[..., None], *arguments: object) -> None:
@@ -270,10 +280,13 @@ class MemoryDisk:
     def open(self, path: str, *, create: bool = False, write: bool = True) -> MemoryFile:
         self.before("open")
         parent, name = split(path)
-        if create and name not in self._names.entries.get(parent, {name: None}):
+        siblings = self._names.entries.get(parent)
+        is_name_free = siblings is not None and name not in siblings
+        if create and is_name_free:
             if self.room(1) < 1:
                 raise failure(errno.ENOSPC, path)
-            self._change(DirectoryTree.link, path, Inode(b"", self.now_ms(), next(self.file_numbers)))
+            inode = Inode(b"", self.now_ms(), next(self.file_numbers))
+            self._change(DirectoryTree.link, path, inode)
         return MemoryFile(self, self.inode(path))
 
     def read(self, path: str) -> bytes:
@@ -328,7 +341,8 @@ class MemoryDisk:
         return True
 
     def rename(self, old: str, new: str) -> None:
-        if not self.exists(old) or split(new)[0] not in self._names.entries:
+        new_parent, _ = split(new)
+        if not self.exists(old) or new_parent not in self._names.entries:
             raise failure(errno.ENOENT, old)
         if self._names.entries.get(new):
             raise failure(errno.ENOTEMPTY, new)
@@ -398,7 +412,8 @@ class MemoryFile:
 
     def pwritev(self, buffers: Sequence[Buffer], size: int, position: int) -> None:
         self._disk.before("write")
-        inode, data = self._inode, b"".join(buffers)
+        inode = self._inode
+        data = b"".join(buffers)
         assert len(data) == size, "size must be the total length of the buffers"
         growth = max(position + size - len(inode.data), 0)
         missing = growth - self._disk.room(growth)

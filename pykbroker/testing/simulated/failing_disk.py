@@ -40,7 +40,9 @@ class DiskFaults:
 
     def __init__(self) -> None:
         self.hits: Counter[str] = Counter()
-        self.is_full = self.fsync_fails = self.is_unreadable = False
+        self.is_full = False
+        self.fsync_fails = False
+        self.is_unreadable = False
         self.delay_s = 0.0
 
 
@@ -57,7 +59,8 @@ class SlowThreads(InlineThreads):
         *arguments: *Arguments,
         limiter: trio.CapacityLimiter | None = None,
     ) -> T:
-        self._faults.hits["delay_s"] += self._faults.delay_s > 0
+        if self._faults.delay_s > 0:
+            self._faults.hits["delay_s"] += 1
         until = trio.current_time() + self._faults.delay_s
         while self._faults.delay_s and trio.current_time() < until:  # noqa: ASYNC110 - another thread ends it
             await trio.sleep(POLL_INTERVAL_S)
@@ -72,8 +75,12 @@ class FailingFiles:
         self._faults = faults
         self._log_dirs = tuple(log_dirs)
         self._death = threading.Event()  # shared with the `private` view
-        self.read, self.listdir, self.size = files.read, files.listdir, files.size
-        self.modified_ms, self.exists, self.identity = files.modified_ms, files.exists, files.identity
+        self.read = files.read
+        self.listdir = files.listdir
+        self.size = files.size
+        self.modified_ms = files.modified_ms
+        self.exists = files.exists
+        self.identity = files.identity
         self.fingerprint = files.fingerprint
 
     @property
@@ -91,7 +98,9 @@ class FailingFiles:
 
     def space(self, path: str) -> tuple[int, int]:
         total, usable = self._files.space(path)
-        return total, 0 if self._faults.is_full and path.startswith(self._log_dirs) else usable
+        if self._faults.is_full and path.startswith(self._log_dirs):
+            usable = 0
+        return total, usable
 
     def check_write(self, path: str) -> bool:
         """Return whether a write should reach the disk, or raise the injected error."""
@@ -159,8 +168,11 @@ class FailingFile:
     __slots__ = ("_file", "_files", "_path", "close", "size")
 
     def __init__(self, files: FailingFiles, path: str, file: File) -> None:
-        self._files, self._path, self._file = files, path, file
-        self.size, self.close = file.size, file.close
+        self._files = files
+        self._path = path
+        self._file = file
+        self.size = file.size
+        self.close = file.close
 
     def fileno(self) -> int:
         """Return -1 while reads must fail, because sendfile would bypass the fault."""

@@ -25,7 +25,7 @@ class JumpingClock(SteppingClock):
 
     def __init__(self) -> None:
         self._now = 0.0
-        self.on_idle: Callable[[], object] = int
+        self.on_idle: Callable[[], object] = lambda: None
 
     def start_clock(self) -> None:
         pass

@@ -103,9 +103,11 @@ class MemoryNetwork:
     def reject_traffic(self, one: str, other: str) -> None:
         """Reset the connections between two hosts, and refuse new ones from `one` until `heal`, as a firewall does."""
         self._rejected.add((one, other))
-        for each in tuple(self.sources.values()):
-            if isinstance(each, MemoryTransport) and {each.owner.host_name, each.peer_host} == {one, other}:
-                each.reset()
+        for source in tuple(self.sources.values()):
+            if isinstance(source, MemoryTransport):
+                hosts = {source.owner.host_name, source.peer_host}
+                if hosts == {one, other}:
+                    source.reset()
 
     def is_rejected(self, one: str, other: str) -> bool:
         return (one, other) in self._rejected
@@ -130,7 +132,8 @@ class MemoryNetwork:
     def send(self, channel: Channel, event: Callable[[], None]) -> None:
         """Run `event` at the far end of `channel`, after the latency."""
         delay_s = self.delay(channel.start, channel.end) if self.delay is not None else 0.0
-        if not delay_s and not channel.events and (channel.start, channel.end) not in self._cuts:
+        must_wait = delay_s or channel.events or (channel.start, channel.end) in self._cuts
+        if not must_wait:
             event()
         else:
             self.put(channel, delay_s, event)
@@ -138,25 +141,31 @@ class MemoryNetwork:
     def put(self, channel: Channel, delay_s: float, event: Callable[[], None]) -> None:
         """Queue `event` after all events that are in flight on `channel`."""
         due = trio.current_time() + delay_s
-        channel.events.append((max(due, channel.events[-1][0]) if channel.events else due, event))
+        if channel.events:
+            last_due, _ = channel.events[-1]
+            due = max(due, last_due)
+        channel.events.append((due, event))
         if len(channel.events) == 1:
             self._channels[channel] = None
             self._schedule(channel)
 
     def _schedule(self, channel: Channel) -> None:
         self._sequence += 1  # Keeps events with equal times in FIFO order.
-        heapq.heappush(self._due, (channel.events[0][0], self._sequence, channel))
-        if self._due[0][1] == self._sequence:
-            self._alarm.schedule(channel.events[0][0])
+        due, _ = channel.events[0]
+        heapq.heappush(self._due, (due, self._sequence, channel))
+        _, earliest_sequence, _ = self._due[0]
+        if earliest_sequence == self._sequence:
+            self._alarm.schedule(due)
 
     def _deliver_due(self) -> None:
         now = trio.current_time()
         while self._due and self._due[0][0] <= now:
-            channel = heapq.heappop(self._due)[2]
+            _, _, channel = heapq.heappop(self._due)
             if not channel.events or channel.events[0][0] > now:
                 continue  # `heal` has scheduled it a second time.
             if (channel.start, channel.end) not in self._cuts:
-                channel.events.popleft()[1]()
+                _, event = channel.events.popleft()
+                event()
                 if channel.events:
                     self._schedule(channel)
                 else:
@@ -256,11 +265,10 @@ class MemoryHost:
             await trio.sleep(CONNECT_RETRY_S)  # as TCP retries
 
     async def _handshake(self, target: MemoryHost, host: str, port: int) -> MemoryTransport:
-        local = (host if target is self else self.host_name, self._pick_port())
-        outbound, inbound = (
-            Channel(self.host_name, target.host_name),
-            Channel(target.host_name, self.host_name),
-        )
+        local_host = host if target is self else self.host_name
+        local = (local_host, self._pick_port())
+        outbound = Channel(self.host_name, target.host_name)
+        inbound = Channel(target.host_name, self.host_name)
         near = MemoryTransport(self, outbound, local, (host, port))
         outcome: list[bool] = []
 

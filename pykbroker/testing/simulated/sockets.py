@@ -52,7 +52,8 @@ class WatchedSocket:
             self.poller.notify(self._number, ended)
 
     async def wait_change(self) -> None:
-        self._changed = trio.Event() if self._changed.is_set() else self._changed
+        if self._changed.is_set():
+            self._changed = trio.Event()
         await self._changed.wait()
 
     def crash(self) -> None:
@@ -164,7 +165,8 @@ class MemoryTransport(WatchedSocket):
             return
         self._unregister()
         if self.far is not None and not self._reset:  # Otherwise the other end does not exist, or no longer.
-            self._network.send(self._channel, self.far.reset if self._arrived else self.far.end)
+            has_unread_data = bool(self._arrived)
+            self._network.send(self._channel, self.far.reset if has_unread_data else self.far.end)
         self._arrived.clear()
 
     # The remaining methods are the events from the other end.
@@ -182,7 +184,8 @@ class MemoryTransport(WatchedSocket):
 
     def reset(self) -> None:
         """Reset the connection and discard unread data."""
-        self._reset = self._ended = True
+        self._reset = True
+        self._ended = True
         self._arrived.clear()
         self.notify(ended=True)
 
@@ -192,7 +195,8 @@ class MemoryStream(trio.abc.Stream):
 
     def __init__(self, transport: MemoryTransport) -> None:
         self.transport = transport
-        self._sending = self._receiving = False
+        self._sending = False
+        self._receiving = False
 
     async def send_all(self, data: Buffer) -> None:
         if self._sending:
@@ -264,7 +268,8 @@ class MemoryListeningSocket(WatchedSocket, ListeningSocket):
 
     def __init__(self, owner: MemoryHost, host: str, port: int) -> None:
         super().__init__(owner)
-        self.host, self.port = host, port
+        self.host = host
+        self.port = port
         self._queue: deque[MemoryTransport] = deque()
 
     def accepts_from(self, from_host: str) -> bool:

@@ -60,7 +60,9 @@ class MemoryWorld:
 
     def host(self, name: str) -> Host:
         """Return the host with this name, creating it at first use."""
-        return self._hosts.get(name) or self._hosts.setdefault(name, Host(self, name))
+        if name not in self._hosts:
+            self._hosts[name] = Host(self, name)
+        return self._hosts[name]
 
     def run(self, main: Callable[[*Arguments], Awaitable[T]], *arguments: *Arguments) -> T:
         """Call `trio.run` on the virtual clock, with a task order that the seed determines."""
@@ -74,7 +76,8 @@ class Host:
     def __init__(self, owner: MemoryWorld, name: str) -> None:
         self.name = name
         self.owner = owner
-        self._starts = self._crashes = 0
+        self._starts = 0
+        self._crashes = 0
         disk = MemoryDisk(now_ms=owner.clock.now_ms)
         disk.file_numbers = owner.file_numbers
         self._boot(disk)
@@ -112,14 +115,17 @@ class ThreadRandom(threading.local):
 
     def __init__(self, seed: int) -> None:
         rng = random.Random(seed)
-        self.shuffle, self.random, self.uniform = rng.shuffle, rng.random, rng.uniform
+        self.shuffle = rng.shuffle
+        self.random = rng.random
+        self.uniform = rng.uniform
 
 
 @contextmanager
 def seeded_scheduler(seed: int) -> Iterator[None]:
     """Make the order in which Trio runs ready tasks reproducible, using the hooks that Trio has for its own tests."""
     before = scheduler._ALLOW_DETERMINISTIC_SCHEDULING, scheduler._r
-    scheduler._ALLOW_DETERMINISTIC_SCHEDULING, scheduler._r = True, ThreadRandom(seed)
+    scheduler._ALLOW_DETERMINISTIC_SCHEDULING = True
+    scheduler._r = ThreadRandom(seed)
     try:
         yield
     finally:
@@ -156,7 +162,8 @@ class FastInstruments(dict[str, Any]):
 @contextmanager
 def without_sockets() -> Iterator[None]:
     before = scheduler.TheIOManager, scheduler.Instruments
-    scheduler.TheIOManager, scheduler.Instruments = IdleOnlyIOManager, FastInstruments
+    scheduler.TheIOManager = IdleOnlyIOManager
+    scheduler.Instruments = FastInstruments
     try:
         yield
     finally:
