@@ -330,7 +330,7 @@ def broker(running_broker: Broker, pytestconfig: pytest.Config) -> Broker:
 
 
 @pytest.fixture
-def own_broker(broker: Broker) -> BrokerProcess:
+def own_broker(broker: Broker, request: pytest.FixtureRequest) -> BrokerProcess:
     """Return the broker for a test that stops or kills it."""
     if isinstance(broker, Cluster):
         pytest.skip(
@@ -338,7 +338,9 @@ def own_broker(broker: Broker) -> BrokerProcess:
         )
     if not isinstance(broker, BrokerProcess):
         pytest.skip(CANNOT_RESTART)
-    return broker
+    if case_of(request.node) is not None:
+        request.getfixturevalue("subject")  # It starts the broker of the case's profile.
+    return request.node.stash.get(PROFILE_BROKER, broker)
 
 
 @pytest.fixture

@@ -8,12 +8,20 @@ from typing import Any
 
 import pytest
 
-from pykbroker_conformance.frame import Kafka, Setting, case, eventually
+from pykbroker_conformance.cases.behaviour.admin.otlp import metrics_data
+from pykbroker_conformance.frame import (
+    Codec,
+    Kafka,
+    Setting,
+    case,
+    eventually,
+)
 from pykbroker_conformance.frame.admin import CLIENT_METRICS, CONFIG_APIS, override
 from pykbroker_conformance.frame.quotas import CLIENT_ID, QUOTA_APIS, quota, request_once
 from wire.errors import ErrorCode
 from wire.messages.get_telemetry_subscriptions import GetTelemetrySubscriptionsRequest
 from wire.messages.push_telemetry import PushTelemetryRequest
+from wire.records.compression import compress
 from wire.schema import Message
 
 PREFIX, INTERVAL_MS = "org.apache.kafka.producer.", 200_000
@@ -95,3 +103,37 @@ def test_request_quota(kafka: Kafka, api: Message) -> None:
     """A client above its request_percentage gets a throttle time."""
     with quota(kafka, {CLIENT_ID: (name := kafka.name("client"))}, request_percentage=1e-9):
         eventually(lambda: request_once(kafka, api(), name).throttle_time_ms > 0, timeout_s=3)
+
+
+@pytest.mark.parametrize("codec", Codec, ids=lambda codec: codec.name.lower())
+@telemetry_case(PushTelemetryRequest)
+def test_push_with_metrics(kafka: Kafka, client: str, codec: Codec) -> None:
+    """The broker accepts gauges, sums and histograms, in each codec that it offers."""
+    subscribed = subscribe(kafka, client)
+    payload = {"compression_type": int(codec), "metrics": bytes(compress(codec, metrics_data(PREFIX)))}
+    assert [push(kafka, client, subscribed, terminating=is_last, **payload) for is_last in (False, True)] == [
+        0,
+        0,
+    ]
+
+
+@telemetry_case(PushTelemetryRequest)
+def test_push_that_cannot_be_decompressed(kafka: Kafka, client: str) -> None:
+    """Metrics that are not in the declared codec return INVALID_RECORD."""
+    code = push(
+        kafka,
+        client,
+        subscribe(kafka, client),
+        compression_type=int(Codec.GZIP),
+        metrics=metrics_data(PREFIX),
+    )
+    assert code == ErrorCode.INVALID_RECORD
+
+
+@telemetry_case(GetTelemetrySubscriptionsRequest)
+def test_repeated_subscription_request(kafka: Kafka, client: str) -> None:
+    """A second request of an instance within its push interval returns THROTTLING_QUOTA_EXCEEDED."""
+    request = GetTelemetrySubscriptionsRequest(
+        client_instance_id=bytes(subscribe(kafka, client).client_instance_id)
+    )
+    assert kafka.request(request, client_id=client).error_code == ErrorCode.THROTTLING_QUOTA_EXCEEDED

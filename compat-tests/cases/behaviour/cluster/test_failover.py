@@ -6,6 +6,10 @@ from functools import partial
 
 import pytest
 
+from pykbroker_conformance.cases.behaviour.histories.coordinator_states import (
+    STATE_APIS,
+    all_coordinator_states,
+)
 from pykbroker_conformance.frame import (
     TRANSACTION,
     Brokers,
@@ -159,3 +163,15 @@ def test_former_leader_truncates_diverging_records(kafka: Kafka, outages: Outage
         return [record.value for record in records_in(result.records)]
 
     eventually(lambda: former_leaders_values() == [b"common", b"new"])
+
+
+@slow
+@failover_case(
+    why="KIP-848, KIP-932, KIP-1071; CoordinatorRuntime", also=STATE_APIS, guards_data=False, slow=True
+)
+def test_coordinator_of_every_group_type_is_killed(kafka: Kafka, outages: Outages) -> None:
+    """After a failover, groups of every type, share deliveries and transactions continue where they were."""
+    coordinator = kafka.coordinator(kafka.group())
+    kafka.number = sorted(kafka.nodes).index(coordinator)  # It also leads the case's partitions.
+    with all_coordinator_states(kafka):
+        outages.fail_over(coordinator)

@@ -163,3 +163,20 @@ def test_log_state(kafka: Kafka) -> None:
     state = LogState(kafka, topic)
     move_leader(kafka, topic)
     state.assert_unchanged()
+
+
+@case(
+    DeleteRecordsRequest,
+    versions="latest",
+    feature="failover",
+    why="KIP-107; DelayedDeleteRecords",
+    needs=(Brokers(3),),
+)
+def test_deletion_without_time_for_the_followers(kafka: Kafka) -> None:
+    """DeleteRecords reports the new low watermark only if it succeeds, and a retry after a timeout does."""
+    topic = kafka.topic(replicas=3)
+    assert kafka.produce(topic, b"deleted", b"kept").error_code == 0
+    row = part(kafka.request(deletion_of((topic, 0, 1), timeout_ms=0)), topic)
+    assert (row.error_code, row.low_watermark == 1) in ((ErrorCode.REQUEST_TIMED_OUT, False), (0, True))
+    row = part(kafka.request(deletion_of((topic, 0, 1))), topic)
+    assert (row.error_code, row.low_watermark) == (0, 1)

@@ -4,7 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from pykbroker_conformance.frame import Brokers, Kafka, Topic, case, eventually
+from pykbroker_conformance.frame import (
+    Brokers,
+    Kafka,
+    Topic,
+    case,
+    eventually,
+)
 from pykbroker_conformance.frame.share_groups import (
     ACCEPT,
     SHARE_GROUPS,
@@ -202,7 +208,13 @@ def test_unknown_partitions(kafka: Kafka) -> None:
 def test_altering_offsets_creates_the_group(kafka: Kafka) -> None:
     """Altering the offsets of an unknown share group creates the group."""
     group, topic = kafka.group(), kafka.topic()
-    assert alter(kafka, group, (topic.name, 0, 0)).error_code == 0
+
+    def errors() -> list[int]:
+        response = alter(kafka, group, (topic.name, 0, 0))
+        return [response.error_code, *(row.partitions[0].error_code for row in response.responses)]
+
+    # The coordinators may learn of the new topic later than its leader.
+    eventually(lambda: errors() == [0, 0])
     assert described(kafka, group).error_code == 0
 
 
@@ -243,3 +255,14 @@ def test_negative_state_epoch(kafka: Kafka) -> None:
     topics = [InitializeStateData(topic_id=topic.id, partitions=[row])]
     (result,) = kafka.request(InitializeShareGroupStateRequest(group_id=member.group, topics=topics)).results
     assert result.partitions[0].error_code == ErrorCode.INVALID_REQUEST
+
+
+@case(DeleteShareGroupOffsetsRequest, why="KIP-932", **CASE)
+def test_deletion_for_an_unconsumed_topic(kafka: Kafka) -> None:
+    """Deleting the offsets of a topic that the group never read fails for that topic, and keeps the other offsets."""
+    other = kafka.topic()
+    member, topic = begun(kafka)
+    member.leave()
+    (row,) = delete(kafka, member.group, other.name).responses
+    assert row.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    assert list(shown(kafka, member.group)) == [topic.name]

@@ -2,12 +2,23 @@
 
 from __future__ import annotations
 
+import base64
 import json
+from contextlib import suppress
 from functools import partial
 
 import pytest
 
-from pykbroker_conformance.frame import AUTHORIZER, Credentials, Kafka, Listener, Setting, case
+from pykbroker_conformance.frame import (
+    AUTHORIZER,
+    Closed,
+    Credentials,
+    Kafka,
+    Listener,
+    Setting,
+    case,
+    now_ms,
+)
 from pykbroker_conformance.frame.acls import APIS, TOPICS, WRITE, acl, with_acls
 from pykbroker_conformance.frame.sasl import REFUSED, after_handshake, is_authenticated, token
 from pykbroker_conformance.frame.security import bearer
@@ -62,3 +73,35 @@ def test_subject_is_the_principal(kafka: Kafka) -> None:
             for each in (subject, "alice")
         ]
     assert codes == [0, ErrorCode.TOPIC_AUTHORIZATION_FAILED]
+
+
+def unsigned_token(claims: object) -> bytes:
+    parts = (
+        base64.urlsafe_b64encode(json.dumps(part).encode()).rstrip(b"=") for part in ({"alg": "none"}, claims)
+    )
+    return b"%s.%s." % tuple(parts)
+
+
+@bearer_case(versions="latest", why="KIP-255; OAuthBearerUnsecuredValidatorCallbackHandler")
+def test_invalid_claims(kafka: Kafka) -> None:
+    """A malformed token, one from the future, or one without a subject or an expiry time does not authenticate."""
+    now_s = now_ms() // 1000
+    valid = {"sub": "alice", "iat": now_s - 60, "exp": now_s + 7200}
+    tokens = {
+        "one part": b"token",
+        "not base64": b"a.a.",
+        "not JSON": b"YWJj.YWJj.",
+        "not an object": unsigned_token([]),
+        "no expiry": unsigned_token({"sub": "alice", "iat": valid["iat"]}),
+        "expiry as text": unsigned_token(valid | {"exp": "never"}),
+        "from the future": unsigned_token(valid | {"iat": now_s + 3600}),
+        "empty subject": unsigned_token(valid | {"sub": ""}),
+        "valid": unsigned_token(valid),
+    }
+    accepted = []
+    for name, text in tokens.items():
+        with after_handshake(kafka.login(PROTOCOL).connection(), MECHANISM) as connection, suppress(Closed):
+            response = token(connection, b"n,,\x01auth=Bearer %s\x01\x01" % text)
+            if (response.error_code, response.auth_bytes) == (0, b""):
+                accepted.append(name)
+    assert accepted == ["valid"]
