@@ -60,7 +60,7 @@ format: $(VENV)/.test ## Format the code, and fix what Ruff can
 	$(BIN)/ruff check --fix .
 
 # The site's tools get a separate environment, without pykbroker. A broken link or anchor fails the build.
-docs: build/docs/.installed ## Build the manual as a searchable site in build/site
+docs: build/docs/.installed ## Build the manual as a searchable site in build/site; needs Graphviz
 	build/docs/bin/sphinx-build --quiet --fail-on-warning --fresh-env --conf-dir docs --doctree-dir build/docs/doctrees . build/site
 	@echo "Open build/site/index.html in a browser."
 

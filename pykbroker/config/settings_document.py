@@ -75,25 +75,26 @@ def _lines() -> Iterator[str]:
 
 
 def _sections(table: Table, text: str) -> Iterator[str]:
-    """Yield the headings and Markdown tables for one file of rows."""
+    """Yield the headings and the settings for one file of rows."""
     rows = [line for line in text.splitlines() if line and not line.startswith(" ")]
     for row in rows:
         if row.startswith("#"):
             title = row.strip("# ")
-            yield f"\n### {title}\n"
-            yield "| setting | type | default | update mode | status | description |\n|---|---|---|---|---|---|"
+            yield f"\n### {title}"
         else:
-            yield _row(table[row[: row.index(" ")]])
+            yield _entry(table[row[: row.index(" ")]])
 
 
-def _row(setting: Setting) -> str:
+def _entry(setting: Setting) -> str:
+    """Describe a setting under its own heading, so that links and the site's search can lead to it."""
     valid_values = setting.type + (f", {describe_rule(setting.rule)}" if setting.rule else "")
     status = f"{setting.handling}: {setting.reason}" if setting.reason else setting.handling
     synonym = SYNONYMS.get(setting.name) if setting.mode == "dynamic" else None
     doc = setting.doc + (f" Broker setting: {synonym}." if synonym else "")
     mode = setting.mode if setting.mode == "dynamic" or is_dynamic(setting.name) else READ_ONLY
-    cells = (setting.name, valid_values, _default(setting.default), mode, status, doc)
-    return "| " + " | ".join(cells) + " |"
+    default = _default(setting.default) or "(not set)"
+    facts = f"*Default:* {default}. *Type:* {valid_values}. *Update mode:* {mode}. *Status:* {status}."
+    return f"\n#### {setting.name}\n\n{doc}\n\n{facts}"
 
 
 def _default(text: str | None) -> str:
