@@ -79,12 +79,13 @@ def _delete_groups(kafka: Kafka) -> None:
 
 def _leave_requests(kafka: Kafka, group: str) -> Iterator[Any]:
     """Yield a request that removes each member. Only the protocol of the group describes any."""
-    for member in _members(kafka, DescribeGroupsRequest(groups=[group])):
-        identity = MemberIdentity(member_id=member.member_id, group_instance_id=member.group_instance_id)
-        yield LeaveGroupRequest(group_id=group, member_id=member.member_id, members=[identity])
     for describe_api, heartbeat_api in HEARTBEAT_PROTOCOLS:
         for member in _members(kafka, describe_api(group_ids=[group])):
             yield heartbeat_api(group_id=group, member_id=member.member_id, member_epoch=LEAVE_EPOCH)
+    # These come last, because a consumer group becomes a classic one when only classic members remain.
+    for member in _members(kafka, DescribeGroupsRequest(groups=[group])):
+        identity = MemberIdentity(member_id=member.member_id, group_instance_id=member.group_instance_id)
+        yield LeaveGroupRequest(group_id=group, member_id=member.member_id, members=[identity])
 
 
 def _members(kafka: Kafka, describe_request: Any) -> list[Any]:
