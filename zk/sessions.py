@@ -102,7 +102,8 @@ class SessionTable:
     def add(self, session_id: int, timeout_ms: int, now_ms: int) -> None:
         expires_at_ms = None if is_embedded(session_id) else now_ms + timeout_ms
         self._sessions[session_id] = Session(session_id, timeout_ms, expires_at_ms)
-        self._last_id[session_id >> 56] = max(session_id, self._last_id.get(session_id >> 56, session_id))
+        server_id = session_id >> 56
+        self._last_id[server_id] = max(session_id, self._last_id.get(server_id, session_id))
         if expires_at_ms is not None:
             heapq.heappush(self._expiry_heap, (expires_at_ms, session_id))
 

@@ -83,9 +83,9 @@ async def acknowledge(
             partition = topic_id, entry.partition_index
             if name is None:
                 codes[partition] = ErrorCode.UNKNOWN_TOPIC_ID
-            elif (
-                rows := await parse_acknowledgements(entry.acknowledgement_batches, max_type, turns)
-            ) is None:
+                continue
+            rows = await parse_acknowledgements(entry.acknowledgement_batches, max_type, turns)
+            if rows is None:
                 codes[partition] = ErrorCode.INVALID_REQUEST
             elif may_read is not None and not may_read(name):
                 codes[partition] = ErrorCode.TOPIC_AUTHORIZATION_FAILED
@@ -95,11 +95,9 @@ async def acknowledge(
                 codes[partition] = ErrorCode.NONE
             else:
                 acknowledgements[partition] = rows
-    return (
-        codes | await ctx.broker.sharing.manager.acknowledge(member, acknowledgements)
-        if acknowledgements
-        else codes
-    )
+    if not acknowledgements:
+        return codes
+    return codes | await ctx.broker.sharing.manager.acknowledge(member, acknowledgements)
 
 
 async def parse_acknowledgements(
@@ -112,6 +110,7 @@ async def parse_acknowledgements(
         first = batch.first_offset
         last = batch.last_offset
         types = batch.acknowledge_types
+        # A batch has one type for all of its offsets, or one for each.
         if last < first or first < previous_last or len(types) not in (1, last - first + 1):
             return None
         for at in range(0, len(types), TYPES_PER_YIELD):

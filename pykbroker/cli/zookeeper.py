@@ -81,7 +81,8 @@ def run(plan: ZooKeeperPlan, tls: ssl.SSLContext | None, ready_fd: int | None) -
     drop_root([each for each in (plan.data_dir, plan.log_dir) if each])
     raise_open_files_limit()
     sys.setswitchinterval(SWITCH_INTERVAL_S)
-    world, limits = real_world(), limits_of(plan)
+    world = real_world()
+    limits = limits_of(plan)
     port = bind_option(world.network, plan.listen_source, plan.listen)
     if plan.server_id is not None:
         from pykbroker.cli.ensemble import run_quorum_peer  # noqa: PLC0415
@@ -112,7 +113,8 @@ def run(plan: ZooKeeperPlan, tls: ssl.SSLContext | None, ready_fd: int | None) -
 
 
 def limits_of(plan: ZooKeeperPlan) -> Limits:
-    config, defaults = plan.config, Limits()
+    config = plan.config
+    defaults = Limits()
     per_ip = config.max_connections_per_ip
     return Limits(
         tick_ms=plan.tick_ms,
@@ -131,18 +133,22 @@ def server_tls(certificate: str | None, client_ca: str | None) -> ssl.SSLContext
             raise ConfigError("--tls-client-ca", client_ca, "it requires --tls-certificate")
         return None
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
-    option, path = "--tls-certificate", certificate
     try:
         context.load_cert_chain(certificate, password=lambda: "")  # OpenSSL would otherwise prompt for one.
-        if client_ca is not None:
-            option, path = "--tls-client-ca", client_ca
-            context.load_verify_locations(client_ca)
-            context.verify_mode = ssl.CERT_REQUIRED
     except (OSError, ValueError) as error:  # ssl.SSLError is an OSError.
-        reason = _diagnose_pem(path, needs_key=option == "--tls-certificate")
-        reason = reason or getattr(error, "strerror", None) or str(error)
-        raise ConfigError(option, path, f"not a usable PEM file: {reason}") from None
+        raise _pem_error("--tls-certificate", certificate, error, needs_key=True) from None
+    if client_ca is not None:
+        try:
+            context.load_verify_locations(client_ca)
+        except (OSError, ValueError) as error:
+            raise _pem_error("--tls-client-ca", client_ca, error, needs_key=False) from None
+        context.verify_mode = ssl.CERT_REQUIRED
     return context
+
+
+def _pem_error(option_name: str, path: str, error: Exception, needs_key: bool) -> ConfigError:
+    reason = _diagnose_pem(path, needs_key) or getattr(error, "strerror", None) or str(error)
+    return ConfigError(option_name, path, f"not a usable PEM file: {reason}")
 
 
 def _diagnose_pem(path: str, needs_key: bool) -> str | None:
@@ -158,8 +164,6 @@ def _diagnose_pem(path: str, needs_key: bool) -> str | None:
         return "it contains no certificate"
     if needs_key and b"PRIVATE KEY-----" not in data:
         return "it contains no private key; put the certificate and the key into one file"
-    return (
-        "its private key has a password; use an unencrypted key"
-        if needs_key and b"ENCRYPTED" in data
-        else None
-    )
+    if needs_key and b"ENCRYPTED" in data:
+        return "its private key has a password; use an unencrypted key"
+    return None

@@ -103,7 +103,8 @@ class Replayer:
             self._wait_until_due(event.ms)
             self._start_request(RecordedRequest(event), client)
         elif event.kind == RESPONSE:
-            request = client.pending.pop(int.from_bytes(event.data[:4], "big", signed=True), None)
+            correlation_id = int.from_bytes(event.data[:4], "big", signed=True)
+            request = client.pending.pop(correlation_id, None)
             if request is not None:  # Otherwise the recording omits the request.
                 request.recorded_data = event.data
                 if request.key in FETCHES:
@@ -128,7 +129,8 @@ class Replayer:
 
     def send(self, request: RecordedRequest) -> None:
         """Send a request with the target broker's IDs, in the nearest version that it supports."""
-        request.response_data, request.failure = None, ""
+        request.response_data = None
+        request.failure = ""
         supported = self._versions.get(request.key)
         if supported is None:
             request.failure = "the broker does not support this API"
@@ -171,7 +173,9 @@ class Replayer:
         return all(each.is_done for each in requests)
 
     def learn(self, request: RecordedRequest) -> None:
-        recorded, actual = request.recorded_response(), request.response()
+        """Map the IDs and addresses of the recorded response to those of the actual one."""
+        recorded = request.recorded_response()
+        actual = request.response()
         self._ids.learn(request.key, request.connection, request.body(), recorded, actual)
         if may_need_rewrite(request.key, request.version):
             self._brokers.update(map_addresses(recorded, actual))
@@ -218,11 +222,13 @@ class Replayer:
 
     def _switch_to_coordinator(self, request: RecordedRequest) -> bool:
         """Point the request's connection at the actual coordinator, and return whether its address changed."""
-        body, client = request.body(), self._clients[request.connection]
+        body = request.body()
+        client = self._clients[request.connection]
         for kind, names in ((GROUP, groups(body)), (TRANSACTION, transactional_ids(body))):
             for name in names:
                 address = self._cluster.address(self._cluster.coordinator(name, kind))
-                is_new, client.address = client.address != address, address
+                is_new = client.address != address
+                client.address = address
                 if is_new and client.connection is not None:
                     client.connection.close()
                 return is_new
@@ -257,11 +263,9 @@ class Replayer:
             poller = poll()
             for fd, connection in connections.items():
                 poller.register(fd, connection.poll_mask)
-            for fd, _ in poller.poll(
-                0
-                if any(connection.has_buffered_data for connection in connections.values())
-                else remaining_ms
-            ):
+            has_buffered_data = any(connection.has_buffered_data for connection in connections.values())
+            timeout_ms = 0 if has_buffered_data else remaining_ms
+            for fd, _ in poller.poll(timeout_ms):
                 connections[fd].pump()
 
 
@@ -269,9 +273,11 @@ def should_retry(key: int, actual: Any, errors: Set[str]) -> bool:
     """Return whether a client would retry. `errors` are those that the recorded response does not have."""
     if key in FETCHES or not errors <= NOT_READY_ERRORS:
         return False  # A fetch cannot be repeated, because its session epoch has advanced.
-    partitions = sum(len(row.partition_responses) for row in actual.responses) if key == PRODUCE else 0
+    if key != PRODUCE:
+        return True
+    partitions = sum(len(row.partition_responses) for row in actual.responses)
     # If only some partitions failed, a retry would duplicate the records of the others.
-    return key != PRODUCE or sum(count_errors(actual).values()) == partitions
+    return sum(count_errors(actual).values()) == partitions
 
 
 def count_errors(response: Any) -> Mapping[str, int]:

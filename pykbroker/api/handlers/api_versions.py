@@ -115,9 +115,11 @@ def validate(ctx: Context, request: ApiVersionsRequest) -> ErrorCode:
     node_id = request.node_id
     if (cluster_id is None) != (node_id == ANY_NODE):
         return ErrorCode.INVALID_REQUEST
+    if cluster_id is None:
+        return ErrorCode.NONE
     broker = ctx.broker
-    # The controller can connect before a new broker has loaded the cluster ID.
-    if cluster_id is None or (node_id == broker.id and broker.metadata.image.cluster_id in (cluster_id, "")):
+    # The controller can connect before a new broker has loaded the cluster ID, which is empty until then.
+    if node_id == broker.id and broker.metadata.image.cluster_id in (cluster_id, ""):
         return ErrorCode.NONE
     return ErrorCode.REBOOTSTRAP_REQUIRED
 
