@@ -293,3 +293,12 @@ def test_described_expiry_and_requester(kafka: Kafka, alice: Kafka) -> None:
     )
     assert (found.token_requester_principal_type, found.token_requester_principal_name) == ALICE
     assert found.expiry_timestamp == made.expiry_timestamp_ms
+
+
+@case(RenewDelegationTokenRequest, versions="latest", feature=FEATURE, why=WHY, needs=NEEDS, also=ALL)
+def test_shortest_renewal(alice: Kafka) -> None:
+    """A renewal for 1 ms sets that period, and not the broker's default."""
+    made = create(alice)
+    renewed = renew(alice, made.hmac, 1)
+    assert renewed.error_code == 0
+    assert renewed.expiry_timestamp_ms - made.issue_timestamp_ms < 60_000
