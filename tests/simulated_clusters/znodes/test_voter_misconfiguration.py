@@ -160,7 +160,7 @@ async def test_smaller_voter_set_waits_for_the_only_voter_that_has_a_committed_c
     await nodes.wait_until(lambda: not any(nodes.voter(each).replica.is_provisional for each in range(5)))
     await nodes.stop(1)
     await nodes.stop(2)
-    await nodes.wait_until(lambda: nodes.quorum_leader is not None)  # The leader may have stopped.
+    await trio.sleep(5)  # Broker 0 has to reconnect if its session was on one of those voters.
     await nodes.brokers[0].store.create("/committed")
     await nodes.stop_all()
     nodes.overrides |= voter_settings(0, 1, 2)
