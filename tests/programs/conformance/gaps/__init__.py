@@ -1,0 +1,1 @@
+"""Find the broker code that the conformance suite does not reach, or reaches but does not check."""
