@@ -78,7 +78,7 @@ def test_producer_expiration_is_shortened(kafka: Kafka) -> None:
     [("max.connections.per.ip", 25), ("max.connections.per.ip.overrides", f"{LOOPBACK}:25")],
     ids=["default", "override"],
 )
-@dynamic_case(why="KIP-308", needs=ALONE)
+@dynamic_case(why="KIP-308", needs=ALONE, profile="expiry")
 def test_connections_per_address_are_limited(kafka: Kafka, name: str, value: object) -> None:
     """A new limit for an address closes its further connections, until it is deleted."""
     with changed(kafka, "cluster", name, value):
