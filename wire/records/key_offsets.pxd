@@ -5,7 +5,7 @@ cimport cython
 from wire.records.parsing cimport RecordCursor, int64
 
 cdef int64 _HASH_MASK, _ENTRY_LENGTH, _HASH, _KEY_END, _KEYS_PER_YIELD, _YIELD_INTERVAL_BYTES
-cdef int64 _MAX_SMALL_BATCH_BYTES, _SPECIAL_ATTRIBUTES
+cdef int64 _HEADER_SIZE, _LOG_OVERHEAD, _ATTRIBUTES_OFFSET, _MAX_SMALL_BATCH_BYTES, _SPECIAL_ATTRIBUTES
 
 @cython.final
 cdef class KeyOffsets:
@@ -59,7 +59,7 @@ cdef class SmallBatches:
 
     cpdef skip_superseded(self, KeyOffsets keys, end_offset, last_offsets)
 
-    @cython.locals(chunk=bytes, records_start=int64, size=int64, end=int64)
+    @cython.locals(chunk=bytes, records_start=int64, size=int64, end=int64, length=int64, count=int64, checksummed=bytes)
     cdef bint _read(self) except -1
 
     cdef _advance(self)

@@ -37,6 +37,11 @@ _KEY_END = 2
 _KEYS_PER_YIELD = 4096
 _YIELD_INTERVAL_BYTES = 32 * 1024
 
+# These copies are C integers. An imported name would cost a lookup and Python's arithmetic for each batch.
+_HEADER_SIZE = HEADER_SIZE
+_LOG_OVERHEAD = LOG_OVERHEAD
+_ATTRIBUTES_OFFSET = ATTRIBUTES_OFFSET
+
 _MAX_SMALL_BATCH_BYTES = 2048
 _SPECIAL_ATTRIBUTES = CODEC_MASK | TRANSACTIONAL_BIT | CONTROL_BIT
 # base_offset, batch_length, magic, crc, attributes, last_offset_delta, producer_id, count
@@ -174,7 +179,7 @@ class KeyOffsets:
 
 def is_small_batch(size: int, attributes: int) -> bool:
     """Return whether a batch suits `SmallBatches`: it is short, uncompressed, and not part of a transaction."""
-    return HEADER_SIZE < size <= _MAX_SMALL_BATCH_BYTES and not attributes & _SPECIAL_ATTRIBUTES
+    return _HEADER_SIZE < size <= _MAX_SMALL_BATCH_BYTES and not attributes & _SPECIAL_ATTRIBUTES
 
 
 class SmallBatches:
@@ -196,6 +201,7 @@ class SmallBatches:
         self._end_offset = end_offset
         self._limit = min(len(chunk), position + _YIELD_INTERVAL_BYTES)
         self._crc32c = library_crc32c()
+        self._records = RecordCursor(b"", 0)
 
     def add_keys(self, keys: KeyOffsets, from_offset: int, max_size: int) -> None:
         """Add the records of the batches to `keys`, until its size exceeds `max_size`."""
@@ -223,21 +229,22 @@ class SmallBatches:
     def _read(self) -> bool:
         """Read and verify the batch at `position`. Return False if it must be left to the caller."""
         chunk = self._chunk
-        records_start = self.position + HEADER_SIZE
+        records_start = self.position + _HEADER_SIZE
         if records_start >= self._limit:
             return False
         fields = _unpack_batch_fields(chunk, self.position)
         base_offset, length, magic, crc, attributes, last_delta, producer_id, count = fields
-        size = LOG_OVERHEAD + length
+        size = _LOG_OVERHEAD + length
         end = self.position + size
         if magic != MAGIC_V2 or count <= 0 or end >= self._limit or not is_small_batch(size, attributes):
             return False
         last_offset = base_offset + last_delta
         if not self.next_offset <= base_offset <= last_offset < self._end_offset:
             return False
-        if self._crc32c(chunk[self.position + ATTRIBUTES_OFFSET : end], 0) != crc:
+        checksummed = chunk[self.position + _ATTRIBUTES_OFFSET : end]
+        if self._crc32c(checksummed, 0) != crc:
             return False
-        self._records = RecordCursor(chunk[records_start:end], count)
+        self._records.restart(checksummed, count, _HEADER_SIZE - _ATTRIBUTES_OFFSET)
         self._base_offset = base_offset
         self._last_offset = last_offset
         self._producer_id = producer_id

@@ -41,6 +41,8 @@ cdef class RecordCursor:
 
     cdef bytes key(self)
 
+    cdef restart(self, bytes data, int64 count, int64 start)
+
 @cython.locals(cursor=RecordCursor, min_delta=int64, max_delta=int64, null_keys=int64, largest=int64, is_consecutive=bint)
 cpdef summarize_records(bytes data, header)
 

@@ -261,10 +261,14 @@ class RecordCursor:
     )
 
     def __init__(self, data: bytes, count: int) -> None:
+        self.restart(data, count, 0)
+
+    def restart(self, data: bytes, count: int, start: int) -> None:
+        """Continue with the records in `data[start:]`. For a small batch, a new cursor would cost more than its records."""
         self.data = data
         self.count = count
         self.index = -1
-        self.end = 0
+        self.end = start
         self.yield_at = _YIELD_INTERVAL_BYTES
 
     def advance(self) -> bool:
