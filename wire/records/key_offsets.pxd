@@ -1,4 +1,4 @@
-# The C types that Cython applies to key_offsets.py. parsing.pxd explains the notation.
+# The C types that Cython applies to key_offsets.py.
 
 cimport cython
 
@@ -10,20 +10,22 @@ cdef int64 _HEADER_SIZE, _LOG_OVERHEAD, _ATTRIBUTES_OFFSET, _MAX_SMALL_BATCH_BYT
 @cython.final
 cdef class KeyOffsets:
     cdef readonly int64 count, size
-    cdef object _slots, _entries, _keys_startswith
+    cdef unsigned int[::1] _slots
+    cdef long long[::1] _entries
+    cdef object _storage, _keys_startswith
     cdef bytearray _keys
     cdef int64 _mask, _free_slot
 
-    @cython.locals(
-        slots="object[unsigned int, mode='c']", entries="object[long long, mode='c']",
-        slot=int64, perturb=int64, entry=int64, start=int64, has_same_length=bint,
-    )
+    @cython.locals(slot=int64, perturb=int64, entry=int64, start=int64, has_same_length=bint)
     cdef Py_ssize_t _find(self, bytes key, int64 key_hash) except -1
 
+    @cython.locals(entry=int64)
     cdef _insert(self, bytes key, int64 key_hash, offset)
 
+    cdef _grow_entries(self)
+
     @cython.locals(
-        slots="object[unsigned int, mode='c']", entries="object[long long, mode='c']",
+        slots="unsigned int[::1]", entries="long long[::1]",
         slot=int64, perturb=int64, number=int64, entry=int64, mask=int64,
     )
     cdef _grow_slots(self)

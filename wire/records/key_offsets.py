@@ -34,6 +34,7 @@ _HASH_MASK = (1 << 30) - 1  # Python is fastest with integers of this size.
 _ENTRY_LENGTH = 3
 _HASH = 1  # the position in an entry
 _KEY_END = 2
+_ENTRIES_PER_GROWTH = 256
 _KEYS_PER_YIELD = 4096
 _YIELD_INTERVAL_BYTES = 32 * 1024
 
@@ -71,18 +72,17 @@ class KeyOffsets:
         self._free_slot = 0
         self._keys = bytearray()
         self._keys_startswith = self._keys.startswith
-        self._entries = array("q", [-1, 0, 0])  # The first entry stands for a missing key.
+        self._storage = array("q", [-1, 0, 0])  # The first entry stands for a missing key.
+        self._entries = self._storage  # Compiled, this is a view that is indexed without calls.
 
     def _find(self, key: bytes, key_hash: int) -> int:
         """Return the index of the key's entry. If it has none, return 0 and set `_free_slot`."""
-        slots = self._slots
-        entries = self._entries
         slot = key_hash & self._mask
         perturb = key_hash
-        while entry := slots[slot]:
-            if entries[entry + _HASH] == key_hash:
-                start = entries[entry - _ENTRY_LENGTH + _KEY_END]
-                has_same_length = entries[entry + _KEY_END] - start == len(key)
+        while entry := self._slots[slot]:
+            if self._entries[entry + _HASH] == key_hash:
+                start = self._entries[entry - _ENTRY_LENGTH + _KEY_END]
+                has_same_length = self._entries[entry + _KEY_END] - start == len(key)
                 if has_same_length and self._keys_startswith(key, start):
                     return entry
             perturb >>= 5
@@ -92,14 +92,24 @@ class KeyOffsets:
 
     def _insert(self, key: bytes, key_hash: int, offset: int) -> None:
         """Add the key that the last `_find` has missed."""
-        entry = len(self._entries)
-        self._entries.fromlist([offset, key_hash, len(self._keys) + len(key)])
+        entry = (self.count + 1) * _ENTRY_LENGTH
+        if entry == len(self._entries):
+            self._grow_entries()
+        self._entries[entry] = offset
+        self._entries[entry + _HASH] = key_hash
         self._keys += key
+        self._entries[entry + _KEY_END] = len(self._keys)
         self._slots[self._free_slot] = entry
         self.count += 1
         self.size += len(key) + KEY_OVERHEAD_BYTES
         if 2 * self.count > self._mask:
             self._grow_slots()
+
+    def _grow_entries(self) -> None:
+        unused = array("q", [0]) * (_ENTRIES_PER_GROWTH * _ENTRY_LENGTH)
+        self._entries = unused  # An array cannot grow while it has a view.
+        self._storage += unused
+        self._entries = self._storage
 
     def _grow_slots(self) -> None:
         slots = array("I", [0]) * (2 * len(self._slots))
