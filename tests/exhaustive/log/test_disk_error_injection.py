@@ -64,7 +64,7 @@ class Replica:
 
     def restart(self, clean: bool) -> None:
         before = self.log
-        clean = clean and not before._abandoned and not close_logs([before], run_sequentially)
+        clean = clean and not before.files.is_revoked and not close_logs([before], run_sequentially)
         before.abandon()
         self.log = self.opened(self.disk, before.recovery_point, before.log_start_offset, clean)
 
@@ -183,7 +183,7 @@ class History:
         def step(each: Replica) -> None:
             checked = validate_batch(batch, header_of(batch), each.log.rules, AppendOrigin.CLIENT, NOW_MS)
             each.log.append(
-                batch, self.epoch, NOW_MS, checked=BatchFile(checked).write(each.disk, each.log.path)
+                batch, self.epoch, NOW_MS, checked=BatchFile(checked).write(each.log.files, each.log.path)
             )
 
         self.once(step)

@@ -140,7 +140,7 @@ class History:
         checked: ValidatedBatch | None = None
         if is_large:
             checked = validate_batch(records, header_of(records), self.log.rules, AppendOrigin.CLIENT, 1000)
-            checked = BatchFile(checked).write(self.disk, self.log.path)
+            checked = BatchFile(checked).write(self.log.files, self.log.path)
         appended = self.log.append(records, self.model.epoch, 1000, checked=checked)
         assert (appended.base_offset, appended.last_offset) == (self.model.end, self.model.end + size - 1)
         self.model.append(batch)
