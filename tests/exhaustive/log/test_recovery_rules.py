@@ -8,6 +8,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from itertools import pairwise
 
 import pytest
 
@@ -236,8 +237,10 @@ def test_recovery_reads_little_more_than_the_unflushed_batches(seed, monkeypatch
 
     monkeypatch.setattr(MemoryFile, "pread", counted)
     history.open()
-    unflushed = sum(len(each.data) for each in history.batches[len(history.flushed()) :])
-    assert sum(read) <= unflushed + SLACK_BYTES
+    unflushed = history.batches[len(history.flushed()) :]
+    # After a compaction gap, recovery reads the next header twice.
+    gaps = sum(first.header.next_offset < second.header.base_offset for first, second in pairwise(unflushed))
+    assert sum(read) <= sum(len(each.data) for each in unflushed) + gaps * HEADER_SIZE + SLACK_BYTES
 
 
 @pytest.mark.slower(keep=80)

@@ -23,10 +23,14 @@ def test_mutated_schemas_are_parsed_or_rejected(schema_type: str, inputs: int) -
 
 
 def test_random_requests_get_no_server_error(kafka_broker: Broker) -> None:
-    outcomes = Counter(
-        check() for _, check in islice(http_cases(kafka_broker.schema_registry_url, seeded_random(4)), 600)
-    )
-    assert outcomes.keys() >= {"200", "400", "404", "409", "422"}
+    expected = {"200", "400", "404", "409", "422"}
+    outcomes = Counter()
+    # A conflict is rare, so some seeds need more requests to cause one.
+    for _, check in islice(http_cases(kafka_broker.schema_registry_url, seeded_random(4)), 10_000):
+        outcomes[check()] += 1
+        if outcomes.total() >= 600 and outcomes.keys() >= expected:
+            break
+    assert outcomes.keys() >= expected
 
 
 def test_random_avro_data_is_decoded_or_rejected() -> None:

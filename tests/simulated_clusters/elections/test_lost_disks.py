@@ -101,6 +101,10 @@ async def test_broker_that_lost_one_log_dir_leads_only_its_intact_logs(cluster: 
     move_directory(cluster.host(0).disk, "/one/log", "/one/lost")
     await cluster.start(0)
     await cluster.wait_until(lambda: cluster.brokers[0].metadata.image.controller_id == 0)
+    # The dead brokers lead until their sessions have expired.
+    await cluster.wait_until(
+        lambda: {state(cluster, topic).leader for topic in ("t", "u")}.isdisjoint({1, 2})
+    )
     leaders = {topic: state(cluster, topic).leader for topic in ("t", "u")}
     assert sorted(leaders.values()) == [-1, 0]
     # The other brokers have the records.
