@@ -183,6 +183,9 @@ class ApacheKafka(BrokerProcess):
         identity = observable.identity(CACHE / "identity")
         self.ca_file = identity.certificate
         settings = observable.settings() if self.is_observable else observable.TLS
+        if self.is_observable:
+            # Kafka can replace the trust store of a running listener, but cannot add one.
+            settings |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": str(identity.certificate)}
         return {**settings, "ssl.keystore.location": str(identity.key_store)}
 
     def _client_listeners(self) -> str:

@@ -125,3 +125,10 @@ def test_overlapping_writes(kafka: Kafka, seed: int) -> None:
             for offset in range(row.first_offset, row.last_offset + 1)
         }
         assert (stored.start_offset, found) == (start, expected)
+
+
+@state_case(ReadShareGroupStateSummaryRequest, DeleteShareGroupStateRequest)
+def test_state_of_a_negative_partition(kafka: Kafka, api: Message) -> None:
+    """A negative partition returns INVALID_REQUEST."""
+    state = StoredState(kafka)
+    eventually(lambda: state.send(api, partition=-1).error_code == ErrorCode.INVALID_REQUEST)

@@ -38,6 +38,12 @@ from wire.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest, 
 INCORRECTLY_PARTITIONED = 2
 MISSING_INTERNAL_TOPICS = 3
 
+TOPOLOGY_ERRORS = (
+    ErrorCode.STREAMS_INVALID_TOPOLOGY,
+    ErrorCode.INVALID_REQUEST,
+    ErrorCode.UNKNOWN_SERVER_ERROR,
+)
+
 topology_case = partial(
     case,
     StreamsGroupHeartbeatRequest,
@@ -176,3 +182,23 @@ def test_rejected_topology(kafka: Kafka, defect: str) -> None:
         "invalid name": {"source_topics": [f"{name}/"]},
     }
     assert application(kafka, stages[defect]).join().error_code == ErrorCode.STREAMS_INVALID_TOPOLOGY
+
+
+@pytest.mark.parametrize("defect", ["duplicate_id", "copartition_index"])
+@topology_case()
+def test_malformed_topology(kafka: Kafka, defect: str) -> None:
+    """A member cannot join with a malformed topology."""
+    valid = stage(kafka.topic())
+    stages = {
+        "duplicate_id": [valid, valid | {"subtopology_id": "0"}],
+        "copartition_index": [valid | {"copartition_groups": [{"source_topics": [5]}]}],
+    }[defect]
+    member = application(kafka, *stages)
+    # The coordinator checks copartition groups only once it knows the source topic.
+    eventually(lambda: member.join().error_code in TOPOLOGY_ERRORS)
+
+
+@topology_case()
+def test_empty_copartition_group(kafka: Kafka) -> None:
+    """A copartition group without topics has no effect."""
+    check_task_counts(application(kafka, stage(kafka.topic(2)) | {"copartition_groups": [{}]}), 2)

@@ -272,3 +272,20 @@ def test_a_waiter_that_left(kafka: Kafka, version: int) -> None:
     gone.reset()
     kafka.produce(topic, b"a")
     assert len(records_in(part(stays.receive(timeout_s=SOON_S), topic).records)) == 1
+
+
+@case(FetchRequest, versions="latest", feature=FEATURE, why=WHY, also=ALSO)
+def test_bytes_above_a_partition_limit_do_not_count(kafka: Kafka, version: int) -> None:
+    """Bytes above partition_max_bytes do not count for min_bytes, so the fetch waits for another partition."""
+    topic = kafka.topic(2)
+    data = batch(b"x" * 100)
+    limited = fetch_partition(0)
+    limited.partition_max_bytes = len(data)
+    request = fetch_of(
+        (topic, limited), (topic, fetch_partition(1)), max_wait_ms=LONG_MS, min_bytes=2 * len(data)
+    )
+    connection = waiting(kafka, version, request)
+    for partition in 0, 0, 0, 1:
+        assert kafka.produce(topic, records=data, partition=partition).error_code == 0
+    response = connection.receive(timeout_s=SOON_S)
+    assert [len(records_in(part(response, topic, index).records)) for index in (0, 1)] == [1, 1]
