@@ -100,6 +100,14 @@ class Resolver:
         name = self._names.get(host)
         return None if name is None else name.problem
 
+    def uses_unconfirmed_address(self, host: str) -> bool:
+        """Return whether connections to a host use its last addresses, because its latest lookup has failed."""
+        name = self._names.get(host)
+        if name is None or not name.addresses:
+            return False
+        problem = name.problem
+        return problem is not None and problem.has_failed
+
     def _name(self, host: str) -> Name:
         if host not in self._names and len(self._names) >= MAX_NAMES:
             self._names.pop(list(self._names)[0], None)  # noqa: RUF015 - Another thread may change the dict.

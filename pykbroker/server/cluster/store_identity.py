@@ -36,9 +36,9 @@ class CheckedConnector:
     async def connect(self, host: str, port: int) -> trio.abc.Stream:
         """Open a connection, or raise OSError. The caller sets the deadline."""
         # A lookup may succeed or fail while the connection to the last address is being opened.
-        had_failed = self._has_lookup_failed(host)
+        was_unconfirmed = self._resolver.uses_unconfirmed_address(host)
         stream = await self._connect(host, port)
-        is_confirmed = not (had_failed or self._has_lookup_failed(host))
+        is_confirmed = not (was_unconfirmed or self._resolver.uses_unconfirmed_address(host))
         if is_confirmed or self.cluster_id is None:
             return stream
         if await self._read_cluster_id(stream) != self.cluster_id:
@@ -46,10 +46,6 @@ class CheckedConnector:
                 f"the lookup of {host} failed, and the store at its last address lacks the cluster ID {self.cluster_id}"
             )
         return await self._connect(host, port)
-
-    def _has_lookup_failed(self, host: str) -> bool:
-        problem = self._resolver.problem(host)
-        return problem is not None and problem.has_failed
 
     async def _read_cluster_id(self, stream: trio.abc.Stream) -> str | None:
         """Return the store's cluster ID if it has a readable one, and close the stream. Raise OSError if that breaks."""
