@@ -32,6 +32,7 @@ from pykbroker.machine.files import Files
 from pykbroker.machine.localhost import (
     LOCALHOST,
 )
+from pykbroker.machine.network import reserve_ports
 from pykbroker.machine.world import World, real_world
 from pykbroker.processes.children import Child, get_fork
 from pykbroker.processes.ready_notification import connect_address, print_status, report_ready
@@ -60,11 +61,20 @@ def run(plan: ClusterPlan, main: Callable[[list[str]], int]) -> int:
     loopback = "[::1]" if ":" in parse_listen_option(plan.listen).host else "127.0.0.1"
     port = bind_option(world.network, "--listen", f"{loopback}:0")
     port.close()  # It was bound only to find a free port.
+    # Without the reservation, any socket could get the port before the metadata server has started or restarted.
+    with reserve_ports([port.port]) as allow_binding:
+        allow_binding()
+        return run_processes(plan, main, world, connect_address(port.host, port.port))
+
+
+def run_processes(
+    plan: ClusterPlan, main: Callable[[list[str]], int], world: World, metadata_address: str
+) -> int:
     arguments = [f"--data-dir={plan.data_dir}/zk", f"--tick-ms={TICK_MS}", "--max-connections-per-ip=0"]
     metadata_server = ClusterProcess(
         plan,
         "the metadata server",
-        connect_address(port.host, port.port),
+        metadata_address,
         lambda listen: ["zookeeper", f"--listen={listen}", *arguments],
     )
     brokers = broker_processes(plan, metadata_server.listen, world.files)
