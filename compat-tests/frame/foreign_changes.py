@@ -63,7 +63,7 @@ IS_TOO_BROAD: dict[str, Callable[[Any], bool]] = {
         not all(is_own(each.name) for each in (*request.deletions, *request.upsertions))
     ),
 }
-"""For the APIs that can reach beyond the topics and groups that they name, whether a request does."""
+"""Each predicate returns whether a request of its API reaches beyond the topics and groups that it names."""
 
 
 def check_request(broker_info: BrokerInfo, request: Any) -> None:

@@ -60,7 +60,7 @@ EXCEPTIONS = (
     (BaseException, "DID NOT RAISE", "the broker accepted what Kafka rejects"),
     (BaseException, "Timeout", "the check reached its time limit"),
 )
-"""For errors other than assertions: the type, a part of the message, and what it says about the broker."""
+"""Each row describes an error other than an assertion: its type, a part of its message, and what the broker did."""
 
 
 class Comparison(NamedTuple):

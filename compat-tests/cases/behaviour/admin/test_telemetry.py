@@ -80,7 +80,7 @@ def test_push_interval(kafka: Kafka, client: str) -> None:
 
 @telemetry_case(PushTelemetryRequest)
 def test_push_after_a_change(kafka: Kafka, client: str) -> None:
-    """After its subscription has changed, a push returns UNKNOWN_SUBSCRIPTION_ID."""
+    """A push returns UNKNOWN_SUBSCRIPTION_ID after its subscription has changed."""
     subscribed = subscribe(kafka, client)
     override(kafka, CLIENT_METRICS, client, {"interval.ms": INTERVAL_MS + 1})
     eventually(lambda: subscribe(kafka, client).push_interval_ms == INTERVAL_MS + 1)

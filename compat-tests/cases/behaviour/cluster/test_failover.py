@@ -144,7 +144,7 @@ def test_transaction_coordinator_is_killed(kafka: Kafka, outages: Outages) -> No
 @slow
 @failover_case(FetchRequest, why="KIP-101; KIP-279", also=(ProduceRequest,))
 def test_former_leader_truncates_diverging_records(kafka: Kafka, outages: Outages) -> None:
-    """After an unclean election, the former leader replaces the records that the new leader does not have."""
+    """The former leader replaces the records that the new leader does not have after an unclean election."""
     topic = kafka.topic(replicas=2, min_insync_replicas=1, unclean_leader_election_enable="true")
     kafka.produce(topic, b"common")
     leader, (follower,) = partition_state(kafka, topic).leader_id, followers(kafka, topic)
@@ -170,7 +170,7 @@ def test_former_leader_truncates_diverging_records(kafka: Kafka, outages: Outage
     why="KIP-848, KIP-932, KIP-1071; CoordinatorRuntime", also=STATE_APIS, guards_data=False, slow=True
 )
 def test_coordinator_of_every_group_type_is_killed(kafka: Kafka, outages: Outages) -> None:
-    """After a failover, groups of every type, share deliveries and transactions continue where they were."""
+    """Groups of every type, share deliveries and transactions continue where they were before a failover."""
     coordinator = kafka.coordinator(kafka.group())
     kafka.number = sorted(kafka.nodes).index(coordinator)  # It also leads the case's partitions.
     with all_coordinator_states(kafka):

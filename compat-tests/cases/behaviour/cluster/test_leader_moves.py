@@ -69,7 +69,7 @@ def test_batches_keep_their_leader_epoch(kafka: Kafka) -> None:
 
 @move_case(OffsetForLeaderEpochRequest, why="KIP-279; redpanda-data/redpanda#12063; twmb/franz-go@b05c3b9a")
 def test_end_offset_of_an_earlier_epoch(kafka: Kafka) -> None:
-    """For an earlier epoch, the new leader returns that epoch and the offset at which the next one begins."""
+    """The new leader answers a request for an earlier epoch with that epoch and the start offset of the next one."""
     topic, first, second = topic_with_two_epochs(kafka)
     results = [part(kafka.request(epochs_of((topic, 0, epoch))), topic) for epoch in (first, second)]
     assert [(each.leader_epoch, each.end_offset) for each in results] == [(first, 2), (second, 3)]
@@ -120,7 +120,7 @@ def test_waiting_fetch_ends_when_the_replica_moves(kafka: Kafka) -> None:
     ProduceRequest, why="KIP-98; AutoMQ/automq#437", also=(*ALSO, InitProducerIdRequest), guards_data=True
 )
 def test_retry_after_a_reassignment(kafka: Kafka) -> None:
-    """After a reassignment, the new leader recognizes retries of a producer's last batches, and a gap in its sequence."""
+    """The new leader of a reassigned partition recognizes retries of a producer's last batches, and a sequence gap."""
     topic, producer = kafka.topic(), idempotent(kafka)
     for _ in range(3):
         producer.send(topic, b"a", b"b")
@@ -133,7 +133,7 @@ def test_retry_after_a_reassignment(kafka: Kafka) -> None:
 
 @move_case(FetchRequest, why="KIP-98; AutoMQ/automq#2920", also=(*ALSO, *TRANSACTION_APIS), guards_data=True)
 def test_transactions_after_a_reassignment(kafka: Kafka) -> None:
-    """After a reassignment, aborted records stay hidden, and an open transaction stays hidden until it commits."""
+    """The new leader of a reassigned partition hides aborted records, and hides an open transaction until it commits."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"aborted")
     producer.abort()

@@ -50,7 +50,7 @@ field_case = partial(case, versions="latest", feature="rejected changes", why="K
 
 @field_case(MetadataRequest, versions="10-11", feature="metadata")
 def test_topic_id_with_a_name_before_v12(kafka: Kafka) -> None:
-    """Before v12, a topic ID returns INVALID_REQUEST, even together with the topic's name."""
+    """A request before v12 returns INVALID_REQUEST for a topic ID, even together with the topic's name."""
     topic = kafka.topic()
     request = make(MetadataRequest, {"topics": [{"name": topic.name, "topic_id": topic.id}]})
     assert error_codes(kafka.request(request)) == {ErrorCode.INVALID_REQUEST}

@@ -157,7 +157,7 @@ def test_acknowledgement_of_undelivered_records(kafka: Kafka) -> None:
 
 @share_case(ShareFetchRequest, also=(*CASE["also"], DeleteRecordsRequest))
 def test_records_are_deleted(kafka: Kafka) -> None:
-    """After DeleteRecords, the group continues at the new log start offset."""
+    """The group continues at the new log start offset after DeleteRecords."""
     topic = filled(kafka)
     member = sharing(kafka, topic)
     member.take(topic)
@@ -168,7 +168,7 @@ def test_records_are_deleted(kafka: Kafka) -> None:
 
 @share_case(ShareFetchRequest, also=(*CASE["also"], *TRANSACTION_APIS))
 def test_read_committed_waits_for_the_transaction(kafka: Kafka) -> None:
-    """With read_committed, nothing after an open transaction is delivered. Small fetches skip it once it is aborted."""
+    """A read_committed group gets nothing after an open transaction. Small fetches skip it once it is aborted."""
     topic = kafka.topic()
     producer = transactional(kafka)
     producer.write(topic, bytes(200))

@@ -115,7 +115,7 @@ def test_before_anything_is_done(kafka: Kafka) -> None:
 
 @case(DescribeShareGroupOffsetsRequest, versions="1+", why="KIP-1226", **CASE)
 def test_the_lag(kafka: Kafka) -> None:
-    """From v1, lag is the number of records whose delivery is not yet complete."""
+    """The broker reports the number of records whose delivery is not yet complete as the lag, in v1 and later."""
     member, topic = begun(kafka)
     assert eventually(lambda: shown(kafka, member.group)[topic.name][0].lag == 2)
 

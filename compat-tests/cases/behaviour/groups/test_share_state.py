@@ -100,7 +100,7 @@ def test_state_of_an_unknown_partition(kafka: Kafka, api: Message) -> None:
 @pytest.mark.parametrize("seed", range(2), ids="seed{}".format)
 @state_case(WriteShareGroupStateRequest, why="KIP-932; PersisterStateBatchCombiner")
 def test_overlapping_writes(kafka: Kafka, seed: int) -> None:
-    """For each offset from the start offset on, the write with the highest delivery count and then state is kept."""
+    """The coordinator keeps the write with the highest delivery count, then state, for each offset from the start offset."""
     state = StoredState(kafka)
     rng = Random(seed)
     expected: dict[int, tuple[int, int]] = {}

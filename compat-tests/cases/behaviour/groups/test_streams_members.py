@@ -173,7 +173,7 @@ def test_commit_with_an_earlier_epoch(kafka: Kafka) -> None:
 
 @streams_case(OffsetCommitRequest, versions="8", why="StreamsGroup.validateOffsetCommit")
 def test_commit_without_a_member_epoch(kafka: Kafka) -> None:
-    """Before v9, a member's commit returns UNSUPPORTED_VERSION. A tool can commit once the group is empty."""
+    """A member's commit returns UNSUPPORTED_VERSION before v9. A tool can commit once the group is empty."""
     topic = kafka.topic()
     member = running(kafka, topic)
     identity = {"member_id": member.id, "generation_id_or_member_epoch": member.epoch}
@@ -228,7 +228,7 @@ def test_many_tasks(kafka: Kafka) -> None:
 
 @streams_case(StreamsGroupHeartbeatRequest)
 def test_status_of_a_delayed_assignment(kafka: Kafka) -> None:
-    """During the initial rebalance delay, a member gets the status ASSIGNMENT_DELAYED."""
+    """A member gets the status ASSIGNMENT_DELAYED during the initial rebalance delay."""
     kafka.require(Setting("group.streams.initial.rebalance.delay.ms"))
     topic = kafka.topic()
     group = kafka.group()

@@ -55,7 +55,7 @@ def test_consumer_membership(kafka: Kafka, seed: int) -> None:
     needs=MIGRATION,
 )
 def test_membership_with_both_protocols(kafka: Kafka, seed: int) -> None:
-    """In a consumer group with classic members, no partition has two owners, and each one gets an owner."""
+    """A consumer group with classic members gives each partition an owner, and never two at once."""
     check_history(kafka, MixedConsumers, seed, LENGTH)
 
 

@@ -51,7 +51,7 @@ def test_nothing_comes(kafka: Kafka) -> None:
 @pytest.mark.parametrize("max_wait_ms", [0, -1])
 @case(FetchRequest, versions="4+", feature=FEATURE, why=WHY)
 def test_no_time_to_wait(kafka: Kafka, max_wait_ms: int) -> None:
-    """With max_wait_ms of 0 or less, a fetch returns immediately."""
+    """A fetch returns immediately if max_wait_ms is 0 or less."""
     topic = kafka.topic()
     response = kafka.request(
         fetch_of((topic, fetch_partition(0)), max_wait_ms=max_wait_ms, min_bytes=1000), timeout_s=SOON_S
@@ -62,7 +62,7 @@ def test_no_time_to_wait(kafka: Kafka, max_wait_ms: int) -> None:
 @pytest.mark.parametrize("min_bytes", [0, -1])
 @case(FetchRequest, versions="4+", feature=FEATURE, why=WHY)
 def test_no_bytes_wanted(kafka: Kafka, min_bytes: int) -> None:
-    """With min_bytes of 0 or less, a fetch returns immediately, regardless of max_wait_ms."""
+    """A fetch returns immediately if min_bytes is 0 or less, regardless of max_wait_ms."""
     topic = kafka.topic()
     response = kafka.request(
         fetch_of((topic, fetch_partition(0)), max_wait_ms=LONG_MS, min_bytes=min_bytes), timeout_s=SOON_S

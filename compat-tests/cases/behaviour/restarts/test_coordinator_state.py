@@ -37,7 +37,7 @@ restart_case = partial(
 
 @restart_case(why="KIP-848, KIP-932, KIP-1071; CoordinatorLoaderImpl")
 def test_consumer_share_and_streams_groups(kafka: Kafka, own_broker: BrokerProcess) -> None:
-    """After a restart, groups of every type, share deliveries and transactions continue where they were."""
+    """Groups of every type, share deliveries and transactions continue where they were before a restart."""
     with all_coordinator_states(kafka):
         own_broker.restart()
         kafka.reconnect()

@@ -116,7 +116,7 @@ def test_principal_of_a_certificate(kafka: Kafka, tmp_path: Path) -> None:
 
 @certificate_case(IncrementalAlterConfigsRequest, why="KIP-226; SslFactory.reconfigure", also=CONFIG_APIS)
 def test_trust_store_is_replaced(kafka: Kafka, tmp_path: Path) -> None:
-    """After a dynamic change of a listener's trust store, new connections need a certificate that the new one trusts."""
+    """A listener whose trust store changes dynamically accepts new connections only if the new store trusts the client."""
     alice = Client(kafka, tmp_path / "alice", "/CN=alice")
     bob = Client(kafka, tmp_path / "bob", "/CN=bob")
     for trusted, other in (alice, bob), (bob, alice):

@@ -172,7 +172,7 @@ def test_renewers_are_users(alice: Kafka) -> None:
 
 @case(CreateDelegationTokenRequest, versions="3+", feature=FEATURE, why="KIP-373", needs=NEEDS, also=ALL)
 def test_token_for_another_owner(alice: Kafka) -> None:
-    """From v3, an authorized user can create a token for another owner, and the response names both owner and requester."""
+    """An authorized user can create a token for another owner from v3, and the response names both owner and requester."""
     values = {"owner_principal_type": "User", "owner_principal_name": "bob", "max_lifetime_ms": 60_000}
     made = alice.request(make(CreateDelegationTokenRequest, values))
     assert (made.error_code, made.principal_type, made.principal_name) == (0, *BOB)
@@ -284,7 +284,7 @@ def test_authenticate_with_the_wrong_hmac(kafka: Kafka, alice: Kafka) -> None:
 
 @case(DescribeDelegationTokenRequest, versions="3+", feature=FEATURE, why="KIP-373", needs=NEEDS, also=ALL)
 def test_described_expiry_and_requester(kafka: Kafka, alice: Kafka) -> None:
-    """From v3, a token is described with its requester as well as its expiry time."""
+    """The broker describes a token with its requester as well as its expiry time, in v3 and later."""
     made = create(alice)
     (found,) = (
         each
