@@ -20,6 +20,11 @@ from pykbroker_conformance.frame.setup_steps import setup_step
 from wire.errors import ErrorCode
 from wire.messages.describe_groups import DescribeGroupsRequest
 from wire.messages.heartbeat import HeartbeatRequest
+from wire.messages.incremental_alter_configs import (
+    AlterableConfig,
+    AlterConfigsResource,
+    IncrementalAlterConfigsRequest,
+)
 from wire.messages.join_group import JoinGroupRequest, JoinGroupRequestProtocol
 from wire.messages.leave_group import LeaveGroupRequest, MemberIdentity
 from wire.messages.offset_commit import (
@@ -35,6 +40,7 @@ from wire.messages.offset_fetch import (
 )
 from wire.messages.sync_group import SyncGroupRequest, SyncGroupRequestAssignment
 
+GROUP_RESOURCE = 32
 SESSION_MS = 30_000
 SHORT_REBALANCE_MS = SHORT_TIMEOUT_MS
 LAST_COMMIT_BY_NAME = 9
@@ -320,6 +326,17 @@ def committed(kafka: Kafka, group: str, topic: Topic, partition: int = 0) -> Any
     code, topics = fetched(kafka, group, {topic: [partition]})
     assert code == 0
     return topics[0].partitions[0]
+
+
+def configure_group(kafka: Kafka, group: str, prefix: str, settings: dict[str, Any]) -> None:
+    """Override a group's configs. The key `session_timeout_ms` sets `<prefix>.session.timeout.ms`."""
+    configs = [
+        AlterableConfig(name=f"{prefix}.{name.replace('_', '.')}", value=str(value))
+        for name, value in settings.items()
+    ]
+    resource = AlterConfigsResource(resource_type=GROUP_RESOURCE, resource_name=group, configs=configs)
+    (row,) = kafka.request(IncrementalAlterConfigsRequest(resources=[resource])).responses
+    assert row.error_code == 0, row.error_message
 
 
 # Former name, kept for third-party cases.

@@ -11,16 +11,12 @@ import base64
 import os
 from typing import Any
 
+from pykbroker_conformance.frame import groups
 from pykbroker_conformance.frame.brokers import Topic, eventually
 from pykbroker_conformance.frame.kafka import Kafka
 from pykbroker_conformance.frame.needs import Feature
 from pykbroker_conformance.frame.polling import NeverTrue
 from pykbroker_conformance.frame.setup_steps import setup_step
-from wire.messages.incremental_alter_configs import (
-    AlterableConfig,
-    AlterConfigsResource,
-    IncrementalAlterConfigsRequest,
-)
 from wire.messages.share_acknowledge import (
     AcknowledgementBatch,
     AcknowledgePartition,
@@ -43,7 +39,7 @@ OPEN = 0
 CLOSE = -1
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
-GROUP_RESOURCE = 32
+GROUP_RESOURCE = groups.GROUP_RESOURCE  # Kept for third-party cases.
 INTERVAL_MS = 7000  # Differs from the default, and is within every broker's bounds.
 APPLIES_INTERVAL = "applies share.heartbeat.interval.ms"  # A key of BrokerInfo.shared.
 FIRST_PROBE_TIMEOUT_S = 10.0
@@ -181,13 +177,7 @@ def share_group(kafka: Kafka, **settings: Any) -> str:
     """Return a new group that starts at the earliest offset. `settings` omit "share." and use `_` for `.`."""
     group = kafka.group()
     requested = {"auto_offset_reset": "earliest", "heartbeat_interval_ms": INTERVAL_MS} | settings
-    configs = [
-        AlterableConfig(name=f"share.{name.replace('_', '.')}", value=str(value))
-        for name, value in requested.items()
-    ]
-    resource = AlterConfigsResource(resource_type=GROUP_RESOURCE, resource_name=group, configs=configs)
-    (row,) = kafka.request(IncrementalAlterConfigsRequest(resources=[resource])).responses
-    assert row.error_code == 0, row.error_message
+    groups.configure_group(kafka, group, "share", requested)
     _wait_for_settings(kafka, group, requested["heartbeat_interval_ms"])
     return group
 

@@ -7,21 +7,16 @@ from typing import Any
 
 from pykbroker_conformance.frame import Kafka, Setting, case, eventually
 from pykbroker_conformance.frame.consumer_groups import LEAVE_STATIC, NEW_GROUPS, Consumer, described, joined
-from pykbroker_conformance.frame.groups import Member, lasting_group, subscription
+from pykbroker_conformance.frame.groups import Member, configure_group, lasting_group, subscription
 from pykbroker_conformance.frame.polling import SHORT_TIMEOUT_MS
 from wire.errors import ErrorCode
 from wire.messages.consumer_group_describe import ConsumerGroupDescribeRequest
 from wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from wire.messages.heartbeat import HeartbeatRequest
-from wire.messages.incremental_alter_configs import (
-    AlterableConfig,
-    AlterConfigsResource,
-    IncrementalAlterConfigsRequest,
-)
+from wire.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from wire.messages.join_group import JoinGroupRequest
 from wire.messages.leave_group import LeaveGroupRequest, MemberIdentity
 
-GROUP_RESOURCE = 32
 CASE: dict[str, Any] = {
     "versions": "latest",
     "feature": "consumer groups",
@@ -38,13 +33,7 @@ CASE: dict[str, Any] = {
 def group_of(kafka: Kafka, **settings: int) -> str:
     """Return a new group ID with config overrides; `session_timeout_ms` sets consumer.session.timeout.ms."""
     group = kafka.group()
-    configs = [
-        AlterableConfig(name=f"consumer.{name.replace('_', '.')}", value=str(value))
-        for name, value in settings.items()
-    ]
-    resource = AlterConfigsResource(resource_type=GROUP_RESOURCE, resource_name=group, configs=configs)
-    (row,) = kafka.request(IncrementalAlterConfigsRequest(resources=[resource])).responses
-    assert row.error_code == 0, row.error_message
+    configure_group(kafka, group, "consumer", settings)
     return group
 
 
