@@ -96,11 +96,10 @@ async def test_leader_that_does_not_know_its_high_watermark_frees_the_disks(worl
         await cluster.wait_until(lambda: cluster.isr("bulk") == {leader})
         cluster.kill(leader)
         await cluster.start(leader)
-        assert (
-            not cluster.brokers[await cluster.leader("bulk")]
-            .replicas.partition("bulk", 0)
-            .knows_committed_end
-        )
+        # Another broker can name this one as the leader before its replica has that role.
+        partition = cluster.brokers[leader].replicas.partition("bulk", 0)
+        await cluster.wait_until(lambda: partition.is_leader)
+        assert not partition.knows_committed_end
         await full_disks.free(cluster, "bulk", means)
         await assert_writes_resume(cluster, 20)
 
