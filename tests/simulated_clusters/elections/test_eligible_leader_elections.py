@@ -114,6 +114,12 @@ async def stop_two_followers(cluster: Cluster) -> None:
     await cluster.produce("t", b"one")
     await cluster.stop(0)
     await cluster.produce("t", b"two")
+    # A broker makes one attempt at a controlled shutdown, which fails during the election of a controller.
+    await cluster.wait_until(
+        lambda: (
+            cluster.controller in cluster.brokers and cluster.brokers[cluster.controller].controller.active
+        )
+    )
     await cluster.stop(1)
 
 
@@ -153,7 +159,7 @@ async def test_every_broker_describes_the_eligible_replicas(cluster: Cluster) ->
 @on_cluster(SETTINGS | {"min.insync.replicas": "2"}, brokers=4, delay_s=0.001)
 async def test_leader_releases_the_eligible_replica_before_it_commits_alone(cluster: Cluster) -> None:
     await stop_two_followers(cluster)
-    await cluster.send_batch(2, "t", batch_of(b"three"), acks=1)
+    assert (await cluster.send_batch(2, "t", batch_of(b"three"), acks=1)).error_code == 0
     assert await alter_config(cluster, 2, ConfigResourceType.BROKER, "2", "min.insync.replicas", "1") == 0
     await trio.sleep(1)
     assert await cluster.consume("t") == [b"one", b"two", b"three"]
