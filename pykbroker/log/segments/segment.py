@@ -12,6 +12,7 @@ from __future__ import annotations
 import errno
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from itertools import takewhile
 from struct import Struct
 from typing import NamedTuple, TypeVar
 
@@ -43,6 +44,7 @@ SCAN_FIELDS = Struct(">qi4xb6xi8xq")
 SCAN_FIELDS_SIZE = SCAN_FIELDS.size
 HEADER_SCAN_BYTES = 8 * 1024  # bytes per read while scanning headers
 MAX_UNINDEXED_BYTES = 1024 * 1024  # how far the event loop scans or searches after an index entry
+TIME_CHECK_BYTES = 64 * 1024  # how far a load looks for larger timestamps after the last time index entry
 MAX_CACHED_POSITIONS = 16  # the number of recent reads whose end position is cached
 
 IndexT = TypeVar("IndexT", OffsetIndex, TimeIndex)
@@ -530,10 +532,19 @@ class LogSegment:
             return self.first_timestamp() < 0
         largest = max(times.timestamps[-1], self.max_timestamp)
         try:
-            last_batches = self.scan_headers(index.last_position)
-            return all(batch.max_timestamp <= largest for batch in last_batches)
+            return all(batch.max_timestamp <= largest for batch in self._batches_to_check(index, times))
         except CorruptSegmentError:
             return True  # A rebuild would stop at the damage, and lose the entries after it.
+
+    def _batches_to_check(self, index: OffsetIndex, times: TimeIndex) -> Iterator[BatchPosition]:
+        """Yield the last batches, and the next ones after the last time entry, because timestamps need not ascend."""
+        yield from self.scan_headers(index.last_position)
+        offset = times.offsets[-1]
+        start = index.lookup(offset)
+        end = min(index.position_from(offset + 1, self.size) + TIME_CHECK_BYTES, index.last_position)
+        is_first_load = self.max_timestamp < 0
+        if is_first_load and start < end:
+            yield from takewhile(lambda batch: batch.position < end, self.scan_headers(start))
 
     def _report_index_memory(self) -> None:
         size = len(self._index or ()) * OFFSET_ENTRY_SIZE + len(self._time_index or ()) * TIME_ENTRY_SIZE

@@ -132,3 +132,17 @@ def test_fresh_records_missing_from_the_time_index_are_kept(disk: Any, open_log:
     log = open_log(disk, clean=True, recovery_point=4, **settings)
     assert run_check(disk, log) == 0
     assert delete_old_segments(log, 4, NOW_MS) == []
+
+
+@pytest.mark.parametrize("entries", range(4))
+@pytest.mark.parametrize("value_bytes", [1, 100_000])
+def test_shortened_time_index_of_unordered_timestamps_is_rebuilt(disk, open_log, entries, value_bytes):
+    log = open_log(disk, index_interval_bytes=0)
+    for offset, delta_ms in enumerate([1, 2, 3, 4, 5, 0, 0]):
+        records = [Record(0, NOW_MS + delta_ms, b"k", bytes(value_bytes))]
+        log.append_as_follower(build_batch(records, base_offset=offset, leader_epoch=0), NOW_MS)
+    log.roll_segment(7, NOW_MS)
+    log.close()
+    del disk.names["/d/t-0/00000000000000000000.timeindex"].data[entries * TIME_ENTRY_SIZE :]
+    log = open_log(disk, clean=True, recovery_point=7, index_interval_bytes=0)
+    assert log.segments[0].largest_timestamp() == NOW_MS + 5
