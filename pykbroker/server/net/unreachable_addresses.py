@@ -45,7 +45,8 @@ def unreachable_reason(advertised: ListenerAddress) -> str | None:
     """Return why local clients cannot reach the address, or None if they can or it cannot be determined."""
     try:
         *_, address = socket.getaddrinfo(advertised.host, advertised.port, type=socket.SOCK_STREAM)[0]
-        if not ip_address(address[0]).is_loopback:
+        # Port 0 stands for the port that the broker has bound.
+        if advertised.port == 0 or not ip_address(address[0]).is_loopback:
             return None
         # A port forwarder counts too.
         socket.create_connection((advertised.host, advertised.port), CONNECT_TIMEOUT_S).close()

@@ -27,6 +27,11 @@ def test_closed_loopback_port_is_reported() -> None:
         assert warnings_for("127.0.0.1", port) == []
 
 
+def test_port_zero_is_not_reported() -> None:
+    """It stands for the bound port, and the brokers of `pykbroker cluster` have it by default."""
+    assert warnings_for("127.0.0.1", 0) == []
+
+
 def test_unresolvable_name_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     def unknown(*_: object, **__: object) -> None:
         raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
