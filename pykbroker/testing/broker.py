@@ -389,7 +389,8 @@ class Broker(DataApi):
         This removes faults, topics, groups, schemas, ACLs, changed settings and recorded requests, aborts open
         transactions, and resets the clock. The topics of `pykbroker.create.topics` are created again. Clients stay
         connected and continue, except for share consumers, which stop when their group is gone, and the producers
-        of open transactions, which are fenced. If `flush_fails` has hit the broker, it is restarted first.
+        of open transactions, which are fenced. If `flush_fails` has hit a log that is still in use,
+        the broker restarts first.
 
         What `share` has declared stays, without records. On the broker of the fixtures, so does whatever an active
         fixture with a wider scope has set up.
@@ -478,19 +479,26 @@ class Broker(DataApi):
         return copy
 
     def end_faults(self) -> None:
-        """Remove all faults, and start the broker again if it was killed or a flush has failed.
+        """Remove all faults, and start the broker again if it was killed or a reset needs a failed log.
 
         :meta private:
         """
         self.faults.clear()
         if self._registry is not None:
             self._registry.reset()
-        if self._supervisor.has_failed_flush:
+        if self._needs_restart():
             self._call(self._supervisor.kill)
             self.expire_session()
         if not self.is_running:  # A test may have left it down.
             with suspend_patches():
                 self._call(self._supervisor.start)
+
+    def _needs_restart(self) -> bool:
+        """A restart removes shared consumers from their groups, so it is avoided if deleting the failed logs is enough."""
+        if not self._supervisor.has_failed_flush:
+            return False
+        # In a cluster, another broker may coordinate the transaction that needs the log.
+        return bool(self._node.others()) or self._node.run(self._consumers.needs_failed_log)
 
     def _forget_clients(self, topics: Iterable[str]) -> None:
         self._stale_clients.on_clear(topics)

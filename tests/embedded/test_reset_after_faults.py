@@ -1,9 +1,12 @@
-"""A reset ends, whatever a fault has done to an open transaction."""
+"""A reset ends, whatever a fault has done to an open transaction or a shared topic."""
+
+from contextlib import closing
 
 import pytest
 import trio
-from confluent_kafka import Producer
+from confluent_kafka import Consumer, Producer
 
+from pykbroker.errors import ApiError
 from pykbroker.testing import Broker, Cluster
 from pykbroker.testing.data import broker_lookup
 from tests.support.waiting import DEADLINE_S, eventually
@@ -41,6 +44,35 @@ def test_reset_ends_after_a_failed_flush_in_a_transaction(start, topic):
         servers = [broker.harness.server for broker in brokers]
         kafka.clear()
         assert [broker.harness.server for broker in brokers] == servers
+
+
+def fail_log(broker, topic):
+    broker.create_topic(topic, config={"flush.messages": 1})
+    with broker.faults.flush_fails(), pytest.raises((ApiError, OSError)):
+        broker.produce(topic, "lost")
+
+
+def test_shared_consumer_stays_in_its_group_after_another_topic_has_failed():
+    with Broker() as broker:
+        broker.share(topics=["orders"], groups=["shop"])
+        broker.produce("orders", "first")
+        settings = {"group.id": "shop", "auto.offset.reset": "earliest", "enable.auto.commit": False}
+        with closing(Consumer(broker.client_settings() | settings)) as consumer:
+            consumer.subscribe(["orders"])
+            assert consumer.poll(DEADLINE_S).value() == b"first"
+            fail_log(broker, "other")
+            broker.clear()
+            assert [partition.offset for partition in consumer.commit(asynchronous=False)] == [1]
+        broker.produce("other", "new")
+
+
+def test_failed_shared_topic_accepts_records_after_a_reset():
+    with Broker() as broker:
+        broker.share(topics=["orders"])
+        fail_log(broker, "orders")
+        broker.clear()
+        broker.produce("orders", "new")
+        assert [record.value for record in broker.records("orders")] == [b"new"]
 
 
 def test_timeout_states_how_long_the_operation_has_waited(monkeypatch):

@@ -158,6 +158,12 @@ class RunningConsumers:
             each: topics for each, topics in self._fetched.items() if not (each.closed or each.ended)
         }
 
+    async def needs_failed_log(self, server: Server) -> bool:
+        """Return whether `clear` may need a log that rejects writes until a restart. It deletes the other ones."""
+        self._forget_closed()
+        fetched = (connection.topic_names(server.metadata.image) for connection in self._fetched.values())
+        return await reset.writes_to_failed_log(server, self._fixtures.shared_topics.union(*fetched))
+
     async def clear(self, server: Server, setup: reset.Setup) -> Outcome:
         """Reset the broker, as `reset.clear` does, but keep the shared groups and topics."""
         self._groups = {}

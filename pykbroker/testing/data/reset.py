@@ -7,12 +7,13 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.core.cluster.image import DEFAULT_ENTITY, EMPTY_MAP
-from pykbroker.core.cluster.topics import OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC
+from pykbroker.core.cluster.topics import OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, is_internal
 from pykbroker.core.cluster.znodes import desanitize
 from pykbroker.core.controller.config_changes import ConfigChange
 from pykbroker.core.controller.config_rules import ConfigAlteration, ConfigResourceType
 from pykbroker.core.controller.topic_creation_rules import NewTopic
 from pykbroker.core.security.acls import AclEntry, AclFilter, ResourcePattern
+from pykbroker.core.transactions.commands import ListTransactions
 from pykbroker.errors import ApiError
 from pykbroker.testing.data import contents
 from pykbroker.testing.data.contents import Topic
@@ -73,6 +74,18 @@ async def clear(server: Server, setup: Setup, kept: Collection[str] = ()) -> lis
     await _restore_topics(server, setup, kept)
     await contents.reset_races(server)
     return fenced
+
+
+async def writes_to_failed_log(server: Server, kept: Collection[str]) -> bool:
+    """Return whether a reset keeps a log that rejects writes, or must write a transaction marker to one."""
+    failed = {partition.topic for partition in server.replicas if partition.log.failure is not None}
+    if any(is_internal(name) or name in kept for name in failed):
+        return True
+    if TRANSACTION_STATE_TOPIC not in server.metadata.image.topics:
+        return False
+    listed = await server.transactions.submit_to_all(ListTransactions())
+    transactions = [transaction for shard in listed for transaction in shard]
+    return any(name in failed for transaction in transactions for name, _ in transaction.partitions)
 
 
 async def _restore_topics(server: Server, setup: Setup, kept: Collection[str]) -> None:
