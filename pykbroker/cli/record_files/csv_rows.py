@@ -153,6 +153,12 @@ def regular_width(lines: Sequence[str], header: Header) -> int:
     names = [each.strip() for each in rows[0]]
     # A spreadsheet can add empty columns at the end, and pandas does not name its first column.
     used_width = max((at + 1 for row in rows for at, cell in enumerate(row) if cell.strip()), default=0)
+    # A character that only ends the lines, such as a trailing tab, must not compete with one between the names.
+    only_ends_lines = used_width == 1 and len(names) > 1
+    unquoted_header = QUOTED_TEXT.sub('""', lines[0])
+    first_name = unquoted_header.partition(header.separator)[0]
+    if only_ends_lines and any(separator in first_name for separator in SEPARATORS):
+        return 0
     is_complete = any(names) and all(names[1:used_width])
     is_regular = all(len(row) == len(names) for row in rows if any(row))
     return len(names) if is_complete and is_regular else 0
