@@ -68,11 +68,6 @@ def heartbeat(draft: Draft, command: ConsumerHeartbeat) -> GroupHeartbeatResult:
     draft.offload_if_large(len(command.topics or ()) + len(command.owned or ()))
     is_joining = command.epoch == JOIN_EPOCH
     instance_id = command.instance_id
-    is_known = member_id in draft.group.members
-    if is_joining and is_known and instance_id is not None and instance_id not in draft.group.static_ids:
-        raise ApiError(
-            ErrorCode.INVALID_REQUEST, f"member {member_id} already exists without instance ID {instance_id}"
-        )
     member = draft.admit(member_id, command.epoch, instance_id, command.owned)
     old, before = member or (Subscriber(), CurrentAssignment())
     new = updated_subscriber(old, command)._replace(

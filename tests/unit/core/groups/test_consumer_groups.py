@@ -328,6 +328,21 @@ def test_static_member_rejoins_with_the_same_member_id() -> None:
     assert (a.join().epoch, a.partitions()) == (2, [0])
 
 
+@pytest.mark.parametrize(("former_id", "has_left"), [(None, False), ("old", False), ("old", True)])
+def test_member_rejoins_with_a_new_instance_id(former_id: str | None, has_left: bool) -> None:
+    driver = ConsumerGroupDriver(t=1)
+    member = Consumer(driver, "a", "t", instance_id=former_id)
+    member.join()
+    if has_left:
+        member.leave(-2)
+    member.fields["instance_id"] = "new"
+    assert member.join().error is ErrorCode.NONE
+    assert member.partitions() == [0]
+    assert Consumer(driver, "b", "t", instance_id="new").join().error is ErrorCode.UNRELEASED_INSTANCE_ID
+    assert Consumer(driver, "c", "t", instance_id="old").join().error is ErrorCode.NONE
+    assert member.heartbeat().error is ErrorCode.NONE
+
+
 def test_unreleased_instance_id_is_rejected() -> None:
     driver = ConsumerGroupDriver(t=1)
     a, b = Consumer(driver, "a", "t", instance_id="i"), Consumer(driver, "b", "t", instance_id="i")
