@@ -8,7 +8,7 @@ import pytest
 
 from pykbroker_conformance.frame import TRANSACTION, Kafka, batch, case, eventually, produce_request
 from pykbroker_conformance.frame import consumer_groups as consumers
-from pykbroker_conformance.frame.groups import Member, committed, described, stable
+from pykbroker_conformance.frame.groups import Member, committed, described, lasting_group, stable
 from pykbroker_conformance.frame.partitions import part
 from pykbroker_conformance.frame.transactions import TRANSACTION_APIS, committed_values, transactional
 from wire.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
@@ -106,7 +106,9 @@ def test_consumer_group_id(kafka: Kafka, pattern: str) -> None:
 @id_case(JoinGroupRequest, why="RequestHeader.json: ClientId", also=(ProduceRequest, DescribeGroupsRequest))
 def test_client_id(kafka: Kafka, pattern: str) -> None:
     """A client with any ID can produce and join a group, where it is described with that ID."""
-    topic, client, member = kafka.topic(), pattern.format(0), Member(kafka, kafka.group())
+    topic = kafka.topic()
+    client = pattern.format(0)
+    member = Member(kafka, lasting_group(kafka))
     assert part(kafka.request(produce_request(topic, batch(b"x")), client_id=client), topic).error_code == 0
     for _ in range(2):  # The first response may only assign the member ID.
         member.connection.send(member.join_request(), client_id=client)

@@ -25,7 +25,7 @@ from pykbroker_conformance.frame.admin import (
     create,
     new_topic,
 )
-from pykbroker_conformance.frame.groups import Member
+from pykbroker_conformance.frame.groups import Member, lasting_group
 from pykbroker_conformance.frame.messages import error_codes
 from pykbroker_conformance.frame.transactions import TRANSACTION_APIS, transactional
 from wire.errors import ErrorCode
@@ -67,7 +67,7 @@ def test_operations_of_an_unknown_topic_id(kafka: Kafka) -> None:
 @field_case(ListGroupsRequest, versions="4", feature="classic groups", why="KIP-518")
 def test_several_unknown_group_states(kafka: Kafka) -> None:
     """A filter that has only unknown states matches no group."""
-    assert Member(kafka, kafka.group()).join().error_code == 0
+    assert Member(kafka, lasting_group(kafka)).join().error_code == 0
     assert not kafka.request(ListGroupsRequest(states_filter=["Unheard", "Unseen"])).groups
 
 

@@ -181,7 +181,7 @@ def test_a_static_member_that_came_back(kafka: Kafka, own_broker: BrokerProcess)
 )
 def test_members_stay(kafka: Kafka, own_broker: BrokerProcess) -> None:
     """After a restart, the members of a Stable group can continue to send heartbeats with the same generation."""
-    members = stable(kafka, 1, kafka.group())
+    members = stable(kafka)
     synced(add(members, Member(kafka, members[0].group)))
     restart(kafka, own_broker, members[0].group)
     for member in members:
