@@ -11,6 +11,7 @@ waiting. One load alone proves nothing, because on a slow disk it waits for the 
 from __future__ import annotations
 
 import errno
+import math
 import os
 from collections import defaultdict
 from collections.abc import Sequence
@@ -30,8 +31,10 @@ if TYPE_CHECKING:
     from pykbroker.server.partitions.partition import Partition
 
 THREADS_PER_DIRECTORY = 8
-# A request may use all threads of a directory, but queues only this many loads, so that other requests get their turns.
-MAX_QUEUED_PER_REQUEST = 2
+# A request may use all threads of a directory, but queues only a part of its loads, so that other requests get their turns.
+# That part grows with the request, because a wide one would otherwise time out among many small ones.
+MIN_QUEUED_PER_REQUEST = 2
+MAX_TURNS_PER_REQUEST = 16
 LOAD_ROUNDS = 2  # The indexes come first, because they locate the records.
 MAX_LOADS_PER_ROUND = 256  # Many more indexes would evict each other.
 HANG_CHECKS = 8  # in each timeout. A pause of the process or of the event loop counts as only one.
@@ -73,11 +76,13 @@ class ColdDataLoader:
         """Run the loads concurrently. Return False if there are none, or if a disk hangs."""
         if not reads:
             return False
+        reads = reads[:MAX_LOADS_PER_ROUND]
+        max_queued = max(MIN_QUEUED_PER_REQUEST, math.ceil(len(reads) / MAX_TURNS_PER_REQUEST))
         queue_limits: defaultdict[DirectoryThreads, trio.Semaphore] = defaultdict(
-            lambda: trio.Semaphore(MAX_QUEUED_PER_REQUEST)
+            lambda: trio.Semaphore(max_queued)
         )
         async with trio.open_nursery() as nursery:
-            for read in reads[:MAX_LOADS_PER_ROUND]:
+            for read in reads:
                 directory = self._directories[os.path.dirname(read.partition.log.path)]
                 queue_limit = queue_limits[directory]
                 nursery.start_soon(self._run_in_turn, read, directory, queue_limit, nursery.cancel_scope)

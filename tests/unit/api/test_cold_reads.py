@@ -184,13 +184,19 @@ async def test_waiting_for_other_loads_is_no_disk_failure(broker, monkeypatch, a
     assert [each.faults.unreadable_from for each in partitions] == [None] * 4
 
 
-async def test_small_read_takes_turns_with_wide_ones(broker, monkeypatch, autojump_clock):
+@pytest.fixture
+def one_second_read(broker, monkeypatch):
     async def load_for_a_second(work, limiter):
         await trio.sleep(1)
 
     monkeypatch.setattr(cold_reads, "run_abandonable", load_for_a_second)
     load = SimpleNamespace(run=None, poll_progress=lambda: True)
-    reads = cold_reads.cold_reads(broker.partition(), 0, [load] * 40)
+    (read,) = cold_reads.cold_reads(broker.partition(), 0, [load])
+    return read
+
+
+async def test_small_read_takes_turns_with_wide_ones(one_second_read, autojump_clock):
+    reads = [one_second_read] * 40
     loader = cold_reads.ColdDataLoader(18_000)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(loader.load, reads)
@@ -199,6 +205,22 @@ async def test_small_read_takes_turns_with_wide_ones(broker, monkeypatch, autoju
         await loader.load(reads[:1])
         assert trio.current_time() == 2
     assert trio.current_time() == 11  # The 81 loads kept all eight threads busy.
+
+
+async def test_small_reads_do_not_starve_a_wide_one(one_second_read, autojump_clock):
+    loader = cold_reads.ColdDataLoader(18_000)
+
+    async def keep_reading():
+        while True:
+            await loader.load([one_second_read])
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(16):
+            nursery.start_soon(keep_reading)
+        await loader.load([one_second_read] * 128)
+        nursery.cancel_scope.cancel()
+    # Its own loads take 16 s, and the others at most 2 s in each of its 16 turns.
+    assert trio.current_time() <= 16 + 2 * 16
 
 
 async def test_readers_of_a_segment_share_one_rebuild(broker, monkeypatch):
