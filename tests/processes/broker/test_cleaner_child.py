@@ -130,6 +130,13 @@ async def test_only_a_large_pass_runs_in_a_child(tmp_path, children, caplog, mon
     assert "in a thread" not in caplog.text
 
 
+async def test_child_starts_with_a_path_object_in_sys_path(tmp_path, children, monkeypatch):
+    monkeypatch.setattr(sys, "path", [*sys.path, tmp_path])
+    with CleanedBroker(tmp_path) as cleaned:
+        await cleaned.clean_completely()
+    assert len(children) == 1
+
+
 @pytest.mark.parametrize("is_paused", [False, True])
 async def test_log_is_compacted_although_the_child_stops_at_any_point(
     is_paused, tmp_path, inject, children, caplog, autojump_clock

@@ -72,10 +72,12 @@ async def run_in_child(running: RunningPass, package_stamp: str, threads: Thread
 
 async def _start_child() -> trio.Process:
     """Start an interpreter that finds the same modules as this one. It inherits no port and no lock."""
+    # A launcher script may have added a Path object, which imports ignore.
+    module_paths = [entry for entry in sys.path if isinstance(entry, str)]
     try:
         return await trio.lowlevel.open_process(
             [sys.executable, "-P", "-m", child.__name__],
-            env=os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)},
+            env=os.environ | {"PYTHONPATH": os.pathsep.join(module_paths)},
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
