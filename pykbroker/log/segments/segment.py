@@ -532,13 +532,22 @@ class LogSegment:
             return self.first_timestamp() < 0
         largest = max(times.timestamps[-1], self.max_timestamp)
         try:
-            return all(batch.max_timestamp <= largest for batch in self._batches_to_check(index, times))
+            if any(batch.max_timestamp > largest for batch in self.scan_headers(index.last_position)):
+                return False
+            # A rebuild trusts the headers, so a damaged one must not cause it: it could hide the batches after it.
+            batches = self._batches_after_time_index(index, times)
+            return not any(batch.max_timestamp > largest and self._is_intact(batch) for batch in batches)
         except CorruptSegmentError:
             return True  # A rebuild would stop at the damage, and lose the entries after it.
 
-    def _batches_to_check(self, index: OffsetIndex, times: TimeIndex) -> Iterator[BatchPosition]:
-        """Yield the last batches, and the next ones after the last time entry, because timestamps need not ascend."""
-        yield from self.scan_headers(index.last_position)
+    def _is_intact(self, batch: BatchPosition) -> bool:
+        """Return whether the batch has a valid checksum and a base offset that this segment can hold."""
+        positions = range(batch.position, batch.position + 1)
+        offsets = range(self.base_offset, self.base_offset + MAX_RELATIVE_OFFSET + 1)
+        return find_batch(self.handle.open(), positions, self.size, offsets) is not None
+
+    def _batches_after_time_index(self, index: OffsetIndex, times: TimeIndex) -> Iterator[BatchPosition]:
+        """Yield the next batches after the last time entry, because timestamps need not ascend."""
         offset = times.offsets[-1]
         start = index.lookup(offset)
         end = min(index.position_from(offset + 1, self.size) + TIME_CHECK_BYTES, index.last_position)

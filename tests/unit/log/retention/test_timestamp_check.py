@@ -146,3 +146,17 @@ def test_shortened_time_index_of_unordered_timestamps_is_rebuilt(disk, open_log,
     del disk.names["/d/t-0/00000000000000000000.timeindex"].data[entries * TIME_ENTRY_SIZE :]
     log = open_log(disk, clean=True, recovery_point=7, index_interval_bytes=0)
     assert log.segments[0].largest_timestamp() == NOW_MS + 5
+
+
+def test_damaged_header_does_not_replace_intact_indexes(disk, open_log):
+    log = open_log(disk, index_interval_bytes=0)
+    for offset, delta_ms in enumerate([1, 5, 0, 0, 0, 0]):
+        log.append_as_follower(batch(offset, NOW_MS + delta_ms), NOW_MS)
+    log.roll_segment(6, NOW_MS)
+    damaged = log.segments[0].position_of(2)
+    log.close()
+    # These bytes hold the last offset delta and both timestamps.
+    disk.names["/d/t-0/00000000000000000000.log"].data[damaged + 23 : damaged + 43] = b"\x01" * 20
+    segment = open_log(disk, clean=True, recovery_point=6, index_interval_bytes=0).segments[0]
+    assert [segment.locate(offset).base_offset for offset in (3, 4, 5)] == [3, 4, 5]
+    assert segment.largest_timestamp() == NOW_MS + 5
