@@ -75,6 +75,40 @@ def test_failed_shared_topic_accepts_records_after_a_reset():
         assert [record.value for record in broker.records("orders")] == [b"new"]
 
 
+def test_failed_topic_of_a_paused_shared_consumer_accepts_records_after_a_reset():
+    def pause(consumer, partitions):
+        consumer.assign(partitions)
+        consumer.pause(partitions)
+
+    with Broker() as broker:
+        broker.share(groups=["shop"])
+        fail_log(broker, "orders")
+        settings = {"group.id": "shop", "enable.auto.commit": False}
+        with closing(Consumer(broker.client_settings() | settings)) as consumer:
+            consumer.subscribe(["orders"], on_assign=pause)
+            eventually(lambda: consumer.poll(0) is None and consumer.assignment())
+            broker.clear()
+            broker.produce("orders", "new")
+            assert [record.value for record in broker.records("orders")] == [b"new"]
+
+
+def test_unshared_consumer_of_a_failed_topic_causes_no_restart():
+    with Broker() as broker:
+        broker.share(groups=["shop"])
+        broker.create_topic("other", config={"flush.messages": 1})
+        broker.produce("other", "first")
+        settings = {"group.id": "own", "auto.offset.reset": "earliest", "enable.auto.commit": False}
+        with closing(Consumer(broker.client_settings() | settings)) as consumer:
+            consumer.subscribe(["other"])
+            assert consumer.poll(DEADLINE_S).value() == b"first"
+            with broker.faults.flush_fails(), pytest.raises((ApiError, OSError)):
+                broker.produce("other", "lost")
+            server = broker.harness.server
+            broker.clear()
+            assert broker.harness.server is server
+            broker.produce("other", "new")
+
+
 def test_timeout_states_how_long_the_operation_has_waited(monkeypatch):
     async def hang(_server):
         await trio.sleep_forever()

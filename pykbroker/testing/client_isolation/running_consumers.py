@@ -160,9 +160,27 @@ class RunningConsumers:
 
     async def needs_failed_log(self, server: Server) -> bool:
         """Return whether `clear` may need a log that rejects writes until a restart. It deletes the other ones."""
+        if await reset.writes_to_failed_log(server, self._fixtures.shared_topics):
+            return True  # This comes first, because a coordinator with a failed log may not respond.
+        return not reset.failed_topics(server).isdisjoint(await self._topics_of_shared_consumers(server))
+
+    @property
+    def _guesses_shared(self) -> bool:
+        """Whether a reset takes every connected consumer for a shared one."""
+        return self._fixtures.may_have_clients and not self._fixtures.has_declarations
+
+    async def _topics_of_shared_consumers(self, server: Server) -> set[str]:
+        """Return the topics that `_choose_kept` may keep for consumers, without changing any group."""
         self._forget_closed()
-        fetched = (connection.topic_names(server.metadata.image) for connection in self._fetched.values())
-        return await reset.writes_to_failed_log(server, self._fixtures.shared_topics.union(*fetched))
+        topics: set[str] = set()
+        if self._guesses_shared:
+            for fetched in self._fetched.values():
+                topics |= fetched.topic_names(server.metadata.image)
+        for group in await _all_groups(server):
+            if self._guesses_shared or group in self._fixtures.shared_groups:
+                _, members = await group_contents.access(server).assigned_members(group) or ("", [])
+                topics |= {topic for member in members for topic, _ in member.partitions}
+        return topics
 
     async def clear(self, server: Server, setup: reset.Setup) -> Outcome:
         """Reset the broker, as `reset.clear` does, but keep the shared groups and topics."""
@@ -193,10 +211,9 @@ class RunningConsumers:
         fixtures = self._fixtures
         if not self._fetched and not fixtures.has_declarations:
             return set(), []
-        guesses = fixtures.may_have_clients and not fixtures.has_declarations
+        guesses = self._guesses_shared
         shared_groups = fixtures.shared_groups
-        offsets = image.topics.get(OFFSETS_TOPIC)
-        groups = await group_contents.group_names(server, range(len(offsets.partitions))) if offsets else []
+        groups = await _all_groups(server)
         consumers: list[Consumer] = []
         for group in groups:
             consumers += await self._visit_group(server, group, group in shared_groups, guesses)
@@ -296,6 +313,11 @@ class RunningConsumers:
         except ApiError as error:
             return error
         return server.metadata.image.topics[new.name]
+
+
+async def _all_groups(server: Server) -> list[str]:
+    offsets = server.metadata.image.topics.get(OFFSETS_TOPIC)
+    return await group_contents.group_names(server, range(len(offsets.partitions))) if offsets else []
 
 
 def _resized_topics(server: Server, image: ClusterImage, setup: reset.Setup) -> set[str]:

@@ -76,9 +76,13 @@ async def clear(server: Server, setup: Setup, kept: Collection[str] = ()) -> lis
     return fenced
 
 
+def failed_topics(server: Server) -> set[str]:
+    return {partition.topic for partition in server.replicas if partition.log.failure is not None}
+
+
 async def writes_to_failed_log(server: Server, kept: Collection[str]) -> bool:
     """Return whether a reset keeps a log that rejects writes, or must write a transaction marker to one."""
-    failed = {partition.topic for partition in server.replicas if partition.log.failure is not None}
+    failed = failed_topics(server)
     if any(is_internal(name) or name in kept for name in failed):
         return True
     if TRANSACTION_STATE_TOPIC not in server.metadata.image.topics:
