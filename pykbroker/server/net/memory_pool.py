@@ -8,7 +8,7 @@ delay all requests of another. These invariants hold:
 2. Smaller requests pass larger ones: a crowded main part grants memory only to a holder that can finish with half of what
    is free. So uploads of any one size leave room for requests of half that size.
 3. No deadlock and no starvation: a holder in the reserve has all that it needs, and stays there until it has released
-   everything. An empty reserve accepts a holder of any size.
+   everything. Until it is full, the reserve accepts a holder of any size, so only the last one can exceed it.
 4. Only a stalled holder is evicted, and only while another one needs memory (stalls.py).
 
 A waiting holder cannot show whether its peer has stalled. So it is granted all that it needs to finish, up to half of what
@@ -116,7 +116,7 @@ class MemoryPool:
         """Like `try_acquire`, but a holder that gets False waits, and has at least `size` bytes when it is resumed."""
         if self.try_acquire(holder, size, final_size):
             return True
-        if not self._waiters and self._fits_reserve(final_size):
+        if not self._waiters and not self._is_reserve_full:
             self._move_to_reserve(holder, final_size)
             return True
         need = final_size - self.held_by(holder)
@@ -164,8 +164,9 @@ class MemoryPool:
             self._main_bytes += size - before
             self.is_crowded = self._main_bytes >= self._crowded_bytes
 
-    def _fits_reserve(self, size: int) -> bool:
-        return not self._in_reserve or self._reserve_bytes + size <= self._reserve_limit
+    @property
+    def _is_reserve_full(self) -> bool:
+        return bool(self._in_reserve) and self._reserve_bytes >= self._reserve_limit
 
     def _move_to_reserve(self, holder: Holder, size: int) -> None:
         self._set(holder, 0)
@@ -178,11 +179,9 @@ class MemoryPool:
 
     def _grant(self) -> None:
         """Resume the waiters for which there is room."""
-        while self._waiters:
+        while self._waiters and not self._is_reserve_full:
             oldest = next(iter(self._waiters.values()))
             final_size = self.held_by(oldest.holder) + oldest.need
-            if not self._fits_reserve(final_size):
-                break
             self._dequeue(oldest)
             self._move_to_reserve(oldest.holder, final_size)
             oldest.holder.resume()

@@ -81,7 +81,7 @@ class History:
     async def check_forever(self):
         while True:
             for pool in self.budget.produce, self.budget.requests:
-                # The last grant of the main part, and the only holder of the reserve, can each exceed their part.
+                # The last grant of the main part, and that of the reserve, can each exceed their part.
                 held = sum(pool.held_by(peer.connection.memory) for peer in self.peers)
                 assert held <= pool.limit + 2 * self.largest
             for peer in self.peers:

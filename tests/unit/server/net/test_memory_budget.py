@@ -133,6 +133,14 @@ async def test_large_request_does_not_starve_behind_endless_smaller_ones(autojum
         nursery.cancel_scope.cancel()
 
 
+def test_one_large_request_passes_uploads_that_do_not_fill_the_pool():
+    pool = MemoryBudget(LIMIT, SteppingClock()).produce
+    while pool.total < 0.9 * pool.limit:
+        assert pool.acquire(object(), 10_000, 10_000)
+    assert pool.acquire(object(), LIMIT, LIMIT)
+    assert not pool.acquire(object(), LIMIT, LIMIT)
+
+
 @pytest.mark.slower
 @pytest.mark.parametrize("small_bytes", [20_000, 400_000])
 async def test_larger_uploads_proceed_together_beside_endless_smaller_ones(small_bytes, autojump_clock):
