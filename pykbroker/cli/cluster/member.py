@@ -106,7 +106,9 @@ class ClusterProcess:
         if not address:
             stderr = bytes(await process.stderr.receive_some()).decode(errors="replace").strip()
             reason = stderr.rpartition("\n")[2].removeprefix("pykbroker: ")
-            raise StartError(f"{self.name} cannot start: {reason}", await process.wait())
+            raise StartError(
+                f"{self.name} cannot start: {reason or 'it ended without a message'}", await process.wait()
+            )
         host, colon, _ = self._bind_address.rpartition(":")
         port = address.rpartition(":")[2]
         self._bind_address = f"{host}{colon}{port}"
