@@ -67,8 +67,7 @@ def run_click(arguments: Sequence[str]) -> int:
     except OSError as error:
         if error.errno not in OUTPUT_ERRORS:
             raise
-        # Otherwise the interpreter would report the unflushed output at exit.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
+        discard_output(1)
         if error.errno != errno.EPIPE:  # EPIPE is normal, as in `pykbroker settings | head`.
             print_line(sys.stderr, f"pykbroker: cannot write to standard output: {error.strerror}")
         return 1
@@ -82,9 +81,16 @@ def call_click(arguments: Sequence[str]) -> int:
     except click.exceptions.Exit as early_exit:
         return early_exit.exit_code
     except click.ClickException as error:
-        with suppress(OSError):
+        try:
             error.show()
+        except OSError:
+            discard_output(2)
         return error.exit_code
     except click.Abort:
         return INTERRUPTED
     return result if isinstance(result, int) else 0
+
+
+def discard_output(descriptor: int) -> None:
+    """Send a failed standard stream to the null device, because a failed flush at exit would change the exit code."""
+    os.dup2(os.open(os.devnull, os.O_WRONLY), descriptor)
