@@ -236,6 +236,8 @@ def test_recovery_reads_little_more_than_the_unflushed_batches(seed, monkeypatch
         return data
 
     monkeypatch.setattr(MemoryFile, "pread", counted)
+    # This constant amount is larger than the whole log.
+    monkeypatch.setattr("pykbroker.log.segments.segment.TIME_CHECK_BYTES", 100)
     history.open()
     unflushed = history.batches[len(history.flushed()) :]
     # After a compaction gap, recovery reads the next header twice.
