@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from pykbroker.log.segments.index import OFFSET_ENTRY_SIZE, OffsetIndex
-from pykbroker.log.segments.segment import INDEX_SUFFIX, BatchPosition, LogSegment
+from pykbroker.log.segments.segment import INDEX_SUFFIX, BatchPosition, CorruptSegmentError, LogSegment
 from pykbroker.log.state.producers import ProducerStateManager
 from pykbroker.machine.files import Files
 from wire.records.batch import HEADER_SIZE, BatchHeader, read_header
@@ -34,18 +34,20 @@ def restore_last_batches(files: Files, segments: Sequence[LogSegment], state: Pr
     for segment in reversed(before[-MAX_SEGMENTS:]):
         headers: list[BatchHeader] = []
         with suppress(OSError):  # the state then has only what the snapshot had
-            headers = last_headers(files, segment)
+            headers = last_headers(files, segment, state.map_end_offset)
         recent[:0] = headers
         if not headers or len(recent) >= MAX_BATCHES:
             break
-    state.restore_batches([header for header in recent if header.next_offset <= state.map_end_offset])
+    state.restore_batches(recent)
 
 
-def last_headers(files: Files, segment: LogSegment) -> list[BatchHeader]:
-    """Return the headers of a segment's last batches."""
+def last_headers(files: Files, segment: LogSegment, end_offset: int) -> list[BatchHeader]:
+    """Return the headers of a segment's last batches before `end_offset`."""
     positions: deque[BatchPosition] = deque(maxlen=MAX_BATCHES)
     for start in _scan_starts(files, segment):
-        positions = deque(segment.scan_headers(start), maxlen=MAX_BATCHES)
+        positions.clear()
+        with suppress(CorruptSegmentError):  # Recovery has not yet removed a torn batch at the end.
+            positions.extend(batch for batch in segment.scan_headers(start) if batch.last_offset < end_offset)
         if len(positions) == MAX_BATCHES:
             break
     file = segment.handle.open()

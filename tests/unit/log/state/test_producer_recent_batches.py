@@ -9,6 +9,7 @@ from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.log.log import Log
 from pykbroker.log.state.last_batches import MAX_BATCHES
 from pykbroker.testing.simulated.disk import MemoryDisk
+from tests.support.log.sample_log import file_data
 from tests.support.seeds import seeded_random
 from wire.records.batch import TRANSACTIONAL_BIT
 from wire.records.markers import EndMarker, build_marker
@@ -97,3 +98,19 @@ def test_restart_reads_no_older_segment_once_it_has_enough_batches() -> None:
         return calls.count("read")
 
     assert reads_at_startup(5) == reads_at_startup(2) >= MAX_BATCHES
+
+
+@pytest.mark.parametrize("torn_bytes", [1, 50])
+def test_recent_batches_before_a_snapshot_survive_a_torn_batch_after_it(disk, open_log, torn_bytes):
+    records = [Record(0, 1000, None, b"")]
+    batches = [build_batch(records, producer_id=1, producer_epoch=0, base_sequence=n) for n in range(4)]
+    log = open_log(disk)
+    for batch in batches[:3]:
+        log.append(batch, 0, 1000)
+    log.close()
+    log = open_log(disk, clean=True, recovery_point=3)
+    log.append(batches[3], 0, 1000)
+    log.abandon()
+    del file_data(disk)[-torn_bytes:]
+    log = open_log(disk, recovery_point=3)
+    assert [log.append(batch, 0, 1000).duplicate for batch in batches] == [True, True, True, False]
