@@ -46,8 +46,14 @@ def last_headers(files: Files, segment: LogSegment, end_offset: int) -> list[Bat
     positions: deque[BatchPosition] = deque(maxlen=MAX_BATCHES)
     for start in _scan_starts(files, segment):
         positions.clear()
-        with suppress(CorruptSegmentError):  # Recovery has not yet removed a torn batch at the end.
-            positions.extend(batch for batch in segment.scan_headers(start) if batch.last_offset < end_offset)
+        try:
+            for batch in segment.scan_headers(start):
+                if batch.last_offset < end_offset:
+                    positions.append(batch)
+                if batch.last_offset == end_offset - 1:
+                    break  # What follows may be torn or stale, because recovery has not verified it yet.
+        except CorruptSegmentError:
+            positions.clear()  # The damage may have begun in a header that looked valid.
         if len(positions) == MAX_BATCHES:
             break
     file = segment.handle.open()

@@ -5,13 +5,14 @@ from __future__ import annotations
 import pytest
 
 from pykbroker.config.topic_settings import TopicSettings
+from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.log.log import Log
 from pykbroker.log.state.last_batches import MAX_BATCHES
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.log.sample_log import file_data
 from tests.support.seeds import seeded_random
-from wire.records.batch import TRANSACTIONAL_BIT
+from wire.records.batch import HEADER_SIZE, TRANSACTIONAL_BIT
 from wire.records.markers import EndMarker, build_marker
 from wire.records.record import Record, build_batch
 
@@ -114,3 +115,41 @@ def test_recent_batches_before_a_snapshot_survive_a_torn_batch_after_it(disk, op
     del file_data(disk)[-torn_bytes:]
     log = open_log(disk, recovery_point=3)
     assert [log.append(batch, 0, 1000).duplicate for batch in batches] == [True, True, True, False]
+
+
+def test_batch_that_recovery_removes_is_not_taken_for_a_duplicate(disk, open_log):
+    records = [Record(0, 1000, None, b"")]
+    batches = [build_batch(records, producer_id=1, producer_epoch=0, base_sequence=n) for n in range(6)]
+    log = open_log(disk)
+    for batch in batches[:3]:
+        log.append(batch, 0, 1000)
+    log.close()
+    log = open_log(disk, clean=True, recovery_point=3)
+    for batch in batches[3:]:
+        log.append(batch, 0, 1000)
+    log.abandon()
+    # The crash loses the end of batch 3, the base offset of batch 4, and the end of the file.
+    data = file_data(disk)
+    boundary = 4 * len(batches[0])
+    data[boundary - 8 : boundary + 8] = bytes(16)
+    del data[-1:]
+    log = open_log(disk, recovery_point=3)
+    assert log.log_end_offset == 3
+    with pytest.raises(ApiError, match="the last sequence number was 2"):
+        log.append(batches[4], 0, 1000)
+
+
+def test_batch_at_the_start_of_damage_is_not_taken_for_a_duplicate(disk, open_log):
+    records = [Record(0, 1000, None, bytes(5000))]
+    batches = [build_batch(records, producer_id=1, producer_epoch=0, base_sequence=n) for n in range(6)]
+    log = open_log(disk)
+    for batch in batches:
+        log.append(batch, 0, 1000)
+    log.close()
+    # The disk loses the records of batch 1 and the header of batch 2.
+    size = len(batches[0])
+    start = size + HEADER_SIZE
+    file_data(disk)[start : start + size] = bytes(size)
+    log = open_log(disk, recovery_point=6)
+    with pytest.raises(ApiError, match="the last sequence number was 5"):
+        log.append(batches[1], 0, 1000)
