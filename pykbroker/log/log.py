@@ -154,7 +154,9 @@ class Log:
         self.failure: OSError | None = None  # of a flush or a truncation
         # The failure was that of a truncation, so the disk has lost nothing that it had accepted.
         self.truncation_failed = False
-        self._truncated_end = -1  # the largest log end offset before a truncation since the last roll
+        self._truncated_end = (
+            -1
+        )  # the largest log end offset before a truncation since the last roll or flush
 
         # Set by `update_settings`
         self.settings: TopicSettings
@@ -484,7 +486,7 @@ class Log:
         """Make the active segment durable before a roll at an offset that a truncation has removed.
 
         A power cut could otherwise restore the removed batches and keep the next segment, which would seem to continue
-        them. This waits for the disk, but only a truncation near the end of a full segment causes it.
+        them. This waits for the disk, but it is rare, because a follower normally flushes a truncation at once.
         """
         file = self.segments.active.handle.open()
         try:
@@ -892,6 +894,9 @@ class Log:
         if job.done:
             self.flush_state.complete(job)
             self.flush_state.remove_flushed_ends()
+            covers_active_segment = job.end_offset > self.segments.active.base_offset
+            if job.token.is_current and covers_active_segment:
+                self._truncated_end = -1
         else:
             self.flush_state.take_back(job)
             # If the directory could not even be opened, nothing was lost.

@@ -65,3 +65,33 @@ def test_failed_sync_of_a_truncation_takes_the_log_offline(disk, open_log, monke
     with pytest.raises(OSError, match="broken"):
         log.roll_segment(2, 0)
     assert log.failure is not None
+
+
+def test_roll_after_a_flushed_truncation_does_not_sync(disk, open_log, monkeypatch):
+    log = truncated_log(disk, open_log)
+    log.flush()
+    monkeypatch.setattr(MemoryFile, "fsync", Mock())
+    log.roll_segment(2, 0)
+    MemoryFile.fsync.assert_not_called()
+
+
+@pytest.mark.parametrize("is_job_older", [False, True])
+def test_roll_syncs_a_truncation_that_the_flush_missed(disk, open_log, monkeypatch, is_job_older):
+    log = open_log(disk)
+    append(log, 0)
+    log.roll_segment(1, 0)
+    append(log, 0)
+    append(log, 1)
+    if is_job_older:
+        job = log.begin_flush()
+        job.run()
+        log.truncate_to(2)
+    else:
+        monkeypatch.setattr("pykbroker.log.flushing.flush_state.MAX_SEGMENTS_PER_FLUSH", 1)
+        log.truncate_to(2)
+        job = log.begin_flush()
+        job.run()
+    log.end_flush(job)
+    monkeypatch.setattr(MemoryFile, "fsync", Mock())
+    log.roll_segment(2, 0)
+    MemoryFile.fsync.assert_called_once()
