@@ -154,9 +154,6 @@ class Log:
         self.failure: OSError | None = None  # of a flush or a truncation
         # The failure was that of a truncation, so the disk has lost nothing that it had accepted.
         self.truncation_failed = False
-        self._truncated_end = (
-            -1
-        )  # the largest log end offset before a truncation since the last roll or flush
 
         # Set by `update_settings`
         self.settings: TopicSettings
@@ -457,8 +454,6 @@ class Log:
         old = self.segments.active
         if not old.size and old.base_offset == base_offset:
             return old
-        if self.log_end_offset <= self._truncated_end:
-            self._sync_truncation()
         new = LogSegment(self.pool, self.files, self.path, base_offset, 0, self._limits, now_ms)
         try:
             if old.size:
@@ -473,7 +468,6 @@ class Log:
             old.sealed = False  # it remains the active segment
             raise
         self.segments.append(new)
-        self._truncated_end = -1
         self._snapshot_bytes_before_active += old.size
         self.flush_state.directory_changed = True
         self._set_roll_time()
@@ -481,19 +475,6 @@ class Log:
             # This comes last because it can fail, and a segment that has lost a file must not remain active.
             self._remove_segments([old])
         return new
-
-    def _sync_truncation(self) -> None:
-        """Make the active segment durable before a roll at an offset that a truncation has removed.
-
-        A power cut could otherwise restore the removed batches and keep the next segment, which would seem to continue
-        them. This waits for the disk, but it is rare, because a follower normally flushes a truncation at once.
-        """
-        file = self.segments.active.handle.open()
-        try:
-            file.fsync()
-        except OSError as error:
-            self.failure = error  # Invariant 3.
-            raise
 
     # Reading
 
@@ -743,13 +724,12 @@ class Log:
         removed.reverse()  # The newest segment goes first (invariant 1).
         had_snapshots = self._snapshots.remove_after(offset)
         self._remove_segments(removed)
-        if removed or (had_snapshots and offset < self.recovery_point):
-            # Otherwise a power cut could restore these files and keep the shortened segment. Recovery would not notice: it
-            # scans nothing before the latest flushed snapshot, and new batches can end where a restored segment starts.
+        if (removed or had_snapshots) and offset < self.recovery_point:
+            # Otherwise a power cut could restore these files and keep the shortened segment. Recovery would not notice,
+            # because it scans nothing before the latest flushed snapshot.
             self.files.sync_directory(self.path)
         active = self.segments.active
         active.sealed = False
-        self._truncated_end = max(self._truncated_end, self.log_end_offset)
         active.truncate(offset)
         self._after_truncation(active.next_offset())
 
@@ -894,9 +874,6 @@ class Log:
         if job.done:
             self.flush_state.complete(job)
             self.flush_state.remove_flushed_ends()
-            covers_active_segment = job.end_offset > self.segments.active.base_offset
-            if job.token.is_current and covers_active_segment:
-                self._truncated_end = -1
         else:
             self.flush_state.take_back(job)
             # If the directory could not even be opened, nothing was lost.

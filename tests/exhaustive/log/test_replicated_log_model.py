@@ -312,7 +312,10 @@ class History:
     def fetch(self) -> None:
         """Truncate the follower to the prefix that it shares with the leader, and copy some batches."""
         leader, follower = self.leader, self.follower
+        before = follower.end
         self.truncate_follower()
+        if follower.end < before:  # The replica fetcher flushes a truncation before it appends again.
+            follower.log.flush()
         for _ in range(self.rng.randint(1, 4)):
             records = leader.log.read(follower.end, self.rng.randrange(400), MAX_OFFSET)
             follower.log.append_as_follower(records, NOW_MS)
@@ -385,6 +388,8 @@ class History:
         """Let a replica lose part of its unflushed records. It returns as the follower."""
         if self.rng.random() < 0.5:
             self.elect()
+        if self.rng.random() < 0.3:  # The power fails before the flush of a truncation.
+            self.truncate_follower()
         replica = self.follower
         flushed, before = replica.log.recovery_point, replica.end
         replica.reopen(replica.disk.after_crash(self.rng), clean=False)
