@@ -130,9 +130,9 @@ async def sharing(cluster: Cluster) -> None:
     client = ClusterClient(cluster)
     coordinator = await client.coordinator(GROUP, 0)
     await create_topic_on(cluster, "t", coordinator)
-    await cluster.request(
-        coordinator, "FindCoordinator", 6, key_type=2, coordinator_keys=[f"g:{'A' * 21}Q:0"]
-    )
+    # Only a broker other than the controller sends CreateTopics for the state's topic.
+    forwarder = cluster.others(cluster.controller)[0]
+    await cluster.request(forwarder, "FindCoordinator", 6, key_type=2, coordinator_keys=[f"g:{'A' * 21}Q:0"])
     await cluster.wait_until_in_sync("__share_group_state")
     await move_leader(cluster, "__share_group_state", cluster.others(coordinator)[0])
     await configure_group(cluster)
