@@ -142,7 +142,7 @@ async def test_log_is_compacted_although_the_child_stops_at_any_point(
     is_paused, tmp_path, inject, children, caplog, autojump_clock
 ):
     if is_paused and sys.platform != "linux":
-        pytest.skip("this needs /proc")
+        pytest.skip("this needs the /proc of Linux")
 
     autojump_clock.autojump_threshold = math.inf
 
