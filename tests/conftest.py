@@ -10,9 +10,11 @@ from typing import Any
 import pytest
 
 from tests.environment import hide_callers_variables
+from tests.support.kafka_python_sockets import close_dropped_sockets
 
 # A run of only compat-tests does not load this file, because the caller's own broker may need the caller's credentials.
 hide_callers_variables()
+close_dropped_sockets()
 
 for number in {signal.SIGINT, getattr(signal, "SIGHUP", signal.SIGINT)}:  # Windows has no SIGHUP
     # A shell ignores these signals in background jobs, and the brokers that tests start would inherit that.

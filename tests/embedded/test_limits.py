@@ -109,15 +109,12 @@ def test_more_tls_clients_than_handshake_slots_start_together(monkeypatch):
         assert asyncio.run(main(broker.client_settings("aiokafka"))) == [{0}] * 20
 
 
-def test_request_size_without_records(broker, caplog, monkeypatch):
+def test_request_size_without_records(broker, caplog):
     names = [f"{number:0249}" for number in range(16_800)]
     with closing(
         KafkaAdminClient(**broker.client_settings("kafka-python"), receive_message_max_bytes=10 * MIB)
     ) as admin:
         assert len(admin.describe_topics(names[:15_000])) == 15_000
-        # After the disconnect, kafka-python would reconnect to refresh its metadata, and its `close` leaks a socket
-        # that is still connecting. No setting prevents that refresh.
-        monkeypatch.setattr("kafka.cluster.ClusterMetadata.request_update", lambda _: None)
         with pytest.raises(KafkaConnectionError):
             admin.describe_topics(names)
     assert "a request may have 4194304 bytes" in caplog.text
