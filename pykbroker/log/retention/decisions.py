@@ -198,7 +198,9 @@ def needs_timestamp_check(log: Log, now_ms: int) -> bool:
     segment = log.segments[0]
     if "delete" not in settings.cleanup_policy or settings.retention_ms < 0 or not segment.size:
         return False
-    return _is_old_in_a_new_file(segment, now_ms - settings.retention_ms)
+    # A log directory move writes new files, which must not restart a short retention time.
+    margin_ms = min(CHECK_MARGIN_MS, settings.retention_ms // 10)
+    return _is_old_in_a_new_file(segment, now_ms - settings.retention_ms, margin_ms)
 
 
 def segment_to_check_for_compaction(log: Log, now_ms: int) -> LogSegment | None:
@@ -209,12 +211,12 @@ def segment_to_check_for_compaction(log: Log, now_ms: int) -> LogSegment | None:
     oldest_ms = now_ms - settings.min_compaction_lag_ms
     for segment, following in pairwise(log.segments):
         if following.base_offset > log.cleaned_upto and segment.retention_timestamp() > oldest_ms:
-            return segment if _is_old_in_a_new_file(segment, oldest_ms) else None
+            return segment if _is_old_in_a_new_file(segment, oldest_ms, CHECK_MARGIN_MS) else None
     return None
 
 
-def _is_old_in_a_new_file(segment: LogSegment, oldest_ms: int) -> bool:
+def _is_old_in_a_new_file(segment: LogSegment, oldest_ms: int, margin_ms: int) -> bool:
     if segment.timestamps_checked_upto in (0, segment.size):
         return False
     is_old = 0 <= segment.largest_timestamp() < oldest_ms
-    return is_old and segment.modified_ms() > oldest_ms + CHECK_MARGIN_MS
+    return is_old and segment.modified_ms() > oldest_ms + margin_ms

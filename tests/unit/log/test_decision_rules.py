@@ -22,7 +22,7 @@ from pykbroker.log.compaction.decisions import (
     plan_compaction,
 )
 from pykbroker.log.log import Log
-from pykbroker.log.retention.decisions import CHECK_MARGIN_MS, find_breaches, needs_timestamp_check
+from pykbroker.log.retention.decisions import find_breaches, needs_timestamp_check
 from pykbroker.log.segments import timestamp_search
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.seeds import seeded_random
@@ -88,7 +88,7 @@ def test_retention_deletes_the_longest_prefix_that_its_rules_allow_in_order() ->
     assert deletions > 50
 
 
-def test_timestamps_are_checked_only_if_that_could_expire_the_segment_much_earlier() -> None:
+def test_timestamps_are_checked_only_if_that_could_expire_the_segment_earlier() -> None:
     for policy, retention_ms, size, checked, timestamp, excess_ms in product(
         ("delete", "compact"), (-1, 0, 2), (0, 5), (None, 0, 4, 5), range(-1, NOW_MS + 1), (-1, 0, 1)
     ):
@@ -97,7 +97,7 @@ def test_timestamps_are_checked_only_if_that_could_expire_the_segment_much_earli
             size=size,
             timestamps_checked_upto=checked,
             largest_timestamp=partial(int, timestamp),
-            modified_ms=partial(int, oldest_ms + CHECK_MARGIN_MS + excess_ms),
+            modified_ms=partial(int, oldest_ms + excess_ms),
         )
         settings = TopicSettings(cleanup_policy=(policy,), retention_ms=retention_ms)
         log = SimpleNamespace(settings=settings, segments=[segment, None])

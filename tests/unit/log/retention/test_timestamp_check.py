@@ -79,6 +79,20 @@ def test_segment_that_soon_expires_by_modification_time_is_not_scanned(
     assert len(delete_old_segments(log, 1, NOW_MS + CHECK_MARGIN_MS + 1)) == 1
 
 
+@pytest.mark.parametrize(
+    ("retention_ms", "margin_ms"), [(1000, 100), (600_000, 60_000), (DAY_MS, CHECK_MARGIN_MS)]
+)
+def test_new_file_delays_retention_by_at_most_the_margin(
+    disk: Any, open_log: Callable[..., Log], retention_ms: int, margin_ms: int
+) -> None:
+    disk.now_ms = lambda: NOW_MS - retention_ms + margin_ms + 1
+    log = open_log(disk, retention_ms=retention_ms)
+    log.append_as_follower(batch(0, NOW_MS - 2 * DAY_MS), NOW_MS)
+    assert not needs_timestamp_check(log, NOW_MS + 1)
+    assert run_check(disk, log) == log.size_bytes
+    assert len(delete_old_segments(log, 1, NOW_MS)) == 1
+
+
 def test_min_compaction_lag_protects_fresh_records_without_timestamps(
     disk: Any, open_log: Callable[..., Log]
 ) -> None:
