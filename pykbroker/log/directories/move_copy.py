@@ -13,12 +13,9 @@ import errno
 from pykbroker.log.batches.batch_file import LARGE_BATCH_BYTES, BatchFile
 from pykbroker.log.checkpoints import write_topic_id
 from pykbroker.log.directories.log_dir import LogDir
-from pykbroker.log.directories.log_names import FUTURE, marked_path
 from pykbroker.log.fencing import LogToken
 from pykbroker.log.log import Log
-from pykbroker.log.segments.file_pool import FilePool
 from pykbroker.log.segments.file_slice import FileSlice
-from pykbroker.machine.files import Files
 from wire.records.batch import HEADER_SIZE, read_header
 
 CHUNK_BYTES = 1024 * 1024  # bytes per step, which take about 2 ms
@@ -34,16 +31,10 @@ class LogMove:
             (move_switch.py).
     """
 
-    def __init__(
-        self, files: Files, pool: FilePool, log: Log, destination: LogDir, unique: bytes, now_ms: int
-    ) -> None:
-        """Create the future log. `unique` are 16 random bytes for its name."""
+    def __init__(self, log: Log, destination: LogDir, future_log: Log) -> None:
         self.log = log
         self.destination = destination
-        path = marked_path(f"{destination.path}/{log.topic}-{log.partition}", unique, FUTURE)
-        self.future_log = Log.open(files, path, log.topic, log.partition, log.settings, now_ms, pool=pool)
-        if log.topic_id is not None:
-            self.future_log.set_topic_id(log.topic_id)
+        self.future_log = future_log
         self.renamed_path: str | None = None
         self._token: LogToken | None = None  # of the records that were copied so far
         self.large_batch: FileSlice | None = None

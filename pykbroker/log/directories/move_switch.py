@@ -21,7 +21,7 @@ from contextlib import ExitStack
 from pykbroker.log.checkpoints import read_topic_id
 from pykbroker.log.directories.log_dir import LogDir, log_path, start_errors
 from pykbroker.log.directories.log_manager import LogManager
-from pykbroker.log.directories.log_names import DELETE, NAME_MAX, marked_path
+from pykbroker.log.directories.log_names import DELETE, FUTURE, NAME_MAX, marked_path
 from pykbroker.log.directories.move_copy import LogMove
 from pykbroker.log.log import Log
 from pykbroker.machine.files import move_directory, wait_for_busy_files
@@ -41,7 +41,17 @@ def begin(dirs: LogManager, log: Log, destination: LogDir, unique: bytes, now_ms
     """Start a move. `unique` are 16 random bytes for the future log's name."""
     if not dirs.is_present(destination):
         raise OSError(errno.ENOENT, "the log directory was moved or unmounted", destination.path)
-    move = LogMove(dirs.files, dirs.pool, log, destination, unique, now_ms)
+    path = marked_path(f"{destination.path}/{log.topic}-{log.partition}", unique, FUTURE)
+    with ExitStack() as on_failure:
+        on_failure.callback(dirs.pending_deletion.append, path)
+        future_log = Log.open(
+            dirs.files, path, log.topic, log.partition, log.settings, now_ms, pool=dirs.pool
+        )
+        on_failure.callback(future_log.abandon)
+        if log.topic_id is not None:
+            future_log.set_topic_id(log.topic_id)
+        on_failure.pop_all()
+    move = LogMove(log, destination, future_log)
     dirs.moves[log.topic, log.partition] = move
     return move
 

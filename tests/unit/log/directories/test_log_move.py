@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 from contextlib import suppress
 from dataclasses import replace
-from itertools import count
+from itertools import chain, count, repeat
 from unittest.mock import Mock
 
 import pytest
@@ -193,6 +193,23 @@ def test_move_to_an_unmounted_directory_is_rejected(disk: MemoryDisk) -> None:
     with pytest.raises(OSError, match="unmounted"):
         move_switch.begin(manager, log, manager.dirs[1], UNIQUE, 1000)
     assert not disk.exists("/two")
+
+
+def test_move_that_fails_at_any_step_of_its_start_leaves_no_future_log(disk: MemoryDisk) -> None:
+    manager = start_log_manager(disk, *PATHS)
+    log = manager.create("t", 0, TOPIC_ID, SETTINGS, 1000)
+    names = sorted(disk.listdir("/two"))
+    for failing_call in count():
+        disk.before = Mock(side_effect=chain(repeat(None, failing_call), repeat(failure(errno.ENOSPC))))
+        with suppress(OSError):
+            move_switch.begin(manager, log, manager.dirs[1], UNIQUE, 1000)
+            break
+        disk.before = Mock()
+        manager.purge()
+        assert sorted(disk.listdir("/two")) == names
+        assert not manager.moves
+    assert failing_call > 2
+    assert not manager.pending_deletion
 
 
 def test_disk_usage_covers_open_deferred_and_future_logs(disk: MemoryDisk) -> None:
