@@ -696,7 +696,8 @@ class LogSegment:
         self.handle.open().truncate(batch.position)
         self.size = batch.position
         self.aborted.truncate(batch.base_offset)
-        self._truncate_indexes(batch.position)
+        # A follower's append has one entry, with the position of its first batch and the offset of its last one.
+        self._truncate_indexes(self.index.position_from(offset - self.base_offset, batch.position))
         return dropped
 
     def _truncate_indexes(self, position: int) -> None:

@@ -232,3 +232,23 @@ def test_rebuild_after_a_crash_reports_each_byte_once(monkeypatch: pytest.Monkey
     Log.open(disk.after_kill(), PATH, "t", 0, log.settings, NOW_MS, pace=progress.append)
     assert len(progress) > 2
     assert sum(progress) == log.segments[0].size
+
+
+@pytest.mark.parametrize("end_offset", [4, 5])
+def test_truncation_within_a_followers_append_removes_its_entries(disk, open_log, end_offset):
+    timestamps = [10, 30, 20, 15, 40, 50]
+    batches = [
+        build_batch([Record(0, timestamp, None, b"v")], base_offset=offset, leader_epoch=0)
+        for offset, timestamp in enumerate(timestamps)
+    ]
+    log = open_log(disk, index_interval_bytes=100)
+    log.append_as_follower(b"".join(batches[:3]), NOW_MS)
+    log.append_as_follower(b"".join(batches[3:]), NOW_MS)
+    segment = log.segments.active
+    assert list(segment.index.offsets) == [5]
+
+    log.truncate_to(end_offset)
+    assert not segment.index.offsets
+    assert segment.largest_timestamp() == max(timestamps[:end_offset])
+    log.close()
+    assert open_log(disk, clean=True, recovery_point=end_offset).log_end_offset == end_offset
