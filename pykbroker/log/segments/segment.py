@@ -693,12 +693,26 @@ class LogSegment:
         if batch is None:
             return 0
         dropped = self.size - batch.position
+        index_end = self._index_end_before(batch)
         self.handle.open().truncate(batch.position)
         self.size = batch.position
         self.aborted.truncate(batch.base_offset)
-        # A follower's append has one entry, with the position of its first batch and the offset of its last one.
-        self._truncate_indexes(self.index.position_from(offset - self.base_offset, batch.position))
+        self._truncate_indexes(index_end)
         return dropped
+
+    def _index_end_before(self, batch: BatchPosition) -> int:
+        """Return the position from which the index entries must be removed together with `batch`.
+
+        A follower's append has one entry, with the position of its first batch and the offset of its last one.
+        """
+        start = self.index.position_from(batch.last_offset - self.base_offset, batch.position)
+        if start == batch.position:
+            return start
+        with suppress(CorruptSegmentError):
+            for earlier in self.scan_headers(self.index.boundary_at_or_before(start - 1)):
+                if earlier.position == start:
+                    return start
+        return batch.position  # Scans need the entry to get past a damaged header.
 
     def _truncate_indexes(self, position: int) -> None:
         """Remove the index entries for batches from `position` on, and recompute the largest timestamp."""

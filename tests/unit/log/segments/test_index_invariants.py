@@ -234,21 +234,36 @@ def test_rebuild_after_a_crash_reports_each_byte_once(monkeypatch: pytest.Monkey
     assert sum(progress) == log.segments[0].size
 
 
-@pytest.mark.parametrize("end_offset", [4, 5])
-def test_truncation_within_a_followers_append_removes_its_entries(disk, open_log, end_offset):
-    timestamps = [10, 30, 20, 15, 40, 50]
+@pytest.fixture
+def follower_log(disk, open_log):
+    """A log with two appends of three batches each. Only the second append has an index entry."""
     batches = [
         build_batch([Record(0, timestamp, None, b"v")], base_offset=offset, leader_epoch=0)
-        for offset, timestamp in enumerate(timestamps)
+        for offset, timestamp in enumerate([10, 30, 20, 15, 40, 50])
     ]
     log = open_log(disk, index_interval_bytes=100)
     log.append_as_follower(b"".join(batches[:3]), NOW_MS)
     log.append_as_follower(b"".join(batches[3:]), NOW_MS)
-    segment = log.segments.active
-    assert list(segment.index.offsets) == [5]
+    assert list(log.segments.active.index.offsets) == [5]
+    return log
 
-    log.truncate_to(end_offset)
+
+@pytest.mark.parametrize(("end_offset", "largest_timestamp"), [(4, 30), (5, 40)])
+def test_truncation_within_an_append_removes_its_entries(
+    disk, open_log, follower_log, end_offset, largest_timestamp
+):
+    segment = follower_log.segments.active
+    follower_log.truncate_to(end_offset)
     assert not segment.index.offsets
-    assert segment.largest_timestamp() == max(timestamps[:end_offset])
-    log.close()
+    assert segment.largest_timestamp() == largest_timestamp
+    follower_log.close()
     assert open_log(disk, clean=True, recovery_point=end_offset).log_end_offset == end_offset
+
+
+@pytest.mark.parametrize("damaged_offset", [0, 1, 2])
+def test_truncation_within_an_append_succeeds_despite_earlier_damage(follower_log, damaged_offset):
+    segment = follower_log.segments.active
+    position = segment.position_of(damaged_offset) + MAGIC_OFFSET
+    segment.handle.open().pwritev([b"\xff"], 1, position)
+    follower_log.truncate_to(5)
+    assert follower_log.log_end_offset == 5
