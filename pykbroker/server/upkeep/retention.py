@@ -170,7 +170,10 @@ class Retention:
             log.refresh_quarantine()
 
     async def _check_timestamps(self, partition: Partition) -> bool:
-        """Scan a segment if retention or compaction needs that to know its age, and return whether one was scanned."""
+        """Scan a segment if retention or compaction needs that to know its age, and return whether to continue.
+
+        A segment that has grown during the scan waits for the next run, or its producer could keep this task busy.
+        """
         log = partition.log
         now_ms = self._time.now_ms()
         if partition.closed or log.failure is not None:
@@ -182,6 +185,7 @@ class Retention:
                 segment = segment_to_check_for_compaction(log, now_ms)
             if segment is None:
                 return False
+            scanned_size = segment.size
             check = TimestampCheck(log.files, segment, self._threads.pause)
             await self._threads.run(check.run)
         except OSError as error:
@@ -190,7 +194,7 @@ class Retention:
             return False
         if token.is_current:
             check.end()
-        return True
+        return segment.size == scanned_size
 
 
 def _take_deleted_files(partition: Partition) -> list[str]:

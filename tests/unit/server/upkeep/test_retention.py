@@ -12,6 +12,7 @@ import trio
 import trio.testing
 
 from pykbroker.log.batches.validate import AppendOrigin
+from pykbroker.log.retention.timestamp_check import TimestampCheck
 from pykbroker.server.partitions.record_deletion import delete_records
 from pykbroker.testing.simulated.threads import InlineThreads
 from tests.support.handlers.storage_broker import NOW_MS, StorageBroker, batch, topic, topic_id
@@ -109,6 +110,32 @@ async def test_recent_records_without_timestamps_are_kept(tmp_path: Path, autoju
         broker.clock.time_ms += 8 * DAY_MS
         await trio.sleep(2)
         assert broker.partition("both").log_start_offset == 6
+
+    await with_upkeep(broker, body)
+
+
+async def test_segment_that_grows_during_its_scan_waits_for_the_next_run(
+    broker: StorageBroker, tmp_path: Path, autojump_clock: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    broker.clock.time_ms = broker.files.modified_ms(str(tmp_path))
+    old_ms = broker.clock.time_ms - 8 * DAY_MS
+    broker.set_topics(topic("t"))
+    fill(broker, count=1, timestamp=old_ms)
+    scan = TimestampCheck.run
+
+    def scan_while_a_producer_appends(check: TimestampCheck) -> None:
+        scan(check)
+        fill(broker, count=1, timestamp=old_ms)
+        monkeypatch.setattr(TimestampCheck, "run", scan)
+
+    monkeypatch.setattr(TimestampCheck, "run", scan_while_a_producer_appends)
+
+    async def body() -> None:
+        await trio.sleep(6)
+        assert broker.partition().log.log_end_offset == 2
+        assert broker.partition().log_start_offset == 0
+        await trio.sleep(2)
+        assert broker.partition().log_start_offset == 2
 
     await with_upkeep(broker, body)
 
