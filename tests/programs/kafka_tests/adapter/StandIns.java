@@ -101,8 +101,16 @@ final class StandIns {
         config.updateCurrentConfig(KafkaConfig.fromProps(all, false));
     }
 
+    /** Returns the log's directory. Between the two renames that end a move, only the future log exists, and after them it is the current one. */
     File logDirectory(TopicPartition partition) {
-        return config.logDirs().stream().map(directory -> new File(directory, partition.toString()).getAbsoluteFile()).filter(File::isDirectory).findFirst().orElse(null);
+        List<File> paths = config.logDirs().stream().map(directory -> new File(directory, partition.toString()).getAbsoluteFile()).toList();
+        return paths.stream().filter(File::isDirectory).findFirst()
+            .or(() -> paths.stream().filter(path -> hasFutureLog(path) || path.isDirectory()).findFirst()).orElse(null);
+    }
+
+    static boolean hasFutureLog(File log) {
+        String[] names = log.getParentFile().list((parent, name) -> name.startsWith(log.getName() + ".") && name.endsWith("-future"));
+        return names != null && names.length > 0;
     }
 
     Optional<MetadataResponseData.MetadataResponsePartition> state(TopicPartition partition) throws IOException {
