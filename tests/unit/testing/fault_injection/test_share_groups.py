@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from itertools import dropwhile
 
 import confluent_kafka
 import pytest
@@ -54,6 +55,14 @@ def read_from_the_beginning(broker: Broker) -> None:
     done.result()
 
 
+def has_rejoined(broker: Broker) -> bool:
+    """Return whether an expelled member has joined again, and has sent a heartbeat with its new epoch."""
+    heartbeats = broker.requests.of("ShareGroupHeartbeat")
+    since_expulsion = dropwhile(lambda request: "UNKNOWN_MEMBER_ID" not in request.errors, heartbeats)
+    epochs = [request.body.member_epoch for request in since_expulsion]
+    return 0 in epochs and epochs[-1] > 0
+
+
 def test_group_is_reported_and_its_member_recovers_from_group_faults(broker: Broker) -> None:
     read_from_the_beginning(broker)
     broker.produce("t", b"x")
@@ -66,6 +75,8 @@ def test_group_is_reported_and_its_member_recovers_from_group_faults(broker: Bro
         assert (group.state, group.members, group.offsets) == ("Stable", ("member",), {("t", 0): 1})
         broker.faults.rebalance("g")
         broker.faults.expire_session("g")
+        # An expelled member can still fetch. If it closes while it rejoins, librdkafka does not leave the group.
+        member.poll_until(lambda: has_rejoined(broker))
         broker.produce("t", b"y")
         member.poll_until(lambda: member.values == [b"x", b"y"])
     finally:
