@@ -17,8 +17,11 @@ LONG_POLL_MS = 400
 @case(MetadataRequest, feature="pipelines", why="SocketServer mutes a channel until its response is sent")
 def test_a_hundred_requests_at_once(kafka: Kafka, version: int) -> None:
     """100 pipelined requests get their responses in request order."""
+    # In version 0, an empty list requests all topics, of which the broker may have thousands.
+    topics = [MetadataRequestTopic(name=kafka.topic().name)] if version == 0 else []
+    request = MetadataRequest(topics=topics)
     connection = kafka.connection()
-    connection.send_raw(b"".join(frame(MetadataRequest(topics=[]), version, number) for number in range(100)))
+    connection.send_raw(b"".join(frame(request, version, number) for number in range(100)))
     correlation_ids = [int.from_bytes(connection.receive_frame()[:4], "big") for _ in range(100)]
     assert correlation_ids == list(range(100))
 
