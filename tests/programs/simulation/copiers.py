@@ -17,6 +17,7 @@ from math import inf
 import trio
 
 from pykbroker.core.transactions import fencing
+from pykbroker.log.log import Log
 from pykbroker.server.partitions.partition import Partition
 from tests.programs.simulation.clients import Producer as SourceProducer
 from tests.programs.simulation.run_context import InvariantViolation, RunContext
@@ -169,18 +170,18 @@ class CopierSequence:
 class MarkerCheck:
     """Checks that no leader accepts a transaction marker from a coordinator that was replaced.
 
-    Consumers would notice that only if the marker had the wrong outcome.
+    Consumers would notice that only if the marker had the wrong outcome. A moved log counts as a new one: as in Kafka,
+    its producer state comes from the markers that compaction has kept.
     """
 
     def __init__(self) -> None:
-        self._epochs: dict[
-            tuple[Partition, int, int], int
-        ] = {}  # coordinator epochs, by leader epoch and producer
+        # The coordinator epochs, by log, leader epoch and producer ID.
+        self._epochs: dict[tuple[Log, int, int], int] = {}
 
     def __call__(self, changed: Sequence[Partition]) -> None:
         for partition in [each for each in changed if each.is_leader]:
             for producer_id, entry in partition.log.producers.entries.items():
-                key = partition, partition.leader_epoch, producer_id
+                key = partition.log, partition.leader_epoch, producer_id
                 if 0 <= entry.coordinator_epoch < self._epochs.get(key, -1):
                     raise InvariantViolation(
                         f"{partition.topic}-{partition.index}: a coordinator of epoch {entry.coordinator_epoch} ended a"
