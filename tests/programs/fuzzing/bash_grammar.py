@@ -138,6 +138,13 @@ def generate(seed: int) -> str:
     return expand("script", 0).replace("\r", "\n")
 
 
+def bash_command() -> list[str]:
+    """Return the command for a bash that obeys the owner's permissions, as the interpreter does, even for root."""
+    if os.geteuid() == 0:
+        return ["setpriv", "--bounding-set=-dac_override", "--inh-caps=-dac_override", "bash"]
+    return ["bash"]
+
+
 def compare(body: str) -> str:
     """Return "same", "refused" or the difference. bash runs only what the interpreter has accepted."""
     script = PRELUDE + body + EPILOGUE
@@ -148,7 +155,7 @@ def compare(body: str) -> str:
         except Abort:
             return "refused"
         real = subprocess.run(
-            ["bash", "-c", script, "name", "one", "two words"],
+            [*bash_command(), "-c", script, "name", "one", "two words"],
             cwd=folder,
             env={"PATH": os.defpath, "HOME": folder, "LC_ALL": "C"},
             stdin=subprocess.DEVNULL,
