@@ -99,7 +99,8 @@ class Connection:
         listener: The name of the listener that accepted it.
         number: Higher than that of every connection that was opened earlier.
         last_active_ms: The monotonic time of the last request.
-        ended: The peer has sent EOF.
+        ended: The peer has sent EOF, or the connection is closed.
+        peer_closed_ms: The monotonic time of the peer's EOF or reset. It stays None if the broker closes first.
         on_more: Called when the connection yields with work left, outside of `on_ready`.
         sends_files: Set by the service before a response of up to SEND_ABOVE bytes has a part that is still in its file.
         on_expire: Set by the service for a waiting request that can respond at any time, as a Fetch can. It is called if
@@ -135,6 +136,7 @@ class Connection:
         "on_more",
         "on_sasl_step",
         "pause",
+        "peer_closed_ms",
         "peer_host",
         "peer_port",
         "principal",
@@ -173,6 +175,7 @@ class Connection:
         self._now_ms = clock.monotonic_ms
         self.last_active_ms = clock.monotonic_ms()
         self.ended = False
+        self.peer_closed_ms: int | None = None
         self.sends_files = False
         self.closed = False
         self.on_close: Callable[[Connection], None] | None = None
@@ -220,8 +223,13 @@ class Connection:
         """
         self._receiver.is_readable = True
         if ended:
+            self._record_peer_close()
             self._mark_ended()
         return self._proceed()
+
+    def _record_peer_close(self) -> None:
+        if not self.ended:
+            self.peer_closed_ms = self._now_ms()
 
     def _mark_ended(self) -> None:
         self.ended = True
@@ -298,7 +306,14 @@ class Connection:
         self.close()
 
     def _close_failed(self, error: OSError) -> None:
-        self.close(None if is_disconnect(error) else f"the connection failed: {error}")
+        if is_disconnect(error):
+            self._close_after_peer()
+        else:
+            self.close(f"the connection failed: {error}")
+
+    def _close_after_peer(self) -> None:
+        self._record_peer_close()
+        self.close()
 
     def _proceed(self, only_send: bool = False) -> bool:
         """Call `_pump`, and turn any failure into the close of this connection alone."""
@@ -357,11 +372,11 @@ class Connection:
                 self._process(data, at, size, deadline_ms)
             elif receiver.incomplete is not None:
                 if not receiver.receive_frame():
-                    self.close()
+                    self._close_after_peer()
             elif received := receiver.receive(self.ended):
                 self._process(received, 0, len(received), deadline_ms)
             elif received is not None:  # EOF
-                self.close()
+                self._close_after_peer()
         if (responses.size or memory.response_bytes) and not (self.closed or memory.is_queued):
             responses.charge(receiver.uncharged_bytes)
         return has_more

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import struct
 import tracemalloc
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -289,3 +290,36 @@ async def test_pause_after_a_response_delays_only_the_next_request() -> None:
         resume.set()
     assert peer.transport.take() == frame(b"next")
     assert peer.connection.pause is None
+
+
+@pytest.mark.parametrize("sent", [b"", frame(b"incomplete")[:6]], ids=["idle", "within a frame"])
+def test_eof_is_recorded_as_a_close_by_the_peer(sent: bytes) -> None:
+    peer = MemoryPeer()
+    peer.send(sent)
+    peer.transport.end()
+    peer.send(b"")
+    assert peer.connection.closed
+    assert peer.connection.peer_closed_ms is not None
+
+
+def test_eof_during_a_waiting_request_is_recorded_before_the_close() -> None:
+    peer = MemoryPeer()
+    peer.send(frame(b"wait"))
+    peer.connection.on_ready(ended=True)
+    assert not peer.connection.closed
+    assert peer.connection.peer_closed_ms is not None
+    peer.finish_parked()
+
+
+def test_reset_is_recorded_as_a_close_by_the_peer() -> None:
+    peer = MemoryPeer()
+    peer.transport.receive = Mock(side_effect=failure(errno.ECONNRESET))
+    peer.send(b"")
+    assert peer.connection.peer_closed_ms is not None
+
+
+def test_close_by_the_broker_is_not_attributed_to_the_peer() -> None:
+    peer = MemoryPeer()
+    peer.connection.close()
+    peer.connection.on_ready(ended=True)
+    assert peer.connection.peer_closed_ms is None
