@@ -346,6 +346,13 @@ class Appender:
         row = self.reject(topic, partition.index, error)
         row.log_start_offset = log_start_for_error(partition, records, error)
         partition.record_rejection(header, error)
+        if error_code_of(error) == ErrorCode.INVALID_TIMESTAMP:
+            # The broker's clock may be the wrong one, and many clients show only the error code.
+            connection = self.ctx.connection
+            what = (
+                f"Produce from {connection.peer} to {partition.topic}-{partition.index}: {row.error_message}"
+            )
+            self.ctx.warn_about_client(connection, what, "INVALID_TIMESTAMP")
         return row
 
     def reject(

@@ -532,9 +532,8 @@ def _reject_records(
             code = ErrorCode.INVALID_TIMESTAMP
             text = "a producer may not set the timestamp type LogAppendTime"
         elif rules.is_invalid_timestamp(timestamp, now_ms):
-            bounds = f"{now_ms - rules.before_max_ms} to {now_ms + rules.after_max_ms}"
             code = ErrorCode.INVALID_TIMESTAMP
-            text = f"timestamp {timestamp} is outside the allowed range {bounds}"
+            text = _describe_invalid_timestamp(timestamp, rules, now_ms)
         else:
             continue
         count += 1
@@ -543,6 +542,19 @@ def _reject_records(
     index, text = errors[0]
     raise RecordValidationError(
         code, f"rejected {count} records; the first is at index {index}: {text}", errors
+    )
+
+
+def _describe_invalid_timestamp(timestamp: int, rules: ValidationRules, now_ms: int) -> str:
+    if timestamp > now_ms:
+        side = "after"
+        limit_ms = rules.after_max_ms
+    else:
+        side = "before"
+        limit_ms = rules.before_max_ms
+    return (
+        f"timestamp {timestamp} is {abs(timestamp - now_ms)} ms {side} the broker's time {now_ms},"
+        f" but message.timestamp.{side}.max.ms is {limit_ms}"
     )
 
 
