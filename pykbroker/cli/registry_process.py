@@ -48,7 +48,11 @@ def parse_registry_address(address: str) -> tuple[str | None, int]:
 
 
 def arguments_for(address: str, servers: str, log_level: str) -> list[str]:
-    """Return the arguments of `pykbroker` that run a registry at [HOST:]PORT. Raises: ConfigError."""
+    """Return the arguments of `pykbroker` that run a registry at [HOST:]PORT.
+
+    Raises:
+        ConfigError: The address is invalid.
+    """
     host, port = parse_registry_address(address)
     options = {
         "--log-level": log_level,

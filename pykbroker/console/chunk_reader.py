@@ -135,7 +135,11 @@ def add_response(chunk: RecordChunk, row: PartitionData, is_forward: bool, max_k
 
 
 def add_records(chunk: RecordChunk, data: bytes, is_forward: bool, max_kept_bytes: int) -> None:
-    """Add the records of fetched batches, and decompress no more of them than needed. Raises: WireError."""
+    """Add the records of fetched batches, and decompress no more of them than needed.
+
+    Raises:
+        WireError: A batch is malformed.
+    """
     for batch in visible_batches(data):
         for record in batch.records:
             if record.offset >= chunk.end:

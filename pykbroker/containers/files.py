@@ -168,7 +168,11 @@ class ContainerFiles(FileView):
             raise StartError(f"{named_by} {path}: {error}", ExitCode.CONFIG) from None
 
     def require(self, path: str, named_by: str) -> str:
-        """Return the path of a mounted file on this machine. Raises: StartError."""
+        """Return the path of a mounted file on this machine.
+
+        Raises:
+            StartError: The file is not available.
+        """
         found = self.host_path(path)
         if found is None or not os.path.isfile(found):
             source = self._mounted_path(self.real_path(path))

@@ -91,7 +91,11 @@ class Service:
         return [container_port] if self.uses_host_network else self.ports.get(container_port, [])
 
     def configured_ports(self) -> dict[str, int]:
-        """Return the container ports that the family's `port_variables` select. Raises: ConfigError."""
+        """Return the container ports that the family's `port_variables` select.
+
+        Raises:
+            ConfigError: A value is not a port number.
+        """
         ports = {}
         for server, (variable, default) in self.family.port_variables.items() if self.family else ():
             text = self.environment.get(variable) or str(default)

@@ -88,7 +88,11 @@ class ClusterSpec:
     registries: list[RegistrySpec] = field(default_factory=list)
 
     def add_registry(self, port: int) -> None:
-        """Add the registry of `--schema-registry`. Raises: ConfigError."""
+        """Add the registry of `--schema-registry`.
+
+        Raises:
+            ConfigError: The registry cannot use any of the broker's listeners.
+        """
         settings = self.brokers[0].settings
         for listener in broker_listeners(BrokerConfig(settings)):
             if listener.protocol == "PLAINTEXT":
@@ -158,10 +162,12 @@ def loopback_settings(
 def spec_of_options(settings: Mapping[str, str], count: int, port: int | None) -> StackSpec:
     """Describe a cluster of `count` brokers with the same settings.
 
-    port: of the first broker's first listener; the other brokers take the following ports. With None, the first broker
-    uses the ports in `listeners`, if that is set, and all other ports are free ones.
+    Args:
+        port: The port of the first broker's first listener; the other brokers take the following ports. With None,
+            the first broker uses the ports in `listeners`, if that is set, and all other ports are free ones.
 
-    Raises: ConfigError.
+    Raises:
+        ConfigError: A setting is invalid, or the ports would be out of range.
     """
     config = BrokerConfig(settings)
     listeners = (

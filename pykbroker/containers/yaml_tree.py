@@ -53,15 +53,22 @@ RESET = Replacement(None)
 
 
 def read_yaml(path: str, named_by: str) -> list[Any]:
-    """Return the documents of a file. Raises: StartError."""
+    """Return the documents of a file.
+
+    Raises:
+        StartError: The file cannot be read, or is not valid YAML.
+    """
     return parse_yaml(read_text(path, named_by), f"{named_by} {path}")
 
 
 def parse_yaml(text: str, source: str) -> list[Any]:
-    """Return the documents of a text. An alias shares the object of its anchor. Raises: StartError.
+    """Return the documents of a text. An alias shares the object of its anchor.
 
     Args:
         source: Names the text in messages.
+
+    Raises:
+        StartError: The text is not valid YAML.
     """
     try:
         return _Builder(parse(text, BaseLoader), source).documents()

@@ -18,7 +18,11 @@ READ_PAUSE_S = 0.05  # where the system does not tell what the peer has read
 
 
 def listen_privately(path: str, backlog: int) -> socket.socket:
-    """Create a socket file to which only this user can connect. Raises: OSError."""
+    """Create a socket file to which only this user can connect.
+
+    Raises:
+        OSError: The socket cannot be created, as on Windows.
+    """
     if sys.platform == "win32":
         raise OSError("Windows has no Unix domain sockets")
     else:
@@ -34,7 +38,11 @@ def listen_privately(path: str, backlog: int) -> socket.socket:
 
 
 def connect_to_file(path: str, timeout_s: float | None) -> socket.socket:
-    """Connect to a socket file. Raises: OSError."""
+    """Connect to a socket file.
+
+    Raises:
+        OSError: The connection failed.
+    """
     if sys.platform == "win32":
         raise OSError("Windows has no Unix domain sockets")
     else:

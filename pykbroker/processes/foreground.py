@@ -75,9 +75,11 @@ else:
     ) -> Outcome:
         """Run a command until it ends. Call it in the main thread.
 
-        on_start: called when the command runs, to change what it must not inherit.
+        Args:
+            on_start: Called when the command runs, to change what it must not inherit.
 
-        Raises: OSError if the command cannot be started.
+        Raises:
+            OSError: The command cannot be started.
         """
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # if it is ignored, the exit status is lost
         with (

@@ -34,7 +34,12 @@ class Identity(NamedTuple):
 
 
 def parse_identity(document: Mapping[str, Any]) -> Identity:
-    """Parse the result of `Identity.document`. Raises: KeyError, TypeError, ValueError."""
+    """Parse the result of `Identity.document`.
+
+    Raises:
+        KeyError: The host or the port is missing.
+        TypeError, ValueError: The port is not a number.
+    """
     scheme, is_leader_eligible = document.get("scheme") or "http", document.get("master_eligibility", True)
     return Identity(str(document["host"]), int(document["port"]), str(scheme), bool(is_leader_eligible))
 

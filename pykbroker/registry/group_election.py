@@ -124,7 +124,11 @@ class GroupElection:
             self._changed.wait_for(lambda: self._is_stopped or self._needs_confirmation, seconds)
 
     def _run_generation(self, cluster: Cluster, member_id: str) -> str:
-        """Take part in one generation, and return the member ID for the next. Raises: StartError."""
+        """Take part in one generation, and return the member ID for the next.
+
+        Raises:
+            StartError: A request to the cluster failed.
+        """
         node = cluster.coordinator(self._group_id)
         joined = self._join(cluster, node, member_id)
         if joined.error_code:

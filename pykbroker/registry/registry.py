@@ -50,7 +50,11 @@ class ClusterAccess(NamedTuple):
     connector: Callable[[ConnectionOptions], Connect] | None = None
 
     def connect(self) -> Cluster:
-        """Connect to the cluster. Raises: StartError."""
+        """Connect to the cluster.
+
+        Raises:
+            StartError: No bootstrap server accepted the connection.
+        """
         connection_options = ConnectionOptions(self.client_id)
         return Cluster.bootstrap(
             self.servers,
@@ -70,7 +74,11 @@ class HttpListener(NamedTuple):
 
 class Authenticator(Protocol):
     def check(self, authorization: str | None) -> None:
-        """Check the Authorization header of a request. Raises: HttpRefusal."""
+        """Check the Authorization header of a request.
+
+        Raises:
+            HttpError: The credentials are missing or wrong, or the user has no access.
+        """
 
 
 class RegistryOptions(NamedTuple):
@@ -108,7 +116,7 @@ class Registry:
         listeners: One or several. The first is advertised to the other registries.
         is_alone: The cluster has no other registry, so there is no leader election.
         authenticator: Checks every request. With None, anyone can use the registry.
-        before_request: Called with the method and the path of each request. It may block or raise HttpRefusal.
+        before_request: Called with the method and the path of each request. It may block or raise HttpError.
 
     Raises:
         StartError: A listener cannot be opened.
@@ -198,7 +206,11 @@ class Registry:
             parts.close()
 
     def ready(self, timeout_s: float) -> Components:
-        """Wait until the registry has read the topic to its end, or found it missing. Raises: RegistryError."""
+        """Wait until the registry has read the topic to its end, or found it missing.
+
+        Raises:
+            RegistryError: The topic could not be read in time.
+        """
         parts = self.start()
         if not parts.follower.wait_ready(timeout_s):
             raise store_unavailable(
@@ -207,14 +219,22 @@ class Registry:
         return parts
 
     def cluster_ids(self) -> tuple[str, str]:
-        """Return the ID of the Kafka cluster and the group ID of its registries. Raises: StartError."""
+        """Return the ID of the Kafka cluster and the group ID of its registries.
+
+        Raises:
+            StartError: A request to the cluster failed.
+        """
         if self._cluster_id is None:
             with self._cluster_access.connect() as cluster:
                 self._cluster_id = cluster.metadata(MetadataRequest(topics=[])).cluster_id or ""
         return self._cluster_id, self._options.group_id
 
     def authenticate(self, authorization: str | None) -> None:
-        """Check the Authorization header of a request. Raises: HttpRefusal."""
+        """Check the Authorization header of a request.
+
+        Raises:
+            HttpError: The credentials are missing or wrong, or the user has no access.
+        """
         if self._authenticator is not None:
             self._authenticator.check(authorization)
 

@@ -150,7 +150,11 @@ class StoreReader:
                 self.sleep(RETRY_BACKOFF_S)
 
     def _read_topic(self, cluster: Cluster) -> None:
-        """Create or check the topic, then read it until `stop`. Raises: Failed, Missing."""
+        """Create or check the topic, then read it until `stop`.
+
+        Raises:
+            CommandError: The topic is missing or has no leader, or a request failed.
+        """
         is_new = False
         if not topic_exists(cluster, self.topic):
             self.end, self.failure = 0, None  # read requests need not wait for the topic's creation

@@ -25,7 +25,11 @@ class SchemasTopic(NamedTuple):
 
 
 def try_create_topic(cluster: Cluster, topic: SchemasTopic) -> bool:
-    """Create the topic. Return False if another client created it first. Raises: Failed."""
+    """Create the topic. Return False if another client created it first.
+
+    Raises:
+        CommandError: The broker rejected the request.
+    """
     replicas = min(topic.replication_factor, len(cluster.nodes()))
     result = create_topic(cluster, topic.name, 1, replicas, [(POLICY, COMPACT)])
     if result.error_code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
@@ -38,7 +42,8 @@ def ensure_compacted(cluster: Cluster, topic: str) -> None:
 
     A consumer may have auto-created the topic with the broker's defaults, which delete records after a week.
 
-    Raises: Failed.
+    Raises:
+        CommandError: The broker rejected the request.
     """
     try:
         configs = config_requests.describe_configs(cluster, config_requests.TOPIC, topic)

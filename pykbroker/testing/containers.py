@@ -99,7 +99,11 @@ class _Container:
 
     @suspend_patches()
     def start(self, timeout: float = 30) -> Self:
-        """Start the broker and return when it is ready. `timeout` has no effect. Raises: StartError."""
+        """Start the broker and return when it is ready. `timeout` has no effect.
+
+        Raises:
+            StartError: The broker cannot start.
+        """
         if self._stack is not None:
             return self
         plan = Plan([self._as_service()])
@@ -156,7 +160,11 @@ class _Container:
         return "localhost"
 
     def get_exposed_port(self, port: int | str) -> int:
-        """Return the port of this machine that a container port is published at. Raises: ValueError."""
+        """Return the port of this machine that a container port is published at.
+
+        Raises:
+            ValueError: Nothing listens at that container port.
+        """
         # Reading `broker` raises if the container is not running.
         if self.broker and int(port) not in self._host_ports:
             raise ValueError(

@@ -27,7 +27,11 @@ REASONS = {
 
 
 def resolve_settings(defaults: Mapping[str, str], given: Mapping[str, str]) -> dict[str, str]:
-    """Return the settings with aliases, placeholders, paths and listener prefixes resolved. Raises: ConfigError."""
+    """Return the settings with aliases, placeholders, paths and listener prefixes resolved.
+
+    Raises:
+        ConfigError: A setting is invalid.
+    """
     __tracebackhide__ = True
     for name, value in given.items():
         if reason := explain_no_effect(name, value):

@@ -30,9 +30,11 @@ def interpolate(
 ) -> str:
     """Replace `$NAME`, `${NAME}`, `$$`, and `${NAME:-default}` and the other forms with `-`, `+` and `?`.
 
-    on_unset: called with the name of a variable that is unset and has no default; it expands to nothing.
+    Args:
+        on_unset: Called with the name of a variable that is unset and has no default; it expands to nothing.
 
-    Raises: ValueError.
+    Raises:
+        ValueError: A reference is malformed, a required variable is missing, or the result is too long.
     """
     parts, position, size = [], 0, 0
     while found := REFERENCE.search(text, position):
@@ -95,7 +97,8 @@ def read_env_file(
         is_raw: Take values as they are, without quotes, comments or interpolation.
         earlier: The values of the files that were read before this one.
 
-    Raises: StartError.
+    Raises:
+        StartError: The file is unreadable or malformed.
     """
     text = read_text(path, named_by)
     if is_raw:

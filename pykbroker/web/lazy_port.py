@@ -63,7 +63,11 @@ class LazyListener:
         return connection, address
 
     def _connect(self) -> None:
-        """Open a connection to the socket, and close it again. Raises: OSError."""
+        """Open a connection to the socket, and close it again.
+
+        Raises:
+            OSError: The connection failed.
+        """
         raise NotImplementedError
 
     def close(self) -> None:

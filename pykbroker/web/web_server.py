@@ -143,7 +143,11 @@ class HeaderReader:
         self._remaining = MAX_HEADER_BYTES
 
     def readline(self, limit: int) -> bytes:
-        """Read one header line. Raises: LineTooLong, which results in status 431."""
+        """Read one header line.
+
+        Raises:
+            LineTooLong: The headers exceed their size limit, which results in status 431.
+        """
         line = self._file.readline(min(limit, self._remaining))
         self._remaining -= len(line)
         if not self._remaining:
@@ -185,7 +189,11 @@ class WebHandler(BaseHTTPRequestHandler):
         return True
 
     def json_body(self) -> Mapping[str, Any]:
-        """Read the body as a JSON object. Raises: HttpError."""
+        """Read the body as a JSON object.
+
+        Raises:
+            HttpError: The content type is wrong, or the body is not a JSON object.
+        """
         self.server.idle[self.connection] = True
         data = self._body()
         self.server.idle.pop(self.connection, None)
@@ -196,7 +204,11 @@ class WebHandler(BaseHTTPRequestHandler):
         return self.parse_json(data)
 
     def parse_json(self, data: bytes) -> Mapping[str, Any]:
-        """Parse a body that is empty or a JSON object. Raises: HttpError."""
+        """Parse a body that is empty or a JSON object.
+
+        Raises:
+            HttpError: The body is not a JSON object.
+        """
         try:
             body = json.loads(data or b"{}", parse_constant=reject_constant)
         except (ValueError, RecursionError) as error:
@@ -206,7 +218,11 @@ class WebHandler(BaseHTTPRequestHandler):
         return body
 
     def _body(self) -> bytes:
-        """Read a body with a Content-Length, or a chunked one. Raises: HttpError."""
+        """Read a body with a Content-Length, or a chunked one.
+
+        Raises:
+            HttpError: The body is malformed, incomplete or too large.
+        """
         length, coding = self.headers.get("Content-Length"), self.headers.get("Transfer-Encoding")
         if coding is None:
             return self._read("0" if length is None else length, DECIMAL)
@@ -222,7 +238,11 @@ class WebHandler(BaseHTTPRequestHandler):
         return bytes(body)
 
     def _read(self, size: str, digits: str, before: int = 0) -> bytes:
-        """Read the next `size` bytes, after `before` bytes. `size` is written in `digits`. Raises: HttpError."""
+        """Read the next `size` bytes, after `before` bytes. `size` is written in `digits`.
+
+        Raises:
+            HttpError: The size is invalid or too large, or the body ended too early.
+        """
         if not size or size.lower().strip(digits):
             raise HttpError(400, f"{size[:100]!r} is not a valid body length")
         if len(size) > 9 or (count := int(size, len(digits))) > self.max_body_bytes - before:
@@ -233,7 +253,11 @@ class WebHandler(BaseHTTPRequestHandler):
         return data
 
     def _line(self) -> str:
-        """Read a line between two chunks. Raises: HttpError."""
+        """Read a line between two chunks.
+
+        Raises:
+            HttpError: The body ended too early.
+        """
         line = self.rfile.readline(MAX_CHUNK_LINE_BYTES)
         if not line.endswith(b"\n"):
             raise HttpError(400, "the body ended too early")

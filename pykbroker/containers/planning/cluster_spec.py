@@ -67,7 +67,11 @@ def _open_embedded_zookeeper(server: Server, node: BrokerService, cluster: Servi
 
 
 def _node_id(node: BrokerService, cluster: ServiceCluster, servers: Mapping[str, Server]) -> str:
-    """Return the broker's configured ID, or generate one. Raises: ConfigError."""
+    """Return the broker's configured ID, or generate one.
+
+    Raises:
+        ConfigError: Another broker has the same ID.
+    """
     owners = {servers[each.service.name].node_id: each.service.name for each in cluster.nodes}
     if given := node.settings.get("broker.id"):
         if given in owners:

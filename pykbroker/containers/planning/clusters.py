@@ -61,7 +61,11 @@ def find_service(address: NodeAddress, services: Sequence[Service]) -> Service |
 def find_clusters(
     nodes: Sequence[BrokerService], zookeepers: Sequence[Service]
 ) -> tuple[list[ServiceCluster], Groups]:
-    """Return the clusters, and the groups of services that share their metadata. Raises: StartError."""
+    """Return the clusters, and the groups of services that share their metadata.
+
+    Raises:
+        StartError: The services do not form valid clusters.
+    """
     groups = Groups()
     for server in zookeepers:
         members = " ".join(text for name, text in server.environment.items() if "SERVER" in name).lower()

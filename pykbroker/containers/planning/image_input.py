@@ -70,7 +70,11 @@ class ImageInput(NamedTuple):
 
 
 def image_input(service: Service, command: StartCommand) -> ImageInput:
-    """Return what the service's image would configure Kafka from, and report the rest. Raises: StartError."""
+    """Return what the service's image would configure Kafka from, and report the rest.
+
+    Raises:
+        StartError: A configuration file is missing or invalid.
+    """
     family, variables = service.family, dict(service.environment)
     for placeholder, value in PLACEHOLDERS.items():
         variables = {name: text.replace(placeholder, value) for name, text in variables.items()}
@@ -138,7 +142,11 @@ def _add_inter_broker_user(variables: dict[str, str], user: str, password: str) 
 
 
 def named_properties(service: Service, command: StartCommand) -> str | None:
-    """Return the file that the start command names, unless the image generates it. Raises: StartError."""
+    """Return the file that the start command names, unless the image generates it.
+
+    Raises:
+        StartError: The file was not found.
+    """
     path = command.properties
     if path is None or service.files.is_file(path):
         return path

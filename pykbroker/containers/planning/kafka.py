@@ -82,7 +82,14 @@ class BrokerService:
 
 
 def read_kafka(service: Service, command: StartCommand, sets: Sequence[str]) -> BrokerService:
-    """Read a Kafka service. sets: NAME=VALUE settings that override the service's. Raises: StartError."""
+    """Read a Kafka service.
+
+    Args:
+        sets: NAME=VALUE settings that override the service's.
+
+    Raises:
+        StartError: A setting is invalid or unsupported.
+    """
     files = service.files
     file, variables, missing_jaas_file = image_input(service, command)
     environ = {"container": "compose", **variables}
@@ -146,7 +153,11 @@ def node_addresses(text: str, default_port: int) -> list[NodeAddress]:
 
 
 def reject_remote_urls(settings: Mapping[str, str]) -> None:
-    """Reject an OAuth endpoint on another host: it is a container that does not run, or not ours. Raises: ConfigError."""
+    """Reject an OAuth endpoint on another host: it is a container that does not run, or not ours.
+
+    Raises:
+        ConfigError: A setting has such a URL.
+    """
     for name, value in settings.items():
         found = re.match(r"https?://(?:[^/]*@)?([^/:?]*)", value.strip(), re.IGNORECASE)
         if found and name.lower().replace("_", ".").endswith("endpoint.url") and found[1] not in LOOPBACK:
@@ -155,7 +166,11 @@ def reject_remote_urls(settings: Mapping[str, str]) -> None:
 
 
 def _with_host_paths(loaded: LoadedSettings, files: ContainerFiles) -> dict[str, str]:
-    """Return the known settings, with each container path replaced by the mounted file. Raises: StartError."""
+    """Return the known settings, with each container path replaced by the mounted file.
+
+    Raises:
+        StartError: A file that a setting needs is not available.
+    """
     uses_tls = any(each.protocol.endswith("SSL") for each in broker_listeners(loaded.config))
     settings = {}
     for name, value in loaded.config.given.items():

@@ -51,7 +51,11 @@ class ServicePorts:
 
 
 def loopback_broker(node: BrokerService, ports: ServicePorts, is_alone: bool) -> BrokerSpec:
-    """Describe a broker whose listeners are on loopback, with the best one for clients first. Raises: ConfigError."""
+    """Describe a broker whose listeners are on loopback, with the best one for clients first.
+
+    Raises:
+        ConfigError: The settings are invalid, or ask for TLS to ZooKeeper.
+    """
     config = node.config
     if config.boolean("zookeeper.ssl.client.enable"):
         raise ConfigError(

@@ -46,7 +46,11 @@ def remove_missing_file(service: Service, variables: dict[str, str]) -> str | No
 
 
 def check_file_is_unused(path: str, loaded: LoadedSettings) -> None:
-    """Reject a listener that would read the missing file. Raises: ConfigError."""
+    """Reject a listener that would read the missing file.
+
+    Raises:
+        ConfigError: There is such a listener.
+    """
     if JAAS in loaded.origins and loaded.origins[JAAS] not in USER_VARIABLES:
         return  # The service gives its own JAAS configuration for all listeners.
     for listener in broker_listeners(loaded.config):

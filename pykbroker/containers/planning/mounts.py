@@ -23,7 +23,11 @@ SECURITY_SETTING = re.compile(r"^[^#\n]*(sasl|ssl|tls|authoriz|authenticat)", re
 
 
 def report_unread_mounts(service: Service) -> None:
-    """Call this after the service's settings were read. Raises: StartError."""
+    """Report the mounted files that were not read. Call this after the service's settings were read.
+
+    Raises:
+        StartError: A mounted file cannot be read.
+    """
     files, report = service.files, service.report
     uploaded = {path: each.source for path, each in files.changes.items() if each.source}
     for target, source in (files.mounts | uploaded).items():

@@ -75,7 +75,14 @@ INTERNAL_JAAS = (
 
 
 def read_redpanda(service: Service, command: StartCommand, sets: Sequence[str]) -> BrokerService:
-    """Read a Redpanda service. sets: NAME=VALUE settings that override the service's. Raises: StartError."""
+    """Read a Redpanda service.
+
+    Args:
+        sets: NAME=VALUE settings that override the service's.
+
+    Raises:
+        StartError: A setting is invalid or unsupported.
+    """
     # A list item may hold both the flag and its value: `- --smp 1`.
     words = [
         part for word in command.redpanda for part in (word.split(None, 1) if word[:2] == "--" else [word])
@@ -211,7 +218,11 @@ def _listeners(
 def _security(
     service: Service, properties: dict[str, Any], listeners: list[dict[str, str]], tls: dict[str, ListenerTls]
 ) -> tuple[dict[str, str], list[ScramCredential]]:
-    """Consume the SASL and authorization properties. Return the security settings and the users. Raises: ConfigError."""
+    """Consume the SASL and authorization properties. Return the security settings and the users.
+
+    Raises:
+        ConfigError: A mechanism or method is unsupported, or the bootstrap user is malformed.
+    """
     has_sasl = _is_enabled(properties.pop("redpanda.enable_sasl", None))
     authorization = properties.pop("redpanda.kafka_enable_authorization", None)
     super_users = as_list(properties.pop("redpanda.superusers", None))

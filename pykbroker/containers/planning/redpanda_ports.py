@@ -40,7 +40,11 @@ class ListenerTls(NamedTuple):
         return {f"listener.name.{listener.lower()}.{name}": value for name, value in settings.items()}
 
     def for_http(self) -> ServerTls:
-        """Load the files. Raises: ConfigError."""
+        """Load the files.
+
+        Raises:
+            ConfigError: A PEM file cannot be loaded.
+        """
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         try:
             context.load_cert_chain(self.certificate, self.private_key, password="")
@@ -64,7 +68,11 @@ class HttpPort(NamedTuple):
 def take_tls(
     service: Service, properties: dict[str, Any], key: str, listeners: list[dict[str, str]]
 ) -> dict[str, ListenerTls]:
-    """Consume a TLS property, and return its enabled entries by the name of their listener. Raises: StartError."""
+    """Consume a TLS property, and return its enabled entries by the name of their listener.
+
+    Raises:
+        StartError: An entry is invalid or unsupported.
+    """
     found = {}
     for entry in as_list(properties.pop(key, None)):
         if entry and "enabled" not in entry:
@@ -87,7 +95,11 @@ def take_tls(
 
 
 def http_port(listener: Mapping[str, str], tls: Mapping[str, ListenerTls]) -> HttpPort:
-    """Describe an entry of schema_registry_api or a similar property. Raises: ConfigError."""
+    """Describe an entry of schema_registry_api or a similar property.
+
+    Raises:
+        ConfigError: The authentication method is unsupported.
+    """
     method = listener.get("authentication_method") or "none"
     if method not in ("none", "http_basic"):
         raise ConfigError("authentication_method", method, "only http_basic and none are supported for HTTP")

@@ -37,7 +37,11 @@ REDPANDA_RESPONSES = (7, 0)
 
 
 def read_registry(service: Service, command: StartCommand) -> RegistrySettings:
-    """Read the service's variables and mounted files. Raises: StartError."""
+    """Read the service's variables and mounted files.
+
+    Raises:
+        StartError: A setting is invalid or unsupported.
+    """
     variables = dict(service.environment)
     if BITNAMI_SERVERS in variables:
         variables.setdefault(SERVERS, variables.pop(BITNAMI_SERVERS))
@@ -66,7 +70,11 @@ def read_registry(service: Service, command: StartCommand) -> RegistrySettings:
 
 
 def builtin_registry(node: BrokerService, port: int) -> RegistrySpec:
-    """Describe the schema registry that is part of a broker's image. Raises: StartError."""
+    """Describe the schema registry that is part of a broker's image.
+
+    Raises:
+        StartError: A setting is invalid or unsupported.
+    """
     listeners = broker_listeners(node.config)
     store = {}
     if listeners[-1].name == INTERNAL_LISTENER:  # Redpanda with TLS
@@ -104,7 +112,11 @@ def find_cluster(
     zookeepers: Sequence[Service],
     groups: Groups,
 ) -> tuple[ServiceCluster, str]:
-    """Return the registry's cluster, and the name of the listener that it connects to. Raises: MissingService."""
+    """Return the registry's cluster, and the name of the listener that it connects to.
+
+    Raises:
+        MissingService: None of its brokers is among the started services.
+    """
     addresses = node_addresses(settings.kafkastore.servers, 9092)
     brokers = [node.service for cluster in clusters for node in cluster.nodes]
     found = [find_service(each, brokers) for each in addresses if each.host != "zookeeper.invalid"]

@@ -18,7 +18,11 @@ KAFKA_PORT = 9092
 def select(
     services: Sequence[Service], names: Collection[str], profiles: Collection[str], skipped: Collection[str]
 ) -> list[Service]:
-    """Return what `docker compose --profile PROFILE up NAMES` would start, without `skipped`. Raises: StartError."""
+    """Return what `docker compose --profile PROFILE up NAMES` would start, without `skipped`.
+
+    Raises:
+        StartError: A name matches no service.
+    """
     by_name = {each.name: each for each in services}
     for name in (*names, *skipped):
         if name not in by_name:
@@ -62,7 +66,11 @@ def is_helper(service: Service, role: Role, command: StartCommand) -> bool:
 
 
 def check_server(service: Service, role: Role, command: StartCommand) -> None:
-    """Log the warnings about a server that is to be started. Raises: StartError."""
+    """Log the warnings about a server that is to be started.
+
+    Raises:
+        StartError: The server's report contains an error.
+    """
     report, unset = service.report, ", ".join(service.unset_variables)
     if service.replicas > 1:
         report.error("deploy.replicas", "more than 1 is not supported; define one service for each node")

@@ -91,7 +91,11 @@ class StartCommand:
         return "it starts no server that pykbroker knows"
 
     def require_supported(self, service: Service) -> None:
-        """Reject a command that was not understood or starts no server. Raises: StartError."""
+        """Reject a command that was not understood or starts no server.
+
+        Raises:
+            StartError: The command is rejected.
+        """
         if self.unsupported is not None or not self.starts_server:
             key = service.command_key
             raise StartError(

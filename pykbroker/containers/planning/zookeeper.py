@@ -30,7 +30,11 @@ class ZooKeeperService(NamedTuple):
 
 
 def read_zookeeper(service: Service, command: StartCommand) -> ZooKeeperService:
-    """Read the service's variables and mounted files. Raises: StartError."""
+    """Read the service's variables and mounted files.
+
+    Raises:
+        StartError: A setting is invalid or unsupported.
+    """
     files = service.files
     properties = zookeeper_variables.environment_properties(service.environment, files)
     named = named_properties(service, command)

@@ -79,7 +79,12 @@ class ContainerSystem(System):
     def run(
         self, argv: Sequence[str], environment: Mapping[str, str], directory: str | None, streams: Streams
     ) -> int:
-        """Run a command, and return its exit status. Raises: Blocks, Abort."""
+        """Run a command, and return its exit status.
+
+        Raises:
+            Blocks: The command never ends.
+            Abort: It exceeded a limit, or the container has stopped.
+        """
         variables = {**self.image_variables, **environment}
         return Shell(self, variables, directory or self.service.working_dir).start(argv, streams)
 

@@ -67,7 +67,11 @@ class _Failure(Exception):
 
 
 def run_kafka_script(system: ContainerSystem, call: Call) -> int:
-    """Run the script that `call` names, and return its exit status. Raises: Unsupported."""
+    """Run the script that `call` names, and return its exit status.
+
+    Raises:
+        Unsupported: The command or an argument is not supported.
+    """
     require_known(" ".join([call.name, *call.arguments]), call.arguments)
     try:
         if call.name == "kafka-configs" and (credentials := credentials_for_zookeeper(call.arguments)):

@@ -209,7 +209,11 @@ COMMANDS: dict[str, tuple[Callable[[_Command], int], str]] = {
 
 
 def run_rpk(system: ContainerSystem, call: Call) -> int:
-    """Run an rpk command, and return its exit status. Raises: Unsupported."""
+    """Run an rpk command, and return its exit status.
+
+    Raises:
+        Unsupported: The command or an argument is not supported.
+    """
     require_known(" ".join(["rpk", *call.arguments]), call.arguments)
     words = [*call.arguments]
     leading: list[str] = []

@@ -21,7 +21,11 @@ def option_values(words: Sequence[str], *names: str) -> list[str]:
 
 
 def parse_credentials(text: str, user: str = "") -> list[ScramCredential]:
-    """Parse `SCRAM-SHA-256=[name=alice,password=secret],...`. Raises: Unsupported."""
+    """Parse `SCRAM-SHA-256=[name=alice,password=secret],...`.
+
+    Raises:
+        Unsupported: The text is not a list of credentials with a user name and a password.
+    """
     found = []
     for mechanism, options in SCRAM.findall(text):
         values = {

@@ -44,7 +44,11 @@ OPERATORS: dict[type, Callable[..., Any]] = {
 
 
 class Piece(NamedTuple):
-    """A part of an expanded word. is_split: it comes from an unquoted expansion, so IFS divides it."""
+    """A part of an expanded word.
+
+    Attributes:
+        is_split: Whether it comes from an unquoted expansion, so that IFS divides it.
+    """
 
     text: str
     is_quoted: bool

@@ -121,7 +121,12 @@ class Shell:
         return child
 
     def start(self, argv: Sequence[str], streams: Streams) -> int:
-        """Run a container's command, and return its exit status. Raises: Blocks, Abort."""
+        """Run a container's command, and return its exit status.
+
+        Raises:
+            Blocks: The command never ends.
+            Abort: It exceeded a limit, or the container has stopped.
+        """
         words: list[Word] = [(Text(each, is_quoted=True),) for each in argv]
         try:
             return self._in_subshell(Simple([], words, []), streams)
@@ -129,7 +134,11 @@ class Shell:
             raise Abort(TOO_DEEP) from None
 
     def run_text(self, script: str, streams: Streams, allows_unknown: bool = False) -> int:
-        """Run a script in this shell. allows_unknown: whether UNKNOWN may be a part of its words."""
+        """Run a script in this shell.
+
+        Args:
+            allows_unknown: Whether UNKNOWN may be a part of its words.
+        """
         require_known("sh", [] if allows_unknown else [script])
         if script not in self.system.sources:
             self.system.sources.append(script)

@@ -54,7 +54,11 @@ OPERATOR = re.compile(r":?[-=+?]|##?|%%?")
 
 
 def parse(script: str) -> Command:
-    """Parse a whole script. Raises: Unsupported."""
+    """Parse a whole script.
+
+    Raises:
+        Unsupported: The script is malformed, or uses syntax outside the supported subset.
+    """
     return _Parser(script.replace("\r\n", "\n")).script()
 
 
@@ -332,7 +336,11 @@ class _Parser:
         return self._parts(WORD_END)
 
     def _parts(self, ends: str, is_quoted: bool = False) -> Word:
-        """Parse up to one of the characters in `ends`. is_quoted: inside double quotes or a here-document."""
+        """Parse up to one of the characters in `ends`.
+
+        Args:
+            is_quoted: Whether the text is inside double quotes or a here-document.
+        """
         parts: list[Part] = []
         plain = re.compile(rf"""[^\\$`'"{re.escape(ends)}]+|.""", re.DOTALL)
         while (character := self._peek()) and character not in ends:

@@ -116,7 +116,11 @@ def _run_to_exit(child: Shell, script: str, call: Call) -> int:
 
 
 def parse_duration(text: str) -> float:
-    """Parse an argument of `sleep` or `timeout` into seconds. Raises: Unsupported."""
+    """Parse an argument of `sleep` or `timeout` into seconds.
+
+    Raises:
+        Unsupported: The text is not a duration.
+    """
     found = re.fullmatch(r"(inf(?:inity)?|[0-9]+\.?[0-9]*|\.[0-9]+)([smhd]?)", text)
     if found is None:
         raise Unsupported(f"{quoted(text)} is not a duration")

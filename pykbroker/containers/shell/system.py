@@ -156,7 +156,13 @@ class Files(Protocol):
     def set_executable(self, path: str, is_executable: bool | None) -> None: ...
 
     def open(self, path: str, appends: bool) -> AbstractContextManager[Writer]:
-        """Open a file for a redirection. Raises: OSError, Unsupported, Abort."""
+        """Open a file for a redirection.
+
+        Raises:
+            OSError: The file cannot be opened.
+            Unsupported: The effect of writing to it cannot be known.
+            Abort: The script exceeded a limit.
+        """
 
     def is_open(self, path: str) -> bool: ...
 
@@ -232,7 +238,11 @@ class System(ABC):
         raise Unsupported(f"pykbroker does not know whether {assumption}")
 
     def resolve(self, directory: str, name: str) -> str:
-        """Return an absolute path. Raises: Unsupported, if normalizing it would hide an error."""
+        """Return an absolute path.
+
+        Raises:
+            Unsupported: The path is empty, or normalizing it would hide an error.
+        """
         for found in re.finditer(r"/\.{0,2}$|/\.\.?(?=/)", name):
             kind = self.files.kind(absolute_path(directory, name[: found.start() + 1]))
             if kind == "file" or (kind == "missing" and ".." in found[0]):
@@ -242,13 +252,22 @@ class System(ABC):
         return absolute_path(directory, name)
 
     def kind(self, path: str) -> PathKind:
-        """Return what is at a path. Raises: UnknownPath."""
+        """Return what is at a path.
+
+        Raises:
+            UnknownPath: The path may be inside the image.
+        """
         if (kind := self.files.kind(path)) is None and not self.is_polling:
             raise UnknownPath(path)
         return kind or "missing"
 
     def read(self, path: str) -> str:
-        """Return the text of a file. Raises: OSError, Unsupported."""
+        """Return the text of a file.
+
+        Raises:
+            OSError: The file cannot be read.
+            Unsupported: Its content cannot be known.
+        """
         try:
             return "" if path == "/dev/null" else self.files.read(path)
         except UnknownPath:
@@ -265,7 +284,14 @@ class System(ABC):
 
 
 def parse_options(call: Call, letters: str) -> tuple[dict[str, str], list[str]]:
-    """Return the options by letter, and the operands. letters: as for getopt. Raises: Unsupported."""
+    """Return the options by letter, and the operands.
+
+    Args:
+        letters: The known options, as for getopt.
+
+    Raises:
+        Unsupported: An option is unknown or repeated.
+    """
     require_known(" ".join([call.name, *call.arguments]), call.arguments)
     try:
         options, operands = getopt.gnu_getopt(call.arguments, letters)

@@ -44,7 +44,11 @@ FORMAT = re.compile(r"(%(?:%|-?[0-9]{0,3}[sd]|.?))", re.DOTALL)
 
 
 def _input(call: Call, names: Sequence[str]) -> str:
-    """Return the text of the named files, or else standard input. Raises: OSError."""
+    """Return the text of the named files, or else standard input.
+
+    Raises:
+        OSError: A file cannot be read.
+    """
     text = Buffer()
     for name in names or ["-"]:
         if name != "-" and call.system.files.is_open(call.path(name)):

@@ -41,7 +41,7 @@ class BrokerAuthenticator:
         self._lock = Lock()
 
     def check(self, authorization: str | None) -> None:
-        """Raise HttpRefusal unless a request's Authorization header has valid credentials."""
+        """Raise HttpError unless a request's Authorization header has valid credentials."""
         scheme, _, encoded = (authorization or "").partition(" ")
         if scheme.lower() != "basic":
             raise HttpError(

@@ -90,7 +90,11 @@ class RegistrySettings(NamedTuple):
             )
 
     def open(self) -> Registry:
-        """Create the registry, which starts to listen. Raises: StartError."""
+        """Create the registry, which starts to listen.
+
+        Raises:
+            StartError: A listener cannot be opened.
+        """
         return Registry(
             self.kafkastore, self.listeners, authenticator=self.authenticator, options=self.options
         )
@@ -157,7 +161,11 @@ def is_installed(module: str) -> bool:
 
 
 def read_topic(properties: Properties) -> SchemasTopic:
-    """Read the name and replication factor of the schemas topic. Raises: ConfigError."""
+    """Read the name and replication factor of the schemas topic.
+
+    Raises:
+        ConfigError: A property is invalid.
+    """
     default = SchemasTopic()
     return SchemasTopic(
         properties.text("kafkastore.topic") or default.name,
@@ -166,7 +174,11 @@ def read_topic(properties: Properties) -> SchemasTopic:
 
 
 def read_default_config(properties: Properties) -> dict[str, Any]:
-    """Read the defaults of all subjects, as fields of a CONFIG record. Raises: ConfigError."""
+    """Read the defaults of all subjects, as fields of a CONFIG record.
+
+    Raises:
+        ConfigError: A property is invalid.
+    """
     fields = {
         "compatibilityLevel": properties.choice("schema.compatibility.level", COMPATIBILITY_LEVELS),
         "validateFields": properties.boolean("schema.validate.fields"),
@@ -176,7 +188,11 @@ def read_default_config(properties: Properties) -> dict[str, Any]:
 
 
 def read_broker_timeout(properties: Properties) -> float:
-    """Return seconds. Confluent's image waits for a broker, and then its registry waits again. Raises: ConfigError."""
+    """Return seconds. Confluent's image waits for a broker, and then its registry waits again.
+
+    Raises:
+        ConfigError: A property is invalid.
+    """
     image_s = properties.integer("cub.kafka.timeout", 0)
     registry_ms = properties.integer("kafkastore.init.timeout.ms", 0)
     if image_s is None and registry_ms is None:
@@ -187,7 +203,8 @@ def read_broker_timeout(properties: Properties) -> float:
 def reject_security_variables(variables: Mapping[str, str], command: str) -> None:
     """Stop a `command` whose registry does not read SCHEMA_REGISTRY_* variables if they ask for security.
 
-    Raises: StartError.
+    Raises:
+        StartError: A variable asks for security.
     """
     names = [line.variable for line in variable_lines(variables) if line.name != "url"]
     if not names:

@@ -51,7 +51,11 @@ class PasswordFileAuthenticator:
         self._roles = frozenset(roles)
 
     def check(self, authorization: str | None) -> None:
-        """Check the Authorization header of a request. Raises: HttpRefusal."""
+        """Check the Authorization header of a request.
+
+        Raises:
+            HttpError: The credentials are missing or wrong, or the user has no access.
+        """
         scheme, _, encoded = (authorization or "").partition(" ")
         if scheme.lower() != "basic":
             raise HttpError(401, "Unauthorized: this registry requires HTTP Basic authentication")
@@ -69,7 +73,11 @@ class PasswordFileAuthenticator:
 
 
 def read_authenticator(properties: Properties, jaas: JaasFile) -> PasswordFileAuthenticator | None:
-    """Return None unless the properties ask for authentication. Raises: StartError."""
+    """Return None unless the properties ask for authentication.
+
+    Raises:
+        StartError: The authentication properties are incomplete, invalid or without effect.
+    """
     method = properties.choice(METHOD, ("NONE", "BASIC"))
     if method != "BASIC":
         for name in REALM, ROLES:
@@ -97,7 +105,11 @@ def read_authenticator(properties: Properties, jaas: JaasFile) -> PasswordFileAu
 
 
 def read_users(path: str) -> dict[str, User]:
-    """Read a password file in Jetty's format. Raises: StartError."""
+    """Read a password file in Jetty's format.
+
+    Raises:
+        StartError: The file is unreadable or malformed.
+    """
     source = "the password file"
     try:
         entries = parse_properties(read_text(path, source))
@@ -115,7 +127,11 @@ def read_users(path: str) -> dict[str, User]:
 
 
 def parse_credential(text: str) -> tuple[bytes, bool]:
-    """Return the password or its MD5 digest, and whether it is a digest. Raises: ValueError."""
+    """Return the password or its MD5 digest, and whether it is a digest.
+
+    Raises:
+        ValueError: The credential is malformed, or its format is unsupported.
+    """
     if text.startswith("MD5:"):
         return bytes.fromhex(text[4:]), True
     password = deobfuscate(text[4:]) if text.startswith("OBF:") else text.encode()
@@ -125,7 +141,11 @@ def parse_credential(text: str) -> tuple[bytes, bool]:
 
 
 def deobfuscate(text: str) -> bytes:
-    """Decode Jetty's OBF format, which has four base-36 digits for each byte. Raises: ValueError."""
+    """Decode Jetty's OBF format, which has four base-36 digits for each byte.
+
+    Raises:
+        ValueError: The text is malformed.
+    """
     password, position = bytearray(), 0
     while position < len(text):
         is_raw = text[position] == "U"  # marks a pair of bytes that are not both ASCII

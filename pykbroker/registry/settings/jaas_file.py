@@ -27,7 +27,11 @@ class JaasFile:
         self._properties = properties
 
     def section(self, name: str) -> str | None:
-        """Return the login modules of a section, or None if there is no such section. Raises: StartError."""
+        """Return the login modules of a section, or None if there is no such section.
+
+        Raises:
+            StartError: The file is unreadable or malformed.
+        """
         if self.path is None:
             return None
         self._properties.text("opts")  # SCHEMA_REGISTRY_OPTS has an effect, so it gets no notice

@@ -47,7 +47,11 @@ def read_kafkastore(
     command_config: ClientSettings | None,
     bootstrap_server: str | None,
 ) -> ClusterAccess:
-    """Combine the properties with the command-line options, which override them. Raises: StartError."""
+    """Combine the properties with the command-line options, which override them.
+
+    Raises:
+        StartError: A property is invalid or unsupported.
+    """
     values = client_properties(properties)
     endpoints = properties.listing(PREFIX + BOOTSTRAP_SERVERS)
     protocol = properties.choice(PREFIX + PROTOCOL, PROTOCOLS) or protocol_of_endpoints(endpoints)
@@ -80,7 +84,11 @@ def read_kafkastore(
 
 
 def client_properties(properties: Properties) -> dict[str, str]:
-    """Return the supported TLS and SASL properties without their prefix. Raises: ConfigError."""
+    """Return the supported TLS and SASL properties without their prefix.
+
+    Raises:
+        ConfigError: A security property is unsupported.
+    """
     values = {}
     for full_name in properties.names(PREFIX):
         name = full_name.removeprefix(PREFIX)
@@ -95,7 +103,11 @@ def client_properties(properties: Properties) -> dict[str, str]:
 
 
 def check_command_config(client: ClientSettings, protocol: str | None) -> None:
-    """Reject the security settings of --command-config that would have no effect. Raises: ConfigError."""
+    """Reject the security settings of --command-config that would have no effect.
+
+    Raises:
+        ConfigError: There is such a setting.
+    """
     unsupported = [
         name for name in client.unknown if name.lower().replace("_", ".").startswith(SECURITY_PREFIXES)
     ]
@@ -122,7 +134,11 @@ def protocol_of_endpoints(endpoints: Sequence[str]) -> str | None:
 
 
 def matching_endpoints(properties: Properties, protocol: str) -> str:
-    """Return the bootstrap servers without those for another protocol, as Confluent does. Raises: ConfigError."""
+    """Return the bootstrap servers without those for another protocol, as Confluent does.
+
+    Raises:
+        ConfigError: An endpoint is malformed, or none matches the protocol.
+    """
     name = PREFIX + BOOTSTRAP_SERVERS
     endpoints = properties.listing(name)
     matching = [endpoint for endpoint in endpoints if scheme_of(endpoint) in (None, protocol)]
@@ -137,7 +153,11 @@ def matching_endpoints(properties: Properties, protocol: str) -> str:
 
 
 def check_protocol(properties: Properties, values: Mapping[str, str], is_explicit: bool) -> None:
-    """Reject TLS or SASL settings without a security protocol. An explicit protocol decides. Raises: ConfigError."""
+    """Reject TLS or SASL settings without a security protocol. An explicit protocol decides.
+
+    Raises:
+        ConfigError: There is such a setting.
+    """
     protocol = values.get(PROTOCOL, "PLAINTEXT").upper()
     for name, layer in IMPLIED_LAYER.items():
         if values.get(name) and layer not in protocol:

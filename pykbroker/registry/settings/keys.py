@@ -80,7 +80,11 @@ SECURITY_NAMES = (
 
 
 def check_unused(properties: Properties) -> None:
-    """Add a notice for each property that has not been read, or reject it. Raises: ConfigError."""
+    """Add a notice for each property that has not been read, or reject it.
+
+    Raises:
+        ConfigError: A property must not be ignored.
+    """
     ignored: dict[str, list[str]] = {}
     for name in properties.unused():
         ignored.setdefault(reason_to_ignore(properties, name), []).append(properties.origin(name))
@@ -88,7 +92,11 @@ def check_unused(properties: Properties) -> None:
 
 
 def reason_to_ignore(properties: Properties, name: str) -> str:
-    """Return the reason for the notice. Raises: ConfigError if the property must not be ignored."""
+    """Return the reason for the notice.
+
+    Raises:
+        ConfigError: The property must not be ignored.
+    """
     value = properties.text(name)
     if name in REJECTED:
         if not {each.lower() for each in parse_list(value)} <= {each.lower() for each in REJECTED[name]}:

@@ -52,7 +52,8 @@ def read_listeners(
 ) -> Listeners:
     """Read the listeners. `host`, `port` and `certificate` are command-line options, which override the properties.
 
-    Raises: ConfigError.
+    Raises:
+        ConfigError: A property is invalid.
     """
     specs = parse_listeners(properties, default_host)
     if host is not None or port is not None:
@@ -70,7 +71,11 @@ def read_listeners(
 
 
 def parse_listeners(properties: Properties, default_host: str) -> list[ListenerSpec]:
-    """Parse `listeners`, or else the deprecated `port`. Raises: ConfigError."""
+    """Parse `listeners`, or else the deprecated `port`.
+
+    Raises:
+        ConfigError: A listener is malformed.
+    """
     urls = properties.listing("listeners")
     port = properties.integer("port", 0, MAX_PORT)
     pairs = [entry.lower().partition(":") for entry in properties.listing("listener.protocol.map")]
@@ -94,7 +99,11 @@ def parse_listeners(properties: Properties, default_host: str) -> list[ListenerS
 def override_address(
     properties: Properties, specs: list[ListenerSpec], host: str | None, port: int | None
 ) -> ListenerSpec:
-    """Apply the options to the only listener, which keeps its scheme. Raises: ConfigError."""
+    """Apply the options to the only listener, which keeps its scheme.
+
+    Raises:
+        ConfigError: There are several listeners.
+    """
     if len(specs) > 1:
         raise properties.error(
             "listeners", "an address on the command line cannot override several listeners"
@@ -109,7 +118,11 @@ def override_address(
 def advertised_listener(
     properties: Properties, specs: list[ListenerSpec], protocol: str | None
 ) -> ListenerSpec:
-    """Choose the listener that the other registries use. Raises: ConfigError."""
+    """Choose the listener that the other registries use.
+
+    Raises:
+        ConfigError: No listener has the configured name or protocol.
+    """
     if name := properties.text("inter.instance.listener.name").lower():
         specs = [spec for spec in specs if spec.name == name]
         if not specs:
@@ -121,7 +134,11 @@ def advertised_listener(
 
 
 def client_authentication(properties: Properties, prefix: str) -> str | None:
-    """Return none, requested, required, or None if it is not set. Raises: ConfigError."""
+    """Return none, requested, required, or None if it is not set.
+
+    Raises:
+        ConfigError: A value is invalid, or the two properties contradict each other.
+    """
     mode = properties.choice(f"{prefix}ssl.client.authentication", ("none", "requested", "required"))
     deprecated = properties.boolean(f"{prefix}ssl.client.auth")
     if deprecated and mode not in (None, "required"):
@@ -130,7 +147,11 @@ def client_authentication(properties: Properties, prefix: str) -> str | None:
 
 
 def reject_tls_without_https(properties: Properties, prefix: str) -> None:
-    """Check a plain HTTP listener. Raises: ConfigError if the properties with this prefix ask for TLS."""
+    """Check a plain HTTP listener.
+
+    Raises:
+        ConfigError: The properties with this prefix ask for TLS.
+    """
     fix = "it has no effect without TLS; use an https:// listener, or remove it"
     if client_authentication(properties, prefix) not in (None, "none"):
         raise properties.error(properties.names(f"{prefix}ssl.client.auth")[0], fix)
@@ -139,7 +160,11 @@ def reject_tls_without_https(properties: Properties, prefix: str) -> None:
 
 
 def tls_settings(properties: Properties, spec: ListenerSpec) -> ListenerSettings:
-    """Translate the TLS properties of one listener to a broker's settings. Raises: ConfigError."""
+    """Translate the TLS properties of one listener to a broker's settings.
+
+    Raises:
+        ConfigError: A property is invalid.
+    """
     values = {}
     for prefix in "", own_prefix(spec):
         for name in TLS_NAMES:
@@ -158,7 +183,11 @@ def own_prefix(spec: ListenerSpec) -> str:
 
 
 def server_tls(properties: Properties, spec: ListenerSpec) -> ServerTls | None:
-    """Load the key store of an HTTPS listener. Raises: ConfigError."""
+    """Load the key store of an HTTPS listener.
+
+    Raises:
+        ConfigError: The TLS properties are invalid, or a store cannot be loaded.
+    """
     if spec.scheme == "http":
         reject_tls_without_https(properties, own_prefix(spec))
         return None
@@ -169,9 +198,12 @@ def server_tls(properties: Properties, spec: ListenerSpec) -> ServerTls | None:
 
 
 def forwarding_tls(properties: Properties, advertised: ListenerSpec) -> SSLContext | None:
-    """Create the client context for a leader that advertises HTTPS. Raises: ConfigError.
+    """Create the client context for a leader that advertises HTTPS.
 
     Without a trust store, it trusts the system's authorities and the certificates in this registry's own key store.
+
+    Raises:
+        ConfigError: The TLS properties are invalid, or a store cannot be loaded.
     """
     if advertised.scheme == "http" and not properties.names("ssl."):
         return None

@@ -45,7 +45,11 @@ UNVERIFIED = {CERTIFICATE_VERIFICATION: "false"}
 def settings_for_local_broker(
     broker: BrokerConfig, variables: Mapping[str, str], host: str | None, port: int
 ) -> RegistrySettings:
-    """Read the settings of a registry that listens at `host` and `port`. Raises: StartError."""
+    """Read the settings of a registry that listens at `host` and `port`.
+
+    Raises:
+        StartError: A setting is invalid or unsupported.
+    """
     listeners = [listener for listener in broker_listeners(broker) if listener.port]
     if not listeners:
         raise ConfigError(
@@ -99,7 +103,11 @@ def connect_locally(
 
 
 def listener_with_protocol(listeners: Sequence[ListenerAddress], protocol: str) -> ListenerAddress:
-    """Return the first listener with this security protocol. Raises: ConfigError."""
+    """Return the first listener with this security protocol.
+
+    Raises:
+        ConfigError: There is no such listener.
+    """
     for listener in listeners:
         if listener.protocol == protocol:
             return listener
@@ -110,7 +118,11 @@ def listener_with_protocol(listeners: Sequence[ListenerAddress], protocol: str) 
 def choose_listener(
     broker: BrokerConfig, listeners: Sequence[ListenerAddress]
 ) -> tuple[ListenerAddress, ClientSettings]:
-    """Return the inter-broker listener, or else the first one with known credentials. Raises: ConfigError."""
+    """Return the inter-broker listener, or else the first one with known credentials.
+
+    Raises:
+        ConfigError: There is no such listener.
+    """
     inter_broker = inter_broker_listener(broker).listener
     for listener in sorted(listeners, key=lambda each: each.name != inter_broker):
         values = {"security.protocol": listener.protocol} | client_values(broker, listener, "ssl.")
@@ -186,7 +198,11 @@ def password_credentials(broker: BrokerConfig, listener: ListenerAddress, mechan
 
 
 def broker_users(broker: BrokerConfig, listener: ListenerAddress) -> Authenticator:
-    """Authenticate HTTP clients as the users of a SASL listener. Raises: ConfigError."""
+    """Authenticate HTTP clients as the users of a SASL listener.
+
+    Raises:
+        ConfigError: The listener's users cannot be used for HTTP.
+    """
     mechanisms = [mechanism for mechanism in enabled_mechanisms(broker, listener) if mechanism in MECHANISMS]
     if not mechanisms or not listener.port:
         fix = (
@@ -211,7 +227,11 @@ class AnyAuthenticator:
         self._authenticators = authenticators
 
     def check(self, authorization: str | None) -> None:
-        """Check the Authorization header of a request. Raises: HttpRefusal."""
+        """Check the Authorization header of a request.
+
+        Raises:
+            HttpError: The credentials are missing or wrong, or the user has no access.
+        """
         *others, last = self._authenticators
         for authenticator in others:
             with suppress(HttpError):

@@ -45,7 +45,11 @@ class Properties:
     def __init__(
         self, variables: Mapping[str, str], file: str | None, host_path: Callable[[str], str]
     ) -> None:
-        """Read both sources. A variable overrides the file. Raises: StartError."""
+        """Read both sources. A variable overrides the file.
+
+        Raises:
+            StartError: The file is unreadable or malformed.
+        """
         self.host_path = host_path
         self.notices: list[str] = []
         self._values: dict[str, str] = {}
@@ -90,14 +94,22 @@ class Properties:
         return parse_list(self.text(name))
 
     def boolean(self, name: str) -> bool | None:
-        """Return None if the property is not set. Raises: ConfigError."""
+        """Return None if the property is not set.
+
+        Raises:
+            ConfigError: The value is neither true nor false.
+        """
         try:
             return parse_bool(text) if (text := self.text(name)) else None
         except ValueError:
             raise self.error(name, "use true or false") from None
 
     def integer(self, name: str, minimum: int, maximum: int = (1 << 31) - 1) -> int | None:
-        """Return None if the property is not set. Raises: ConfigError."""
+        """Return None if the property is not set.
+
+        Raises:
+            ConfigError: The value is not an integer in the range.
+        """
         if not (text := self.text(name)):
             return None
         if not (text.isdecimal() and len(text) < 20 and minimum <= int(text) <= maximum):
@@ -105,7 +117,11 @@ class Properties:
         return int(text)
 
     def choice(self, name: str, choices: Sequence[str]) -> str | None:
-        """Return the choice that the value names, in any letter case. Raises: ConfigError."""
+        """Return the choice that the value names, in any letter case.
+
+        Raises:
+            ConfigError: The value is none of the choices.
+        """
         text = self.text(name).lower()
         chosen = next((choice for choice in choices if choice.lower() == text), None)
         if text and chosen is None:

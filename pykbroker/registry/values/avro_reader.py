@@ -49,7 +49,11 @@ class AvroReader:
         self._characters_left = MAX_EXPANDED_CHARACTERS
 
     def read(self, kind: AvroType) -> Json:
-        """Decode a value that must fill the data. Raises: ValueError."""
+        """Decode a value that must fill the data.
+
+        Raises:
+            ValueError: The data is malformed, or bytes follow the value.
+        """
         value = self._value(kind, 0)
         if self._position < len(self._data):
             raise ValueError(f"{len(self._data) - self._position} bytes follow the end of the value")
@@ -152,7 +156,11 @@ class AvroReader:
 
 
 def choose(choices: Sequence[T], position: int) -> T:
-    """Return the symbol or the branch at an index from the data. Raises: ValueError."""
+    """Return the symbol or the branch at an index from the data.
+
+    Raises:
+        ValueError: The index is out of range.
+    """
     if not 0 <= position < len(choices):
         raise ValueError(f"the data is damaged: it selects index {position} of {len(choices)} choices")
     return choices[position]

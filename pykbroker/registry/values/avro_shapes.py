@@ -133,7 +133,11 @@ def format_time(kind: TimeType, number: int) -> str | int:
 
 
 def parse_time(kind: TimeType, text: str) -> int:
-    """Parse ISO 8601. A timestamp without an offset is in UTC. Raises: ValueError."""
+    """Parse ISO 8601. A timestamp without an offset is in UTC.
+
+    Raises:
+        ValueError: The text is malformed, or the type cannot store it exactly.
+    """
     # `fromisoformat` drops digits after the sixth, so the fraction is parsed here.
     text, digits = text.upper(), ""
     if (match := FRACTION.fullmatch(text)) is not None:
@@ -170,7 +174,11 @@ def format_decimal(kind: DecimalType, data: bytes) -> str | None:
 
 
 def parse_decimal(kind: DecimalType, value: Json) -> int:
-    """Return the unscaled value of a number or of a string that contains one. Raises: ValueError."""
+    """Return the unscaled value of a number or of a string that contains one.
+
+    Raises:
+        ValueError: The value is not a number, or has more digits than the type allows.
+    """
     numerator, denominator = decimal_of(value).as_integer_ratio()
     unscaled, remainder = divmod(numerator * 10**kind.scale, denominator)
     if remainder:

@@ -96,7 +96,11 @@ class AvroWriter:
         """The results of trying a union's branch on an object. Without them, nested unions take exponential time."""
 
     def encode(self, kind: AvroType, value: Json, name: str = "the value") -> bytes:
-        """`name` is what error messages call the value. Raises: ValueError."""
+        """Encode a value. `name` is what error messages call it.
+
+        Raises:
+            ValueError: The value does not match the schema.
+        """
         try:
             return self._value(kind, value)
         except TypeMismatch as mismatch:
@@ -105,7 +109,11 @@ class AvroWriter:
             raise ValueError(f"{name}: {TOO_DEEP}") from None
 
     def encode_unprefixed(self, kind: AvroType, value: Json, name: str) -> bytes:
-        """Encode a value of the type bytes without its length. Raises: ValueError."""
+        """Encode a value of the type bytes without its length.
+
+        Raises:
+            ValueError: The value does not match the schema.
+        """
         data = self.encode(kind, value, name)
         return data[read_varint(data, 0)[1] :]
 
@@ -216,7 +224,11 @@ class AvroWriter:
         return candidates
 
     def _scalar(self, kind: AvroType, value: Json) -> bytes:
-        """Encode a primitive, enum or fixed value. Raises: ValueError with the reason, which may be empty."""
+        """Encode a primitive, enum or fixed value.
+
+        Raises:
+            ValueError: The value does not match the type. The message may be empty.
+        """
         if isinstance(kind, Enum):
             if not isinstance(value, str) or value not in symbol_positions(kind):
                 raise ValueError(f"use one of {shorten(', '.join(kind.symbols[:80]), 80)}")
@@ -284,7 +296,11 @@ STRING = AvroType("string")
 
 
 def within_precision(kind: AvroType, data: bytes) -> bytes:
-    """Return the bytes. Raises: ValueError if they are a decimal with more digits than its type allows."""
+    """Return the bytes.
+
+    Raises:
+        ValueError: They are a decimal with more digits than its type allows.
+    """
     decimal = decimal_type(kind)
     if decimal is not None and (text := format_decimal(decimal, data)) is not None:
         parse_decimal(decimal, text)
@@ -292,7 +308,11 @@ def within_precision(kind: AvroType, data: bytes) -> bytes:
 
 
 def check_field_names(record: Record, value: dict[str, Json]) -> None:
-    """Reject fields that the record does not declare. Raises: TypeMismatch."""
+    """Reject fields that the record does not declare.
+
+    Raises:
+        TypeMismatch: The value has such a field.
+    """
     for name in value:
         if name not in field_names(record):
             raise TypeMismatch(

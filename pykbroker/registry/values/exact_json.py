@@ -31,7 +31,11 @@ class ExactFloat(float):
 
 
 def parse_float(text: str) -> float:
-    """Return a float, or an `ExactFloat` if printing would change the text. Raises: ValueError."""
+    """Return a float, or an `ExactFloat` if printing would change the text.
+
+    Raises:
+        ValueError: The number has too many digits, or its exponent is out of range.
+    """
     number = float(text)
     if repr(number) == text:
         return number
@@ -42,12 +46,20 @@ def parse_float(text: str) -> float:
 
 
 def parse_int(text: str) -> int:
-    """Parse an integer of at most MAX_DIGITS digits. Raises: ValueError."""
+    """Parse an integer of at most MAX_DIGITS digits.
+
+    Raises:
+        ValueError: It has more digits.
+    """
     return int(text if len(text) <= MAX_DIGITS else decimal_of(text))
 
 
 def decimal_of(value: Json) -> Decimal:
-    """Return the exact value of a number, or of a string that contains one. Raises: ValueError."""
+    """Return the exact value of a number, or of a string that contains one.
+
+    Raises:
+        ValueError: The value is not a number, has too many digits, or has an exponent out of range.
+    """
     text = value.text if isinstance(value, ExactFloat) else str(value)
     if len(text) > MAX_DIGITS or not NUMBER.fullmatch(text):
         raise ValueError(f"{shorten(text, 40)} is not a number of at most {MAX_DIGITS} digits")
@@ -58,7 +70,11 @@ def decimal_of(value: Json) -> Decimal:
 
 
 def shortest_float32(number: float) -> float:
-    """Return the number with the fewest digits that has the same 32 bits. Raises: OverflowError."""
+    """Return the number with the fewest digits that has the same 32 bits.
+
+    Raises:
+        OverflowError: The number is too large for 32 bits.
+    """
     bits = struct.pack("<f", number)
     for digits in range(1, 10):
         shorter = float(f"{number:.{digits}g}")
@@ -92,7 +108,11 @@ def nearest_float(value: Json, bits: int) -> tuple[float, bool]:
 
 
 def parse_typed(text: str) -> Json:
-    """Parse JSON that a person typed. A duplicate key is an error, since one value would be lost. Raises: ValueError."""
+    """Parse JSON that a person typed. A duplicate key is an error, since one value would be lost.
+
+    Raises:
+        ValueError: The JSON is invalid or nested too deeply.
+    """
     try:
         value = json.loads(
             text,
@@ -109,7 +129,11 @@ def parse_typed(text: str) -> Json:
 
 
 def parse_stored(data: bytes) -> Json:
-    """Parse the JSON of a record. NaN and Infinity, which some producers write, become strings. Raises: ValueError."""
+    """Parse the JSON of a record. NaN and Infinity, which some producers write, become strings.
+
+    Raises:
+        ValueError: The JSON is invalid or nested too deeply.
+    """
     try:
         return within_depth(
             json.loads(data, parse_float=parse_float, parse_int=parse_int, parse_constant=str)
@@ -132,7 +156,11 @@ def unique_keys(pairs: list[tuple[str, Json]]) -> dict[str, Json]:
 
 
 def within_depth(value: Json) -> Json:
-    """Return the value. Raises: ValueError if it is nested too deeply."""
+    """Return the value.
+
+    Raises:
+        ValueError: It is nested too deeply.
+    """
     level = [value]
     for _ in range(MAX_DEPTH + 1):
         containers = [

@@ -48,7 +48,11 @@ def with_schema_id(schema_id: int, data: bytes) -> bytes:
 
 
 def read_indexes(data: bytes) -> tuple[list[int], bytes]:
-    """Return the message indexes and the data after them. Raises: ValueError."""
+    """Return the message indexes and the data after them.
+
+    Raises:
+        ValueError: The indexes are malformed.
+    """
     count, position = read_varint(data, 0)
     if not 0 <= count <= MAX_INDEXES:
         raise ValueError("its message indexes are damaged")
@@ -64,13 +68,21 @@ def encode_indexes(indexes: Sequence[int]) -> bytes:
 
 
 def read_varint(data: bytes, position: int) -> tuple[int, int]:
-    """Return the zigzag varint at `position`, and the position after it. Raises: ValueError."""
+    """Return the zigzag varint at `position`, and the position after it.
+
+    Raises:
+        ValueError: The data is truncated or malformed.
+    """
     value, position = read_unsigned_varint(data, position)
     return value >> 1 ^ -(value & 1), position
 
 
 def read_unsigned_varint(data: bytes | memoryview, position: int) -> tuple[int, int]:
-    """Return the varint at `position`, and the position after it. Raises: ValueError."""
+    """Return the varint at `position`, and the position after it.
+
+    Raises:
+        ValueError: The data is truncated or malformed.
+    """
     value = 0
     for count, byte in enumerate(data[position : position + MAX_VARINT_BYTES]):
         value |= (byte & 0x7F) << 7 * count

@@ -47,7 +47,11 @@ class AnyTypes:
         self._pool = schema.pool
 
     def FindMessageTypeByName(self, name: str) -> Descriptor:
-        """Return the descriptor of a type. Raises: ValueError."""
+        """Return the descriptor of a type.
+
+        Raises:
+            ValueError: The schema neither declares nor imports the type.
+        """
         with suppress(KeyError):
             descriptor: Descriptor = self._pool.FindMessageTypeByName(name)
             return descriptor
@@ -62,7 +66,11 @@ class AnyTypes:
 
 
 def decode_message(schema: ProtobufSchema, frame: Frame, keep_field_names: bool) -> Json:
-    """Decode a message. Without `keep_field_names`, fields get JSON names such as fieldName. Raises: ValueError."""
+    """Decode a message. Without `keep_field_names`, fields get JSON names such as fieldName.
+
+    Raises:
+        ValueError: The data is not a valid message of the schema.
+    """
     try:
         indexes, rest = read_indexes(frame.data if frame.indexes is None else frame.indexes)
         return message_to_json(
@@ -77,7 +85,11 @@ def decode_message(schema: ProtobufSchema, frame: Frame, keep_field_names: bool)
 def message_to_json(
     schema: ProtobufSchema, indexes: Sequence[int], data: bytes, keep_field_names: bool
 ) -> Json:
-    """Decode the message type that the indexes select. Raises: ValueError."""
+    """Decode the message type that the indexes select.
+
+    Raises:
+        ValueError: The data is not a valid message of the schema.
+    """
     message = new_message(schema, indexes)
     try:
         # A message takes at least two bytes and a field ten characters, so most data needs no counting.
@@ -96,7 +108,11 @@ def message_to_json(
 
 
 def check_field_count(root: Descriptor, data: bytes, types: AnyTypes) -> None:
-    """Count the fields of all messages in the data before the library allocates them. Raises: ValueError."""
+    """Count the fields of all messages in the data before the library allocates them.
+
+    Raises:
+        ValueError: There are too many fields, or they are nested too deeply.
+    """
     remaining = MAX_FIELDS
     pending: list[tuple[Any, memoryview, int]] = [(root, memoryview(data), 0)]
     while pending:
@@ -117,7 +133,11 @@ def check_field_count(root: Descriptor, data: bytes, types: AnyTypes) -> None:
 
 
 def length_delimited_fields(view: memoryview) -> Iterator[tuple[int, memoryview]]:
-    """Yield the number and the bytes of each length-delimited field of a message. Raises: ValueError."""
+    """Yield the number and the bytes of each length-delimited field of a message.
+
+    Raises:
+        ValueError: The data is truncated or malformed.
+    """
     position = 0
     while position < len(view):
         tag, position = read_unsigned_varint(view, position)
@@ -135,7 +155,8 @@ def encode_message(schema: ProtobufSchema, value: Json, type_name: str | None, n
 
     Without a `type_name`, use the first top-level message that accepts the value. `name` is what error messages call it.
 
-    Raises: ValueError.
+    Raises:
+        ValueError: No message type accepts the value.
     """
     candidates = [[index] for index in range(len(schema.resolved.message_type))]
     reasons = []
@@ -167,7 +188,11 @@ def message_types(schema: ProtobufSchema) -> Iterator[tuple[str, list[int]]]:
 
 
 def find_message(schema: ProtobufSchema, name: str) -> list[int]:
-    """Return the indexes of a message type, named with or without its package. Raises: ValueError."""
+    """Return the indexes of a message type, named with or without its package.
+
+    Raises:
+        ValueError: The schema declares no such message.
+    """
     types = dict(message_types(schema))
     indexes = types.get(name.lstrip(".")) or types.get(f"{schema.resolved.package}.{name}")
     if indexes is None:
@@ -176,7 +201,11 @@ def find_message(schema: ProtobufSchema, name: str) -> list[int]:
 
 
 def new_message(schema: ProtobufSchema, indexes: Sequence[int]) -> Message:
-    """Return an empty message of the type that the indexes select. Raises: ValueError."""
+    """Return an empty message of the type that the indexes select.
+
+    Raises:
+        ValueError: The schema declares no such message.
+    """
     name = schema.resolved.package
     types: Sequence[Any] = schema.resolved.message_type
     for index in indexes:

@@ -93,7 +93,11 @@ class Serializer(NamedTuple):
     is_confluent_form: bool = False
 
     def serialize(self, text: str | bytes) -> bytes:
-        """Return the schema ID followed by the encoded value. Raises: ValueError, which says what is wrong."""
+        """Return the schema ID followed by the encoded value.
+
+        Raises:
+            ValueError: The value cannot be encoded with the schema. The message says why.
+        """
         name = f"the {self.part}"
         try:
             value = parse_typed(text if isinstance(text, str) else text.decode())
@@ -120,7 +124,11 @@ class Serializer(NamedTuple):
 
 
 def validate_json(schema: JsonSchema, value: Json, name: str) -> None:
-    """Validate a value, comparing its numbers exactly. Raises: ValueError."""
+    """Validate a value, comparing its numbers exactly.
+
+    Raises:
+        ValueError: The value does not match the schema.
+    """
     from pykbroker.registry.schemas.json_schema.schema import validation_error  # noqa: PLC0415
 
     if reason := validation_error(schema, map_floats(value, decimal_of)):

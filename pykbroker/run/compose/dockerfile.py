@@ -65,7 +65,11 @@ class BuiltImage:
 
 
 def read_dockerfile(build: Tree, files: ContainerFiles) -> BuiltImage:
-    """Return the stage that would be built, and mount the files that it copies. Raises: StartError."""
+    """Return the stage that would be built, and mount the files that it copies.
+
+    Raises:
+        StartError: The Dockerfile is missing or malformed.
+    """
     path = os.path.join(build["context"], build.get("dockerfile") or "Dockerfile")
     if not build.get("dockerfile_inline") and not os.path.isfile(path):
         raise StartError(f"build: the file {path} was not found", ExitCode.NOINPUT)
@@ -97,7 +101,11 @@ def report_instructions(image: BuiltImage, report: Report) -> None:
 
 
 def parse_instructions(text: str, escape: str) -> Iterator[Instruction]:
-    """Split a Dockerfile into instructions. Raises: ValueError."""
+    """Split a Dockerfile into instructions.
+
+    Raises:
+        ValueError: A here-document has no end.
+    """
     lines = enumerate(text.splitlines(), 1)
     content = ((number, line) for number, line in lines if line.strip() and not line.lstrip().startswith("#"))
     for number, line in content:
@@ -231,7 +239,11 @@ class _Reader:
         return [*self._stage.shell, text] if words is None else words
 
     def _words(self, text: str, splits: bool = True) -> list[str]:
-        """Remove quotes and escapes, and expand variables. Their values are not split. Raises: ValueError."""
+        """Remove quotes and escapes, and expand variables. Their values are not split.
+
+        Raises:
+            ValueError: A quote is not closed.
+        """
         family = family_of(self._stage.base)
         home = {"KAFKA_HOME": family.home} if family and family.home else {}
         variables, escape = home | self._stage.arguments | self._stage.environment, re.escape(self._escape)

@@ -71,7 +71,11 @@ class Project:
     size: int = 0
 
     def count(self, characters: int, values: int = 1) -> None:
-        """Add to `size`. Raises: ProjectTooLarge."""
+        """Add to `size`.
+
+        Raises:
+            ProjectTooLarge: The total exceeds the limit.
+        """
         self.size += characters + values * VALUE_OVERHEAD
         if self.size > MAX_TOTAL:
             raise ProjectTooLarge(
@@ -80,7 +84,11 @@ class Project:
 
 
 def load_project(paths: Sequence[str], environ: Mapping[str, str], env_files: Sequence[str] = ()) -> Project:
-    """Load files as `docker compose -f PATH ... --env-file FILE ...` would. Raises: StartError."""
+    """Load files as `docker compose -f PATH ... --env-file FILE ...` would.
+
+    Raises:
+        StartError: A file is unreadable or invalid.
+    """
     folder = os.path.dirname(os.path.abspath(paths[0]))
     env_files = env_files or parse_list(environ.get("COMPOSE_ENV_FILES", ""))
     if not env_files and environ.get("COMPOSE_DISABLE_ENV_FILE", "").lower() not in ("true", "1"):
@@ -161,7 +169,11 @@ class _Loader:
         return value
 
     def add(self, path: str, document: Tree, folder: str, variables: Mapping[str, str]) -> None:
-        """Merge a document into the project. folder: what its relative paths refer to."""
+        """Merge a document into the project.
+
+        Args:
+            folder: The folder that its relative paths refer to.
+        """
         project = self._project
         for key in document if not _is_version_1(document) else ():
             if key not in TOP_LEVEL_KEYS and not key.startswith("x-"):

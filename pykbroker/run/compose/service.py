@@ -25,7 +25,14 @@ PORT_RANGE = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?", re.ASCII)
 
 
 def services_of(project: Project, image_families: Sequence[str] = ()) -> list[Service]:
-    """Return all services of a project. image_families: the arguments of `--image-family`. Raises: StartError."""
+    """Return all services of a project.
+
+    Args:
+        image_families: The arguments of `--image-family`.
+
+    Raises:
+        StartError: A service's definition is invalid.
+    """
     services = {
         name: _service(name, tree, project, image_families) for name, tree in project.services.items()
     }
@@ -194,7 +201,11 @@ def _add_file(files: ContainerFiles, path: str, source: Tree, project: Project) 
 
 
 def port_mappings(entry: str | Tree) -> list[tuple[int, int]]:
-    """Return the (container port, host port) pairs of a `ports` entry, ignoring its host address. Raises: ValueError."""
+    """Return the (container port, host port) pairs of a `ports` entry, ignoring its host address.
+
+    Raises:
+        ValueError: The entry is malformed, or its ranges differ in length.
+    """
     if isinstance(entry, dict):
         host, container, protocol = entry.get("published") or "", entry["target"], entry.get("protocol")
     else:

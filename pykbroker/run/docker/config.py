@@ -96,7 +96,11 @@ class ContainerConfig:
 
 
 def member(body: Json, name: str, kind: type[Any]) -> Any:
-    """Return a member of a JSON object, or the empty value of its type. Raises: HttpError."""
+    """Return a member of a JSON object, or the empty value of its type.
+
+    Raises:
+        HttpError: The member has another type.
+    """
     value = body.get(name)
     if value is not None and not isinstance(value, kind):
         raise HttpError(400, f"{name} must be of the type {kind.__name__}, not {type(value).__name__}")
@@ -104,7 +108,11 @@ def member(body: Json, name: str, kind: type[Any]) -> Any:
 
 
 def words(body: Json, name: str) -> list[str]:
-    """Return a member that is a list of strings, or one string. Raises: HttpError."""
+    """Return a member that is a list of strings, or one string.
+
+    Raises:
+        HttpError: The member has another type.
+    """
     found = [body[name]] if isinstance(body.get(name), str) else member(body, name, list)
     if not all(isinstance(each, str) for each in found):
         raise HttpError(400, f"{name} must be a list of strings")
@@ -122,12 +130,20 @@ def environment_of(body: Json) -> dict[str, str]:
 
 
 def objects(body: Json, name: str) -> list[Json]:
-    """Return a member that is a list of objects. Raises: HttpError."""
+    """Return a member that is a list of objects.
+
+    Raises:
+        HttpError: The member has another type.
+    """
     return [member({name: each}, name, dict) for each in member(body, name, list)]
 
 
 def read_config(body: Json, family: Family | None) -> ContainerConfig:
-    """Combine a request with the defaults of its image's family. Raises: HttpError."""
+    """Combine a request with the defaults of its image's family.
+
+    Raises:
+        HttpError: The request is invalid, or its network mode is unsupported.
+    """
     host = member(body, "HostConfig", dict)
     entrypoint, command = words(body, "Entrypoint"), words(body, "Cmd")
     start_command = [*filter(None, entrypoint[:1]), *entrypoint[1:], *command]
@@ -176,7 +192,11 @@ def read_config(body: Json, family: Family | None) -> ContainerConfig:
 
 
 def attachment_of(endpoint: Json) -> Attachment:
-    """Read the settings of a network endpoint. Raises: HttpError."""
+    """Read the settings of a network endpoint.
+
+    Raises:
+        HttpError: A setting, such as the IPv4 address, is invalid.
+    """
     address = member(member(endpoint, "IPAMConfig", dict), "IPv4Address", str)
     try:
         return Attachment(tuple(words(endpoint, "Aliases")), address and str(IPv4Address(address)))

@@ -42,7 +42,11 @@ class Execution:
         self.container.engine.publish(self.container, f"{action}: {command}", execID=self.id)
 
     def begin(self) -> Process:
-        """Mark the command as running, and return the process that it ends with. Raises: HttpError."""
+        """Mark the command as running, and return the process that it ends with.
+
+        Raises:
+            HttpError: The command has already run.
+        """
         with self.container.engine.changed:
             if self.is_running or self.exit_code is not None:
                 raise HttpError(409, f"exec command {self.id} has already run")

@@ -16,7 +16,11 @@ UNITS_S = {"ns": 1e-9, "us": 1e-6, "ms": 0.001, "s": 1, "m": 60, "h": 3600}
 
 
 def parse_filters(text: str) -> Filters:
-    """Parse {"label": ["a=b"]} or {"label": {"a=b": true}}. Raises: HttpError."""
+    """Parse {"label": ["a=b"]} or {"label": {"a=b": true}}.
+
+    Raises:
+        HttpError: The filter is malformed.
+    """
     try:
         return {name: [*map(str, values)] for name, values in (json.loads(text or "{}") or {}).items()}
     except (ValueError, TypeError, AttributeError, RecursionError):
@@ -32,7 +36,11 @@ def matches(filters: Filters, labels: Mapping[str, str], **tests: Callable[[str]
 
 
 def matches_name(name: str, pattern: str) -> bool:
-    """Test a `name` filter, which is a regular expression. Raises: HttpError."""
+    """Test a `name` filter, which is a regular expression.
+
+    Raises:
+        HttpError: The filter is malformed.
+    """
     try:
         return any(re.search(pattern, each) for each in (name, f"/{name}"))
     except re.error as error:
@@ -45,7 +53,11 @@ def is_true(fact: bool) -> Callable[[str], bool]:
 
 
 def parse_time(text: str) -> float:
-    """Parse an `until` filter, which is an age such as 1h30m, a Unix time or an ISO 8601 time. Raises: HttpError."""
+    """Parse an `until` filter, which is an age such as 1h30m, a Unix time or an ISO 8601 time.
+
+    Raises:
+        HttpError: The filter is malformed.
+    """
     if re.fullmatch(f"(?:{DURATION_PART})+|0", text):
         parts = re.findall(DURATION_PART, text)
         return time.time() - sum(float(number) * UNITS_S[unit] for number, unit in parts)

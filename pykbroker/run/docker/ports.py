@@ -38,7 +38,14 @@ class PublishedPorts:
         self.of_listeners: dict[str, int] = {}
 
     def publish(self, in_use: Collection[int]) -> None:
-        """Choose the free ports, and check the fixed ones. in_use: those of other containers. Raises: HttpError."""
+        """Choose the free ports, and check the fixed ones.
+
+        Args:
+            in_use: The ports of other containers.
+
+        Raises:
+            HttpError: A port is already allocated.
+        """
         for port in (port for ports in (self.by_container_port or self._bindings).values() for port in ports):
             if port in in_use:
                 raise HttpError(500, f"Bind for {HOST}:{port} failed: port is already allocated")

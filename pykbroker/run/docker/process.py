@@ -58,7 +58,11 @@ class Process:
         self._thread = DaemonThread(target=self._run, name=f"container {container.name}")
 
     def main(self) -> int | None:
-        """Run until `stopping` is set, or return an exit code earlier. Raises: StartError."""
+        """Run until `stopping` is set, or return an exit code earlier.
+
+        Raises:
+            StartError: The process cannot start.
+        """
         raise NotImplementedError
 
     def endpoints(self) -> list[Endpoint]:
@@ -69,7 +73,11 @@ class Process:
         """React to an upload, or to the end of an `exec` command. The caller holds the engine's lock."""
 
     def pause(self) -> None:
-        """Stop responding until `unpause`. Raises: HttpError."""
+        """Stop responding until `unpause`.
+
+        Raises:
+            HttpError: No server or script runs in the container.
+        """
         raise HttpError(
             501, f"pykbroker cannot pause {self.container.name}, because no server or script runs in it"
         )
@@ -111,7 +119,11 @@ class Process:
             self._changed.notify_all()
 
     def wait_until_settled(self) -> None:
-        """Wait for a limited time. Raises: HttpError, if the process has failed."""
+        """Wait for a limited time.
+
+        Raises:
+            HttpError: The process has failed.
+        """
         with self._changed:
             self._changed.wait_for(lambda: self.is_settled, SETTLE_TIMEOUT_S)
         if self._error:

@@ -80,7 +80,11 @@ class AdminHandler(WebHandler):
 def open_port(
     port: int, spec: HttpPort, broker: StackBroker | None, report: Callable[[str], object]
 ) -> LazyPort:
-    """Open the admin port, or with no `broker` the proxy's. Raises: StartError."""
+    """Open the admin port, or with no `broker` the proxy's.
+
+    Raises:
+        StartError: The port cannot be bound.
+    """
     users = ScramUsers(broker, spec.allowed_users) if broker and spec.requires_password else None
     server = partial(AdminServer, broker, users, spec.tls and spec.tls.for_http(), report)
     try:

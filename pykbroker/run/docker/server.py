@@ -161,7 +161,11 @@ class Request(WebHandler):
             self._fail(500, f"pykbroker failed to handle this request: {error!r}")
 
     def serve(self) -> object:
-        """Handle the request in pykbroker's own engine. Raises: HttpError."""
+        """Handle the request in pykbroker's own engine.
+
+        Raises:
+            HttpError: The request is unsupported, or has failed.
+        """
         self.body()
         if (found := ROUTES.find(self)) is None:
             raise HttpError(
@@ -173,7 +177,11 @@ class Request(WebHandler):
         return function(self, *parts)
 
     def body(self) -> bytes:
-        """Return the body, which the first call reads. Raises: HttpError."""
+        """Return the body, which the first call reads.
+
+        Raises:
+            HttpError: The body is malformed, incomplete or too large.
+        """
         if self._read_body is None:
             self._read_body = self._body()
             self.close_connection = self._is_last
@@ -190,7 +198,11 @@ class Request(WebHandler):
         self.log_message("%s %s", self.requestline.partition("?")[0], code)
 
     def json(self) -> Mapping[str, Any]:
-        """Return the body, without its null members. Raises: HttpError."""
+        """Return the body, without its null members.
+
+        Raises:
+            HttpError: The body is not a JSON object.
+        """
         body = self.parse_json(b"" if self.body().strip() == b"null" else self.body())
         return {name: value for name, value in body.items() if value is not None}
 
@@ -203,7 +215,11 @@ class Request(WebHandler):
         return self.query.get(name, "").lower() not in ("", "0", "no", "false", "none")
 
     def number(self, name: str) -> float | None:
-        """Return a numeric parameter, or None if it is missing. Raises: HttpError."""
+        """Return a numeric parameter, or None if it is missing.
+
+        Raises:
+            HttpError: The value is not a number.
+        """
         text = self.query.get(name, "all")
         if text != "all" and not re.fullmatch(r"-?\d{1,18}(\.\d+)?", text, re.ASCII):
             raise HttpError(400, f"the parameter {name} must be a number, not {text!r}")

@@ -157,7 +157,11 @@ class ServiceProcess(Process):
         self._unpaused.wait()
 
     def _serve(self, service: Service, command: StartCommand) -> None:
-        """Run the servers until the process is interrupted. Raises: StartError."""
+        """Run the servers until the process is interrupted.
+
+        Raises:
+            StartError: A server cannot start, or the broker has stopped.
+        """
         servers = self._servers = self._start_servers(service, command)
         if servers is None:
             return
@@ -212,7 +216,11 @@ class ServiceProcess(Process):
         return None
 
     def _apply_setup(self, service: Service, command: StartCommand) -> None:
-        """Run the rest of the start command. Raises: StartError, if a command that affects security fails."""
+        """Run the rest of the start command.
+
+        Raises:
+            StartError: A command that affects security has failed.
+        """
         log = partial(self.container.output.write, STDOUT)
         failures = command.finish(self.container.reachable_endpoints, log, self._interrupted)
         for failure in () if self._interrupted.is_set() else failures:

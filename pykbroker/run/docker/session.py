@@ -42,7 +42,11 @@ def serve_docker(
     image_families: Sequence[str] = (),
     socket_path: str | None = None,
 ) -> Iterator[Session]:
-    """Serve the Docker Engine API until the block ends, and then remove all containers. Raises: StartError."""
+    """Serve the Docker Engine API until the block ends, and then remove all containers.
+
+    Raises:
+        StartError: The socket cannot be opened.
+    """
     images = Images(skipped, image_families)
     with ExitStack() as cleanup:
         directory = cleanup.enter_context(private_directory())

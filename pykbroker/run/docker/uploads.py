@@ -79,7 +79,11 @@ def _too_large() -> HttpError:
 
 
 def read_file(files: ContainerFiles, path: str) -> bytes:
-    """Read a file that a client copies out of a container. Raises: HttpError."""
+    """Read a file that a client copies out of a container.
+
+    Raises:
+        HttpError: The file is unreadable or too large.
+    """
     try:
         if (source := files.host_path(path)) and os.path.getsize(source) > MAX_ARCHIVE_BYTES:
             raise _too_large()
@@ -108,7 +112,11 @@ class UploadStore:
         self._lock = threading.Lock()
 
     def add(self, content: bytes) -> str:
-        """Store a file and return its path on this machine. Raises: HttpError."""
+        """Store a file and return its path on this machine.
+
+        Raises:
+            HttpError: The uploads exceed their size limit.
+        """
         size = max(len(content), MIN_FILE_BYTES)
         with self._lock:
             if sum(self._sizes.values()) + size > MAX_STORED_BYTES:
@@ -174,7 +182,11 @@ class UploadedFiles(ContainerFiles):
                 del self.changes[path]
 
     def upload(self, path: str, entry: Entry) -> None:
-        """Add a file or a directory. Raises: HttpError."""
+        """Add a file or a directory.
+
+        Raises:
+            HttpError: The uploads exceed their size limit.
+        """
         if entry.kind == "directory":
             self.make_dir(path)
             return

@@ -141,7 +141,11 @@ def remove_images(
 
 
 def remove_unused_image(upstream: Upstream, image: Mapping[str, Any]) -> list[Any]:
-    """Remove an image without its untagged parents, which need not be the run's. Raises: HttpError."""
+    """Remove an image without its untagged parents, which need not be the run's.
+
+    Raises:
+        HttpError: A request to the engine failed.
+    """
     extra_tags = (image["RepoTags"] or ())[1:]
     if extra_tags and upstream.call("GET", "/containers/json", all=1, filters={"ancestor": [image["Id"]]}):
         return []  # The engine would keep the image, but not its tags.
@@ -150,7 +154,11 @@ def remove_unused_image(upstream: Upstream, image: Mapping[str, Any]) -> list[An
 
 
 def remove_container(upstream: Upstream, identifier: str, removes_volumes: bool = True) -> None:
-    """Remove a container, or wait for a removal that is in progress. Raises: HttpError."""
+    """Remove a container, or wait for a removal that is in progress.
+
+    Raises:
+        HttpError: A request to the engine failed.
+    """
     deadline = time.monotonic() + REMOVAL_TIMEOUT_S
     while True:
         try:

@@ -36,7 +36,11 @@ class FoundEngine(NamedTuple):
 
 
 def find_endpoint(given: str, environ: Mapping[str, str]) -> str:
-    """Return the endpoint for the value of --forward-to, which may be empty. Raises: StartError."""
+    """Return the endpoint for the value of --forward-to, which may be empty.
+
+    Raises:
+        StartError: Docker's configuration is unreadable, or names no usable endpoint.
+    """
     if given:
         return _supported(f"unix://{given}" if given.startswith("/") else given, uses_tls=False)
     if host := environ.get("DOCKER_HOST"):
@@ -56,7 +60,11 @@ def find_endpoint(given: str, environ: Mapping[str, str]) -> str:
 
 
 def _read(path: Path, *keys: str) -> str:
-    """Return a nested member of a JSON file, or "" if the file or the member is missing. Raises: StartError."""
+    """Return a nested member of a JSON file, or "" if the file or the member is missing.
+
+    Raises:
+        StartError: The file is unreadable or malformed.
+    """
     try:
         value = json.loads(path.read_bytes().strip() or b"{}")
         for key in keys:
@@ -87,7 +95,11 @@ def _supported(endpoint: str, uses_tls: bool) -> str:
 
 
 def check_engine(endpoint: str) -> FoundEngine:
-    """Connect to an engine, and choose the API version of pykbroker's own requests. Raises: StartError."""
+    """Connect to an engine, and choose the API version of pykbroker's own requests.
+
+    Raises:
+        StartError: The engine is unreachable or unusable.
+    """
     upstream = Upstream(endpoint)
     try:
         with (

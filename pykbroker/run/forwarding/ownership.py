@@ -25,7 +25,11 @@ Kind = Literal["containers", "images", "networks", "volumes"]
 def own_objects(
     upstream: Upstream, kind: Kind, run_id: str, labels: Sequence[str] = (), **query: object
 ) -> list[dict[str, Any]]:
-    """Return the run's objects that have all `labels`, each of which is NAME or NAME=VALUE. Raises: HttpError."""
+    """Return the run's objects that have all `labels`, each of which is NAME or NAME=VALUE.
+
+    Raises:
+        HttpError: A request to the engine failed.
+    """
     own = f"{IMAGE_LABEL if kind == 'images' else RUN_LABEL}={run_id}"
     path = f"/{kind}/json" if kind in ("containers", "images") else f"/{kind}"
     listed = upstream.call("GET", path, filters={"label": [own]}, **query)

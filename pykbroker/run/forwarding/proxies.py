@@ -57,7 +57,11 @@ class Proxies:
             self._engine.changed.notify_all()
 
     def link(self, container: Container) -> str:
-        """Return a container's address in the default network, which has no name resolution. Raises: HttpError."""
+        """Return a container's address in the default network, which has no name resolution.
+
+        Raises:
+            HttpError: The container runs no server in that network.
+        """
         self._linked.add(container.id)
         proxy = self._proxy_of(container)
         if proxy is None or DEFAULT_NETWORK not in proxy.addresses:

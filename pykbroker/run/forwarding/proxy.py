@@ -56,7 +56,11 @@ class Proxy:
         DaemonThread(target=self._run, name=f"proxy of {container.name}").start()
 
     def update_ports(self) -> None:
-        """Listen where the container's servers listen now. Raises: HttpError."""
+        """Listen where the container's servers listen now.
+
+        Raises:
+            HttpError: The proxy reported an error.
+        """
         if (ports := self._targets().keys()) != self._ports:
             if error := self._request(LISTEN, " ".join(map(str, ports))):
                 raise HttpError(500, error)
@@ -117,7 +121,11 @@ def proxy_container(
     networks: Mapping[str, Attachment],
     identifiers: set[str],
 ) -> Iterator[ProxyStream]:
-    """Run the proxy of the container `name` until the block ends, and add its ID to `identifiers`. Raises: HttpError."""
+    """Run the proxy of the container `name` until the block ends, and add its ID to `identifiers`.
+
+    Raises:
+        HttpError: The proxy cannot be started.
+    """
     first, *others = sorted(networks, key=lambda each: each != DEFAULT_NETWORK)
     # Podman's default network has another name, and is "bridge" only as a network mode.
     endpoints = {} if first == DEFAULT_NETWORK else {first: _endpoint(networks[first])}

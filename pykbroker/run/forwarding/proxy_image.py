@@ -55,7 +55,11 @@ def _program() -> str:
 
 
 def provide_image(upstream: Upstream, architecture: str, run_id: str) -> ProxyImage:
-    """Import or pull the image. Raises: HttpError."""
+    """Import or pull the image.
+
+    Raises:
+        HttpError: The image cannot be built, imported or pulled.
+    """
     if docker_platform() != f"linux/{architecture}":
         if upstream.find(f"/images/{PUBLIC_IMAGE}/json") is None:
             _create_image(upstream, None, fromImage=PUBLIC_IMAGE)
@@ -74,7 +78,11 @@ def provide_image(upstream: Upstream, architecture: str, run_id: str) -> ProxyIm
 
 
 def pack_python(name: str, archive: IO[bytes]) -> ProxyImage:
-    """Write the image's files, which keep their paths, as a tar archive. Raises: OSError."""
+    """Write the image's files, which keep their paths, as a tar archive.
+
+    Raises:
+        OSError: A file cannot be read.
+    """
     python = os.path.realpath(sys.executable)
     listed = _output(python, "-E", *PYTHON_OPTIONS, "-c", LIST_MODULES, _program())
     modules = [*filter(os.path.isfile, listed.splitlines())]

@@ -22,7 +22,11 @@ BUFFER_BYTES = 256 * 1024
 
 
 def relay(request: Request, upstream: Upstream) -> None:
-    """Relay a request whose body has not been read. Raises: HttpError, if the engine sends no response."""
+    """Relay a request whose body has not been read.
+
+    Raises:
+        HttpError: The engine sent no response.
+    """
     request.close_connection = True
     has_ended = threading.Event()
     with upstream.without_timeout().connect() as connection, connection.makefile("rb") as response:

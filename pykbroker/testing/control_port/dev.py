@@ -72,7 +72,11 @@ class DevPlan(NamedTuple):
 
 
 def read_environment(env_files: Sequence[str], ignored: Collection[str] = ()) -> dict[str, str]:
-    """Return this process's environment without `ignored`, overridden by the files. Raises: StartError."""
+    """Return this process's environment without `ignored`, overridden by the files.
+
+    Raises:
+        StartError: A file is unreadable or invalid.
+    """
     environ = {name: value for name, value in os.environ.items() if name not in ignored}
     for path in env_files:
         environ |= read_env_file(path, "--env-file", environ)
@@ -93,7 +97,8 @@ def load_settings(
         container_defaults: In a container, keep the listener at port 9092 that KAFKA_* variables imply.
         warns_of_log_dirs: Warn if the settings name a log directory, because the data stays in memory.
 
-    Raises: StartError.
+    Raises:
+        StartError: A setting is invalid.
     """
     config, _, notes, origins = load(file, environ, sets)
     notes.log(logger)
@@ -113,7 +118,11 @@ def load_settings(
 
 
 def settings_of(plan: DevPlan) -> dict[str, str]:
-    """Return the broker's settings. Raises: StartError."""
+    """Return the broker's settings.
+
+    Raises:
+        StartError: A setting is invalid or unsupported.
+    """
     chooses_listener = plan.port is not None or plan.kerberos is not None
     environ = read_environment(plan.env_files, [ENTRY_POINT] if chooses_listener else ())
     settings = load_settings(plan.config, environ, plan.sets, warns_of_log_dirs=plan.data_dir is None)
@@ -140,7 +149,11 @@ def _listeners_with_port(settings: dict[str, str], port: int) -> str:
 
 
 def _reject_multi_node_quorum(config: BrokerConfig) -> None:
-    """Each node would otherwise report that it is ready, as a cluster of its own. Raises: ConfigError."""
+    """Reject a quorum whose nodes would each report that they are ready, as clusters of their own.
+
+    Raises:
+        ConfigError: The settings name a quorum of several nodes.
+    """
     role = plan_quorum_role(config)
     if role is None:
         return
@@ -171,9 +184,12 @@ def _start_broker(plan: DevPlan, settings: dict[str, str], security: Security) -
 def run(plan: DevPlan, open_console: Callable[[Broker, BrokerPool | None], str]) -> int:
     """Serve until SIGTERM, Ctrl-C or SIGHUP, and return the exit code.
 
-    open_console: starts the web console for the broker and for those started at the control port, and returns its URL.
+    Args:
+        open_console: Starts the web console for the broker and for those started at the control port, and returns its
+            URL.
 
-    Raises: StartError.
+    Raises:
+        StartError: The broker cannot start.
     """
     raise_open_files_limit()
     settings = settings_of(plan)

@@ -58,7 +58,11 @@ class MetadataStore:
                 ready()
 
     def connect(self) -> trio.abc.Stream:
-        """Open a connection from another thread's event loop. Raises: OSError."""
+        """Open a connection from another thread's event loop.
+
+        Raises:
+            OSError: The metadata store has stopped.
+        """
         if self._loop.has_ended or not self.is_reachable:
             raise OSError(errno.ECONNREFUSED, "the metadata store has stopped")
         client, server = socket.socketpair()

@@ -80,7 +80,11 @@ class StackBroker(LaunchedBroker):
         return bool(self._call(self._supervisor.call, _has_unhealthy_partitions))
 
     def wait_for_brokers(self, count: int) -> None:
-        """Wait until this broker's Metadata response lists `count` brokers. Raises: StartError."""
+        """Wait until this broker's Metadata response lists `count` brokers.
+
+        Raises:
+            StartError: The brokers did not form a cluster in time.
+        """
         try:
             self._call(self._supervisor.call, _wait_for_brokers, count, timeout=JOIN_TIMEOUT_S)
         except TimeoutError:
@@ -89,7 +93,11 @@ class StackBroker(LaunchedBroker):
             ) from None
 
     def check_peers(self) -> None:
-        """Connect to every other broker, to detect wrong inter-broker certificates or credentials. Raises: StartError."""
+        """Connect to every other broker, to detect wrong inter-broker certificates or credentials.
+
+        Raises:
+            StartError: A connection failed.
+        """
         self._call(self._supervisor.call, _check_peers)
 
     def shut_down(self, timeout_s: float) -> None:

@@ -22,7 +22,11 @@ TIMEOUT_S = 60.0
 def start_registry(
     spec: RegistrySpec, brokers: Sequence[StackBroker], is_alone: bool, activity: Activity
 ) -> Registry:
-    """Start a registry, and return it when it has read its topic. Raises: StartError."""
+    """Start a registry, and return it when it has read its topic.
+
+    Raises:
+        StartError: The registry cannot start, or did not become ready.
+    """
     settings = spec.settings
     ports = [each.port for broker in brokers for each in broker.listeners if each.name == spec.listener]
     servers = ",".join(f"{HOST}:{port}" for port in ports)

@@ -121,7 +121,11 @@ class Stack:
     def add_zookeeper(
         self, service: str, store: Hashable, ports: Sequence[int], words: frozenset[str] | None = None
     ) -> list[int]:
-        """Let ZooKeeper clients reach a metadata store at `ports`, and return them as bound. Raises: StartError."""
+        """Let ZooKeeper clients reach a metadata store at `ports`, and return them as bound.
+
+        Raises:
+            StartError: The store cannot start, or a port cannot be bound.
+        """
         with self._launcher.adding(service):
             running = self.use_store(service, store, words)
             sockets = [self._listen(service, port) for port in ports]
@@ -137,7 +141,11 @@ class Stack:
         overrides: Mapping[str, str] = {},
         disk: MemoryDisk | None = None,
     ) -> StackBroker:
-        """Start a broker, without the credentials of its spec. With no `store`, its settings decide. Raises: StartError."""
+        """Start a broker, without the credentials of its spec. With no `store`, its settings decide.
+
+        Raises:
+            StartError: The broker cannot start.
+        """
         name = spec.name
         with self._launcher.adding(name), errors_of_service(name):
             addresses = self._container_addresses.setdefault((store, chroot), {})
@@ -159,7 +167,11 @@ class Stack:
         return broker
 
     def add_registry(self, spec: RegistrySpec, brokers: Sequence[StackBroker], is_alone: bool) -> list[str]:
-        """Start a schema registry, and return its URLs. Raises: StartError."""
+        """Start a schema registry, and return its URLs.
+
+        Raises:
+            StartError: The registry cannot start, or did not become ready.
+        """
         with errors_of_service(spec.name):
             registry = start_registry(spec, brokers, is_alone, self.activity)
         self._launcher.own(spec.name, registry.close)
@@ -168,7 +180,11 @@ class Stack:
         return [*registry.urls]
 
     def add_relay(self, forward: Forward) -> None:
-        """Open a further port of a service. Raises: StartError."""
+        """Open a further port of a service.
+
+        Raises:
+            StartError: The port cannot be bound.
+        """
         relay = Relay(self._listen(forward.service, forward.port), forward.target)
         loop = LoopThread(relay.run, VirtualClock(SystemClock().now_ms(), rate=1.0, jumps=False, seed=None))
         self._launcher.own(forward.service, partial(loop.stop, relay.scope.cancel))
