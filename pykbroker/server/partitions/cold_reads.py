@@ -32,8 +32,9 @@ if TYPE_CHECKING:
 
 THREADS_PER_DIRECTORY = 8
 # A request may use all threads of a directory, but queues only a part of its loads, so that other requests get their turns.
-# That part grows with the request, because a wide one would otherwise time out among many small ones.
+# Its turns grow with its bytes. They are limited, or a large request would time out among many small ones.
 MIN_QUEUED_PER_REQUEST = 2
+BYTES_PER_TURN = 2 * 1024 * 1024
 MAX_TURNS_PER_REQUEST = 16
 LOAD_ROUNDS = 2  # The indexes come first, because they locate the records.
 MAX_LOADS_PER_ROUND = 256  # Many more indexes would evict each other.
@@ -77,7 +78,9 @@ class ColdDataLoader:
         if not reads:
             return False
         reads = reads[:MAX_LOADS_PER_ROUND]
-        max_queued = max(MIN_QUEUED_PER_REQUEST, math.ceil(len(reads) / MAX_TURNS_PER_REQUEST))
+        byte_count = sum(read.load.size for read in reads)
+        turns = min(1 + byte_count // BYTES_PER_TURN, MAX_TURNS_PER_REQUEST)
+        max_queued = max(MIN_QUEUED_PER_REQUEST, math.ceil(len(reads) / turns))
         queue_limits: defaultdict[DirectoryThreads, trio.Semaphore] = defaultdict(
             lambda: trio.Semaphore(max_queued)
         )

@@ -190,7 +190,7 @@ def one_second_read(broker, monkeypatch):
         await trio.sleep(1)
 
     monkeypatch.setattr(cold_reads, "run_abandonable", load_for_a_second)
-    load = SimpleNamespace(run=None, poll_progress=lambda: True)
+    load = SimpleNamespace(run=None, poll_progress=lambda: True, size=1 << 20)
     (read,) = cold_reads.cold_reads(broker.partition(), 0, [load])
     return read
 
@@ -207,7 +207,9 @@ async def test_small_read_takes_turns_with_wide_ones(one_second_read, autojump_c
     assert trio.current_time() == 11  # The 81 loads kept all eight threads busy.
 
 
-async def test_small_reads_do_not_starve_a_wide_one(one_second_read, autojump_clock):
+@pytest.mark.parametrize(("load_bytes", "turns"), [(10_000, 1), (1 << 20, 16)])
+async def test_small_reads_do_not_starve_a_wide_one(one_second_read, autojump_clock, load_bytes, turns):
+    one_second_read.load.size = load_bytes
     loader = cold_reads.ColdDataLoader(18_000)
 
     async def keep_reading():
@@ -219,8 +221,8 @@ async def test_small_reads_do_not_starve_a_wide_one(one_second_read, autojump_cl
             nursery.start_soon(keep_reading)
         await loader.load([one_second_read] * 128)
         nursery.cancel_scope.cancel()
-    # Its own loads take 16 s, and the others at most 2 s in each of its 16 turns.
-    assert trio.current_time() <= 16 + 2 * 16
+    # Its own loads take 16 s, and the others at most 2 s in each of its turns.
+    assert trio.current_time() <= 16 + 2 * turns
 
 
 async def test_readers_of_a_segment_share_one_rebuild(broker, monkeypatch):
