@@ -93,7 +93,7 @@ class MemoryBudget:
     def __init__(self, limit: int, clock: Clock, limit_name: str = "queued.max.request.bytes") -> None:
         size = math.inf if limit < 0 else limit
         name = f"({limit_name}={limit})"
-        self.produce = MemoryPool(f"Produce requests {name}", size * PRODUCE_SHARE, clock)
+        self.produce = MemoryPool(f"Produce requests {name}", size * PRODUCE_SHARE, clock, adds_reserve=True)
         min_requests_bytes = min(MIN_REQUESTS_BYTES, size * (1 - PRODUCE_SHARE))
         self.requests = MemoryPool(f"requests {name}", max(size * REQUESTS_SHARE, min_requests_bytes), clock)
         self.responses = MemoryPool(f"responses {name}", size * RESPONSES_SHARE, clock)

@@ -70,16 +70,18 @@ class MemoryPool:
 
     Args:
         purpose: What the memory holds, and which setting limits it, for log lines.
+        adds_reserve: The main part gets all of `limit`, and the reserve is added to it.
 
     Attributes:
+        limit: The size of both parts together.
         is_crowded: Holders may have to wait, so callers should avoid allocating what they can do without.
     """
 
-    def __init__(self, purpose: str, limit: float, clock: Clock) -> None:
-        self.limit = limit
+    def __init__(self, purpose: str, limit: float, clock: Clock, adds_reserve: bool = False) -> None:
+        self.limit = limit * (1 + RESERVE_SHARE) if adds_reserve else limit
         self.is_crowded = False
         self._purpose = purpose
-        self._main_limit = limit * (1 - RESERVE_SHARE)
+        self._main_limit = limit if adds_reserve else limit * (1 - RESERVE_SHARE)
         self._main_bytes = 0
         self._crowded_bytes = self._main_limit * CROWDED_SHARE
         self._reserve_limit = limit * RESERVE_SHARE

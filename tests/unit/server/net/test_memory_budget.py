@@ -141,6 +141,12 @@ def test_one_large_request_passes_uploads_that_do_not_fill_the_pool():
     assert not pool.acquire(object(), LIMIT, LIMIT)
 
 
+def test_reserve_takes_no_memory_from_other_produce_requests():
+    pool = MemoryBudget(128 << 20, SteppingClock()).produce
+    for size in [400_000] * 215 + [60_000_000, 5_000_000]:
+        assert pool.acquire(object(), size, size)
+
+
 @pytest.mark.slower
 @pytest.mark.parametrize("small_bytes", [20_000, 400_000])
 async def test_larger_uploads_proceed_together_beside_endless_smaller_ones(small_bytes, autojump_clock):
