@@ -140,10 +140,12 @@ class Log:
         self._pending_swap: SegmentSwap | None = None  # an unfinished replacement of compacted segments
 
         # Durability
+        self.unflushed_truncation = loaded.unflushed_truncation
         self.flush_state = FlushState(
             loaded.epochs,
             loaded.snapshots,
             loaded.ends,
+            loaded.unflushed_truncation,
             recovery_point=loaded.recovery_point,
             log_start_offset=loaded.log_start_offset,
             directory_changed=loaded.needs_sync,
@@ -193,6 +195,7 @@ class Log:
         self.path = path
         self._snapshots.directory = path
         self.damage.directory = path
+        self.unflushed_truncation.directory = path
         self.epochs.relocate(path)
         self.flush_state.ends.relocate(path)
         for segment in self.segments:
@@ -680,6 +683,8 @@ class Log:
     def truncate_to(self, offset: int, quarantine: Quarantine | None = None) -> None:
         """Remove the batch that contains `offset` and all later ones, as a follower does where it diverges.
 
+        The caller must flush the log before it appends again (truncation_marker.py).
+
         Args:
             quarantine: Takes the segments that are removed entirely.
 
@@ -689,6 +694,7 @@ class Log:
         if offset >= self.log_end_offset:
             self.epochs.truncate_end(offset)  # an empty epoch that starts here is not in the leader's log
             return
+        is_marked = self.unflushed_truncation.set()
         if quarantine is not None:
             with self.truncating():
                 self.finish_swap()
@@ -699,7 +705,7 @@ class Log:
             self.truncate_fully_and_start_at(offset)
             return
         with self.truncating():
-            self._truncate_to(offset)
+            self._truncate_to(offset, is_marked)
 
     @contextmanager
     def truncating(self) -> Iterator[None]:
@@ -719,7 +725,7 @@ class Log:
             self.token.expire()
             self.token = LogToken()
 
-    def _truncate_to(self, offset: int) -> None:
+    def _truncate_to(self, offset: int, is_marked: bool) -> None:
         removed = self.segments.starting_at_or_after(offset)
         removed.reverse()  # The newest segment goes first (invariant 1).
         had_snapshots = self._snapshots.remove_after(offset)
@@ -731,10 +737,24 @@ class Log:
         active = self.segments.active
         active.sealed = False
         active.truncate(offset)
+        if not is_marked:  # Nothing would tell the next startup to flush this truncation.
+            self._sync_truncation()
         self._after_truncation(active.next_offset())
 
+    def _sync_truncation(self) -> None:
+        file = self.segments.active.handle.open()
+        self.files.sync_directory(self.path)
+        try:
+            file.fsync()
+        except OSError as error:
+            self.failure = error  # Unlike after a failed truncation, the disk may have lost records.
+            raise
+
     def truncate_fully_and_start_at(self, offset: int) -> None:
-        """Remove all records, and continue with an empty log at `offset`. Failures are handled as in `truncate_to`."""
+        """Remove all records, and continue with an empty log at `offset`. Failures are handled as in `truncate_to`.
+
+        Appends need not wait for a flush: they go to a new file, and directory changes reach the disk in order.
+        """
         with self.truncating():
             self._restart_at(offset)
 

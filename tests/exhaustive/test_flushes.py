@@ -114,6 +114,15 @@ def truncated_records_are_quarantined_and_do_not_return(disk: FlushOmittingDisk)
 
 
 @scenario
+def truncation_without_a_marker_is_durable(disk: FlushOmittingDisk) -> None:
+    _, log = filled_log(disk)
+    log.flush_state.recovery_point = 0  # Only the kernel has written the records back.
+    disk.capacity = 0
+    log.truncate_to(3)
+    assert_durable(disk, ".log")
+
+
+@scenario
 def removed_log_does_not_return(disk: FlushOmittingDisk) -> None:
     manager, log = filled_log(disk)
     disk.rename(log.path, "/d/removed")
@@ -184,7 +193,9 @@ def segment_that_recovery_rewrites_is_complete(disk: FlushOmittingDisk) -> None:
 def corrupt_tail_is_quarantined_before_it_is_removed(disk: FlushOmittingDisk) -> None:
     filled_log(disk)[0].abandon()
     file_data(disk, LAST_SEGMENT)[-1] ^= 1
-    start_log_manager(disk, "/d")
+    Log.open(
+        disk, "/d/t-0", "t", 0, TopicSettings(), 1000, recovery_point=18
+    )  # A startup flushes only after this.
     assert_durable(disk, ".log.cut")
 
 

@@ -76,9 +76,10 @@ class RecoveryJob:
         try:
             pace(0)
             self._open(pool, pace)
-            # An interrupted startup then does not repeat a long scan.
-            if self.scanned >= CHECKPOINT_SNAPSHOT_BYTES:
-                for log in self.logs:
+            # After a flush, an interrupted startup does not repeat the scan.
+            is_long_scan = self.scanned >= CHECKPOINT_SNAPSHOT_BYTES
+            for log in self.logs:
+                if is_long_scan or log.unflushed_truncation.is_set:
                     with suppress(OSError):  # The log records a failed fsync.
                         log.flush()
                         log.prepare_checkpoint()

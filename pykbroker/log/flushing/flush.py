@@ -35,6 +35,7 @@ class FlushJob:
     __slots__ = (
         "_files",
         "aborted",
+        "covers_truncation",
         "directory",
         "done",
         "end_offset",
@@ -56,6 +57,7 @@ class FlushJob:
         self.token = token
         self.snapshots: list[int] = []
         self.aborted: list[TransactionIndex] = []  # the transaction indexes that the job covers
+        self.covers_truncation = False
         self.done = False
         self.error: OSError | None = None
 

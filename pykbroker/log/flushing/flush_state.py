@@ -9,6 +9,7 @@ from pykbroker.log.checkpoints import PARTITION_METADATA
 from pykbroker.log.fencing import LogToken
 from pykbroker.log.flushing.flush import FlushJob
 from pykbroker.log.flushing.segment_ends import SegmentEnds
+from pykbroker.log.flushing.truncation_marker import TruncationMarker
 from pykbroker.log.segments.file_pool import FilePool
 from pykbroker.log.segments.log_segments import LogSegments
 from pykbroker.log.segments.segment import INDEX_SUFFIX, TIME_INDEX_SUFFIX, LogSegment
@@ -35,6 +36,7 @@ class FlushState:
     __slots__ = (
         "_epochs",
         "_snapshots",
+        "_truncation",
         "directory_changed",
         "durable_log_start",
         "ends",
@@ -48,6 +50,7 @@ class FlushState:
         epochs: LeaderEpochCache,
         snapshots: ProducerSnapshots,
         ends: SegmentEnds,
+        truncation: TruncationMarker,
         *,
         recovery_point: int,
         log_start_offset: int,
@@ -55,6 +58,7 @@ class FlushState:
     ) -> None:
         self._epochs = epochs
         self._snapshots = snapshots
+        self._truncation = truncation
         self.ends = ends
         self.recovery_point = recovery_point
         self.durable_log_start = log_start_offset
@@ -63,7 +67,8 @@ class FlushState:
         self.unsynced_parents: tuple[str, ...] = ()
 
     def is_flushed(self, log_end_offset: int) -> bool:
-        return self.recovery_point >= log_end_offset and not self.directory_changed
+        has_changes = self.directory_changed or self._truncation.is_set
+        return self.recovery_point >= log_end_offset and not has_changes
 
     def on_topic_id_written(self) -> None:
         self.directory_changed = True
@@ -82,6 +87,7 @@ class FlushState:
         stop = first + MAX_SEGMENTS_PER_FLUSH
         end_offset = segments.base_offsets[stop] if stop < len(segments) else log_end_offset
         job = FlushJob(pool.files, end_offset, token)
+        job.covers_truncation = self._truncation.is_set and stop >= len(segments)
         job.parents = self.unsynced_parents
         try:
             self._hand_over(job, pool, path, segments[first:stop])
@@ -93,7 +99,7 @@ class FlushState:
     def _hand_over(self, job: FlushJob, pool: FilePool, path: str, segments: Iterable[LogSegment]) -> None:
         """Add `segments` and the other unsynced files to `job`."""
         self._epochs.save()
-        if self.directory_changed or self._epochs.unsynced:
+        if self.directory_changed or self._epochs.unsynced or job.covers_truncation:
             job.directory = path
         job.snapshots = [offset for offset in self._snapshots.unsynced if offset <= job.end_offset]
         for segment in segments:
@@ -128,6 +134,8 @@ class FlushState:
         self.unsynced_parents = ()
         if job.token.is_current:  # Otherwise these offsets may hold other records by now.
             self.recovery_point = max(self.recovery_point, job.end_offset)
+            if job.covers_truncation:
+                self._truncation.clear()
 
     def remove_flushed_ends(self) -> None:
         """Remove the end files of the rolls and snapshots that are durable now."""

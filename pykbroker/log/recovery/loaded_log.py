@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from pykbroker.log.fencing import LogFiles
 from pykbroker.log.flushing.segment_ends import SegmentEnds
+from pykbroker.log.flushing.truncation_marker import TruncationMarker
 from pykbroker.log.segments.batch_scan import header_at
 from pykbroker.log.segments.quarantine import QuarantineFile
 from pykbroker.log.segments.segment import CorruptSegmentError, LogSegment
@@ -26,6 +27,7 @@ class LoadedLog:
     ends: SegmentEnds
     snapshots: ProducerSnapshots
     damage: DamageMarker
+    unflushed_truncation: TruncationMarker
     log_start_offset: int
     recovery_point: int
     log_end_offset: int = 0

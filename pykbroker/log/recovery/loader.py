@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 
 from pykbroker.log.fencing import LogFiles
 from pykbroker.log.flushing.segment_ends import END_SUFFIX, SegmentEnds
+from pykbroker.log.flushing.truncation_marker import TruncationMarker
 from pykbroker.log.recovery.loaded_log import LoadedLog
 from pykbroker.log.recovery.log_recovery import LogRecovery
 from pykbroker.log.recovery.missing_segments import missing_offsets
@@ -101,6 +102,7 @@ class LogLoader:
             ends,
             snapshots,
             DamageMarker(files, self.directory, self._names),
+            TruncationMarker(files, self.directory, self._names),
             log_start_offset,
             recovery_point,
             needs_sync=has_swapped,

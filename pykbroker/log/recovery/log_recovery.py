@@ -289,6 +289,7 @@ class LogRecovery:
         segment.size = position
         is_damaged = not is_all_zeros(file, position, end)
         if is_damaged:
+            loaded.unflushed_truncation.set()
             name = offset_name(segment.base_offset) + LOG_SUFFIX
             self._quarantine.set_reason(f"no valid batch at byte {position} of {name}")
             self._quarantine.next_offset = end_of_batches(file, position, end)
@@ -332,6 +333,7 @@ class LogRecovery:
     def _quarantine_after(self, index: int) -> None:
         segments = self._loaded.segments
         for segment in segments[index + 1 :]:
+            self._loaded.unflushed_truncation.set()
             self._quarantine.set_reason(f"the next segment starts at offset {segment.base_offset}")
             self._loaded.truncated_bytes += segment.size
             self._quarantine.add_segment(segment)

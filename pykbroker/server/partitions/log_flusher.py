@@ -74,12 +74,12 @@ class LogFlusher:
 
     async def _flush_log(self, log: Log) -> None:
         target = log.log_end_offset
-        flushed = -1
-        while flushed < target and (job := log.begin_flush()) is not None:
+        while (job := log.begin_flush()) is not None:
             try:
                 # The job has taken over the log's pending work, which a cancellation would lose.
                 with trio.CancelScope(shield=True):
                     await self._threads.run(job.run)
             finally:
                 log.end_flush(job)
-            flushed = job.end_offset
+            if job.end_offset >= target and not log.unflushed_truncation.is_set:
+                return

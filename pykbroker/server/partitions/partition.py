@@ -13,6 +13,8 @@ Invariants:
 3. A produce request with `acks=all` is acknowledged only when its records are committed. The same holds for `acks=1` while
    the leadership is in doubt (roles.py).
 4. Losing the leadership or the log wakes every waiter.
+5. Nothing is appended to a truncated log until the truncation is flushed (log/flushing/truncation_marker.py). The
+   fetcher starts that flush, or upkeep.py if the role changes first.
 
 `Partition` declares all state of a replica, and only its methods assign its fields. Its parts are `PartitionWaiters`,
 `LogFlusher` and `DiskFaults`. The functions in follower_tracking.py, offset_lookups.py, record_deletion.py and
@@ -498,6 +500,11 @@ class Partition:
         log = self.log
         return bool(self.flush_messages) and log.log_end_offset - log.recovery_point >= self.flush_messages
 
+    @property
+    def is_flush_due(self) -> bool:
+        """Whether `flush.messages` or a truncation requires a flush."""
+        return self.needs_flush or self.log.unflushed_truncation.is_set
+
     async def flush(self) -> None:
         try:
             await self.flusher.flush(lambda: self.log)
@@ -522,13 +529,16 @@ class Partition:
         """Append one batch. See `Log.append` for `checked` and `header`.
 
         Raises:
-            ApiError: NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS (only for `required_acks=-1`), or an error of the log.
+            ApiError: NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS (for `required_acks=-1` or invariant 5), or an error of
+                the log.
             OSError: The write failed.
         """
         if not self.is_leader:
             raise self._not_leader_error()
         if self.is_under_min_isr and required_acks == -1:
             self.check_min_insync_replicas()
+        if self.log.unflushed_truncation.is_set and self.log.failure is None:
+            raise self._unflushed_truncation_error()
         if header is None:
             header = header_of(records)
         if self._rejected_batches.entries:
@@ -552,6 +562,10 @@ class Partition:
         if last_offset >= self.high_watermark:
             self._after_append(last_offset + 1, appended.size)
         return appended
+
+    def _unflushed_truncation_error(self) -> ApiError:
+        # Kafka also uses this code to make any producer retry.
+        return ApiError(ErrorCode.NOT_ENOUGH_REPLICAS, f"the truncation of {self} is not flushed yet")
 
     def _after_append(self, log_end_offset: int, byte_count: int) -> None:
         """Advance the high watermark and notify the waiters after the log has grown by `byte_count`."""
@@ -646,11 +660,13 @@ class Partition:
         """Append the leader's batches unchanged, if any, and adopt its high watermark and log start offset.
 
         Raises:
-            ApiError: The batches do not continue this log.
+            ApiError: The batches do not continue this log, or a truncation is not flushed yet.
             OSError: The write failed.
         """
         log = self.log
         if records:
+            if log.unflushed_truncation.is_set and log.failure is None:
+                raise self._unflushed_truncation_error()
             try:
                 log.append_as_follower(records, now_ms, file)
             except OSError as error:

@@ -284,7 +284,7 @@ class ReplicaManager:
         if hosted is not None:
             self._apply_state(hosted, command.partition)
             self._update_fetcher(hosted)
-            if hosted.needs_flush:
+            if hosted.is_flush_due:
                 self.settings.flush_times_changed.set()
         elif self._can_defer(command):
             self._deferred.setdefault(name, {})[index] = command
@@ -379,7 +379,7 @@ class ReplicaManager:
         if self.failed_log_dirs is not None:
             self.failed_log_dirs.on_partition_opened(partition)
         self._update_fetcher(partition)
-        if partition.needs_flush or settings.flush_ms != NEVER:
+        if partition.is_flush_due or settings.flush_ms != NEVER:
             self.settings.flush_times_changed.set()
 
     def _record_failure(self, command: HostReplica, error: OSError) -> None:

@@ -180,6 +180,8 @@ class ReplicaFetcher:
             self._fetch_scope.deadline = min(
                 self._fetch_scope.deadline, trio.current_time() + NEW_PARTITION_WAIT_S
             )
+        if partition.log.unflushed_truncation.is_set:
+            self._deferred.append((key, partition.leader_epoch, self._flush))
         self._caught_up.discard(key)
         self._partition_added.set()
 
@@ -351,7 +353,7 @@ class ReplicaFetcher:
                 else:
                     self._process_partition(key, partition, data)
                     byte_count += len(data.records or b"")
-                    if partition.needs_flush:
+                    if partition.is_flush_due:
                         self._deferred.append((key, epoch, self._flush))
 
     def _followed(self, key: TopicIdPartition, epoch: int) -> Partition | None:
@@ -372,7 +374,7 @@ class ReplicaFetcher:
         if self._followed(key, epoch) is not partition:
             return
         self._process_partition(key, partition, data, file)
-        if partition.needs_flush:
+        if partition.is_flush_due:
             await self._flush(key, partition)
         await trio.lowlevel.checkpoint()
 
@@ -421,6 +423,8 @@ class ReplicaFetcher:
                     log.damage.add(lost, f"its leader, broker {self.leader_id}, has lost these records")
                     partition.options.damaged.report(partition)
                 self._on_truncated(partition.log)
+                if partition.is_flush_due:
+                    await partition.flush()
         except (ApiError, OSError) as error:
             self._delay(key, partition, error)
 
@@ -475,7 +479,9 @@ class ReplicaFetcher:
                 else:
                     truncate_to_leader(partition, offset)
                     self._on_truncated(partition.log)
-                    self._deferred.append((key, partition.leader_epoch, self._flush))
+                    # The caller flushes if records were removed. This covers the removal of an empty epoch.
+                    if not partition.is_flush_due:
+                        self._deferred.append((key, partition.leader_epoch, self._flush))
             else:
                 records = data.records or b""
                 if rewind_to_batch_start(partition.log, records, data.log_start_offset):

@@ -124,18 +124,18 @@ class Upkeep:
         """Enforce flush.ms, the longest time that a record may stay unflushed.
 
         Records that flush.messages hides from consumers are flushed first, because after a crash no producer may be
-        waiting to trigger that flush.
+        waiting to trigger that flush. So is a truncation, because a new leader has no fetcher that would flush it.
         """
         replicas = self._replicas
         while True:
             replicas.settings.flush_times_changed = trio.Event()
             now_ms = self._clock.monotonic_ms()
             next_ms = float("inf")
-            hidden = [each for each in replicas if each.needs_flush and each.log.failure is None]
-            await map_concurrently(hidden, self._flush, CONCURRENT_FLUSHES)
+            due = [each for each in replicas if each.is_flush_due and each.log.failure is None]
+            await map_concurrently(due, self._flush, CONCURRENT_FLUSHES)
             for partition in list(replicas):
                 flush_ms = partition.settings.flush_ms
-                if partition.needs_flush and partition.log.failure is None:
+                if partition.is_flush_due and partition.log.failure is None:
                     next_ms = min(next_ms, now_ms + FLUSH_RETRY_MS)
                 if flush_ms == NEVER or partition.log.failure is not None:
                     continue

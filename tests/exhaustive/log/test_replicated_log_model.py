@@ -156,6 +156,11 @@ class Replica:
             pace=None if clean else lambda _: None,
         )
 
+    def prepare_append(self) -> None:
+        """Flush only if `Partition` would otherwise reject the append."""
+        if self.log.unflushed_truncation.is_set:
+            self.log.flush()
+
     def check_batches(self) -> None:
         start = self.log.log_start_offset
         expected = [each for each in self.batches if each.end > start]
@@ -209,6 +214,7 @@ class History:
             self.end_transaction: 7,
             self.retry: 2,
             self.fetch: 5,
+            self.truncate_follower: 1,
             self.elect: 1,
             self.flush: 1,
             self.delete_prefix: 1,
@@ -233,6 +239,7 @@ class History:
         assert expected <= found <= self.high_watermark
 
     def append(self, batch: Batch, origin: AppendOrigin) -> None:
+        self.leader.prepare_append()
         appended = self.leader.log.append(
             batch.encode(bytes(self.rng.randrange(40))), self.epoch, NOW_MS, origin
         )
@@ -312,10 +319,8 @@ class History:
     def fetch(self) -> None:
         """Truncate the follower to the prefix that it shares with the leader, and copy some batches."""
         leader, follower = self.leader, self.follower
-        before = follower.end
         self.truncate_follower()
-        if follower.end < before:  # The replica fetcher flushes a truncation before it appends again.
-            follower.log.flush()
+        follower.prepare_append()
         for _ in range(self.rng.randint(1, 4)):
             records = leader.log.read(follower.end, self.rng.randrange(400), MAX_OFFSET)
             follower.log.append_as_follower(records, NOW_MS)

@@ -301,6 +301,7 @@ async def test_truncation_during_a_timestamp_search_is_no_damage(cluster):
     async def rewrite():
         await trio.lowlevel.checkpoint()
         partition.log.truncate_to(500)
+        partition.log.flush()
         partition.set_high_watermark(500)
         append(3000, 200, timestamp=1)
 

@@ -258,6 +258,7 @@ async def truncation(scene):
     truncate_to_leader(partition, offset)
     scene.broker.log_dirs.checkpoint_truncation(partition.log)
     scene.keep(range(offset))
+    scene.broker.partition().log.flush()
     scene.append(RECORDS)
 
 

@@ -52,7 +52,7 @@ async def test_response_from_a_former_leader_epoch_is_dropped(
         broker_id=0,
         isr=(0, 1),
         is_follower_throttled=False,
-        needs_flush=False,
+        is_flush_due=False,
         high_watermark=0,
         last_shared_offset=Mock(return_value=0),
         write_large_batches=AsyncMock(),
@@ -62,6 +62,7 @@ async def test_response_from_a_former_leader_epoch_is_dropped(
         log_end_offset=5,
         log_start_offset=0,
         flush_state=Mock(durable_log_start=0),
+        unflushed_truncation=Mock(is_set=False),
         protected_end=0,
         epochs=Mock(latest=1),
     )

@@ -77,6 +77,7 @@ async def test_log_moves_during_appends_truncations_and_reads(
         while broker.log_dirs.moves["t", 0].future_log.log_end_offset < 100:
             await trio.lowlevel.checkpoint()
         before.log.truncate_to(90)
+        before.log.flush()
         del written[90:]
         while dirs_with_log(broker) == [source] and len(written) < 2000:
             written.append(b"later %d" % len(written))
@@ -118,6 +119,7 @@ async def test_move_does_not_fail_produce_waiting_for_replication(broker: Storag
     append(broker, b"a")
     partition, target = broker.partition(), other_dir(broker)
     partition.log.truncate_to(0)
+    partition.log.flush()
     append(broker, b"b")
     async with trio.open_nursery() as moving:
         moving.start_soon(broker.upkeep.moves.run)
