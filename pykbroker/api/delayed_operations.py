@@ -1,7 +1,7 @@
 """Requests that wait for partitions: a Fetch for records, and a Produce for its replicas.
 
 Starting a Trio task with a timeout, and waking it, costs more than such a request itself. So a handler returns a
-`DelayedOperation`, which a `DelayedResponder` completes from the poller's turn, without a task switch. An operation can
+`DelayedOperation`, which purgatory.py completes without a task of its own. An operation can
 also be awaited like a coroutine, which is what faults and request quotas do.
 
 Kafka counterpart: DelayedOperation.
@@ -10,13 +10,12 @@ Kafka counterpart: DelayedOperation.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Coroutine, Generator
+from collections.abc import Callable, Coroutine, Generator
 from types import CoroutineType
 from typing import Any, Generic, TypeVar
 
 import trio
 
-from pykbroker.server.net.connection import Connection, ResponseFrame
 from pykbroker.server.partitions.waiters import FetchWaiter
 
 T = TypeVar("T")
@@ -68,102 +67,3 @@ class DelayedOperation(ABC, Generic[T]):
                 attempt = self.try_complete()
         finally:
             self.waiter.close()
-
-
-class DelayedResponder:
-    """Completes the delayed operations of one connection, which has at most one at a time.
-
-    One task sleeps until the first operation's deadline, and then until that of the current one. So a busy connection wakes
-    it once per timeout, and not once per request. The task also takes over when the poller is not running.
-    """
-
-    def __init__(self, connection: Connection) -> None:
-        self._connection = connection
-        self._operation: DelayedOperation[Any] | None = None
-        self._encoders: Any = None
-        self._is_resumed = False  # The task must try to complete the operation.
-        self._has_task = False
-        self._sleep = trio.CancelScope()
-        self._sleeps_until = 0.0
-
-    def start(
-        self,
-        operation: DelayedOperation[T],
-        encode: Callable[[T], ResponseFrame | None],
-        encode_later: Callable[[Awaitable[T]], Awaitable[ResponseFrame | None]],
-    ) -> None:
-        """Send the operation's response when it is complete. `encode_later` also turns an exception into a response."""
-        operation.watch(self._resume)
-        self._operation = operation
-        self._encoders = (encode, encode_later)
-        if not self._has_task:
-            self._has_task = True
-            self._connection.spawn(self._run)
-        elif operation.deadline < self._sleeps_until:
-            self._sleep.cancel()
-
-    def connection_closed(self) -> None:
-        """Let the task end now if it has no operation."""
-        self._sleep.cancel()
-
-    def _resume(self) -> None:
-        # The caller is in the middle of an append or a role change, so the operation runs afterwards.
-        if not self._connection.call_soon(self._try_complete):
-            self._is_resumed = True
-            self._sleep.cancel()
-
-    def _try_complete(self, _ended: bool = False) -> bool:
-        operation = self._operation
-        connection = self._connection
-        if operation is None:  # The broker is stopping.
-            return False
-        encode, encode_later = self._encoders
-        try:
-            result: Any = operation.try_complete()
-            if result is None:
-                if operation.deadline < self._sleeps_until:
-                    self._sleep.cancel()
-                return False
-            if not isinstance(result, CoroutineType):
-                result = encode(result)
-        except Exception as error:
-            result = raise_later(error)
-        self._operation = self._encoders = None
-        if connection.closed:
-            self._sleep.cancel()
-        if isinstance(result, CoroutineType):
-            connection.spawn(connection.await_response, encode_later(operation.complete_in_task(result)))
-        else:
-            operation.finish()
-            # These refer to the request, whose buffer is about to be reused.
-            del operation, encode, encode_later
-            connection.complete(result)
-        return False
-
-    async def _run(self) -> None:
-        try:
-            while self._operation is not None:
-                if self._is_resumed:
-                    self._is_resumed = False
-                    self._try_complete()
-                elif self._operation.deadline <= trio.current_time():
-                    self._operation.expire()
-                if self._operation is not None:
-                    self._sleeps_until = (
-                        float("inf") if self._operation.is_expired else self._operation.deadline
-                    )
-                    with trio.CancelScope(deadline=self._sleeps_until) as self._sleep:
-                        if self._is_resumed:
-                            self._sleep.cancel()
-                        await trio.sleep_forever()
-        except Exception:
-            self._connection.close_after_bug()
-        finally:
-            self._has_task = False
-            if self._operation is not None:
-                self._operation.waiter.close()
-                self._operation = self._encoders = None
-
-
-async def raise_later(error: Exception) -> None:
-    raise error

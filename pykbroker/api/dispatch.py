@@ -41,10 +41,11 @@ from pykbroker.api.bound_apis import (
 )
 from pykbroker.api.cached_metadata import CachedMetadata
 from pykbroker.api.context import Context, Handler, MaybeAwaitable
-from pykbroker.api.delayed_operations import DelayedOperation, DelayedResponder
+from pykbroker.api.delayed_operations import DelayedOperation
 from pykbroker.api.error_codes import client_error
 from pykbroker.api.forwarding import handle_or_forward
 from pykbroker.api.long_requests import RequestThreads, use_and_free
+from pykbroker.api.purgatory import DelayedRequest, Purgatory
 from pykbroker.api.recovering_logs import TIMEOUT_FIELDS, handle_after_recovery
 from pykbroker.api.request_sizes import APIS_WITH_PAYLOADS, size_without_payloads
 from pykbroker.api.served_versions import BY_KEY, DESCRIBE_QUORUM, Api
@@ -87,9 +88,8 @@ unpack_header = REQUEST_HEADER.unpack_from
 class DispatchState(Context):
     """A connection's context, with what only the dispatcher needs. `caches` has the last cache of each API key."""
 
-    __slots__ = ("caches", "responder")
+    __slots__ = ("caches",)
     caches: dict[int, Cache]
-    responder: DelayedResponder | None
     quota_usage: QuotaUsage | None
 
 
@@ -103,6 +103,7 @@ class Dispatcher:
         self._uses_construct = uses_construct
         self._meter: QuotaMeter | None = None
         self._bound: dict[tuple[int, int], BoundApi] = {}
+        self._purgatory = Purgatory()
         self._threads = RequestThreads(broker.world.threads)
         self._warnings_by_reason = RepetitionCounter(
             broker.clock.monotonic_ms, always_log=WARNINGS_PER_REASON
@@ -181,10 +182,9 @@ class Dispatcher:
             return respond(bound, ctx, request, result)
         # A task is needed to measure the time of a waiting request, for a request quota.
         if isinstance(result, DelayedOperation) and (ctx.quota_usage is None or not ctx.quota_usage.is_timed):
-            ctx.responder = ctx.responder or DelayedResponder(ctx.connection)
-            ctx.responder.start(
-                result, partial(respond, bound, ctx, request), partial(respond_later, bound, ctx, request)
-            )
+            encode_now = partial(respond, bound, ctx, request)
+            encode_later = partial(respond_later, bound, ctx, request)
+            self._purgatory.add(DelayedRequest(ctx.connection, result, encode_now, encode_later))
             return DELAYED
         return respond_later(bound, ctx, request, result)
 
@@ -219,17 +219,14 @@ class Dispatcher:
             self._broker, connection, self._threads, self.warn_about_client
         )
         ctx.caches = {}
-        ctx.responder = None
         ctx.skips_idle_partitions = not self._uses_construct
         return ctx
 
     def closed(self, connection: Connection, reason: str | None) -> None:
         """Log a warning if the peer violated the protocol, and a debug line for a normal disconnect."""
-        if (ctx := connection.context) is not None:
-            if ctx.responder is not None:
-                ctx.responder.connection_closed()
-            if ctx.fetch_waiter is not None:
-                ctx.fetch_waiter.close_if_suspended()
+        ctx = connection.context
+        if ctx is not None and ctx.fetch_waiter is not None:
+            ctx.fetch_waiter.close_if_suspended()
         if reason is None:
             logger.debug("%s disconnected", connection.peer)
         else:

@@ -5,14 +5,20 @@ immediately, so here one task watches all sockets. It has its own edge-triggered
 registered once, and Trio waits only for that epoll. On systems without epoll (macOS and Windows), task_poller.py
 provides the same behavior, more slowly, with one task per socket.
 
-Fairness. A callback (`OnReady`) yields after a millisecond at most, and then queues after the sockets that became ready
-in the meantime. So a client with one request at a time is served between the slices of a client that pipelines
-thousands. Other tasks that are ready also run after about a millisecond.
+Fairness. A callback (`OnReady`) yields after about a millisecond, which is its *turn*. A *round* is the time that
+everything with work needs for one turn each. Whatever has work gets its turn within a few rounds, however many others
+there are. To that end, each *pass* polls the sockets once, and then serves four queues in FIFO order:
 
-Connection storms. Thousands of clients can connect or disconnect at once, and established connections must not wait for
-all of them. So sockets with their first data or with the end of their stream are served a few per round: as many as
-there are other ready sockets, and at least MIN_CHURN_PER_ROUND. Kafka's processors take 20 new connections per round
-for the same reason.
+1. All established sockets that have become ready. So a light client is served between the turns of heavy ones.
+2. Sockets with their first data or with the end of their stream: as many as in step 1, and at least MIN_CHURN_PER_PASS.
+   Thousands can arrive at once. Kafka's processors take 20 new connections per pass for the same reason.
+3. Sockets that yielded with work left in an earlier pass: one, and more for as long as steps 1 and 2 took.
+4. The calls of `call_soon`: those that are queued, and those that they add for as long as steps 1 and 2 took.
+
+Tasks get their turns from Trio. The poller yields to them after TURN_MS, or after as long as they have last taken.
+
+Replication needs more than an equal turn, because one connection carries what hundreds of producers write. So after
+each millisecond of the others, one of the *urgent* sockets gets an extra turn.
 
 Batched responses. Sockets that are ready together send their responses together, after the last of them was served or
 after a millisecond (`Poller.defer`). The code then stays in the CPU's caches, and a client with several connections
@@ -30,6 +36,7 @@ from __future__ import annotations
 
 import select
 import sys
+from collections import deque
 from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import Any, Protocol
@@ -46,7 +53,8 @@ CALLBACK_FAILED = "Unexpected error while handling a socket"
 LINGER_S, ALONE_LINGER_S = 0.001, 0.002
 TURN_MS = 2  # The clock counts whole milliseconds, so this is 1.5 ms on average.
 MAX_TURN_MS = 4
-MIN_CHURN_PER_ROUND = 8
+MIN_CHURN_PER_PASS = 8
+CROWD_SIZE = 64  # With more ready sockets in one pass, the poller `is_crowded`.
 NO_SOCKET = -1
 if sys.platform == "linux":
     epoll = select.epoll
@@ -66,9 +74,20 @@ Its argument is True if the peer has ended the stream. No further event will the
 DeferredCall = Callable[[], None]
 """A callback for `Poller.defer`. It must be short, because other deferred callbacks wait for it."""
 
+Turn = tuple[int, OnReady, bool]
+"""A socket, its callback, and whether its stream has ended."""
+
 
 class Poller(Protocol):
-    """Calls each registered socket's `on_ready` whenever the socket may have become readable or writable."""
+    """Calls each registered socket's `on_ready` whenever the socket may have become readable or writable.
+
+    Attributes:
+        is_crowded: So many sockets are ready that each should process only one request in its turn.
+        has_queue: Sockets wait for their turns, so a connection must not process requests outside of its own.
+    """
+
+    is_crowded: bool
+    has_queue: bool
 
     def add(self, fd: int, on_ready: OnReady) -> None:
         """Watch a socket, or raise OSError and change nothing if the system cannot watch another one."""
@@ -78,6 +97,9 @@ class Poller(Protocol):
 
     def reschedule(self, fd: int) -> None:
         """Call the socket's `on_ready` again, even without a new event."""
+
+    def set_urgent(self, fd: int, is_urgent: bool) -> None:
+        """Begin or end giving a socket extra turns while others keep the poller busy."""
 
     def defer(self, call: DeferredCall) -> bool:
         """Run `call` after the other ready sockets were served, within a millisecond.
@@ -93,6 +115,22 @@ class Poller(Protocol):
 
     async def run(self) -> None:
         """Serve the sockets until cancelled."""
+
+
+class PlainPoller:
+    """The scheduling of a poller that simply gives each ready socket one turn per iteration of Trio's loop."""
+
+    is_crowded = False
+    has_queue = False
+
+    def set_urgent(self, fd: int, is_urgent: bool) -> None:
+        """Do nothing, because all turns are equal."""
+
+    def defer(self, call: DeferredCall) -> bool:
+        return False
+
+    def call_soon(self, call: OnReady) -> bool:
+        return False
 
 
 def call_guarded(on_ready: OnReady, ended: bool = False) -> bool:
@@ -127,6 +165,8 @@ class EpollPoller:
     """A `Poller` that serves all sockets in one task."""
 
     def __init__(self, clock: Clock) -> None:
+        self.is_crowded = False
+        self.has_queue = False
         self._now_ms = clock.monotonic_ms
         self._epoll = epoll()
         self._watched: dict[int, OnReady] = {}
@@ -134,13 +174,14 @@ class EpollPoller:
         self._established: dict[int, OnReady] = {}
         self._runnable = RunnableTasks()
         self._linger_s = LINGER_S
-        self._ready: Iterator[tuple[int, OnReady, bool]] = iter(())  # A turn can end in the middle of it.
+        self._pass: Iterator[Turn] = iter(())  # The poller can yield to other tasks in the middle of it.
         self._deferred: list[DeferredCall] | None = None  # None unless several sockets are being served.
-        # Two FIFO queues that are served after `_ready`. Each maps a socket to its events since it was queued.
+        # Each of these two queues maps a socket to its events since it was queued.
         self._unfinished: dict[int, int] = {}  # Sockets that yielded with work left.
         self._churn: dict[int, int] = {}  # Sockets that are new or have ended their stream.
+        self._urgent: dict[int, OnReady] = {}  # The first one gets the next extra turn.
         self._is_in_turn = False
-        self._soon: list[tuple[int, OnReady, bool]] = []
+        self._soon: deque[Turn] = deque()
         self._soon_ms = 0  # When the first of those was added.
 
     def add(self, fd: int, on_ready: OnReady) -> None:
@@ -153,12 +194,19 @@ class EpollPoller:
             self._established.pop(fd, None)
             self._unfinished.pop(fd, None)
             self._churn.pop(fd, None)
+            self._urgent.pop(fd, None)
             if not self._epoll.closed:
                 self._epoll.unregister(fd)
 
     def reschedule(self, fd: int) -> None:
         if fd in self._watched and not self._epoll.closed:
             self._epoll.modify(fd, EVENTS)  # Makes epoll report the socket's state again.
+
+    def set_urgent(self, fd: int, is_urgent: bool) -> None:
+        if is_urgent and fd in self._watched:
+            self._urgent[fd] = self._watched[fd]
+        else:
+            self._urgent.pop(fd, None)
 
     def defer(self, call: DeferredCall) -> bool:
         if self._deferred is None:
@@ -176,12 +224,16 @@ class EpollPoller:
     async def run(self) -> None:
         trio.lowlevel.add_instrument(self._runnable)
         try:
+            yielded_ms = self._now_ms()
             while True:
-                self._linger_s = ALONE_LINGER_S if self._runnable.steps == 1 else LINGER_S
+                other_steps = self._runnable.steps - 1
                 self._runnable.steps = 0
+                self._linger_s = LINGER_S if other_steps else ALONE_LINGER_S
+                tasks_ms = self._time_taken_ms(yielded_ms, other_steps) if other_steps > 1 else 0
                 self._is_in_turn = True
-                has_more = self._turn()
+                has_more = self._turn(tasks_ms)
                 self._is_in_turn = False
+                yielded_ms = self._now_ms()
                 if has_more:
                     await trio.lowlevel.checkpoint()
                 else:
@@ -190,33 +242,55 @@ class EpollPoller:
             trio.lowlevel.remove_instrument(self._runnable)
             self._epoll.close()
 
-    def _turn(self) -> bool:
-        """Serve ready sockets until none is left or other tasks must run. Return True if some may be left."""
-        now_ms, runnable_tasks, unfinished = self._now_ms, self._runnable.tasks, self._unfinished
+    def _time_taken_ms(self, since_ms: int, turns: int) -> int:
+        """Return the time that some turns have taken. It is capped, because the process may have been paused."""
+        return min(self._now_ms() - since_ms, turns * TURN_MS)
+
+    def _turn(self, tasks_ms: int) -> bool:
+        """Serve ready sockets until none is left or other tasks must run. Return True if some may be left.
+
+        Args:
+            tasks_ms: How long the other tasks have just taken.
+        """
+        now_ms = self._now_ms
+        runnable_tasks = self._runnable.tasks
         started_ms = slice_ms = now_ms()
         self._deferred = []
         while True:
             try:
-                for fd, on_ready, ended in self._ready:
-                    if on_ready(ended) and self._watched.get(fd) is on_ready:
-                        unfinished[fd] = 0
-                        self._established.pop(fd, None)
+                for fd, on_ready, ended in self._pass:
+                    if on_ready(ended):
+                        self._queue_unfinished(fd, on_ready)
                     now = now_ms()
                     if now != slice_ms:
                         self._run_deferred()
-                        if now - started_ms >= (TURN_MS if runnable_tasks else MAX_TURN_MS):
+                        if self._urgent and fd not in self._urgent:
+                            self._serve_urgent()
+                            now = now_ms()
+                        limit_ms = max(TURN_MS, tasks_ms) if runnable_tasks else MAX_TURN_MS
+                        if now - started_ms >= limit_ms:
                             return True
-                        slice_ms, self._deferred = now, []
+                        slice_ms = now
+                        self._deferred = []
             except Exception:  # As in `call_guarded`, but with one `try` for all sockets.
                 logger.exception(CALLBACK_FAILED)
                 continue  # Resumes with the next socket.
             self._run_deferred()
-            ready = self._poll()
-            if not ready:
+            if not self._begin_pass():
                 return False
-            self._ready = iter(ready)
-            if len(ready) > 1:
-                self._deferred = []
+
+    def _queue_unfinished(self, fd: int, on_ready: OnReady) -> None:
+        # A socket in `_churn` gets a turn anyway.
+        if self._watched.get(fd) is on_ready and fd not in self._churn:
+            self._unfinished.setdefault(fd, 0)
+            self._established.pop(fd, None)
+
+    def _serve_urgent(self) -> None:
+        fd = next(iter(self._urgent))
+        on_ready = self._urgent.pop(fd)
+        self._urgent[fd] = on_ready
+        if on_ready(False):
+            self._queue_unfinished(fd, on_ready)
 
     def _run_deferred(self) -> None:
         calls, self._deferred = self._deferred, None
@@ -226,12 +300,54 @@ class EpollPoller:
             except Exception:  # The other sockets must still send their responses.
                 logger.exception("Unexpected error while sending a deferred response")
 
-    def _poll(self) -> list[tuple[int, OnReady, bool]]:
-        """Return the next round of sockets, each with its callback and whether its stream has ended.
+    def _begin_pass(self) -> bool:
+        """Poll the sockets and prepare the next pass. Return False if there is no work."""
+        ready = self._poll()
+        self.is_crowded = len(ready) > CROWD_SIZE
+        self.has_queue = self.is_crowded or len(self._unfinished) > 1
+        turn_count = len(ready) + bool(self._unfinished)
+        runs_calls = self.is_crowded
+        if self._soon and (not turn_count or self._now_ms() != self._soon_ms):
+            runs_calls = True
+            turn_count += len(self._soon)
+        if self._unfinished or runs_calls:
+            self._pass = self._all_turns(ready, runs_calls)
+        else:
+            self._pass = iter(ready)
+        if turn_count > 1:
+            self._deferred = []
+        return turn_count > 0
 
-        The ready established sockets come first, then some from `_churn`, and then one from `_unfinished`.
-        """
-        established, unfinished, churn = self._established, self._unfinished, self._churn
+    def _all_turns(self, ready: list[Turn], runs_calls: bool) -> Iterator[Turn]:
+        """Yield the turns of a pass. `ready` has those of steps 1 and 2."""
+        unfinished = self._unfinished
+        unfinished_count = len(unfinished)
+        share_ms = 0
+        if ready:
+            began_ms = self._now_ms()
+            yield from ready
+            # One tick of the clock can be a single microsecond.
+            share_ms = self._time_taken_ms(began_ms + 1, len(ready))
+
+        until_ms = self._now_ms() + share_ms
+        while unfinished and unfinished_count:
+            yield self._dequeue(next(iter(unfinished)), unfinished)
+            unfinished_count -= 1
+            if self._now_ms() >= until_ms:
+                break
+
+        if runs_calls:
+            until_ms = self._now_ms() + share_ms
+            for _ in range(len(self._soon)):
+                yield self._soon.popleft()
+            while self._soon and self._now_ms() < until_ms:
+                yield self._soon.popleft()
+
+    def _poll(self) -> list[Turn]:
+        """Return the turns of the ready established sockets, and then those of some from `_churn`."""
+        established = self._established
+        unfinished = self._unfinished
+        churn = self._churn
         has_work = unfinished or churn or self._soon or self._runnable.tasks
         ready = []
         for fd, events in self._epoll.poll(0 if has_work else self._linger_s):
@@ -244,18 +360,14 @@ class EpollPoller:
                 churn[fd] = churn.get(fd, 0) | events
                 established.pop(fd, None)
         if churn:
-            for fd in list(islice(churn, max(MIN_CHURN_PER_ROUND, len(ready)))):
+            for fd in list(islice(churn, max(MIN_CHURN_PER_PASS, len(ready)))):
                 ready.append(self._dequeue(fd, churn))
-        if unfinished:
-            ready.append(self._dequeue(next(iter(unfinished)), unfinished))
-        if self._soon and (not ready or self._now_ms() != self._soon_ms):
-            ready += self._soon
-            self._soon.clear()
         return ready
 
-    def _dequeue(self, fd: int, queue: dict[int, int]) -> tuple[int, OnReady, bool]:
-        """Remove a socket from one of the two queues, and return its entry for `_poll`."""
-        events, on_ready = queue.pop(fd), self._watched[fd]
+    def _dequeue(self, fd: int, queue: dict[int, int]) -> Turn:
+        """Remove a socket from one of the two queues, and return its turn."""
+        events = queue.pop(fd)
+        on_ready = self._watched[fd]
         # A socket that is only writable still counts as new.
         if events & READABLE or queue is self._unfinished:
             self._established[fd] = on_ready

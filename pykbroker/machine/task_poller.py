@@ -14,7 +14,7 @@ from contextlib import suppress
 
 import trio
 
-from pykbroker.machine.poller import DeferredCall, OnReady, call_guarded
+from pykbroker.machine.poller import OnReady, PlainPoller, call_guarded
 from pykbroker.machine.readiness import readiness
 from pykbroker.machine.transport import SEND_BLOCKED_CALLBACKS
 
@@ -55,7 +55,7 @@ class SocketState:
                 await trio.lowlevel.wait_readable(fd)
 
 
-class TaskPoller:
+class TaskPoller(PlainPoller):
     """A `Poller` with one task per socket."""
 
     def __init__(self) -> None:
@@ -76,12 +76,6 @@ class TaskPoller:
     def reschedule(self, fd: int) -> None:
         if fd in self._watched:
             self._watched[fd].reschedule()
-
-    def call_soon(self, call: OnReady) -> bool:
-        return False
-
-    def defer(self, call: DeferredCall) -> bool:
-        return False
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:

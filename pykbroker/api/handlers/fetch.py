@@ -409,6 +409,8 @@ def finish_session(
     broker = ctx.broker
     if ctx.quota_usage is not None and ctx.quota_usage.throttle_fetch(fetch_pass.byte_count):
         return broker.fetches.sessions.finish_throttled(plan)
+    if plan.privileged or (plan.session is not None and plan.session.privileged):
+        ctx.connection.record_replicated(fetch_pass.byte_count)
     if fetch_pass.throttled_bytes:
         broker.replicas.throttles.sending.record(fetch_pass.throttled_bytes, broker.clock.monotonic_ms())
     error, session_id, responses = broker.fetches.sessions.finish(

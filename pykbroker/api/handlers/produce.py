@@ -215,8 +215,8 @@ class Appender:
     def append_batches(self) -> AppendSteps:
         """Append each batch, and fill `topics`, `pending` and `failures`.
 
-        Yields None after each millisecond, so that other connections can run. Yields a slow validation for a worker thread;
-        the caller sends back its result or throws its ApiError.
+        Yields None after one to two milliseconds, so that other connections can run. Yields a slow validation for a worker
+        thread; the caller sends back its result or throws its ApiError.
         """
         clock = self.ctx.broker.clock
         headers = None if self.verification is None else iter(self.verification.headers)
@@ -228,7 +228,7 @@ class Appender:
                     now_ms = clock.monotonic_ms()
                     if turn_ms is None:
                         turn_ms = now_ms
-                    elif now_ms != turn_ms:
+                    elif now_ms > turn_ms + 1:  # One tick of the clock can be a single microsecond.
                         yield None
                         turn_ms = clock.monotonic_ms()
                 header = header_of(data.records) if headers is None else next(headers)

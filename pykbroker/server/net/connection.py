@@ -11,8 +11,9 @@ call (response_queue.py). It is muted, as Kafka mutes a channel, and neither rea
 If the peer sends EOF, a waiting request is notified (`when_ended`). Most such peers are gone, but a few still read.
 
 A connection yields after one to two milliseconds, wherever it is in the received data, and the poller calls it again after
-the other connections (machine/poller.py). Responses are sent strictly in the order of the requests. A peer that sends
-without reading can tie up only one read and the responses to it, up to about SEND_ABOVE bytes.
+the other connections (machine/poller.py). In a crowd, it yields after each request, so that pipelining gains no larger
+share. Responses are sent strictly in the order of the requests. A peer that sends without reading can tie up only one read
+and the responses to it, up to about SEND_ABOVE bytes.
 
 Kafka's counterpart is KafkaChannel. docs/decisions/0005-one-poller.md compares this design with one task per connection.
 """
@@ -27,7 +28,7 @@ from typing import Any, Final, Protocol
 
 from pykbroker.core.security.principals import ANONYMOUS
 from pykbroker.machine.clock import Clock
-from pykbroker.machine.poller import DeferredCall, OnReady
+from pykbroker.machine.poller import Poller
 from pykbroker.machine.transport import Buffer, Part, Transport, is_disconnect
 from pykbroker.program_log import get_logger
 from pykbroker.server.net.frame_receiver import FrameReceiver, unpack_length
@@ -101,13 +102,10 @@ class Connection:
         last_active_ms: The monotonic time of the last request.
         ended: The peer has sent EOF, or the connection is closed.
         peer_closed_ms: The monotonic time of the peer's EOF or reset. It stays None if the broker closes first.
-        on_more: Called when the connection yields with work left, outside of `on_ready`.
         sends_files: Set by the service before a response of up to SEND_ABOVE bytes has a part that is still in its file.
         on_expire: Set by the service for a waiting request that can respond at any time, as a Fetch can. It is called if
             other clients need the request's memory.
         on_sasl_step: Called by the service after each step of SASL, with whether the peer is now authenticated.
-        after_others: The poller's `after_others`, which defers a send until the other ready connections are processed.
-        call_soon: The poller's `call_soon`.
         pause: Set by the service for a waiting request. It is awaited after the response, before anything more is read.
     """
 
@@ -118,8 +116,6 @@ class Connection:
         "_receiver",
         "_responses",
         "_state",
-        "after_others",
-        "call_soon",
         "closed",
         "context",
         "ended",
@@ -133,12 +129,12 @@ class Connection:
         "number",
         "on_close",
         "on_expire",
-        "on_more",
         "on_sasl_step",
         "pause",
         "peer_closed_ms",
         "peer_host",
         "peer_port",
+        "poller",
         "principal",
         "sends_files",
         "service",
@@ -155,11 +151,13 @@ class Connection:
         max_frame_bytes: int,
         clock: Clock,
         budget: MemoryBudget,
+        poller: Poller,
         limit_name: str = "socket.request.max.bytes",
     ) -> None:
         """
         Args:
             spawn: Starts an async function as a task of the server. An exception that escapes from it stops the server.
+            poller: Gives the connection its turns. The caller registers `on_ready` with it.
             limit_name: The setting that the log line names if a frame exceeds `max_frame_bytes`.
         """
         self.transport = transport
@@ -179,11 +177,9 @@ class Connection:
         self.sends_files = False
         self.closed = False
         self.on_close: Callable[[Connection], None] | None = None
-        self.on_more: Callable[[Connection], None] | None = None
         self.on_expire: Callable[[], None] | None = None
         self.on_sasl_step: Callable[[bool], None] | None = None
-        self.after_others: Callable[[DeferredCall], bool] = never_defer
-        self.call_soon: Callable[[OnReady], bool] = never_defer
+        self.poller = poller
         self.context: Any = None  # for the service's use
         self.pause: Callable[[Connection], Awaitable[None]] | None = None
         self.principal = ANONYMOUS  # until SASL or a client certificate authenticates the peer
@@ -277,8 +273,13 @@ class Connection:
 
     def reschedule(self) -> None:
         """Have the poller call `on_ready` again."""
-        if self.on_more is not None:
-            self.on_more(self)
+        if not self.closed:
+            self.poller.reschedule(self.transport.fileno())
+
+    def record_replicated(self, byte_count: int) -> None:
+        """Record the size of a Fetch response between brokers. While those are large, equal turns are not enough."""
+        if not self.closed:
+            self.poller.set_urgent(self.transport.fileno(), byte_count > SEND_ABOVE)
 
     def close(self, reason: str | None = None) -> None:
         """Close the connection, and pass `reason` to `Service.closed`.
@@ -333,7 +334,7 @@ class Connection:
         """Send, receive and process requests until that would block or the turn is over.
 
         Args:
-            only_send: End the turn after the first send.
+            only_send: Leave further requests to the connection's next turn.
 
         Returns:
             Whether there is more work that needs no new event from the transport.
@@ -345,7 +346,8 @@ class Connection:
         deadline_ms = None  # set at the first use of the clock; a turn takes 1 to 2 ms, and shorter ones cost more sends
         while True:
             if responses.size:
-                if receiver.unprocessed is None and self.after_others(self._send_deferred):
+                is_small = responses.size <= SEND_ABOVE and not responses.is_streaming
+                if is_small and receiver.unprocessed is None and self.poller.defer(self._send_deferred):
                     return False  # `_send_deferred` continues in a moment, and updates the budget
                 if not responses.send(self.sends_files):
                     break
@@ -353,7 +355,7 @@ class Connection:
                     now_ms = self._now_ms()
                     if deadline_ms is None:
                         deadline_ms = now_ms + 1
-                    if only_send or now_ms > deadline_ms:
+                    if now_ms > deadline_ms:
                         has_more = True
                         break
                     continue
@@ -370,11 +372,13 @@ class Connection:
             if receiver.unprocessed is not None:
                 data, at, size = receiver.take_unprocessed()
                 self._process(data, at, size, deadline_ms)
+                only_send = self.poller.is_crowded and receiver.incomplete is None
             elif receiver.incomplete is not None:
                 if not receiver.receive_frame():
                     self._close_after_peer()
             elif received := receiver.receive(self.ended):
                 self._process(received, 0, len(received), deadline_ms)
+                only_send = self.poller.is_crowded and receiver.incomplete is None
             elif received is not None:  # EOF
                 self._close_after_peer()
         if (responses.size or memory.response_bytes) and not (self.closed or memory.is_queued):
@@ -427,7 +431,7 @@ class Connection:
                     if result is not DELAYED:
                         self.spawn(self.await_response, result)
                     break
-                if at == size or self._now_ms() > deadline_ms:
+                if at == size or self._now_ms() > deadline_ms or self.poller.is_crowded:
                     break
         except (ProtocolError, FrameError) as error:
             if pending:
@@ -482,8 +486,8 @@ class Connection:
             return
         if frame:
             self._responses.add(frame)
-        if self._proceed() and self.on_more is not None:
-            self.on_more(self)
+        if self._proceed(only_send=self.poller.has_queue):
+            self.reschedule()
 
     def _send_deferred(self) -> None:
         """Send the responses that `_pump` deferred. Further input waits for the next turn (`DeferredCall`)."""
@@ -497,15 +501,10 @@ class Connection:
         except OSError as error:
             self._close_failed(error)
             return
-        if self._proceed(only_send=True) and self.on_more is not None:
-            self.on_more(self)
+        if self._proceed(only_send=True):
+            self.reschedule()
 
 
 async def as_coroutine(frame: ResponseFrame | None) -> ResponseFrame | None:
     """Make a ready response a waiting one, because a connection pauses only after those."""
     return frame
-
-
-def never_defer(call: object) -> bool:
-    """The default `after_others` and `call_soon`, for a connection without a poller."""
-    return False

@@ -110,6 +110,7 @@ class Listener:
             )
         self.rates: ConnectionRates | None = None  # set if there are connection rate limits
         self._accepts_at_ms = 0
+        self._continues_soon = False  # The poller will call `_continue_accepting`.
         self._next: Transport | None = None  # accepted, and waiting for a connection slot
         self._throttled: set[Transport] = set()  # throttled, and not closed yet
         self._warned_ms = -1_000_000
@@ -137,6 +138,7 @@ class Listener:
             finally:  # Before the nursery closes, because an open connection can start a task at any time.
                 for descriptor in descriptors:
                     self._poller.remove(descriptor)
+                self._continues_soon = False
                 self._sock.close()
                 if self._next is not None:
                     self._next.close()
@@ -145,6 +147,8 @@ class Listener:
                     connection.close()
 
     def _accept_all(self, _ended: bool = False) -> bool:
+        if self._continues_soon:
+            return False
         begin_ms = self._clock.monotonic_ms()
         if begin_ms < self._accepts_at_ms or self._next is not None:  # A task resumes accepting.
             return False
@@ -176,7 +180,15 @@ class Listener:
                 self._accepts_at_ms = begin_ms + pause_ms
                 self._nursery.start_soon(self._accept_later, pause_ms / 1000)
                 return False
-        return True
+        # The backlog can hold thousands of clients, so one turn per round would not be their share.
+        self._continues_soon = self._poller.call_soon(self._continue_accepting)
+        return not self._continues_soon
+
+    def _continue_accepting(self, _ended: bool) -> bool:
+        if self._continues_soon:
+            self._continues_soon = False
+            self._accept_all()
+        return False
 
     @property
     def _connection_count(self) -> int:
@@ -259,15 +271,13 @@ class Listener:
             max_frame_bytes=max_frame_bytes,
             clock=self._clock,
             budget=budget,
+            poller=self._poller,
             limit_name=limit_name,
         )
         connection.principal = principal
         if self._host_name is not None:
             connection.local_host = self._host_name
         connection.on_close = partial(self._on_close, accepted)
-        connection.on_more = self._reschedule
-        connection.after_others = self._poller.defer
-        connection.call_soon = self._poller.call_soon
         self._poller.add(transport.fileno(), connection.on_ready)  # First, because it can fail.
         self.connections[connection] = None
         if self._sasl is not None:
@@ -286,9 +296,6 @@ class Listener:
         connection.memory.release_all()
         connection.memory.budget = self._budget
         self._pending.remove(accepted)
-
-    def _reschedule(self, connection: Connection) -> None:
-        self._poller.reschedule(connection.transport.fileno())
 
     def _on_close(self, accepted: Transport, connection: Connection) -> None:
         self._poller.remove(connection.transport.fileno())

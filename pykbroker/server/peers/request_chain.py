@@ -125,10 +125,10 @@ class RequestChain(Generic[Request, Response]):
             MAX_RESPONSE_BYTES,
             self._clock,
             MemoryBudget(UNBOUNDED, self._clock),
+            self._poller,
             "the limit",
         )
         connection.on_close = self._on_close
-        connection.on_more = lambda connection: self._poller.reschedule(connection.transport.fileno())
         self._poller.add(transport.fileno(), connection.on_ready)
         return connection
 
@@ -161,6 +161,7 @@ class RequestChain(Generic[Request, Response]):
             )
         except (WireError, UnicodeDecodeError, IndexError) as error:
             raise ProtocolError(f"invalid Kafka response: {error}") from None
+        connection.record_replicated(end - start)
         request = self._next_request(response)
         if request is None or (self._session is not None and self._session.needs_renewal()):
             self._unsent = request

@@ -20,7 +20,7 @@ from functools import partial
 import trio
 
 from pykbroker.machine.clock import Clock
-from pykbroker.machine.poller import DeferredCall, OnReady, Poller, call_guarded
+from pykbroker.machine.poller import OnReady, PlainPoller, Poller, call_guarded
 from pykbroker.machine.resolver import Resolver
 from pykbroker.testing.simulated.alarm import Alarm
 from pykbroker.testing.simulated.sockets import (
@@ -315,7 +315,7 @@ class MemoryHost:
         return MemoryPoller(self.network)
 
 
-class MemoryPoller:
+class MemoryPoller(PlainPoller):
     """Calls back like an edge-triggered epoll, in the order of the events."""
 
     def __init__(self, network: MemoryNetwork) -> None:
@@ -338,12 +338,6 @@ class MemoryPoller:
     def reschedule(self, fd: int) -> None:
         if fd in self._watched:
             self.notify(fd, False)
-
-    def call_soon(self, call: OnReady) -> bool:
-        return False
-
-    def defer(self, call: DeferredCall) -> bool:
-        return False
 
     def notify(self, fd: int, ended: bool) -> None:
         self._ready[fd] = ended or self._ready.get(fd, False)

@@ -19,7 +19,7 @@ from pykbroker.api import cached_fetch
 from pykbroker.api.authorization import authorization_wrapper
 from pykbroker.api.dispatch import Dispatcher
 from pykbroker.errors import ApiError
-from pykbroker.server.net.connection import DELAYED, ProtocolError, never_defer
+from pykbroker.server.net.connection import DELAYED, ProtocolError
 from pykbroker.server.partitions import fetch_cache
 from pykbroker.server.partitions.follower_tracking import record_follower_fetch
 from pykbroker.server.partitions.partition import Partition
@@ -32,6 +32,7 @@ from tests.support.handlers.handler_client import (
     decode_response,
     encode_request,
 )
+from tests.support.handlers.manual_poller import ManualPoller
 from tests.support.handlers.storage_broker import NOW_MS, StorageBroker, append_batch, topic, topic_id
 from tests.support.random_histories import run_history
 from tests.support.seeds import seeded_random
@@ -52,7 +53,7 @@ class Client(FakeConnection):
 
     def __init__(self, dispatcher: Dispatcher, nursery: trio.Nursery) -> None:
         super().__init__()
-        self.call_soon: Any = never_defer
+        self.poller = ManualPoller()
         self.dispatcher, self.spawn, self.response = dispatcher, nursery.start_soon, b""
         self.opened.append(self)
 
@@ -334,13 +335,13 @@ def test_each_waiting_request_of_a_connection_has_its_own_timeout() -> None:
 
         for index, (first_ms, second_ms) in enumerate(((9000, 2000), (1000, 2000))):
             soon = []  # As in the poller's turn, so that the timer of the first request keeps running.
-            client.call_soon = lambda call, soon=soon: not soon.append(call)
+            client.poller.call_soon = lambda call, soon=soon: not soon.append(call)
             client.send(encode_request(16, request_of([index], max_wait_ms=first_ms)))
             assert not await is_answered_after(0)
             append_batch(h.broker.partition("t", index))
             soon.pop()(False)
             assert client.response is not None
-            client.call_soon = never_defer
+            client.poller = ManualPoller()
             client.send(encode_request(16, request_of([2], max_wait_ms=second_ms)))
             assert not await is_answered_after(1.5)
             assert await is_answered_after(0.5)
@@ -351,11 +352,11 @@ def test_each_waiting_request_of_a_connection_has_its_own_timeout() -> None:
 def suspended_client(h: History) -> Client:
     """Return a client whose Fetch of two partitions has waited and got a record of partition 0."""
     client, soon = Client(h.fast, h.nursery), []
-    client.call_soon = lambda call: not soon.append(call)
+    client.poller.call_soon = lambda call: not soon.append(call)
     client.send(encode_request(16, request_of([0, 1], max_wait_ms=500)))
     append_batch(h.broker.partition("t", 0))
     soon.pop()(False)
-    client.call_soon, client.woken = lambda call: not soon.append(call), soon
+    client.poller.call_soon, client.woken = lambda call: not soon.append(call), soon
     assert client.response
     return client
 

@@ -69,7 +69,7 @@ def decode_response(api: Api, version: int, buffers: Iterable[Any]) -> Any:
     return response
 
 
-@dataclass
+@dataclass(eq=False)
 class FakeConnection:
     """The attributes of a client connection that the dispatcher and the handlers use."""
 
@@ -93,6 +93,9 @@ class FakeConnection:
 
     def when_ended(self, callback: Callable[[], object]) -> None:
         self.on_ended = callback
+
+    def record_replicated(self, byte_count: int) -> None:
+        pass
 
     def release_request(self) -> None:
         pass

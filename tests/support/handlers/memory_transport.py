@@ -11,6 +11,7 @@ from pykbroker.machine.transport import Buffer, FileRegion
 from pykbroker.server.net.connection import Connection, ProtocolError
 from pykbroker.server.net.memory_budget import MemoryBudget
 from tests.support.clocks import SteppingClock
+from tests.support.handlers.manual_poller import ManualPoller
 
 
 class MemoryTransport:
@@ -129,6 +130,7 @@ class MemoryPeer:
             limit,
             self.clock,
             self.budget,
+            ManualPoller(),
         )
 
     def send(self, data: bytes) -> bytes:

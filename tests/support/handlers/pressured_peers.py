@@ -8,6 +8,7 @@ import trio
 
 from pykbroker.server.net.connection import Connection
 from tests.support.clocks import TrioClock
+from tests.support.handlers.manual_poller import ManualPoller
 from tests.support.handlers.memory_transport import MemoryTransport, frame
 
 PRODUCE, FETCH, DESCRIBE = 0, 1, 15
@@ -25,9 +26,9 @@ class PressuredPeer:
     def __init__(self, budget, nursery, capacity=1 << 30):
         self.transport, self.served, self.reasons = MemoryTransport(capacity), 0, []
         self.connection = Connection(
-            self.transport, self, nursery.start_soon, "TEST", 1 << 30, TrioClock(), budget
+            self.transport, self, nursery.start_soon, "TEST", 1 << 30, TrioClock(), budget, ManualPoller()
         )
-        self.connection.on_more = lambda _: nursery.start_soon(self._run_later)
+        self.connection.poller.reschedule = lambda _: nursery.start_soon(self._run_later)
 
     def push(self, data):
         self.transport.push(data)

@@ -24,6 +24,7 @@ from pykbroker.server.net.memory_budget import MemoryBudget
 from pykbroker.server.security.enabled_mechanisms import CredentialSources, EnabledMechanisms
 from tests.support.clocks import TrioClock
 from tests.support.handlers.handler_client import APIS_BY_NAME, decode_response, encode_request, new_request
+from tests.support.handlers.manual_poller import ManualPoller
 from tests.support.handlers.memory_transport import EchoService, MemoryTransport, frame
 
 PASSWORDS = {"alice": "alice-secret", "bob": "bob-secret"}
@@ -107,6 +108,7 @@ class SaslConnection:
             FIRST_FRAME_BYTES,
             listener.clock,
             MemoryBudget(-1, listener.clock),
+            ManualPoller(),
         )
 
     async def send_bytes(self, data: bytes) -> bytes:

@@ -564,5 +564,5 @@ async def test_produce_to_many_partitions_yields_to_other_tasks(broker: StorageB
     waiting = produce(broker, *[("t", index, batch()) for index in range(100)])
     assert isinstance(waiting, Coroutine)
     done = sum(broker.partition(index=index).log_end_offset for index in range(100))
-    assert 0 < done < 20
+    assert 10 < done <= 21  # A turn takes one to two milliseconds, from the second partition on.
     assert [each.error_code for each in partitions_of(await waiting)] == [0] * 100

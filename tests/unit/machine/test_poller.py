@@ -17,14 +17,14 @@ import trio.testing
 from pykbroker.machine.poller import (
     ALONE_LINGER_S,
     LINGER_S,
-    MIN_CHURN_PER_ROUND,
+    MIN_CHURN_PER_PASS,
     TURN_MS,
     EpollPoller,
     Poller,
 )
 from pykbroker.machine.task_poller import TaskPoller
 from pykbroker.machine.transport import SocketTransport
-from tests.support.clocks import SteppingClock
+from tests.support.clocks import CountingClock, SteppingClock
 
 Connect = Callable[[int], list[tuple[socket.socket, socket.socket]]]
 
@@ -139,6 +139,34 @@ async def test_ready_socket_is_handled_before_those_that_yielded(connect: Connec
 
 
 @on_linux
+async def test_many_light_sockets_wait_for_only_one_heavy_turn_per_pass(connect: Connect) -> None:
+    """Sockets that yielded get the time of the ready ones, and not their number of turns."""
+    clock = CountingClock()
+    poller, order, done = EpollPoller(clock), list[str](), trio.Event()
+
+    def heavy(_ended: bool) -> bool:
+        clock.time_ms += 1
+        order.append("H")
+        if len(order) > 500:
+            done.set()
+        return True
+
+    def light(fd: int, _ended: bool) -> bool:
+        order.append("l")
+        poller.reschedule(fd)
+        return False
+
+    async with trio.open_nursery() as nursery:
+        for number, (ours, theirs) in enumerate(connect(40)):
+            theirs.send(b"x")
+            poller.add(ours.fileno(), heavy if number < 20 else partial(light, ours.fileno()))
+        nursery.start_soon(poller.run)
+        await done.wait()
+        nursery.cancel_scope.cancel()
+    assert order[-210:].count("H") == 10
+
+
+@on_linux
 @pytest.mark.parametrize("churn", ["connect", "disconnect"])
 async def test_connection_storm_does_not_delay_established_sockets(churn: str, connect: Connect) -> None:
     poller, order = EpollPoller(SteppingClock()), []
@@ -170,7 +198,7 @@ async def test_connection_storm_does_not_delay_established_sockets(churn: str, c
         served[1].send(b"x")
         await wait_for_reads(len(pairs))
         nursery.cancel_scope.cancel()
-    assert order.index(200) <= MIN_CHURN_PER_ROUND
+    assert order.index(200) <= MIN_CHURN_PER_PASS
 
 
 @pytest.mark.parametrize("make", [EPOLL, TASKS])

@@ -135,9 +135,8 @@ def test_connection_echoes_requests_of_all_sizes_over_tls(delay: Callable[[str, 
             nursery.start_soon(poller.run)
             service = EchoService()
             connection = Connection(
-                broker, service, nursery.start_soon, "TEST", 1 << 30, clock, MemoryBudget(-1, clock)
+                broker, service, nursery.start_soon, "TEST", 1 << 30, clock, MemoryBudget(-1, clock), poller
             )
-            connection.on_more = lambda each: poller.reschedule(each.transport.fileno())
             poller.add(broker.fileno(), connection.on_ready)
             bodies = [bytes([size % 251]) * size for size in (0, 1, 16_384, 70_000, 1_000_000, 3, 300_000)]
             left, received = memoryview(b"".join(map(frame, bodies))), b""

@@ -140,29 +140,45 @@ def test_connection_yields_after_its_time_slice() -> None:
 
 
 def test_backlog_after_a_parked_request_is_rescheduled() -> None:
-    """The connection calls `on_more` instead of processing the whole backlog at once."""
-    peer, notified = MemoryPeer(), []
-    peer.connection.on_more = notified.append
+    """The connection asks for another turn instead of processing the whole backlog at once."""
+    peer = MemoryPeer()
     peer.send(frame(b"wait") + frame(b"next") * 10)
     peer.clock.step_ms = 1
     assert len(peer.finish_parked()) < 10 * len(frame(b"next"))
-    assert notified == [peer.connection]
+    assert peer.connection.poller.rescheduled == 1
+
+
+def test_completed_request_leaves_the_next_one_to_its_turn_while_others_queue() -> None:
+    peer = MemoryPeer()
+    peer.connection.poller.has_queue = True
+    peer.send(frame(b"wait") + frame(b"next"))
+    assert frame(b"next") not in peer.finish_parked()
+    assert peer.connection.poller.rescheduled == 1
+    assert peer.send(b"") == frame(b"next")
+
+
+def test_connection_in_a_crowd_processes_one_request_per_turn() -> None:
+    peer = MemoryPeer()
+    peer.connection.poller.is_crowded = True
+    peer.transport.push(frame(b"next") * 3)
+    for _ in range(2):
+        assert peer.connection.on_ready()
+        assert peer.transport.take() == frame(b"next")
 
 
 def test_deferred_send_does_not_also_process_the_backlog() -> None:
     """Requests beyond the first read are processed in a later turn, so other connections wait for only one send."""
-    peer, deferred, notified = MemoryPeer(), [], []
-    peer.connection.on_more = notified.append
-    peer.connection.after_others = lambda call: deferred.append(call) or True
+    peer, deferred = MemoryPeer(), []
+    peer.connection.poller.defer = lambda call: deferred.append(call) or True
     size = RECEIVE_BYTES // 8
     requests = [frame(bytes([number]) * (size - 4)) for number in range(32)]
     peer.transport.push(b"".join(requests))
     assert not peer.connection.on_ready()
     assert len(peer.service.served) == 8
-    peer.connection.after_others = lambda call: False
+    peer.connection.poller.defer = lambda call: False
     deferred[0]()
     assert peer.transport.take() == b"".join(requests[:8])
-    assert (len(peer.service.served), notified) == (8, [peer.connection])
+    assert (len(peer.service.served), peer.connection.poller.rescheduled) == (8, 1)
     assert peer.send(b"") == b"".join(requests[8:])
 
 

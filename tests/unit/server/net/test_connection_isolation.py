@@ -15,7 +15,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from pykbroker.api.delayed_operations import DelayedResponder
+from pykbroker.api.purgatory import DelayedRequest, Purgatory
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.listeners import ListenerAddress
@@ -265,7 +265,7 @@ async def test_error_in_a_delayed_operation_closes_one_connection(autojump_clock
     def delay(connection, *_):
         waiter = SimpleNamespace(close=lambda: None)
         operation = SimpleNamespace(deadline=0, watch=lambda _: None, expire=fail, waiter=waiter)
-        DelayedResponder(connection).start(operation, None, None)
+        Purgatory().add(DelayedRequest(connection, operation, None, None))
         return DELAYED
 
     async with Server("broker", uses_tls=False).running() as server:
