@@ -49,6 +49,11 @@ groups:
           summary: >-
             The replica of {{ $labels.topic }}-{{ $labels.partition }} on {{ $labels.instance }} is damaged within offsets
             {{ $labels.first_offset }} to {{ $labels.last_offset }}. See 'Repair a damaged replica' in `pykbroker manual operations`.
+      - alert: BrokerSaturated
+        expr: kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent < 0.1
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} has almost no idle time. Its log names the request types that take it."}
       - alert: DiskAlmostFull
         expr: pykbroker_disk_free_bytes / pykbroker_disk_size_bytes < 0.15
         for: 5m

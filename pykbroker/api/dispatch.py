@@ -20,6 +20,7 @@ UNKNOWN_SERVER_ERROR. If no response is possible at all, the connection is close
 from __future__ import annotations
 
 import struct
+from collections import defaultdict
 from collections.abc import Awaitable
 from copy import copy
 from functools import partial
@@ -47,6 +48,7 @@ from pykbroker.api.forwarding import handle_or_forward
 from pykbroker.api.long_requests import RequestThreads, use_and_free
 from pykbroker.api.purgatory import DelayedRequest, Purgatory
 from pykbroker.api.recovering_logs import TIMEOUT_FIELDS, handle_after_recovery
+from pykbroker.api.request_costs import RequestCost, TimedAwaitable
 from pykbroker.api.request_sizes import APIS_WITH_PAYLOADS, size_without_payloads
 from pykbroker.api.served_versions import BY_KEY, DESCRIBE_QUORUM, Api
 from pykbroker.errors import ApiError
@@ -94,10 +96,15 @@ class DispatchState(Context):
 
 
 class Dispatcher:
-    """The request pipeline of one broker."""
+    """The request pipeline of one broker.
+
+    Attributes:
+        costs: While this is set, requests add their time to it, by the name of their API.
+    """
 
     def __init__(self, broker: Services, *wrappers: HandlerWrapper, uses_construct: bool = False) -> None:
         """`wrappers` are the features, innermost first. `uses_construct` is as in `BoundApi`."""
+        self.costs: defaultdict[str, RequestCost] | None = None
         self._broker = broker
         self._wrappers = wrappers
         self._uses_construct = uses_construct
@@ -125,11 +132,12 @@ class Dispatcher:
         ctx.request_bytes = end - start
         if bound.observers:
             ctx.began_ns = self._broker.clock.work_ns()
+        process = self._process if self.costs is None else self._process_timed
         if self._meter is None:
             ctx.quota_usage = None
-            return self._process(bound, ctx, buffer, at, end)
+            return process(bound, ctx, buffer, at, end)
         usage = ctx.quota_usage = self._meter.begin(ctx, ctx.quota_usage)
-        result = self._process(bound, ctx, buffer, at, end)
+        result = process(bound, ctx, buffer, at, end)
         return usage.end(result) if usage.is_timed or connection.pause else result
 
     def _read_header(self, ctx: Context, buffer: Buffer, start: int, end: int) -> tuple[BoundApi | None, int]:
@@ -184,9 +192,21 @@ class Dispatcher:
         if isinstance(result, DelayedOperation) and (ctx.quota_usage is None or not ctx.quota_usage.is_timed):
             encode_now = partial(respond, bound, ctx, request)
             encode_later = partial(respond_later, bound, ctx, request)
-            self._purgatory.add(DelayedRequest(ctx.connection, result, encode_now, encode_later))
+            cost = None if self.costs is None else self.costs[bound.api.name]
+            self._purgatory.add(DelayedRequest(ctx.connection, result, encode_now, encode_later, cost))
             return DELAYED
         return respond_later(bound, ctx, request, result)
+
+    def _process_timed(
+        self, bound: BoundApi, ctx: DispatchState, buffer: Buffer, at: int, end: int
+    ) -> ServeResult:
+        assert self.costs is not None
+        cost = self.costs[bound.api.name]
+        cost.count += 1
+        cost.resume()
+        result = self._process(bound, ctx, buffer, at, end)
+        cost.suspend()
+        return TimedAwaitable(result, cost) if isinstance(result, Awaitable) else result
 
     async def _process_large(
         self, bound: BoundApi, ctx: DispatchState, buffer: Buffer, at: int, end: int

@@ -16,6 +16,7 @@ from typing import Any
 import trio
 
 from pykbroker.api.delayed_operations import DelayedOperation
+from pykbroker.api.request_costs import RequestCost
 from pykbroker.machine.deadlines import Deadlines
 from pykbroker.server.net.connection import Connection, ResponseFrame
 
@@ -28,6 +29,7 @@ class DelayedRequest:
     operation: DelayedOperation[Any]
     encode: Callable[[Any], ResponseFrame | None]
     encode_later: Callable[[Awaitable[Any]], Awaitable[ResponseFrame | None]]
+    cost: RequestCost | None = None
 
 
 class Purgatory:
@@ -69,6 +71,8 @@ class Purgatory:
             return False
         self._deadlines.discard(connection)
         operation = request.operation
+        if request.cost is not None:
+            request.cost.resume()
         try:
             result: Any = operation.try_complete()
             if result is None:
@@ -78,6 +82,9 @@ class Purgatory:
                 result = request.encode(result)
         except Exception as error:
             result = raise_later(error)
+        finally:
+            if request.cost is not None:
+                request.cost.suspend()
         del self._requests[connection]
         if isinstance(result, CoroutineType):
             response = request.encode_later(operation.complete_in_task(result))

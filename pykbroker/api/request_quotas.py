@@ -18,15 +18,16 @@ Kafka's counterparts are ClientQuotaManager and RequestHandlerHelper.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Generator
+from collections.abc import Awaitable
 from copy import copy
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import trio
 
 from pykbroker.api.long_requests import ON_THREAD_CPU_TIME
 from pykbroker.api.operations import AclOperation
+from pykbroker.api.request_costs import TimedAwaitable
 from pykbroker.api.served_versions import APIS
 from pykbroker.errors import ApiError
 from pykbroker.server.net.connection import Connection, Delayed, ResponseFrame, ServeResult, as_coroutine
@@ -234,31 +235,3 @@ async def sleep_while_open(throttle_ms: int, connection: Connection) -> None:
     connection.when_ended(lambda: closed.set() if connection.closed else None)
     with trio.move_on_after(throttle_ms / 1000):
         await closed.wait()
-
-
-class TimedAwaitable:
-    """Await a request's coroutine, timing each of its steps but not the waits between them."""
-
-    def __init__(self, waiting: Awaitable[ResponseFrame | None], cost: QuotaUsage) -> None:
-        self._waiting = waiting
-        self._cost = cost
-
-    def __await__(self) -> Generator[object, object, ResponseFrame | None]:
-        steps: Any = self._waiting.__await__()
-        resume = steps.send
-        value = None
-        while True:
-            self._cost.resume()
-            try:
-                trap = resume(value)
-            except StopIteration as end:
-                frame: ResponseFrame | None = end.value
-                return frame
-            finally:
-                self._cost.suspend()
-            try:
-                value = yield trap
-                resume = steps.send
-            except BaseException as error:  # such as a cancellation, which is forwarded to the coroutine
-                resume = steps.throw
-                value = error

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from pykbroker.api.bound_apis import HandlerWrapper
+from pykbroker.api.dispatch import Dispatcher
 from pykbroker.api.dispatchers import new_dispatcher
 from pykbroker.api.waiting_admin_clients import WaitingAdminClients
 from pykbroker.assembly.security import BrokerSecurity
@@ -99,6 +100,7 @@ class BrokerComponents(ABC):
     """
 
     poller: Poller  # Set by `accept_clients`.
+    dispatcher: Dispatcher  # So is this.
     _coordinator_nursery: trio.Nursery | None = None  # Set by `start_coordinators`.
     _has_recovered_logs = False  # Set by `load_coordinators`.
 
@@ -477,7 +479,7 @@ class BrokerComponents(ABC):
         poller = self.poller = self.world.network.new_poller(self.clock)
         if self.config.release is not None:
             logger.info("Emulating %s", self.config.release)
-        dispatcher = new_dispatcher(self, *self._wrappers)
+        dispatcher = self.dispatcher = new_dispatcher(self, *self._wrappers)
         nursery.start_soon(poller.run)
         self.security.start(nursery, dispatcher, self.registration.wait, self._is_controller)
         self.ports.serve(

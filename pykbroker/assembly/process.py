@@ -14,9 +14,11 @@ import trio
 
 from pykbroker.assembly.broker import Broker
 from pykbroker.assembly.late_imports import import_remaining
+from pykbroker.assembly.saturation import warn_when_saturated
 from pykbroker.errors import StartError, StartInterrupted
 from pykbroker.installation.package_stamp import package_stamp
 from pykbroker.machine.world import real_world
+from pykbroker.processes.process_stats import IdleMeter
 from pykbroker.processes.ready_notification import (
     SWITCH_INTERVAL_S,
     connect_address,
@@ -106,6 +108,8 @@ async def _serve(broker: Broker, ready: Callable[[], None]) -> int:
         def when_ready() -> None:
             ready()
             nursery.start_soon(import_remaining, broker.world.threads)
+            idle_fraction = IdleMeter(broker.clock).idle_fraction
+            nursery.start_soon(warn_when_saturated, broker.dispatcher, broker.clock, idle_fraction)
 
         code = await broker.run(when_ready)
         nursery.cancel_scope.cancel()

@@ -14,6 +14,7 @@ from pykbroker.machine.clock import Clock
 from pykbroker.machine.files import max_open_files
 
 PROC = "/proc/self"
+SCHEDULER_STATS = "/proc/thread-self/schedstat"
 KIB = 1024
 
 
@@ -58,22 +59,31 @@ def read_proc_fields(path: str) -> Mapping[str, int]:
     return fields
 
 
+def thread_busy_s() -> float:
+    """Return how long this thread has run, and on Linux also waited for a CPU, as it does on a crowded machine."""
+    queued_ns = 0
+    with suppress(OSError, ValueError, IndexError), open(SCHEDULER_STATS, "rb") as file:
+        queued_ns = int(file.read().split()[1])
+    return time.thread_time() + queued_ns / 1e9
+
+
 class IdleMeter:
     """Measures the fraction of time that a thread is idle, over intervals of at least one second."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._last_sample = clock.monotonic_ms(), time.thread_time()
+        self._last_sample = clock.monotonic_ms(), thread_busy_s()
         self._idle_fraction = 1.0
 
     def idle_fraction(self) -> float:
         """Return the idle fraction, from 0 to 1. Call it in the thread that is measured."""
-        now_ms, thread_cpu_s = self._clock.monotonic_ms(), time.thread_time()
+        now_ms = self._clock.monotonic_ms()
+        busy_s = thread_busy_s()
         before_ms, before_s = self._last_sample
         if now_ms - before_ms >= 1000:
-            busy_fraction = (thread_cpu_s - before_s) / ((now_ms - before_ms) / 1000)
+            busy_fraction = (busy_s - before_s) / ((now_ms - before_ms) / 1000)
             self._idle_fraction = min(1.0, max(0.0, 1 - busy_fraction))
-            self._last_sample = now_ms, thread_cpu_s
+            self._last_sample = now_ms, busy_s
         return self._idle_fraction
 
 

@@ -16,6 +16,7 @@ UNDER_REPLICATED = "kafka_server_replicamanager_underreplicatedpartitions"
 STORE, OUT_OF_SYNC = "pykbroker_metadata_store_connected", "pykbroker_quorum_voters_out_of_sync"
 FREE, EXPIRY = "pykbroker_disk_free_bytes", "pykbroker_certificate_expiry_timestamp_seconds"
 DAMAGED = "pykbroker_log_damaged"
+IDLE = "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent"
 DAY_S = 86400  # promtool's clock starts at 0.
 
 FOLLOWER = {
@@ -24,6 +25,7 @@ FOLLOWER = {
     STORE: 1,
     "pykbroker_disk_size_bytes": 100,
     FREE: 16,
+    IDLE: 0.11,
     EXPIRY: 15 * DAY_S,
 }
 LEADER = FOLLOWER | {CONTROLLERS: 1, OUT_OF_SYNC: 0}
@@ -50,6 +52,7 @@ CASES = {
     "offline partitions": ((LEADER | {OFFLINE: 2}, FOLLOWER, FOLLOWER), "OfflinePartitions"),
     "too few in-sync replicas": ((LEADER, FOLLOWER | {UNDER_MIN_ISR: 1}, FOLLOWER), "UnderMinIsrPartitions"),
     "damaged replica": ((LEADER, FOLLOWER, FOLLOWER | {DAMAGED: 1}), "ReplicaDamaged"),
+    "saturated broker": ((LEADER, FOLLOWER, FOLLOWER | {IDLE: 0.09}), "BrokerSaturated"),
     "full disk": ((LEADER, FOLLOWER, FOLLOWER | {FREE: 14}), "DiskAlmostFull"),
     "old certificate": ((LEADER, FOLLOWER, FOLLOWER | {EXPIRY: 13 * DAY_S}), "CertificateExpiresSoon"),
 }
@@ -57,6 +60,7 @@ CASES = {
 
 WARNINGS = (
     "NodeDown VoterOutOfSync UnderReplicatedPartitions ReplicaDamaged DiskAlmostFull CertificateExpiresSoon"
+    " BrokerSaturated"
 )
 
 
