@@ -269,10 +269,12 @@ class TransactionIndex:
         self.unsynced = bool(entries)
 
 
-def write_tail(files: Files, path: str, position: int, data: bytes) -> None:
+def write_tail(files: Files, path: str, position: int, data: bytes, sets_size_first: bool = False) -> None:
     """Replace the content of an index file from `position` on, and create the file if necessary."""
     with closing(files.open(path, create=True)) as file:
         file.truncate(position)
+        if sets_size_first:
+            file.truncate(position + len(data))
         if data:
             file.pwritev([data], len(data), position)
 

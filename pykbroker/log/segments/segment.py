@@ -469,7 +469,7 @@ class LogSegment:
         """
         index = self._read_index(INDEX_SUFFIX, OffsetIndex.decode)
         times = self._read_index(TIME_INDEX_SUFFIX, TimeIndex.decode)
-        if index is None or times is None:
+        if index is None or times is None or _has_lost_entries(index, times):
             return False
         if times and self.base_offset + times.offsets[-1] >= end_offset:
             return False  # The time index has entries for later records.
@@ -501,7 +501,7 @@ class LogSegment:
         times = self._read_index(
             TIME_INDEX_SUFFIX, lambda data: TimeIndex.decode(_entries(data, TIME_ENTRY_SIZE))
         )
-        if index is None or times is None or not self.size:
+        if index is None or times is None or not self.size or _has_lost_entries(index, times):
             return None
         index.truncate(index.position_from(offset - self.base_offset, self.size))
         times.truncate(index.offsets[-1] + 1 if index else 0)
@@ -523,10 +523,12 @@ class LogSegment:
     def _are_usable(self, index: OffsetIndex, times: TimeIndex) -> bool:
         """Return False if the offset index points past the end, or the time index has lost its last entries.
 
-        Rebuilt indexes of a flushed segment are never synced, so a power failure can leave them empty or truncated.
+        A power cut can leave a rebuilt time index empty or with zeros, or shortened if 1.5.0 or earlier wrote it.
         Retention would then delete the segment too soon, and a search by time would skip it.
         """
         if index.positions and index.positions[-1] >= self.size:
+            return False
+        if _has_lost_entries(index, times):
             return False
         if not times.timestamps:
             return self.first_timestamp() < 0
@@ -583,7 +585,10 @@ class LogSegment:
         if self.sealed:
             with suppress(OSError):  # reading must work on a full disk; a flush writes them later
                 self.aborted.save()  # Recovery takes an offset index as proof that this one is complete.
-                self.save_indexes()
+                # If a power cut emptied the time index of such a segment, it would look correct.
+                has_only_later_timestamps = self.first_timestamp() < 0 <= self.max_timestamp
+                if not has_only_later_timestamps:
+                    self.save_indexes()
             self._report_index_memory()
 
     def _index_until_damage(self, position: int) -> int | None:
@@ -637,7 +642,11 @@ class LogSegment:
             if not index.stale:
                 continue
             path = self.prefix + suffix + self.suffix
-            write_tail(self._files, path, index.saved * entry_size, index.encode(index.saved))
+            # No flush covers a rebuilt index. With its size set first, lost entries show as zeros after a power cut.
+            sets_size_first = index is self._time_index and not index.saved and len(index) > 1
+            write_tail(
+                self._files, path, index.saved * entry_size, index.encode(index.saved), sets_size_first
+            )
             index.saved = len(index)
             index.stale = False
             written = True
@@ -788,3 +797,8 @@ class LogSegment:
 def _entries(data: Buffer, entry_size: int) -> Buffer:
     """Return the content of an index file without the incomplete entry that a power cut can leave."""
     return data[: len(data) - len(data) % entry_size]
+
+
+def _has_lost_entries(index: OffsetIndex, times: TimeIndex) -> bool:
+    """Return whether only the time index ended in zeros when it was read. Kafka's preallocation leaves them in both."""
+    return times.stale and not index.stale

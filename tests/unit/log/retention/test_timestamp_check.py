@@ -17,6 +17,7 @@ from pykbroker.log.retention.decisions import (
 )
 from pykbroker.log.retention.timestamp_check import TimestampCheck, has_timestamp
 from pykbroker.log.segments.index import TIME_ENTRY_SIZE
+from tests.support.seeds import seeded_random
 from wire.records.batch import DELETE_HORIZON_BIT, TIMESTAMP_TYPE_BIT, pack_header, read_header
 from wire.records.record import Record, build_batch
 
@@ -160,6 +161,21 @@ def test_shortened_time_index_of_unordered_timestamps_is_rebuilt(disk, open_log,
     del disk.names["/d/t-0/00000000000000000000.timeindex"].data[entries * TIME_ENTRY_SIZE :]
     log = open_log(disk, clean=True, recovery_point=7, index_interval_bytes=0)
     assert log.segments[0].largest_timestamp() == NOW_MS + 5
+
+
+@pytest.mark.parametrize("timestamps", [[1, 2, 0, 0, 0, 5, 0, 0], [-1, -1, -1, -1, -1, 5, -1, -1]])
+def test_power_cut_hides_no_entry_of_a_rebuilt_time_index(disk, open_log, timestamps):
+    log = open_log(disk, index_interval_bytes=0)
+    for offset, timestamp in enumerate(timestamps):
+        records = [Record(0, timestamp, b"k", bytes(40_000))]
+        log.append_as_follower(build_batch(records, base_offset=offset, leader_epoch=0), NOW_MS)
+    log.roll_segment(8, NOW_MS)
+    log.close()
+    open_log(disk, clean=True, recovery_point=8, index_interval_bytes=0).segments[0].rebuild_indexes()
+    disk.open("/d/t-0/00000000000000000000.index").fsync()
+    for seed in range(300):
+        log = open_log(disk.after_crash(seeded_random(seed)), recovery_point=8, index_interval_bytes=0)
+        assert log.segments[0].largest_timestamp() == 5
 
 
 def test_damaged_header_does_not_replace_intact_indexes(disk, open_log):
