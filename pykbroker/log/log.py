@@ -701,11 +701,13 @@ class Log:
                 # The newest segment goes first (invariant 1).
                 for segment in reversed(self.segments.starting_at_or_after(offset)):
                     quarantine.take_file(segment)
-        if offset <= self.segments.first_offset:
-            self.truncate_fully_and_start_at(offset)
-            return
         with self.truncating():
-            self._truncate_to(offset, is_marked)
+            if offset > self.segments.first_offset:
+                self._truncate_to(offset, is_marked)
+            else:
+                # A quarantine may follow an unclean election, after which the deleted records can diverge too.
+                shares_deleted_records = offset == self.log_start_offset and quarantine is None
+                self._restart_at(offset, keeps_producers=shares_deleted_records)
 
     @contextmanager
     def truncating(self) -> Iterator[None]:
@@ -758,11 +760,14 @@ class Log:
         with self.truncating():
             self._restart_at(offset)
 
-    def _restart_at(self, offset: int) -> None:
+    def _restart_at(self, offset: int, keeps_producers: bool = False) -> None:
         new = LogSegment(
             self.pool, self.files, self.path, offset, 0, self._limits, self.segments.active.created_ms
         )
-        self._snapshots.remove_all()
+        if keeps_producers:
+            self._snapshots.remove_after(offset)
+        else:
+            self._snapshots.remove_all()
         try:
             self._remove_segments(self.segments[::-1])
         finally:

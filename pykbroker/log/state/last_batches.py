@@ -69,6 +69,8 @@ def _scan_starts(files: Files, segment: LogSegment) -> list[int]:
         return [0]
     path = segment.prefix + INDEX_SUFFIX
     size = files.size(path) // OFFSET_ENTRY_SIZE * OFFSET_ENTRY_SIZE
+    if not size:
+        return [0]  # The first append gets no entry, however large it is.
     tail = min(size, MAX_BATCHES * OFFSET_ENTRY_SIZE)
     file = files.open(path, write=False)
     try:

@@ -205,8 +205,6 @@ class History:
         self.epoch = self.high_watermark = 0
         # Markers from this offset on were appended since the leader last loaded its producer state.
         self.loaded_at = 0
-        # A truncation has emptied a log. Like a new replica, it then lacks the producers of the deleted records.
-        self.has_forgotten_producers = False
 
     def run(self) -> None:
         steps = {
@@ -223,8 +221,6 @@ class History:
         }
         for step in self.rng.choices(list(steps), list(steps.values()), k=STEPS):
             step()
-            if self.has_forgotten_producers:
-                break
             self.rng.choice((self.leader, self.follower)).check_transactions(self.rng)
             self.check_stable_offset()
         self.leader.check_batches()
@@ -336,9 +332,7 @@ class History:
                 break
             before = log.log_end_offset, log.epochs.latest
             offset = common_end(log.epochs.end_offset(leader_end.epoch, log.log_end_offset), leader_end)
-            offset = min(max(offset, log.log_start_offset), log.log_end_offset)
-            self.has_forgotten_producers |= 0 < offset == log.segments.first_offset < log.log_end_offset
-            log.truncate_to(offset)
+            log.truncate_to(min(max(offset, log.log_start_offset), log.log_end_offset))
             assert (log.log_end_offset, log.epochs.latest) != before, "the truncation makes no progress"
         shared = self.shared_batches()
         self.events["truncated marker"] += any(each.marker for each in self.follower.batches[len(shared) :])

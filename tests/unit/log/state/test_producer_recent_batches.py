@@ -153,3 +153,25 @@ def test_batch_at_the_start_of_damage_is_not_taken_for_a_duplicate(disk, open_lo
     log = open_log(disk, recovery_point=6)
     with pytest.raises(ApiError, match="the last sequence number was 5"):
         log.append(batches[1], 0, 1000)
+
+
+def test_recent_batches_survive_a_restart_just_after_a_roll(disk, open_log):
+    records = [Record(0, 1000, None, bytes(50_000))]
+    batches = [build_batch(records, producer_id=1, producer_epoch=0, base_sequence=n) for n in range(3)]
+    log = open_log(disk, segment_bytes=2 * len(batches[0]))
+    for batch in batches:
+        log.append(batch, 0, 1000)
+    log.close()
+    log = open_log(disk, clean=True, recovery_point=3)
+    assert [log.append(batch, 0, 1000).base_offset for batch in batches] == [0, 1, 2]
+
+
+def test_truncation_to_the_log_start_keeps_the_producers_of_deleted_records(disk, open_log):
+    records = [Record(0, 1000, None, b"")]
+    batches = [build_batch(records, producer_id=1, producer_epoch=0, base_sequence=n) for n in range(2)]
+    log = open_log(disk, segment_bytes=len(batches[0]))
+    for batch in batches:
+        log.append(batch, 0, 1000)
+    log.increment_log_start_offset(1)
+    log.truncate_to(1)
+    assert [log.append(batch, 0, 1000).duplicate for batch in batches] == [True, False]
