@@ -81,13 +81,16 @@ def validate_end_v2(command: EndTransaction, old: Transaction | None) -> Transac
     has_new_id = requested == (old.previous_id, MAX_PRODUCER_EPOCH) and current.epoch == 0
     # Otherwise the current epoch was never given to a producer, and only fences.
     is_issued = current.epoch <= MAX_PRODUCER_EPOCH or old.next_id != NO_ID
-    is_retry = has_new_id or (
-        is_issued and old.client_version >= EPOCH_BUMP_VERSION and current.epoch == requested.epoch + 1
-    )
+    is_aborted = old.state in (TxnState.PREPARE_ABORT, TxnState.COMPLETE_ABORT)
+    has_previous_epoch = old.client_version >= EPOCH_BUMP_VERSION and current.epoch == requested.epoch + 1
+    is_retry = has_new_id or (has_previous_epoch and (is_issued or is_aborted))
     if requested.id != current.id and not has_new_id:
         return ProducerResult(ErrorCode.INVALID_PRODUCER_ID_MAPPING)
     if is_retry and old.state in DECIDED:
         return retried_end_result(old, command.committed, ErrorCode.CONCURRENT_TRANSACTIONS)
+    if is_retry and not is_issued and not command.committed:
+        # The coordinator has aborted in the last epoch. Another, empty abort gives the producer a new ID (KAFKA-20090).
+        return old._replace(producer=requested)
     if is_retry and old.state in IDLE and old.state is not TxnState.EMPTY:
         return retried_end_result(old, command.committed, ErrorCode.NONE)
     if requested.epoch != current.epoch or requested.epoch > MAX_PRODUCER_EPOCH:

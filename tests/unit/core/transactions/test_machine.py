@@ -195,11 +195,23 @@ def test_highest_epoch_is_used_only_for_fencing() -> None:
     fencing = Producer(producer.id, MAX_PRODUCER_EPOCH + 1)
     assert driver.transaction.producer == fencing
     assert driver.add_partitions(fencing) is ErrorCode.PRODUCER_FENCED
-    for sender in (producer, fencing):
-        for v2 in (False, True):
-            assert driver.end(sender, False, v2).error is ErrorCode.PRODUCER_FENCED
+    for sender, v2 in ((producer, False), (fencing, False), (fencing, True)):
+        assert driver.end(sender, False, v2).error is ErrorCode.PRODUCER_FENCED
     assert driver.init_producer_id(producer) == (OK, (producer.id + 1, 0))
     assert driver.init_producer_id(producer) == (OK, (producer.id + 1, 0)), "a retry gets the same result"
+
+
+def test_abort_after_a_timeout_in_the_last_epoch_rotates_the_producer_id() -> None:
+    driver = TransactionDriver()
+    driver.new_producer()
+    last = driver.skip_to_epoch(MAX_PRODUCER_EPOCH)
+    driver.add_partitions(last)
+    driver.advance(60_000)
+    assert driver.end(last, True, v2=True).error is ErrorCode.INVALID_TXN_STATE
+    rotated = Producer(last.id + 1, 0)
+    assert driver.end(last, False, v2=True) == (OK, rotated)
+    assert driver.end(last, False, v2=True) == (OK, rotated), "a retry gets the same result"
+    assert driver.add_partitions(rotated) is OK
 
 
 def test_failed_producer_id_allocation_fails_all_waiting_requests() -> None:

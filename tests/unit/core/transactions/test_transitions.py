@@ -152,8 +152,11 @@ def expected_end(
     error, epoch = ownership_error(stored, producer), stored.producer.epoch
     is_retry = error in (OK, CONCURRENT) and producer.id == CURRENT_ID
     if bumps_epoch:
-        was_returned = stored.client_version == 2 and (epoch <= LAST_EPOCH or stored.next_id >= 0)
-        is_retry = was_returned and producer == (CURRENT_ID, epoch - 1)
+        was_returned = epoch <= LAST_EPOCH or stored.next_id >= 0
+        can_repeat = was_returned or stored.state in (PREPARE_ABORT, COMPLETE_ABORT)
+        is_retry = stored.client_version == 2 and can_repeat and producer == (CURRENT_ID, epoch - 1)
+        if is_retry and not was_returned and stored.state is COMPLETE_ABORT and not committed:
+            return (OK, (NEXT_ID, 0)), *decided(stored._replace(producer=producer), False, True, NEXT_ID)
         if producer == (stored.previous_id, LAST_EPOCH) and epoch == 0:
             is_retry, error = True, FENCED
     if is_retry and stored.state not in (EMPTY, ONGOING):
