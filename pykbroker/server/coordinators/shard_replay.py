@@ -3,8 +3,7 @@
 Replay reads up to the log end offset, and yields to other tasks between reads. For most machines only the last record
 of each key matters, so only that one is decoded: an uncompacted log may have very many per key. A transactional record
 takes effect at its commit marker, unless a later record has committed the same key by then. Records of open
-transactions are passed to the machine with their producer. If such a record's key was deleted and then committed again,
-the machine never sees the tombstone: the offset is correct, but counts as unstable until that transaction ends.
+transactions are passed to the machine with their producer, unless a later tombstone has deleted their key.
 
 Any client with write access to the topic can add foreign records. Replay skips a batch or record that it cannot read or
 apply, so that all other groups remain available. It logs one line with the count and the first error.
@@ -44,6 +43,7 @@ logger = get_logger(__name__)
 READ_BYTES = 32_768  # About a millisecond of work between two yields.
 RECORDS_PER_YIELD = 200  # Replay yields after this many records, or after READ_BYTES.
 COMMIT_MARKER = b"\x00\x00\x00\x01"  # The key of a control record: version 0, type 1 (KIP-98).
+TOMBSTONE_END = b"\x01\x00"  # The last bytes of a record with a null value and no headers.
 # Fields of the batch header: base_offset, batch_length, magic, attributes, last_offset_delta, count.
 HEADER_FIELDS = struct.Struct(">qi4xb4xhi30xi")
 
@@ -124,7 +124,8 @@ class CompactingLoader(Generic[MachineRecord]):
                 and self._machine.last_record_wins
             ):
                 key = first_key(data, position + HEADER_SIZE, stop)
-                if key is not None:
+                may_delete_pending = self._open_transactions and data.endswith(TOMBSTONE_END, position, stop)
+                if key is not None and not may_delete_pending:
                     last.pop(key, None)
                     last[key] = offset, data[position:stop]
                     self.count += 1
@@ -165,6 +166,9 @@ class CompactingLoader(Generic[MachineRecord]):
             if record.key is not None:
                 latest.pop(record.key, None)
                 latest[record.key] = record.offset, record
+                if record.value is None and not header.is_transactional:
+                    for pending in self._open_transactions.values():
+                        pending.pop(record.key, None)
 
     def _end_transaction(self, producer_id: int, committed: bool) -> None:
         """End a transaction. Its records do not replace later ones that are already committed."""

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import errno
-from collections import defaultdict
 from collections.abc import Callable
 
 import pytest
 
 from pykbroker.core.coordinator_machine import Producer
-from pykbroker.core.groups.commands import FetchedOffset, FetchOffsets
+from pykbroker.core.groups.commands import FetchOffsets
 from pykbroker.core.groups.machine import GroupMachine
 from pykbroker.core.groups.records import GroupRecord, OffsetRecord, StoredGroup, StoredOffset
 from pykbroker.core.groups.records import Record as GroupsRecord
@@ -147,7 +146,6 @@ async def test_replay_equals_applying_every_record_in_order(seed: int) -> None:
     rng = seeded_random(seed)
     partition, before = MemoryPartition(), GroupMachine(GroupRules())
     offset_keys = [("g", "t", 0), ("g", "t", 1), ("h", "t", 0)]
-    written_in_transaction = defaultdict(set)
     for number in range(200):
         offset_key = rng.choice(offset_keys)
         producer = Producer(rng.randrange(4), 0)
@@ -158,15 +156,12 @@ async def test_replay_equals_applying_every_record_in_order(seed: int) -> None:
                 is_committed = rng.random() < 0.7
                 batch = build_marker(EndMarker(is_committed, 0), producer.id, 0, 0)
                 before.apply_marker(producer, is_committed)
-                written_in_transaction.pop(producer, None)
             case 4:
                 stored = StoredGroup("consumer", number, None, None, 0) if rng.random() < 0.7 else None
                 batch = build_batch([Raw(0, 0, *encode_offset(GroupRecord(offset_key[0], stored)))])
             case _:
                 rows = [offset_record(each, number) for each in offset_keys[: rng.randrange(1, 4)]]
                 is_plain = rng.random() < 0.3
-                if not is_plain:
-                    written_in_transaction[producer].update(offset_keys[: len(rows)])
                 batch = (
                     build_batch(rows)
                     if is_plain
@@ -187,19 +182,32 @@ async def test_replay_equals_applying_every_record_in_order(seed: int) -> None:
     after = GroupMachine(GroupRules())
     await replay(partition, after)
     assert durable(after) == durable(before)
-    for offset_key in offset_keys:
-        group_id, topic, index = offset_key
-        query = FetchOffsets(group_id, ((topic, (index,)),), True)
-        [expected] = before.decide(query, 0, 1).replies[0].result
-        # Replay skips a tombstone that a later commit has replaced, so the pending offset before it is not discarded.
-        is_in_transaction = any(offset_key in keys for keys in written_in_transaction.values())
-        if is_in_transaction and expected.offset >= 0:
-            expected = FetchedOffset(topic, index, is_unstable=True)
-        assert after.decide(query, 0, 1).replies[0].result == [expected]
+    queries = FetchOffsets("g", (("t", (0, 1)),), True), FetchOffsets("h", (("t", (0,)),), True)
+    for each in queries:
+        assert after.decide(each, 0, 1).replies == before.decide(each, 0, 1).replies
     for producer_id in range(4):  # Open transactions must have been restored too.
         for machine in (before, after):
             machine.apply_marker(Producer(producer_id, 0), True)
     assert durable(after) == durable(before)
+
+
+async def test_replayed_tombstone_discards_a_pending_offset_although_a_commit_follows() -> None:
+    partition = MemoryPartition()
+    key = ("g", "t", 0)
+    pending = build_batch(
+        [offset_record(key, 1)],
+        producer_id=1,
+        producer_epoch=0,
+        base_sequence=0,
+        attributes=TRANSACTIONAL_BIT,
+    )
+    partition.append_as_leader(pending, AppendOrigin.COORDINATOR)
+    write(partition, [offset_record(key, None)])
+    write(partition, [offset_record(key, 2)])
+    machine = GroupMachine(GroupRules())
+    await replay(partition, machine)
+    [fetched] = machine.decide(FetchOffsets("g", (("t", (0,)),), True), 0, 1).replies[0].result
+    assert (fetched.offset, fetched.is_unstable) == (2, False)
 
 
 async def test_replay_yields_between_large_records() -> None:
