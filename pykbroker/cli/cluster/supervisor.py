@@ -160,11 +160,12 @@ def broker_processes(plan: ClusterPlan, metadata_server: str, files: Files) -> l
     name, host, port, _ = parse_listen_option(plan.listen)
     scheme = f"{name}://" if "://" in plan.listen else ""
     sets = [*known_cluster_id(files, plan.data_dir, plan.brokers), *plan.sets]
+    advertised_host = None
     if plan.has_default_host:
         # The brokers accept both addresses of localhost, but advertise the one that no other program can have.
         config = load(None, plan.environ(), plan.sets, NamedOptions(plan.listen)).config
         if not config.value("advertised.listeners"):
-            sets.append(f"advertised.listeners={name}://{host}:0")
+            advertised_host = host
         host = LOCALHOST
 
     def broker(number: int) -> ClusterProcess:
@@ -177,10 +178,13 @@ def broker_processes(plan: ClusterPlan, metadata_server: str, files: Files) -> l
         }
         arguments = [f"{option}={value}" for option, value in options.items() if value is not None]
         arguments += [f"--set={each}" for each in sets]
+        broker_port = port + number if port else 0
+        if advertised_host is not None:
+            arguments.append(f"--set=advertised.listeners={name}://{advertised_host}:{broker_port}")
         return ClusterProcess(
             plan,
             f"broker {number}",
-            f"{bracket_host(host)}:{port + number if port else 0}",
+            f"{bracket_host(host)}:{broker_port}",
             lambda listen: ["serve", f"--listen={scheme}{listen}", *arguments],
             number,
         )

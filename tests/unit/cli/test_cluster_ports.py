@@ -1,4 +1,4 @@
-"""The port that `pykbroker cluster` chooses for its metadata server."""
+"""The ports that `pykbroker cluster` chooses for its processes."""
 
 import socket
 
@@ -7,6 +7,7 @@ import pytest
 from pykbroker.cli.cluster import supervisor
 from pykbroker.cli.cluster.member import ClusterPlan
 from pykbroker.machine.network import CAN_BIND_RESERVED_PORT
+from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.text.addresses import parse_host_port
 
 
@@ -24,3 +25,9 @@ def test_metadata_port_is_reserved_while_its_server_is_down(tmp_path, monkeypatc
     monkeypatch.setattr(supervisor, "raise_open_files_limit", lambda: None)
     plan = ClusterPlan(brokers=1, listen="127.0.0.1:0", data_dir=str(tmp_path), sets=(), log_level="warning")
     assert supervisor.run(plan, main=None) == 130
+
+
+def test_each_broker_advertises_its_own_port():
+    plan = ClusterPlan(brokers=2, listen="127.0.0.1:9092", data_dir="/data", has_default_host=True)
+    _, second = supervisor.broker_processes(plan, "127.0.0.1:2181", MemoryDisk())
+    assert "--set=advertised.listeners=PLAINTEXT://127.0.0.1:9093" in second._arguments(second.listen)
