@@ -113,7 +113,12 @@ def main() -> int:
     planned = partial(plan_of, kinds=args.kind or [*KINDS], clients=[*CLIENTS], max_faults=args.faults)
     plans = [replace(planned(seed).without(*args.without), check_rate=args.check_rate) for seed in seeds]
     if args.trace:
-        return max(outcome(plan, Timeline(prints_all=True)).failure is not None for plan in plans)
+        has_failed = False
+        for plan in plans:
+            traced = outcome(plan, Timeline(prints_all=True))
+            print(traced, flush=True)
+            has_failed |= traced.failure is not None
+        return has_failed
     failed = []
     for each in run_all(outcome, plans, min(args.jobs, len(plans))):
         print(each, flush=True)
