@@ -21,6 +21,18 @@ for number in {signal.SIGINT, getattr(signal, "SIGHUP", signal.SIGINT)}:  # Wind
     if signal.getsignal(number) is signal.SIG_IGN:
         signal.signal(number, lambda *_: None)
 
+MISSED_CHANGES: list[logging.LogRecord] = []
+logging.getLogger("pykbroker.server.partitions.slow_pass").addFilter(MISSED_CHANGES.append)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call() -> Any:
+    """Fail any test in which the slow pass of a fetch session finds a change, which clients notice only as a delay."""
+    MISSED_CHANGES.clear()
+    result = yield
+    assert not MISSED_CHANGES, MISSED_CHANGES[0].getMessage()
+    return result
+
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:

@@ -67,7 +67,7 @@ class Context:
         is_large: The request or its response is large, so slow steps run in worker threads.
         broker_list_cache: The image's brokers, and the broker list for Metadata responses that was built from them for this
             client.
-        fetch_waiter: The waiter of the last Fetch, which may still be registered with its partitions.
+        fetch_waiter: The waiter of the last cached Fetch, which may still be registered with its partitions.
         follower_progress: What the last response reported to a follower that got no fetch session.
         quota_usage: The request's quota accounting, or None while no quotas exist.
         software: The name and version of the client software, from ApiVersions.

@@ -293,7 +293,7 @@ def cache_type_of(api: Api) -> type[Cache] | None:
 
         return CachedProduces
     if api.name == "Fetch":
-        from pykbroker.api.cached_fetch import CachedFetches  # noqa: PLC0415
+        from pykbroker.api.fetching.cached import CachedFetches  # noqa: PLC0415
 
         return CachedFetches
     return CachedMetadata if api.name == "Metadata" else None

@@ -3,7 +3,7 @@
 The session epoch of a request selects its type:
 
 - 0 is a full fetch. It lists every partition, and the response may carry the ID of a new session.
-- 1, 2, ... is an incremental fetch. It adds, updates and removes partitions of the session, and all of them are read.
+- 1, 2, ... is an incremental fetch. It adds, updates and removes partitions of the session.
   The response omits partitions with no records, no error, and an unchanged high watermark and log start offset. If the
   session becomes empty, it is closed, and the partitions in the request are read without a session.
 - -1 closes the session, if any, and fetches without one. Requests before v7 behave like this.
@@ -22,7 +22,8 @@ Kafka counterpart: FetchSession.scala.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import TYPE_CHECKING, Any
+from operator import attrgetter
+from typing import TYPE_CHECKING, Protocol
 
 from wire.errors import ErrorCode
 
@@ -38,6 +39,7 @@ EVICTION_MS = 120_000
 """How long a new session is protected from eviction by a larger one, and how long until an unused one is stale."""
 
 SessionKey = tuple[str | bytes, int]
+rank_of = attrgetter("rank")
 
 
 class SessionPartition:
@@ -49,23 +51,19 @@ class SessionPartition:
         sent_high_watermark, sent_log_start_offset: From the last response, or -1 before the first. An error or a
             diverging epoch resets the high watermark to -1.
         is_reported: Whether the current request parameters got a response, so that only changes need to be sent.
-        idle_replica, idle_version, idle_isolation: The `Partition`, the version of its log and the isolation level at which
-            there was last nothing to send. The isolation level is -1 if that does not apply to the current parameters.
-            The reference is weak, so that an abandoned session does not keep a deleted topic's log in memory.
+        rank: The partitions of a session are read in ascending order of this.
     """
 
     __slots__ = (
         "current_leader_epoch",
         "fetch_offset",
-        "idle_isolation",
-        "idle_replica",
-        "idle_version",
         "index",
         "is_reported",
         "key",
         "last_fetched_epoch",
         "log_start_offset",
         "max_bytes",
+        "rank",
         "sent_high_watermark",
         "sent_log_start_offset",
         "topic",
@@ -79,8 +77,7 @@ class SessionPartition:
         self.key = key
         self.sent_high_watermark = -1
         self.sent_log_start_offset = -1
-        self.idle_replica: Any = None
-        self.idle_version = 0
+        self.rank = 0
         self.update_request(entry)
 
     def update_request(self, entry: FetchPartition) -> None:
@@ -90,7 +87,6 @@ class SessionPartition:
         self.last_fetched_epoch: int = entry.last_fetched_epoch
         self.log_start_offset: int = entry.log_start_offset  # Only followers send it.
         self.is_reported = False
-        self.idle_isolation = -1
 
     def update_request_from(self, other: SessionPartition) -> None:
         self.fetch_offset = other.fetch_offset
@@ -99,18 +95,17 @@ class SessionPartition:
         self.last_fetched_epoch = other.last_fetched_epoch
         self.log_start_offset = other.log_start_offset
         self.is_reported = False
-        self.idle_isolation = -1
 
     def update_response(self, response: PartitionData) -> bool:
         """Record the partition's response, and return whether it must be sent."""
-        self.idle_isolation = -1
         if are_offsets_ignored(response):
             # Reset the high watermark, so that the partition is sent again even if it is idle.
             self.sent_high_watermark = -1
             self.sent_log_start_offset = response.log_start_offset
             self.is_reported = False
             return True
-        self.is_reported = True
+        is_redirected = response.preferred_read_replica >= 0
+        self.is_reported = not is_redirected
         has_changed = (
             self.sent_high_watermark != response.high_watermark
             or self.sent_log_start_offset != response.log_start_offset
@@ -118,7 +113,7 @@ class SessionPartition:
         if has_changed:
             self.sent_high_watermark = response.high_watermark
             self.sent_log_start_offset = response.log_start_offset
-        return has_changed or bool(response.records) or response.preferred_read_replica >= 0
+        return has_changed or bool(response.records) or is_redirected
 
 
 def are_offsets_ignored(response: PartitionData) -> bool:
@@ -126,22 +121,32 @@ def are_offsets_ignored(response: PartitionData) -> bool:
     return bool(response.error_code) or response.diverging_epoch.epoch >= 0
 
 
+class IdleSet(Protocol):
+    """The partitions of a session that need no read (server/partitions/idle_partitions.py)."""
+
+    def activate(self, requested: SessionPartition) -> None: ...
+    def activate_all(self) -> None: ...
+
+
 class FetchSession:
     """The partitions of one fetcher.
 
     Attributes:
         epoch: The epoch that its next request must carry.
-        recorded_ms: When the leader last recorded a follower's fetch offsets for all partitions.
+        active: The partitions that a request must read.
+        idle: The others, if there are any.
     """
 
     __slots__ = (
+        "_last_rank",
+        "active",
         "created_ms",
         "epoch",
         "id",
+        "idle",
         "last_used_ms",
         "partitions",
         "privileged",
-        "recorded_ms",
         "uses_topic_ids",
     )
 
@@ -157,8 +162,43 @@ class FetchSession:
         self.privileged = privileged
         self.uses_topic_ids = uses_topic_ids
         self.partitions = partitions
-        self.created_ms = self.last_used_ms = self.recorded_ms = now_ms
+        self.created_ms = self.last_used_ms = now_ms
         self.epoch = 1
+        self.active = dict.fromkeys(partitions.values())
+        self.idle: IdleSet | None = None
+        self._last_rank = 0
+        for partition in self.active:
+            self.move_to_end(partition)
+
+    def move_to_end(self, partition: SessionPartition) -> None:
+        self._last_rank += 1
+        partition.rank = self._last_rank
+
+    def update(self, entry: SessionPartition) -> None:
+        """Add a partition of a request, or apply its new parameters."""
+        cached = self.partitions.get(entry.key)
+        if cached is None:
+            self.partitions[entry.key] = entry
+            self.active[entry] = None
+            self.move_to_end(entry)
+            return
+        if self.idle is not None and cached not in self.active:
+            self.idle.activate(cached)
+        cached.update_request_from(entry)
+
+    def forget(self, key: SessionKey) -> None:
+        cached = self.partitions.pop(key, None)
+        if cached is None:
+            return
+        if self.idle is not None:
+            self.idle.activate(cached)
+        del self.active[cached]
+
+    def activate_all(self) -> None:
+        """Stop watching the idle partitions."""
+        if self.idle is not None:
+            self.idle.activate_all()
+            self.idle = None
 
     @property
     def priority(self) -> tuple[bool, int, int]:
@@ -175,7 +215,7 @@ class FetchPlan:
         expected_epoch: The epoch that the session must still have when the response is ready.
     """
 
-    __slots__ = ("error", "expected_epoch", "partitions", "privileged", "session", "wants_session")
+    __slots__ = ("_partitions", "error", "expected_epoch", "privileged", "session", "wants_session")
 
     def __init__(
         self,
@@ -186,12 +226,23 @@ class FetchPlan:
         privileged: bool = False,
         error: ErrorCode = ErrorCode.NONE,
     ) -> None:
-        self.partitions = partitions
+        self._partitions = partitions
         self.session = session
         self.expected_epoch = session.epoch if session is not None else FINAL_EPOCH
         self.wants_session = wants_session
         self.privileged = privileged
         self.error = error
+
+    @property
+    def is_superseded(self) -> bool:
+        """Whether a later request has used the session."""
+        return self.session is not None and self.session.epoch != self.expected_epoch
+
+    def active_partitions(self) -> list[SessionPartition]:
+        """Return the partitions that must be read now, in order."""
+        if self.session is None:
+            return self._partitions
+        return sorted(self.session.active, key=rank_of)
 
 
 PartitionResponses = list[tuple[SessionPartition, "PartitionData"]]
@@ -201,8 +252,7 @@ PartitionResponses = list[tuple[SessionPartition, "PartitionData"]]
 def record_sent(responses: PartitionResponses) -> dict[SessionKey, SessionPartition]:
     """Record the offsets of a full response in its partitions, and return them by key."""
     for partition, response in responses:
-        partition.sent_high_watermark = -1 if are_offsets_ignored(response) else response.high_watermark
-        partition.sent_log_start_offset = response.log_start_offset
+        partition.update_response(response)
     return {partition.key: partition for partition, _ in responses}
 
 
@@ -262,13 +312,14 @@ class FetchSessionCache:
             return FetchPlan([], error=ErrorCode.INVALID_FETCH_SESSION_EPOCH)
         if session.uses_topic_ids != uses_topic_ids:
             return FetchPlan([], error=ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR)
-        return self._begin_incremental(session, request, requested, now_ms)
+        return self._begin_incremental(session, request, requested, privileged, now_ms)
 
     def _begin_incremental(
         self,
         session: FetchSession,
         request: FetchRequest,
         requested: Mapping[SessionKey, SessionPartition],
+        privileged: bool,
         now_ms: int,
     ) -> FetchPlan:
         partitions = session.partitions
@@ -276,16 +327,12 @@ class FetchSessionCache:
             self._remove(session.id)
             return FetchPlan([], error=ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
         count_before = len(partitions)
-        for key, entry in requested.items():
-            cached = partitions.get(key)
-            if cached is None:
-                partitions[key] = entry
-            else:
-                cached.update_request_from(entry)
+        for entry in requested.values():
+            session.update(entry)
         for forgotten in request.forgotten_topics_data or ():
             name = forgotten.topic_id if session.uses_topic_ids else forgotten.topic
             for index in forgotten.partitions:
-                partitions.pop((name, index), None)
+                session.forget((name, index))
         self.partition_count += len(partitions) - count_before
         if not partitions:
             self._remove(session.id)
@@ -293,7 +340,8 @@ class FetchSessionCache:
         session.last_used_ms = now_ms
         self._by_use[session.id] = self._by_use.pop(session.id)
         session.epoch = next_epoch(session.epoch)
-        return FetchPlan(list(partitions.values()), session=session)
+        session.active = dict(session.active)  # Iteration is slow in a dict that once was large.
+        return FetchPlan([], session=session, privileged=privileged)
 
     def finish(
         self, plan: FetchPlan, responses: PartitionResponses, uses_topic_ids: bool, now_ms: int
@@ -306,17 +354,16 @@ class FetchSessionCache:
             if not plan.wants_session:
                 return ErrorCode.NONE, NO_SESSION, responses
             return ErrorCode.NONE, self._create(plan, responses, uses_topic_ids, now_ms), responses
-        if session.epoch != plan.expected_epoch:
+        if plan.is_superseded:
             return ErrorCode.INVALID_FETCH_SESSION_EPOCH, session.id, []
         sent: PartitionResponses = []
-        partitions = session.partitions
         for pair in responses:
             partition, response = pair
             if partition.update_response(response):
                 sent.append(pair)
-                if response.records and partitions.pop(partition.key, None) is not None:
-                    # Move it to the end, so that a small max_bytes does not starve the other partitions.
-                    partitions[partition.key] = partition
+                if response.records:
+                    # A small max_bytes must not starve the other partitions.
+                    session.move_to_end(partition)
         return ErrorCode.NONE, session.id, sent
 
     def finish_throttled(self, plan: FetchPlan) -> tuple[ErrorCode, int, PartitionResponses]:
@@ -324,8 +371,7 @@ class FetchSessionCache:
         session = plan.session
         if session is None:
             return ErrorCode.NONE, NO_SESSION, []
-        is_stale = session.epoch != plan.expected_epoch
-        return ErrorCode.INVALID_FETCH_SESSION_EPOCH if is_stale else ErrorCode.NONE, session.id, []
+        return ErrorCode.INVALID_FETCH_SESSION_EPOCH if plan.is_superseded else ErrorCode.NONE, session.id, []
 
     def _create(
         self, plan: FetchPlan, responses: PartitionResponses, uses_topic_ids: bool, now_ms: int
@@ -378,6 +424,7 @@ class FetchSessionCache:
         session = self._sessions.pop(session_id, None)
         if session is not None:
             del self._by_use[session_id]
+            session.activate_all()
             self.partition_count -= len(session.partitions)
 
 

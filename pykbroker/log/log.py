@@ -125,7 +125,9 @@ class Log:
 
         # Fetches that skip or cache their reads (`invalidate_reads`)
         self.version = 0
-        self.on_invalidated: Callable[[Log], None] | None = None
+        self.watchers: dict[
+            Callable[[Log], None], None
+        ] = {}  # Each is removed and called at the next change.
 
         # Truncation, deletion and compaction
         self.truncated_bytes = loaded.truncated_bytes  # by recovery, when the log was opened
@@ -209,8 +211,9 @@ class Log:
         The log calls this when records leave it, and `Partition` when records become readable or its role changes.
         """
         self.version += 1
-        if self.on_invalidated is not None:
-            self.on_invalidated(self)
+        while self.watchers:
+            watcher, _ = self.watchers.popitem()
+            watcher(self)
 
     def update_settings(self, settings: TopicSettings) -> None:
         """Apply the topic's settings, from the next append on."""

@@ -28,11 +28,20 @@ Kafka counterparts: Partition (maybeIncrementLeaderHW, maybeExpandIsr, maybeShri
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 UNKNOWN = -1
 NEVER = -(1 << 62)  # A monotonic time long ago, in ms.
 STALL_MS = 2_000
+
+
+class IdleFetches(Protocol):
+    """A follower's fetches from the log end offset, which are not recorded one by one."""
+
+    @property
+    def fetched_ms(self) -> int: ...
+    def activate(self) -> None:
+        """Call `FollowerState.end_idle`, and have the following fetches recorded."""
 
 
 class FollowerState:
@@ -44,6 +53,7 @@ class FollowerState:
         leader_end: The leader's log end offset at the follower's last fetch.
         progress_ms: When the follower last advanced, or had nothing to fetch.
         has_just_stalled: Its last fetch was the first after `STALL_MS` without progress.
+        idle: Set while the partition is idle in the follower's fetch session. Any change of the partition ends that.
     """
 
     __slots__ = (
@@ -52,6 +62,7 @@ class FollowerState:
         "fetched_ms",
         "has_just_stalled",
         "high_watermark",
+        "idle",
         "leader_end",
         "log_end_offset",
         "log_start_offset",
@@ -68,10 +79,27 @@ class FollowerState:
         self.leader_end = UNKNOWN
         self.progress_ms = NEVER
         self.has_just_stalled = False
+        self.idle: IdleFetches | None = None
+
+    def end_idle(self, fetched_ms: int) -> None:
+        """Record the last of the idle fetches."""
+        self.idle = None
+        self.fetched_ms = max(self.fetched_ms, fetched_ms)
+        self.caught_up_ms = self.fetched_ms
+        self.progress_ms = self.fetched_ms
+
+    @property
+    def last_seen_ms(self) -> int:
+        """The time of the last fetch, or the start of the leader epoch for an ISR member that has not fetched yet."""
+        if self.idle is not None:
+            return self.idle.fetched_ms
+        return max(self.fetched_ms, self.caught_up_ms)
 
     def record_fetch(
         self, offset: int, log_start_offset: int, broker_epoch: int, leader_end: int, now_ms: int
     ) -> None:
+        if self.idle is not None:  # This fetch belongs to another session.
+            self.idle.activate()
         if offset >= leader_end:
             self.caught_up_ms = max(self.caught_up_ms, now_ms)
         elif self.leader_end != UNKNOWN and offset >= self.leader_end:
@@ -89,7 +117,7 @@ class FollowerState:
         return self.log_end_offset == leader_end or now_ms - self.caught_up_ms <= lag_ms
 
     def has_fetched_recently(self, now_ms: int, lag_ms: int) -> bool:
-        return now_ms - max(self.fetched_ms, self.caught_up_ms) <= lag_ms
+        return now_ms - self.last_seen_ms <= lag_ms
 
 
 class IsrProposal(NamedTuple):
@@ -214,7 +242,7 @@ class LeaderState:
     def has_silent_follower(self, since_ms: int, counts_eligible: bool = True) -> bool:
         """Return whether an electable follower has not fetched since `since_ms`. It may lead or follow another leader."""
         return any(
-            max(each.fetched_ms, each.caught_up_ms) < since_ms
+            each.last_seen_ms < since_ms
             for broker_id, each in self.followers.items()
             if broker_id in self.maximal_isr and (counts_eligible or broker_id not in self.eligible)
         )

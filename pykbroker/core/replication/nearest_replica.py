@@ -24,7 +24,7 @@ def preferred_read_replica(
     if not rack or racks.get(leader.broker_id) == rack:
         return None
     candidates = [
-        (each.log_end_offset, each.caught_up_ms, broker_id)
+        (each.log_end_offset, each.caught_up_ms if each.idle is None else each.idle.fetched_ms, broker_id)
         for broker_id, each in leader.followers.items()
         if broker_id in leader.isr
         and racks.get(broker_id) == rack

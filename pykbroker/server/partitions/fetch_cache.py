@@ -1,4 +1,4 @@
-"""Encoded partition responses of Fetch, which all consumers of a broker share (api/cached_fetch.py).
+"""Encoded partition responses of Fetch, which all consumers of a broker share (api/fetching/cached.py).
 
 An *entry* is one partition of a Fetch request, and a *row* is one partition of the response, both as they are encoded.
 The same entry gets the same row until its log reports a change (`Log.invalidate_reads`).
@@ -41,7 +41,7 @@ class FetchCache:
         self.size += OVERHEAD_BYTES + size
         if (cached := self._by_log.get(log)) is None:
             self._by_log[log] = [(key, entry)]
-            log.on_invalidated = self._evict
+            log.watchers[self._evict] = None
         else:
             cached.append((key, entry))
             if len(cached) > MAX_ROWS_PER_LOG:
@@ -50,7 +50,7 @@ class FetchCache:
             self._evict(next(iter(self._by_log)))
 
     def _evict(self, log: Log) -> None:
-        log.on_invalidated = None
+        log.watchers.pop(self._evict, None)
         for key, entry in self._by_log.pop(log):
             table = self.tables[key]
             self.size -= OVERHEAD_BYTES + len(table.pop(entry)[0])

@@ -281,11 +281,14 @@ class Partition:
 
     def doubt_leadership(self) -> None:
         """Record that another leader may have been elected."""
-        self.in_doubt = True
+        if not self.in_doubt:
+            self.in_doubt = True
+            self.log.invalidate_reads()
 
     def confirm_leadership(self) -> None:
         """End the doubt: the ZooKeeper session has survived, so no other leader was elected."""
         self.in_doubt = False
+        self.log.invalidate_reads()
         if self.role is Role.SUSPENDED:
             self.resume()
         self.waiters.wake_all()
@@ -472,7 +475,7 @@ class Partition:
     def delays_acks(self) -> bool:
         """Return whether `acks=1` has to wait for more than the append."""
         if self.followers is not None and self.options.session_may_have_expired():
-            self.in_doubt = True  # After a pause of the whole process, no task has noticed the expiry yet.
+            self.doubt_leadership()  # After a pause of the whole process, no task has noticed the expiry yet.
         return self.in_doubt or (self.flush_messages > 0 and self.needs_flush)
 
     async def wait_leadership_confirmed(self, offset: int, truncations: int) -> None:
@@ -688,6 +691,7 @@ class Partition:
         log.damage.delete_before(leader_start)
         try:
             if (offset := min(leader_start, log.log_end_offset)) > log.log_start_offset:
+                log.invalidate_reads()
                 self.waiters.wake_fetches()  # A consumer's fetch offset may now be out of range.
                 log.increment_log_start_offset(offset)
         finally:

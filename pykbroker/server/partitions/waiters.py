@@ -100,9 +100,9 @@ class FetchWaiter:
     never too few. A woken fetch reads again and waits once more if it still has too little. Always call `close`, or the
     partitions keep the waiter. Its turn ends `wait`, or calls `on_resume` if that is set.
 
-    Registering with a thousand partitions costs more than a cached fetch. So a finished waiter can stay registered for the
-    connection's next fetch (`suspend`, `reuse`). It closes itself once its useless wakeups have cost as much as that saves,
-    or when a partition changes its role.
+    Registering with a thousand partitions costs more than a cached fetch, which has no session to watch them. So its waiter
+    can stay registered for the connection's next fetch (`suspend`, `reuse`). It closes itself once its useless wakeups have
+    cost as much as that saves, or when a partition changes its role.
     """
 
     __slots__ = (
@@ -130,12 +130,18 @@ class FetchWaiter:
         self._wakeup_queue = wakeup_queue
         self._state = WAITING
         self._missing_bytes = missing_bytes
-        self._partitions = partitions
+        self._partitions = set(partitions)
         self._spare_wakeups = 0
         self._is_reusable = True
         self._isolation = isolation
         for partition in partitions:
             partition.waiters.fetches[isolation][self] = None
+
+    def add(self, partition: HasWaiters) -> None:
+        """Wait for one more partition, unless this waiter is closed."""
+        if self._state != CLOSED:
+            self._partitions.add(partition)
+            partition.waiters.fetches[self._isolation][self] = None
 
     def appended(self, count: int) -> None:
         """Record that `count` more bytes are readable."""
@@ -221,4 +227,6 @@ class FetchWaiter:
         self._end_turn(CLOSED)
         for partition in self._partitions:
             partition.waiters.fetches[self._isolation].pop(self, None)
-        self._partitions = ()  # The connection may keep this waiter for longer than their topic exists.
+        # A connection or a fetch session may keep this waiter for longer than the topic or the other one exists.
+        self._partitions.clear()
+        self.on_resume = None

@@ -26,8 +26,7 @@ class FetcherOptions(NamedTuple):
     Attributes:
         max_bytes: `replica.fetch.response.max.bytes`.
         partition_max_bytes: `replica.fetch.max.bytes`.
-        idle_wait_ms: Replaces `wait_ms` after an empty response, because each scan of thousands of partitions costs
-            both brokers a few milliseconds.
+        idle_wait_ms: Replaces `wait_ms` after an empty response, so that an idle cluster rarely wakes up.
     """
 
     wait_ms: int = 500
@@ -44,7 +43,12 @@ class FetchSessionHandler:
     def __init__(self) -> None:
         self.id = NO_SESSION
         self.epoch = 0
-        self._sent: dict[TopicIdPartition, FetchPosition] = {}
+        self.positions: dict[TopicIdPartition, FetchPosition] = {}
+
+    def reset(self) -> None:
+        """Make the next request start a session, because the leader may no longer have this one."""
+        self.id = NO_SESSION
+        self.epoch = 0
 
     def restart(self) -> None:
         """Make the next request replace the session, because the leader may or may not have processed the last one."""
@@ -52,17 +56,29 @@ class FetchSessionHandler:
 
     def build_request(
         self,
-        positions: dict[TopicIdPartition, FetchPosition],
+        updates: dict[TopicIdPartition, FetchPosition | None],
         rules: FetcherOptions,
         wait_ms: int,
         replica: ReplicaState,
-    ) -> FetchRequest:
-        full = self.epoch == 0
-        changed = {
-            key: position for key, position in positions.items() if full or self._sent.get(key) != position
-        }
-        removed = [] if full else [key for key in self._sent if key not in positions]
-        self._sent = dict(positions)
+    ) -> FetchRequest | None:
+        """Apply the updates, in which None removes a partition. Return the request, or None if no partition is left."""
+        changed = {}
+        removed = []
+        for key, position in updates.items():
+            if position == self.positions.get(key):
+                continue
+            if position is None:
+                del self.positions[key]
+                removed.append(key)
+            else:
+                self.positions[key] = position
+                changed[key] = position
+        if not self.positions:
+            self.restart()  # The leader does not learn of these removals.
+            return None
+        if self.epoch == 0:
+            changed = self.positions
+            removed = []
         return FetchRequest(
             replica_state=replica,
             max_wait_ms=wait_ms,
@@ -70,22 +86,7 @@ class FetchSessionHandler:
             max_bytes=rules.max_bytes,
             session_id=self.id,
             session_epoch=self.epoch,
-            topics=[
-                FetchTopic(
-                    topic_id=topic_id,
-                    partitions=[
-                        FetchPartition(
-                            partition=index,
-                            current_leader_epoch=leader_epoch,
-                            fetch_offset=offset,
-                            last_fetched_epoch=last_epoch,
-                            log_start_offset=start,
-                            partition_max_bytes=rules.partition_max_bytes,
-                        )
-                    ],
-                )
-                for (topic_id, index), (leader_epoch, offset, last_epoch, start) in changed.items()
-            ],
+            topics=topics_of(changed, rules.partition_max_bytes),
             forgotten_topics_data=[
                 ForgottenTopic(topic_id=topic_id, partitions=[index]) for topic_id, index in removed
             ],
@@ -94,8 +95,23 @@ class FetchSessionHandler:
     def handle_response(self, response: FetchResponse) -> bool:
         """Advance the session. Return False if the response only reports that the session has ended."""
         if response.error_code:
-            self.__init__()  # type: ignore[misc]
+            self.reset()
             return False
         self.id = response.session_id
         self.epoch = next_epoch(self.epoch) if self.id != NO_SESSION else 0
         return True
+
+
+def topics_of(positions: dict[TopicIdPartition, FetchPosition], max_bytes: int) -> list[FetchTopic]:
+    entries: dict[bytes, list[FetchPartition]] = {}
+    for (topic_id, index), (leader_epoch, offset, last_epoch, log_start) in positions.items():
+        entry = FetchPartition(
+            partition=index,
+            current_leader_epoch=leader_epoch,
+            fetch_offset=offset,
+            last_fetched_epoch=last_epoch,
+            log_start_offset=log_start,
+            partition_max_bytes=max_bytes,
+        )
+        entries.setdefault(topic_id, []).append(entry)
+    return [FetchTopic(topic_id=topic_id, partitions=partitions) for topic_id, partitions in entries.items()]

@@ -4,9 +4,9 @@ A fetcher requests the records after the ends of its logs, for all partitions in
 unchanged. Each request also tells the leader how far the logs have got, and the leader holds it until there is new
 data. To keep that delay short, the next request is sent from the callback that handles the response
 (server/peers/request_chain.py). The fetcher's task does only the work that has to wait. A fetch session (KIP-227)
-leaves out the idle partitions. Only a response moves a log's end, so while nothing else happens, a request is built from
-the partitions of the last response. All others are examined once per `SCAN_INTERVAL_MS`, since retention may have moved
-their log start offsets.
+leaves out the idle partitions. Only a response moves a log's end, so a request examines only the partitions of the last
+response, and those that were added, removed or left out. A slow pass covers the others (partitions/slow_pass.py), since
+retention may have moved their log start offsets.
 
 Divergence. A request carries the leader epoch of each log's last record. If the leader's log differs there, the
 response says where the logs diverge, and the follower truncates and fetches again (KIP-595). After OFFSET_OUT_OF_RANGE,
@@ -25,7 +25,7 @@ Kafka counterparts: ReplicaFetcherThread, AbstractFetcherThread.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from functools import partial
 from typing import NamedTuple, Protocol
@@ -41,6 +41,7 @@ from pykbroker.machine.clock import Clock
 from pykbroker.partition_ids import TopicIdPartition
 from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
+from pykbroker.server.partitions.slow_pass import SlowPass
 from pykbroker.server.replication.fetch_session import (
     NEVER_FETCHED,
     FetcherOptions,
@@ -68,7 +69,6 @@ LEADER_NOT_READY_ERRORS = (
 MIN_BACKOFF_MS = 10  # The first backoff for those errors. It doubles with each retry.
 NEW_PARTITION_WAIT_S = 0.02  # How long a newly added partition waits for a pending request that lacks it.
 DRAIN_WAIT_MS = 5
-SCAN_INTERVAL_MS = 100
 # Appending this much takes a millisecond. The fetcher's task appends the rest.
 MAX_INLINE_BYTES = 1024 * 1024
 FOREVER = float("inf")
@@ -145,7 +145,7 @@ class ReplicaFetcher:
         self._throttle = throttle
         self.partitions: dict[TopicIdPartition, Partition] = {}
         self._delayed: dict[TopicIdPartition, DelayedPartition] = {}
-        self._pending: dict[TopicIdPartition, FetchPosition] = {}  # The positions in the pending request.
+        self._has_pending_request = False
         self._fetch_scope = trio.CancelScope()
         # The throttled partitions that had all committed records after their last fetch.
         self._caught_up: set[TopicIdPartition] = set()
@@ -155,7 +155,8 @@ class ReplicaFetcher:
         self._session = FetchSessionHandler()
         self._is_idle = False  # The last response was empty.
         self._is_draining = False
-        self._scan_at_ms: int | None = None  # When all partitions must be examined again. None means now.
+        self._changed: dict[TopicIdPartition, None] = {}  # The next request must examine these.
+        self._slow_pass: SlowPass[TopicIdPartition] = SlowPass(clock.monotonic_ms())
         self.is_reachable = True
 
     def drain(self) -> None:
@@ -174,9 +175,9 @@ class ReplicaFetcher:
     def add_partition(self, partition: Partition) -> None:
         key = partition.topic_id, partition.index
         self.partitions[key] = partition
-        self._scan_at_ms = None
+        self._changed[key] = None
         self._delayed.pop(key, None)
-        if self._pending and self._pending.get(key, NEVER_FETCHED)[0] != partition.leader_epoch:
+        if self._has_pending_request and self._requested_epoch(key) != partition.leader_epoch:
             self._fetch_scope.deadline = min(
                 self._fetch_scope.deadline, trio.current_time() + NEW_PARTITION_WAIT_S
             )
@@ -185,11 +186,15 @@ class ReplicaFetcher:
         self._caught_up.discard(key)
         self._partition_added.set()
 
+    def _requested_epoch(self, key: TopicIdPartition) -> int:
+        """Return the partition's leader epoch as of the last request, or -1 if that left it out."""
+        return self._session.positions.get(key, NEVER_FETCHED)[0]
+
     def remove_partition(self, partition: Partition) -> None:
         key = partition.topic_id, partition.index
         if self.partitions.get(key) is partition:
             del self.partitions[key]
-            self._scan_at_ms = None
+            self._changed[key] = None
             self._delayed.pop(key, None)
 
     def failing_partitions(self) -> list[Partition]:
@@ -205,8 +210,9 @@ class ReplicaFetcher:
                     partition = self._followed(key, epoch)
                     if partition is not None:
                         await work(key, partition)
+                        self._changed[key] = None
                 self._deferred.clear()
-                request = self._build_request(self._all_positions())
+                request = self._build_request()
                 if request is None:
                     await self._wait_for_partitions()
                 else:
@@ -226,76 +232,69 @@ class ReplicaFetcher:
         due = [each.until_ms - now_ms for each in self._delayed.values() if each.until_ms > now_ms]
         return min([*due, self._rules.wait_ms])
 
-    def _next_positions(
-        self, last: dict[TopicIdPartition, FetchPosition], response: FetchResponse
-    ) -> dict[TopicIdPartition, FetchPosition]:
-        """Return the positions after a response to `last`, without examining the idle partitions if that is possible."""
-        if (
-            self._scan_at_ms is None
-            or self._scan_at_ms <= self._clock.monotonic_ms()
-            or self._delayed
-            or self._sync_wait_ms
-            or self._is_draining
-            or len(last) < len(self.partitions)
-        ):
-            return self._all_positions()
-        keys = [
-            (bytes(topic.topic_id), data.partition_index)
-            for topic in response.responses
-            for data in topic.partitions
-        ]
-        changed = self._fetch_positions([key for key in keys if key in last])
-        return last | changed if len(changed) == len(keys) else self._all_positions()
-
-    def _all_positions(self) -> dict[TopicIdPartition, FetchPosition]:
-        self._scan_at_ms = self._clock.monotonic_ms() + SCAN_INTERVAL_MS
-        return self._fetch_positions(list(self.partitions))
-
-    def _fetch_positions(self, keys: list[TopicIdPartition]) -> dict[TopicIdPartition, FetchPosition]:
-        """Return the positions of those partitions that can be fetched now."""
-        now_ms = self._clock.monotonic_ms()
-        positions = {}
-        is_syncing = False
-        for key in keys:
-            partition = self.partitions[key]
-            delayed = self._delayed.get(key)
-            if delayed is not None and delayed.until_ms > now_ms:
+    def _take_slice_of_slow_pass(self, now_ms: int) -> None:
+        for key in self._slow_pass.next_slice(self.partitions, now_ms):
+            partition = self.partitions.get(key)
+            if partition is None or key in self._changed:
                 continue
-            if (
-                partition.is_follower_throttled
-                and key not in self._caught_up
-                and self._throttle.wait_ms(now_ms) > 0
-            ):
+            self._changed[key] = None
+            leader_epoch, offset, _, _ = self._session.positions.get(key, NEVER_FETCHED)
+            if leader_epoch != partition.leader_epoch or offset != partition.log_end_offset:
+                self._slow_pass.report_missed_change(partition)
+
+    def _must_leave_out(self, key: TopicIdPartition, partition: Partition, now_ms: int) -> bool:
+        delayed = self._delayed.get(key)
+        if delayed is not None and delayed.until_ms > now_ms:
+            return True
+        if self._is_draining and partition.high_watermark == partition.log_end_offset:
+            return True
+        is_throttled = partition.is_follower_throttled and key not in self._caught_up
+        return is_throttled and self._throttle.wait_ms(now_ms) > 0
+
+    def _fetch_positions(
+        self, keys: Iterable[TopicIdPartition], now_ms: int
+    ) -> dict[TopicIdPartition, FetchPosition | None]:
+        """Return the position of each partition, or None if it cannot be fetched now."""
+        positions: dict[TopicIdPartition, FetchPosition | None] = dict.fromkeys(keys)
+        is_syncing = False
+        for key in positions:
+            partition = self.partitions.get(key)
+            if partition is None:
+                continue
+            if self._must_leave_out(key, partition, now_ms):
+                self._changed[key] = None
                 continue
             log = partition.log
-            if self._is_draining and partition.high_watermark == log.log_end_offset:
-                continue
             if log.flush_state.durable_log_start < log.log_start_offset:
                 self._sync_log_start(partition)
+                self._changed[key] = None
                 is_syncing = True
-            positions[key] = (
-                partition.leader_epoch,
-                log.log_end_offset,
-                log.epochs.latest,
-                log.flush_state.durable_log_start,
-            )
-        self._sync_wait_ms = is_syncing * min(
-            max(2 * self._sync_wait_ms, MIN_BACKOFF_MS), self._rules.wait_ms
-        )
+            log_start = log.flush_state.durable_log_start
+            positions[key] = partition.leader_epoch, log.log_end_offset, log.epochs.latest, log_start
+        if is_syncing:
+            self._sync_wait_ms = min(max(2 * self._sync_wait_ms, MIN_BACKOFF_MS), self._rules.wait_ms)
+        else:
+            self._sync_wait_ms = 0
         return positions
 
-    def _build_request(self, positions: dict[TopicIdPartition, FetchPosition]) -> FetchRequest | None:
-        """Build a request for these positions, or return None if there are none."""
-        if not positions:
-            return None
-        self._pending = positions
+    def _build_request(self) -> FetchRequest | None:
+        """Build the next request, or return None if no partition can be fetched now."""
+        now_ms = self._clock.monotonic_ms()
+        self._take_slice_of_slow_pass(now_ms)
+        keys = self._changed
+        self._changed = {}
+        if self._session.epoch == 0 or self._is_draining:
+            keys |= dict.fromkeys(self.partitions)
+        positions = self._fetch_positions(keys, now_ms)
         if self._is_draining:
             wait_ms = DRAIN_WAIT_MS
         elif self._delayed or self._sync_wait_ms:
             wait_ms = min(self._max_wait_ms(), self._sync_wait_ms or self._rules.wait_ms)
         else:
             wait_ms = self._rules.idle_wait_ms if self._is_idle else self._rules.wait_ms
-        return self._session.build_request(positions, self._rules, wait_ms, self._replica())
+        request = self._session.build_request(positions, self._rules, wait_ms, self._replica())
+        self._has_pending_request = request is not None
+        return request
 
     async def _fetch(self, request: FetchRequest) -> None:
         """Send this request and the following ones, until the task has other work to do."""
@@ -305,38 +304,37 @@ class ReplicaFetcher:
             if self._fetch_scope.cancelled_caught:
                 self._session.restart()
         except OSError as error:
-            self._session = FetchSessionHandler()
+            self._session.reset()
             if self.is_reachable:
                 self.is_reachable = False
                 logger.warning("Cannot fetch from leader %d; retrying: %s", self.leader_id, error)
             await trio.sleep(self._rules.backoff_ms / 1000)
         finally:
-            self._pending = {}
+            self._has_pending_request = False
 
     def _on_response(self, response: FetchResponse) -> FetchRequest | None:
         """Process a response. Return the next request, or None if the task has work to do first."""
-        positions, self._pending = self._pending, {}
+        self._has_pending_request = False
         if not self.is_reachable:
             self.is_reachable = True
             logger.info("Fetching from leader %d again", self.leader_id)
         self._is_idle = not response.responses
         if self._session.handle_response(response):
-            self._process_response(response, positions)
+            self._process_response(response)
         if self._deferred:
             return None
         if self._fetch_scope.deadline != FOREVER:
             self._fetch_scope.deadline = FOREVER  # The next request includes the added partition.
-        return self._build_request(self._next_positions(positions, response))
+        return self._build_request()
 
-    def _process_response(
-        self, response: FetchResponse, positions: dict[TopicIdPartition, FetchPosition]
-    ) -> None:
+    def _process_response(self, response: FetchResponse) -> None:
         """Process the partitions that need no waiting, and defer the others to the task."""
         byte_count = 0
         for topic in response.responses:
             for data in topic.partitions:
                 key = bytes(topic.topic_id), data.partition_index
-                epoch = positions.get(key, NEVER_FETCHED)[0]
+                self._changed[key] = None
+                epoch = self._requested_epoch(key)
                 partition = self._followed(key, epoch)
                 if partition is None:
                     continue

@@ -15,20 +15,19 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.api import cached_fetch
 from pykbroker.api.authorization import authorization_wrapper
 from pykbroker.api.dispatch import Dispatcher
+from pykbroker.api.fetching import cached as cached_fetch
 from pykbroker.errors import ApiError
-from pykbroker.server.net.connection import DELAYED, ProtocolError
 from pykbroker.server.partitions import fetch_cache
 from pykbroker.server.partitions.follower_tracking import record_follower_fetch
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.threads import InlineThreads
+from tests.support.handlers.dispatcher_client import DispatcherClient
 from tests.support.handlers.fetch_requests import partitions_of
 from tests.support.handlers.handler_client import (
     APIS_BY_NAME,
-    FakeConnection,
     decode_response,
     encode_request,
 )
@@ -45,39 +44,12 @@ REPLICAS = {"t": (0,), "replicated": (0, 1)}
 PARTITIONS = 3
 
 
-class Client(FakeConnection):
-    """A connection to a dispatcher. `response` is None while a request waits."""
-
-    closed = False
+class Client(DispatcherClient):
     opened: list[Client] = []
 
     def __init__(self, dispatcher: Dispatcher, nursery: trio.Nursery) -> None:
-        super().__init__()
-        self.poller = ManualPoller()
-        self.dispatcher, self.spawn, self.response = dispatcher, nursery.start_soon, b""
+        super().__init__(dispatcher, nursery)
         self.opened.append(self)
-
-    def close(self) -> None:
-        self.closed = True
-        self.dispatcher.closed(self, None)
-
-    def send(self, frame: bytes) -> bytes:
-        self.response = None
-        try:
-            answer = self.dispatcher.serve(self, frame, 0, len(frame))
-        except ProtocolError as error:
-            answer = [str(error).encode()]
-        if isinstance(answer, list):
-            self.complete(answer)
-        elif answer is not DELAYED:
-            self.spawn(self.await_response, answer)
-        return self.response
-
-    def complete(self, answer: Any) -> None:
-        self.response = b"".join(map(bytes, answer))
-
-    async def await_response(self, pending: Any) -> None:
-        self.complete(await pending)
 
 
 class History:
@@ -93,7 +65,9 @@ class History:
             threads=broker.threads, network=SimpleNamespace(translated_address=lambda *_: None)
         )
         broker.client_authorizer = SimpleNamespace(
-            allows=lambda *arguments: arguments[-1] not in self.denied, log_denial=lambda *_: None
+            allows=lambda *arguments: arguments[-1] not in self.denied,
+            log_denial=lambda *_: None,
+            identify_permissions=lambda _: frozenset(self.denied),
         )
         broker.set_topics(*(topic(name, partitions, replicas=each) for name, each in REPLICAS.items()))
         self.fast = Dispatcher(broker, authorization_wrapper(broker.client_authorizer))
@@ -217,7 +191,8 @@ class History:
         sessions = [self.broker.fetches.sessions._sessions.get(each) for each in self.sessions or [0]]
         if all(sessions):
             for each in sessions[1].partitions.values():
-                each.idle_isolation = -1
+                each.is_reported = False
+            sessions[1].activate_all()
             fields = {"topics": self.mostly([], self.topics()), "isolation_level": self.mostly(1, 0)}
             skipping, reading = (
                 self.broker.client.send(
@@ -304,7 +279,7 @@ def test_session_looks_only_at_the_changed_partition(monkeypatch: pytest.MonkeyP
         lookups = count_calls(monkeypatch, h.broker.replicas, "partition_by_id")
         append_batch(h.broker.partition("t", 1))
         (row,) = partitions_of(h.broker.client.send(16, FetchRequest(session_id=session_id, session_epoch=3)))
-        assert (row.partition_index, len(lookups)) == (1, 1)
+        assert (row.partition_index, len(lookups)) == (1, 2)  # one to prepare it, and one to read it
 
     run(test)
 

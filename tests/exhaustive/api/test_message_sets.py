@@ -428,7 +428,7 @@ def test_batches_are_converted_in_a_worker_thread(
         on_loop.append(trio.lowlevel.in_trio_run())
         return convert_down(*arguments)
 
-    monkeypatch.setattr("pykbroker.api.message_sets.convert_down", convert)
+    monkeypatch.setattr("pykbroker.api.fetching.message_sets.convert_down", convert)
     broker.set_topics(topic("t"))
     append(broker, build_batch([Record(0, NOW_MS, None, b"v")]))
     assert (offsets(fetch(broker)), on_loop) == ([0], [False])
@@ -440,5 +440,5 @@ def test_oversized_batch_is_rejected_without_being_converted(
     monkeypatch.setattr("pykbroker.config.topic_settings.DEFAULT_DECOMPRESSED_BYTES", 2000)
     broker.set_topics(topic("t", config={"max.decompressed.message.bytes": "2000"}))
     append(broker, batch(bytes(2000)))
-    monkeypatch.setattr("pykbroker.api.message_sets.convert_down", None)
+    monkeypatch.setattr("pykbroker.api.fetching.message_sets.convert_down", None)
     assert fetch(broker, 0, 3).error_code == ErrorCode.MESSAGE_TOO_LARGE

@@ -6,7 +6,7 @@ import logging
 import traceback
 
 from pykbroker.server.cluster import crash_detection
-from pykbroker.server.partitions import damaged_replicas
+from pykbroker.server.partitions import damaged_replicas, slow_pass
 from tests.programs.simulation.run_context import InvariantViolation
 from tests.support.world.cluster import Cluster
 
@@ -38,6 +38,8 @@ class LogCheck(logging.Handler):
         if record.exc_info:
             cause = "".join(traceback.format_exception(*record.exc_info)[-3:])
             self._violations.append(f"a broker logged a bug: {record.getMessage()}\n{cause}")
+        elif record.name == slow_pass.__name__:
+            self._violations.append(record.getMessage())
         elif record.name == damaged_replicas.__name__ and not self._allows_markers:
             self._violations.append(f"a marker without damage: {record.getMessage()}")
         elif (

@@ -58,6 +58,8 @@ LIMITS: dict[str, tuple[int, tuple[str, ...]]] = {
     "UPDATE_BATCH_SIZE": (1, ("server.partitions.partition_settings",)),
     "MAX_REPLICAS_PER_REQUEST": (1, ("server.controller.channel_manager",)),
     "DECISION_BATCH_SIZE": (1, ("server.controller.partition_state_machine",)),
+    "PREPARED_PER_YIELD": (1, ("api.fetching.preparation", "api.handlers.fetch")),
+    "PARTITIONS_PER_YIELD": (1, ("api.fetching.passes",)),
 }
 
 

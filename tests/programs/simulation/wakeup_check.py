@@ -16,6 +16,7 @@ from unittest.mock import patch
 
 from trio.lowlevel import Task, current_task
 
+from pykbroker.core.fetch_sessions import FetchSessionCache
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import READ_COMMITTED
 from pykbroker.server.partitions.waiters import WAITING, FetchWaiter, PartitionWaiters
@@ -105,14 +106,21 @@ class WakeupCheck:
             if waiter._missing_bytes <= 1:
                 self._waiting[waiter] = [
                     (each, readable_end(each, waiter._isolation), each.is_leader)
-                    for each in waiter._partitions
+                    for each in (*waiter._partitions, *self._idle_partitions_of(waiter))
                 ]
             return result
 
         return wrapper
 
+    def _idle_partitions_of(self, waiter: FetchWaiter) -> Iterator[Partition]:
+        for broker in self._cluster.alive.values():
+            for session in broker.fetches.sessions._sessions.values():
+                if session.idle is not None and session.idle.waiter is waiter:
+                    yield from (each.partition for each in session.idle._idle.values())
+
     def __call__(self, _changed: Sequence[Partition]) -> None:
         for broker in self._cluster.alive.values():
+            check_idle_partitions(broker.fetches.sessions)
             for partition in broker.replicas:
                 if partition.waiters.parked:
                     for task in partition.waiters.parked._parked:
@@ -124,6 +132,16 @@ class WakeupCheck:
                     raise missed_wakeup(partition, "a request, although the broker no longer leads")
                 if readable_end(partition, waiter._isolation) > end:
                     raise missed_wakeup(partition, f"a request for offset {end}, which is readable")
+
+
+def check_idle_partitions(sessions: FetchSessionCache) -> None:
+    """Check at once what the slow pass would find only if no other change came first."""
+    for session in sessions._sessions.values():
+        if session.idle is None:
+            continue
+        for requested, idle in session.idle._idle.items():
+            if not session.idle.is_unchanged(requested, idle.partition):
+                raise missed_wakeup(idle.partition, "a fetch session in which it is idle")
 
 
 def check_parked(partition: Partition, caller: FrameType) -> None:

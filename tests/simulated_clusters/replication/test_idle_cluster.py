@@ -7,9 +7,11 @@ from collections import Counter
 import pytest
 import trio
 
+from pykbroker.api.fetching import passes, preparation
 from pykbroker.api.handlers import fetch
 from pykbroker.server.partitions.follower_tracking import record_follower_fetch
 from pykbroker.server.partitions.partition import Partition
+from pykbroker.server.partitions.waiters import FetchWaiter
 from pykbroker.server.replication.fetcher import ReplicaFetcher
 from tests.support.world.cluster import Cluster
 from tests.support.world.decorators import on_cluster
@@ -23,16 +25,16 @@ async def test_idle_followers_fetch_at_most_every_five_seconds(
 ) -> None:
     await cluster.create_topic("t", 10)
     await trio.sleep(20)
-    fetches = 0
+    fetches = []
+    prepare = fetch.prepare
 
-    def count_fetch(partition: Partition, *arguments: int) -> bool:
-        nonlocal fetches
-        fetches += partition.topic == "t"
-        return record_follower_fetch(partition, *arguments)
+    def count_fetch(ctx, request, *arguments):
+        fetches.append(request)
+        prepare(ctx, request, *arguments)
 
-    monkeypatch.setattr(fetch, "record_follower_fetch", count_fetch)
+    monkeypatch.setattr(fetch, "prepare", count_fetch)
     await trio.sleep(60)
-    assert 0 < fetches <= 2 * 10 * 13  # Two followers, ten partitions, one fetch every 5 s.
+    assert 0 < len(fetches) <= 3 * 2 * 13  # Three leaders, two followers each, one fetch every 5 s.
 
 
 @on_cluster(settings={"max.incremental.fetch.session.cache.slots": "0"})
@@ -48,7 +50,7 @@ async def test_idle_followers_without_a_session_wait_between_fetches(
             too_many.set()
         return record_follower_fetch(partition, *arguments)
 
-    monkeypatch.setattr(fetch, "record_follower_fetch", count_fetch)
+    monkeypatch.setattr(preparation, "record_follower_fetch", count_fetch)
     await cluster.create_topic("t", 1)
     with trio.move_on_after(10):
         await too_many.wait()
@@ -75,9 +77,9 @@ async def test_replicating_a_record_does_not_visit_the_idle_partitions(
 
         monkeypatch.setattr(owner, name, counted)
 
-    count(fetch, "record_follower_fetch", lambda *_: 1)
-    count(ReplicaFetcher, "_fetch_positions", lambda _, keys: len(keys))
-    count(fetch, "FetchWaiter", lambda partitions, *_: len(partitions))
+    count(preparation, "record_follower_fetch", lambda *_: 1)
+    count(ReplicaFetcher, "_fetch_positions", lambda _, keys, now_ms: len(keys))
+    count(FetchWaiter, "add", lambda *_: 1)
     leader, began = await cluster.leader("t"), trio.current_time()
     for _ in range(200):
         assert not (await cluster.send_batch(leader, "t", build_batch([Record(0, 0, None, b"x")]))).error_code
@@ -112,7 +114,7 @@ async def test_fetch_reads_again_only_when_enough_bytes_are_committed(
     await cluster.create_topic("t", 1, replicas, settings)
     await cluster.produce("t", b"first")
     leader, batch = await cluster.leader("t"), build_batch([Record(0, 0, None, b"x")])
-    reads, read_partitions = Counter[int](), fetch.read_partitions
+    reads, read_partitions = Counter[int](), passes.read_partitions
 
     def count_read(ctx, request, *arguments):
         reads[request.min_bytes] += 1
@@ -123,7 +125,7 @@ async def test_fetch_reads_again_only_when_enough_bytes_are_committed(
             await trio.sleep(0.01)
             await cluster.send_batch(leader, "t", batch)
 
-    monkeypatch.setattr(fetch, "read_partitions", count_read)
+    monkeypatch.setattr(passes, "read_partitions", count_read)
     wanted = [FetchPartition(partition=0, fetch_offset=1, partition_max_bytes=100_000)]
     with trio.fail_after(30):
         async with trio.open_nursery() as nursery:

@@ -188,11 +188,12 @@ class ProcessCluster:
         return b"".join(segment.read_bytes() for segment in sorted(folder.glob("*.log"))).rstrip(b"\0")
 
     def tracebacks(self) -> Sequence[str]:
-        """Describe each node that has logged a traceback."""
+        """Describe each node that has logged a traceback, or another sign of a bug."""
         return [
-            f"node {name} logged a traceback: {node.err.partition('Traceback')[2][-600:]}"
+            f"node {name} logged a bug: {sign}{node.err.partition(sign)[2][-600:]}"
             for name, node in self.nodes.items()
-            if "Traceback" in node.err
+            for sign in ("Traceback", "A fetch session missed a change")
+            if sign in node.err
         ]
 
 

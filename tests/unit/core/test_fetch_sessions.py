@@ -78,7 +78,9 @@ class Broker:
         )
 
     def finish(self, plan: FetchPlan, topic_ids: bool = False) -> tuple[ErrorCode, int, list[int]]:
-        responses = [(each, self.responses.get(each.key, PartitionResponse())) for each in plan.partitions]
+        responses = [
+            (each, self.responses.get(each.key, PartitionResponse())) for each in plan.active_partitions()
+        ]
         error, session_id, sent = self.sessions.finish(plan, responses, topic_ids, self.now_ms)
         return error, session_id, [each.index for each, _ in sent]
 
@@ -151,7 +153,9 @@ def test_partitions_are_added_changed_and_forgotten() -> None:
     )
     request.forgotten_topics_data = [Topic("t", [0]), Topic("other", [3])]
     plan = broker.begin(request)
-    assert [(each.index, each.fetch_offset, each.last_fetched_epoch) for each in plan.partitions] == [
+    assert [
+        (each.index, each.fetch_offset, each.last_fetched_epoch) for each in plan.active_partitions()
+    ] == [
         (1, 9, 4),
         (5, 0, -1),
     ]
@@ -163,7 +167,7 @@ def test_partition_with_records_moves_to_the_end() -> None:
     session = broker.open(0, 1, 2)
     broker.responses = {("t", 0): PartitionResponse(records=b"x")}
     broker.fetch(Request(session, 1))
-    assert [each.index for each in broker.begin(Request(session, 2)).partitions] == [1, 2, 0]
+    assert [each.index for each in broker.begin(Request(session, 2)).active_partitions()] == [1, 2, 0]
 
 
 def test_last_entry_of_a_duplicate_partition_wins() -> None:
@@ -171,7 +175,7 @@ def test_last_entry_of_a_duplicate_partition_wins() -> None:
     plan = broker.begin(
         Request(topics=[Topic("t", [FetchPartition(0, 1), FetchPartition(1), FetchPartition(0, 2)])])
     )
-    assert [(each.index, each.fetch_offset) for each in plan.partitions] == [(0, 2), (1, 0)]
+    assert [(each.index, each.fetch_offset) for each in plan.active_partitions()] == [(0, 2), (1, 0)]
 
 
 def test_epochs_increase_and_a_wrong_one_is_rejected() -> None:
@@ -230,7 +234,7 @@ def test_fetch_that_empties_its_session_is_sessionless() -> None:
     request = Request(session, 1, [Topic("t", [FetchPartition(0, fetch_offset=5), FetchPartition(1)])])
     request.forgotten_topics_data = [Topic("t", [0, 1])]
     plan = broker.begin(request)
-    assert [(each.index, each.fetch_offset) for each in plan.partitions] == [(0, 5), (1, 0)]
+    assert [(each.index, each.fetch_offset) for each in plan.active_partitions()] == [(0, 5), (1, 0)]
     assert broker.finish(plan) == (ErrorCode.NONE, 0, [0, 1])
     assert broker.fetch(Request(session, 2))[0] == ErrorCode.FETCH_SESSION_ID_NOT_FOUND
 
@@ -308,8 +312,10 @@ def test_partition_tracks_whether_its_request_was_reported() -> None:
     session = broker.open(0, 1, 2)
     broker.finish(broker.begin(Request(session, 1)))
     plan = broker.begin(Request(session, 2, [Topic("t", [FetchPartition(1, fetch_offset=5)])]))
-    assert {each.index: each.is_reported for each in plan.partitions} == {0: True, 1: False, 2: True}
+    assert {each.index: each.is_reported for each in plan.active_partitions()} == {0: True, 1: False, 2: True}
     broker.responses["t", 2] = PartitionResponse(error_code=6)
     broker.finish(plan)
-    reported = {each.index: each.is_reported for each in broker.begin(Request(session, 3)).partitions}
+    reported = {
+        each.index: each.is_reported for each in broker.begin(Request(session, 3)).active_partitions()
+    }
     assert reported == {0: True, 1: True, 2: False}

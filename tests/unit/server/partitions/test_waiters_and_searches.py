@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 from dataclasses import dataclass
 from pathlib import PurePosixPath
-from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -31,7 +31,7 @@ class Fetch:
 
 def test_fetches_run_in_the_order_in_which_they_got_their_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(waiters, "MAX_RUNNING_FETCHES", MAX_RUNNING)
-    rng, queue, partition = seeded_random(1), FetchWakeupQueue(), SimpleNamespace(waiters=PartitionWaiters())
+    rng, queue, partition = seeded_random(1), FetchWakeupQueue(), Mock(waiters=PartitionWaiters())
     fetches: list[Fetch] = []
     woken: list[Fetch] = []
     for _ in range(2_000):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.programs.mutants import Bug, Edit
 
 FETCH = "pykbroker/api/handlers/fetch.py"
-READING = "pykbroker/api/fetch_reading.py"
+READING = "pykbroker/api/fetching/reading.py"
 SESSIONS = "pykbroker/core/fetch_sessions.py"
 WAITERS = "pykbroker/server/partitions/waiters.py"
 
@@ -30,6 +30,7 @@ BUGS = (
                 "for partition in partitions:\n            partition.waiters.fetches[isolation][self]",
                 "for partition in sorted(partitions, key=str)[:1]:\n            partition.waiters.fetches[isolation][self]",
             ),
+            Edit(WAITERS, "if self._state != CLOSED:", "if self._state != CLOSED and not self._partitions:"),
         ),
     ),
     Bug(
@@ -108,7 +109,7 @@ BUGS = (
         blind=True,
         edits=(
             Edit(
-                FETCH,
+                "pykbroker/api/fetching/responses.py",
                 ">= FIRST_WITH_CURRENT_LEADER and respond_now:",
                 "> FIRST_WITH_CURRENT_LEADER and respond_now:",
             ),

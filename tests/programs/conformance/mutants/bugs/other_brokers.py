@@ -134,7 +134,7 @@ BUGS = (
         edits=(
             Edit(
                 "pykbroker/core/fetch_sessions.py",
-                " or response.preferred_read_replica >= 0",
+                " or is_redirected",
                 "",
             ),
         ),

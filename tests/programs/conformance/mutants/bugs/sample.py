@@ -222,7 +222,7 @@ BUGS = (
         blind=True,
         edits=(
             Edit(
-                "pykbroker/api/handlers/fetch.py",
+                "pykbroker/api/fetching/responses.py",
                 "    response = new_response()\n",
                 "    response = new_response()\n    response.throttle_time_ms = 10\n",
             ),

@@ -1,7 +1,7 @@
 """Reuse the encoded partitions of a consumer's Fetch without a session, which is what librdkafka sends.
 
 Such a request lists all of the consumer's partitions each time, in a rotating order, and so does its response. This module
-looks up the bytes of each entry in the `FetchCache`. Only an entry without a row is decoded, read by fetch_reading.py and
+looks up the bytes of each entry in the `FetchCache`. Only an entry without a row is decoded, read by reading.py and
 encoded. So no Python code runs for an idle partition, and consumers at the same offset share one read.
 
 The response is byte for byte that of handlers/fetch.py, which gets every request with anything unusual: an error, a rack, a
@@ -20,13 +20,15 @@ import trio
 
 from pykbroker.api.bound_apis import BoundApi, Cache, Encoded, ResponseBody
 from pykbroker.api.context import Context
-from pykbroker.api.fetch_reading import (
+from pykbroker.api.fetching.delayed import WaitingFetch
+from pykbroker.api.fetching.reading import (
     FIRST_WITH_TOPIC_IDS,
     FIRST_WITH_ZSTD,
     read_authorizer,
     read_partition,
     row_of,
 )
+from pykbroker.api.fetching.responses import response_of, topic_of
 from pykbroker.api.handlers import fetch
 from pykbroker.api.long_requests import maybe_await
 from pykbroker.api.operations import is_from_follower
@@ -37,6 +39,7 @@ from pykbroker.server.net.response_queue import SEND_ABOVE
 from pykbroker.server.partitions.fetch_cache import Row, TableKey
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import ISOLATION_LEVELS
+from pykbroker.server.partitions.waiters import FetchWaiter
 from wire.encoded_elements import element_of, with_encoded
 from wire.errors import ErrorCode, WireError
 from wire.messages.fetch import FetchPartition, FetchRequest, FetchResponse, PartitionData
@@ -79,7 +82,7 @@ class CachedFetches(Cache):
         return operation if response is None else response
 
 
-class CachedFetch(fetch.WaitingFetch[ResponseBody]):
+class CachedFetch(WaitingFetch[ResponseBody]):
     """One request, whose partition entries are still encoded.
 
     Attributes:
@@ -150,7 +153,7 @@ class CachedFetch(fetch.WaitingFetch[ResponseBody]):
             if total >= self.max_bytes:
                 raise NeedsHandler
             rows += found
-            topics.append(fetch.topic_of(name, topic_id, [*map(encoded_of, found)]))
+            topics.append(topic_of(name, topic_id, [*map(encoded_of, found)]))
             fetched.append((key[0], len(found), size))
         if self.partitions is None:
             self.partitions = set(map(partition_of, rows))
@@ -160,8 +163,8 @@ class CachedFetch(fetch.WaitingFetch[ResponseBody]):
         if not total and not must_respond:
             return None
         if ctx.quota_usage is not None and ctx.quota_usage.throttle_fetch(total):
-            return fetch.response_of(ErrorCode.NONE, NO_SESSION, [])
-        response = fetch.response_of(ErrorCode.NONE, NO_SESSION, topics)
+            return response_of(ErrorCode.NONE, NO_SESSION, [])
+        response = response_of(ErrorCode.NONE, NO_SESSION, topics)
         return Encoded(self.cache.build_response(response), (), fetched)
 
     def _read_row(self, key: TableKey, entry: bytes) -> Row:
@@ -200,8 +203,22 @@ class CachedFetch(fetch.WaitingFetch[ResponseBody]):
     def watch(self, on_resume: Callable[[], None] | None) -> None:
         self.deadline = trio.current_time() + self.request.max_wait_ms / 1000
         assert self.partitions is not None
-        self.watch_partitions(self.partitions, self.request.isolation_level, on_resume)
+        # The connection keeps its waiter, because the next fetch usually has the same partitions.
+        isolation = self.request.isolation_level
+        waiter = self.ctx.fetch_waiter
+        if waiter is None or not waiter.reuse(self.partitions, isolation, on_resume):
+            waiter = FetchWaiter(
+                self.partitions, 1, self.ctx.broker.fetches.wakeup_queue, isolation, on_resume
+            )
+            self.ctx.fetch_waiter = waiter
+        self.waiter = waiter
         self.watch_connection()
+
+    def finish(self) -> None:
+        if self.ctx.connection.closed:
+            self.waiter.close()
+        else:
+            self.waiter.suspend()
 
     def __await__(self) -> Generator[object, None, ResponseBody]:
         """Read again first, because other connections have run since `read` if a task waits for this."""

@@ -18,7 +18,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from pykbroker.api.context import Context
-from pykbroker.api.fetch_reading import FetchPass, error_row, read_partitions
+from pykbroker.api.fetching.reading import FetchPass, error_row, read_partitions
 from pykbroker.api.partitions import PARTITION_ERRORS
 from pykbroker.core.fetch_sessions import SessionPartition
 from pykbroker.errors import DecompressionLimitError

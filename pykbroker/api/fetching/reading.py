@@ -13,7 +13,6 @@ Kafka counterpart: ReplicaManager.readFromLog.
 
 from __future__ import annotations
 
-import weakref
 from collections.abc import Callable, Sequence
 
 from pykbroker.api.context import Context
@@ -53,7 +52,6 @@ FIRST_WITH_FOLLOWER_READS = 11
 FIRST_WITH_TOPIC_IDS = 13
 FIRST_WITH_CURRENT_LEADER = 16
 MAX_IN_MEMORY_BYTES = 2 * 1024 * 1024
-MAX_AUTHORIZED_TOPICS = 500  # Authorizing more in one step would block the event loop.
 UNKNOWN_TOPIC_ERRORS = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID)
 
 new_row = PartitionData.cls
@@ -67,26 +65,25 @@ class FetchPass:
     """The result of reading the partitions of a fetch once.
 
     Attributes:
-        responses: Each partition that needs an entry in the response, with that entry.
+        responses: Each partition that was read, with its entry for the response.
         byte_count: The size of all records read.
         available_bytes: The bytes that count towards min_bytes. They include batches that did not fit into the response.
         throttled_bytes: The part of `byte_count` that counts towards the replication throttle.
         respond_now: The response must be sent now, even with fewer than min_bytes.
         watched: The partitions that may get more records, each with the version of its log at the time of the read.
-        skipped: The log version of each replica of a session that was not read, because it has not changed.
-        is_idle: The fetcher already knows the current state of every partition.
+        idle_count, activations: Those of the session's `IdlePartitions` when the pass began.
         skips_cold: A partition is not read if that would wait for the disk.
         cold: What must be loaded for those partitions. If there is any, the pass is incomplete and must be repeated.
     """
 
     __slots__ = (
+        "activations",
         "available_bytes",
         "byte_count",
         "cold",
-        "is_idle",
+        "idle_count",
         "respond_now",
         "responses",
-        "skipped",
         "skips_cold",
         "throttled_bytes",
         "watched",
@@ -100,8 +97,8 @@ class FetchPass:
         self.available_bytes = 0
         self.throttled_bytes = 0
         self.respond_now = False
-        self.is_idle = True
-        self.skipped: dict[Partition, int] = {}
+        self.idle_count = 0
+        self.activations = 0
         self.watched: list[tuple[Partition, int]] = []
 
     def add_cold(self, reads: list[ColdRead], limit: int) -> int:
@@ -114,33 +111,6 @@ class FetchPass:
         self.cold += reads
         self.byte_count += expected_bytes
         return expected_bytes
-
-
-def skip_idle(
-    ctx: Context, partitions: Sequence[SessionPartition], isolation: int, fetch_pass: FetchPass
-) -> Sequence[SessionPartition]:
-    """Return the partitions of a session that must be read, and add the others to `fetch_pass.skipped`."""
-    if not ctx.skips_idle_partitions:
-        return partitions
-    changed = []
-    skipped = {}
-    for requested in partitions:
-        if (
-            requested.idle_isolation == isolation
-            and (replica := requested.idle_replica()) is not None
-            and requested.idle_version == replica.log.version
-            and not replica.in_doubt
-        ):
-            skipped[replica] = requested.idle_version
-        else:
-            changed.append(requested)
-    may_read = read_authorizer(ctx, isolation) if skipped else None
-    if may_read is not None:
-        topics = {replica.topic for replica in skipped}
-        if len(topics) > MAX_AUTHORIZED_TOPICS or not all(map(may_read, topics)):
-            return partitions
-    fetch_pass.skipped = skipped
-    return changed
 
 
 def read_partitions(
@@ -161,14 +131,6 @@ def read_partitions(
             if may_read is not None:
                 authorize_read(ctx, requested, may_read)
             partition = find_partition(ctx, requested)
-            if requested.is_reported and is_unchanged(partition, requested, isolation):
-                requested.idle_replica = weakref.ref(partition)
-                requested.idle_isolation = isolation
-                requested.idle_version = partition.log.version
-                fetch_pass.watched.append((partition, partition.log.version))
-                fetch_pass.is_idle = fetch_pass.is_idle and not partition.in_doubt
-                continue
-            fetch_pass.is_idle = False
             if reads_from_followers and not is_follower:
                 redirection = preferred_replica_row(ctx, partition, requested, request)
                 if redirection is not None:
@@ -266,20 +228,6 @@ def row_of(index: int, result: PartitionRead, isolation: int) -> PartitionData:
     else:  # They are null unless the consumer reads only committed records.
         row.aborted_transactions = () if isolation == READ_COMMITTED else None
     return row
-
-
-def is_unchanged(partition: Partition, requested: SessionPartition, isolation: int) -> bool:
-    """Return whether the session would omit this partition from the response.
-
-    This shortcut matters because a fetcher may have thousands of partitions and new records in only one.
-    """
-    return (
-        requested.fetch_offset == partition.readable_end_offset(isolation)
-        and requested.sent_high_watermark == partition.high_watermark
-        and requested.sent_log_start_offset == partition.log_start_offset
-        and partition.is_leader
-        and requested.current_leader_epoch in (NO_EPOCH, partition.leader_epoch)
-    )
 
 
 def read_partition(

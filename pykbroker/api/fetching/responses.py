@@ -1,0 +1,97 @@
+"""Build the response of a Fetch from its last pass, and record in its session what is sent."""
+
+from __future__ import annotations
+
+from pykbroker.api.context import Context
+from pykbroker.api.fetching.reading import (
+    FIRST_WITH_CURRENT_LEADER,
+    FIRST_WITH_TOPIC_IDS,
+    FetchPass,
+)
+from pykbroker.api.partitions import LEADER_ERRORS, node_endpoints
+from pykbroker.core.fetch_sessions import (
+    NO_SESSION,
+    FetchPlan,
+    PartitionResponses,
+    record_sent,
+)
+from wire.errors import ErrorCode
+from wire.messages.fetch import (
+    FetchableTopicResponse,
+    FetchResponse,
+    NodeEndpoint,
+    PartitionData,
+)
+
+MAX_INLINE_PARTITIONS = 1000  # a larger response is built in a worker thread
+
+new_topic = FetchableTopicResponse.cls
+new_response = FetchResponse.cls
+
+
+def respond(ctx: Context, plan: FetchPlan, fetch_pass: FetchPass) -> FetchResponse:
+    error, session_id, responses = finish_session(ctx, plan, fetch_pass)
+    return build_response(ctx, fetch_pass.respond_now, error, session_id, responses)
+
+
+async def respond_offloaded(ctx: Context, plan: FetchPlan, fetch_pass: FetchPass) -> FetchResponse:
+    error, session_id, responses = finish_session(ctx, plan, fetch_pass)
+    if len(responses) > MAX_INLINE_PARTITIONS:
+        ctx.is_large = True
+    return await ctx.maybe_offload(build_response, ctx, fetch_pass.respond_now, error, session_id, responses)
+
+
+def finish_session(
+    ctx: Context, plan: FetchPlan, fetch_pass: FetchPass
+) -> tuple[ErrorCode, int, PartitionResponses]:
+    """Update the fetch session and return what to send. A client over its quota gets no records."""
+    broker = ctx.broker
+    if ctx.quota_usage is not None and ctx.quota_usage.throttle_fetch(fetch_pass.byte_count):
+        return broker.fetches.sessions.finish_throttled(plan)
+    if plan.privileged:
+        ctx.connection.record_replicated(fetch_pass.byte_count)
+    if fetch_pass.throttled_bytes:
+        broker.replicas.throttles.sending.record(fetch_pass.throttled_bytes, broker.clock.monotonic_ms())
+    error, session_id, responses = broker.fetches.sessions.finish(
+        plan, fetch_pass.responses, ctx.version >= FIRST_WITH_TOPIC_IDS, broker.clock.monotonic_ms()
+    )
+    if plan.privileged and session_id == NO_SESSION:
+        ctx.follower_progress = record_sent(responses)
+    return error, session_id, responses
+
+
+def build_response(
+    ctx: Context, respond_now: bool, error: ErrorCode, session_id: int, responses: PartitionResponses
+) -> FetchResponse:
+    response = response_of(error, session_id, by_topic(responses))
+    if ctx.version >= FIRST_WITH_CURRENT_LEADER and respond_now:
+        leaders = {row.current_leader.leader_id for _, row in responses if row.error_code in LEADER_ERRORS}
+        response.node_endpoints = node_endpoints(ctx, leaders, NodeEndpoint)
+    return response
+
+
+def response_of(error: ErrorCode, session_id: int, topics: list[FetchableTopicResponse]) -> FetchResponse:
+    response = new_response()
+    response.error_code = int(error)
+    response.session_id = session_id
+    response.responses = topics
+    return response
+
+
+def topic_of(name: str, topic_id: bytes, rows: list[PartitionData]) -> FetchableTopicResponse:
+    return new_topic(name, topic_id, rows)
+
+
+def by_topic(responses: PartitionResponses) -> list[FetchableTopicResponse]:
+    """Group consecutive partitions of the same topic, keeping the order of the partitions."""
+    topics = []
+    last: str | bytes | None = None
+    rows: list[PartitionData] = []
+    for requested, row in responses:
+        key = requested.key[0]
+        if key != last:
+            last = key
+            rows = []
+            topics.append(topic_of(requested.topic or "", requested.topic_id, rows))
+        rows.append(row)
+    return topics
