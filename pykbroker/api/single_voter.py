@@ -58,8 +58,8 @@ class QuorumApi(Api):
 
 
 QUORUM_APIS = (
-    QuorumApi(64, "UnregisterBroker", 0, 0, ALTER.on(CLUSTER)),
-    QuorumApi(80, "AddRaftVoter", 0, 1, ALTER.on(CLUSTER)),
-    QuorumApi(81, "RemoveRaftVoter", 0, 0, ALTER.on(CLUSTER)),
-    QuorumApi(94, "UnregisterController", 0, 0, ALTER.on(CLUSTER)),
+    QuorumApi("UnregisterBroker", 0, 0, ALTER.on(CLUSTER)),
+    QuorumApi("AddRaftVoter", 0, 1, ALTER.on(CLUSTER)),
+    QuorumApi("RemoveRaftVoter", 0, 0, ALTER.on(CLUSTER)),
+    QuorumApi("UnregisterController", 0, 0, ALTER.on(CLUSTER)),
 )
