@@ -38,9 +38,10 @@ FAST_WORKERS = $(shell $(PYTHON) -c 'import os; print(min(8, 1 + (os.cpu_count()
 FAST_TIER = --tier=fast -o faulthandler_timeout=0
 
 # CASE_VERSIONS=all is the former way to run all tiers.
+BEYOND_FAST_TIER = $(T)$(filter all,$(CASE_VERSIONS))
 test: WORKERS = $(FAST_WORKERS)
-test: $(VENV)/.test ## Run the fast tier, or with T=PATH every test in that path
-	@$(PYTEST) $(or $(T),$(if $(filter all,$(CASE_VERSIONS)),,$(FAST_TIER))) $(ARGS)
+test: $(VENV)/$(if $(BEYOND_FAST_TIER),.test,.fast-tests) ## Run the fast tier, or with T=PATH every test in that path
+	@$(PYTEST) $(if $(BEYOND_FAST_TIER),$(T),$(FAST_TIER)) $(ARGS)
 
 test-all: $(VENV)/.test ## Run all tiers (Java 17, Maven)
 	@$(PYTEST) $(T) $(ARGS)
@@ -80,7 +81,7 @@ help: ## List these targets
 ##@ Parts of the tests (docs/development/test-suite.md)
 
 quick: WORKERS = $(FAST_WORKERS)
-quick: $(VENV)/.test ## Run only the fast unit tests
+quick: $(VENV)/.fast-tests ## Run only the fast unit tests
 	@$(PYTEST) $(FAST_TIER) $(or $(T),tests/unit) $(ARGS)
 
 test-slow: $(VENV)/.test ## Run the slow tier, which .ci/run adds to `make test` (Java 17, Maven)
@@ -309,6 +310,7 @@ publish: ## Upload the tagged commit to a package index (REPOSITORY=URL of its s
 
 $(VENV)/bin/python:
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "pykbroker needs Python 3.11 or newer: make PYTHON=...")'
+	@echo "Creating the virtual environment $(VENV)." >&2
 	@$(PYTHON) -m venv $(VENV)
 
 # An edit to the source of the C extension disables the extension. Installing again rebuilds it.
@@ -317,12 +319,19 @@ INSTALL_INPUTS := pyproject.toml hatch_build.py $(addprefix wire/records/,parsin
 PIP_INSTALL = PYKBROKER_PLAIN= $(BIN)/pip install --quiet --disable-pip-version-check
 
 $(VENV)/.run: $(INSTALL_INPUTS) | $(VENV)/bin/python
+	@echo "Installing pykbroker and building its C extension, which takes about half a minute." >&2
 	@$(PIP_INSTALL) -e .
 	@touch $@
 
-$(VENV)/.test: $(INSTALL_INPUTS) | $(VENV)/bin/python
-	@$(PIP_INSTALL) -e '.[test]'
+$(VENV)/.fast-tests: $(INSTALL_INPUTS) | $(VENV)/bin/python
+	@echo "Installing pykbroker, pytest and the client libraries, which takes about a minute." >&2
+	@$(PIP_INSTALL) -e '.[fast-tests]'
 	@touch $@ $(VENV)/.run
+
+$(VENV)/.test: $(INSTALL_INPUTS) | $(VENV)/bin/python
+	@echo "Installing pykbroker and all tools for tests and checks, which takes up to two minutes." >&2
+	@$(PIP_INSTALL) -e '.[test]'
+	@touch $@ $(VENV)/.fast-tests $(VENV)/.run
 
 $(VENV)/.mutation: $(VENV)/.test
 	@$(PIP_INSTALL) -e '.[mutation]'

@@ -2,7 +2,7 @@
 
 The extension (pykbroker/installation/compiling.py) is optional: without a C compiler, or if it fails, the wheel contains
 plain Python. PYKBROKER_COMPILED=1 turns both cases into errors, for wheels that are distributed, and PYKBROKER_PLAIN=1 skips
-the build. An editable install puts the extension into the checkout.
+the build. An editable install puts the extension into the checkout, unless it already has a current one.
 
 compat-tests/ becomes the package `pykbroker_conformance`, so that `pykbroker conformance` works without a checkout. In an
 editable install, that package is a stub whose `__path__` points to the checkout. The manual is copied to
@@ -104,12 +104,11 @@ class WheelContents(BuildHookInterface):
             build_data["force_include"].update(self._write_commit())
         if self.target_name == "sdist":
             return
-        extension = self._build_extension()
         if version == "editable":
             build_data["force_include_editable"][self._write_suite_stub()] = f"{SUITE_PACKAGE}/__init__.py"
-            if extension is not None:
-                self._import_compiling().install_extension(extension)
+            self._update_extension_in_checkout()
             return
+        extension = self._build_extension()
         build_data["force_include"].update(suite_files(Path(self.root)))
         build_data["force_include"].update(self._copy_manual())
         if extension is not None:
@@ -155,6 +154,14 @@ class WheelContents(BuildHookInterface):
         file.parent.mkdir(exist_ok=True)
         file.write_text(commit + "\n")
         return {str(file): source.COMMIT_FILE}
+
+    def _update_extension_in_checkout(self) -> None:
+        compiling = self._import_compiling()
+        if compiling.has_working_extension(Path(self.root)):
+            return
+        extension = self._build_extension()
+        if extension is not None:
+            compiling.install_extension(extension)
 
     def _build_extension(self) -> Path | None:
         """Return the directory of the extension, or None if it is optional and cannot be built."""

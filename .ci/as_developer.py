@@ -74,8 +74,8 @@ def main() -> int:
         checkout = home / "my projects" / "café"
         subprocess.run(["git", "clone", "--quiet", "--no-hardlinks", ".", checkout], check=True)
         os.chdir(checkout)
-        # The installation needs the caller's access to a package index.
-        subprocess.run(["make", ".venv/.test"], check=True)
+        # The installation needs the caller's access to a package index. Arguments can select any tier.
+        subprocess.run(["make", ".venv/.test" if sys.argv[1:] else ".venv/.fast-tests"], check=True)
         python = checkout / ".venv/bin/python"
         command = [
             *with_ipv6_localhost(home, python),

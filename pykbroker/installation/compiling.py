@@ -104,8 +104,22 @@ def build_extension(scratch: Path, python: str = sys.executable, flags: Sequence
 def build_tested_extension(scratch: Path, python: str = sys.executable) -> Path:
     """Call `build_extension`, and check that the result can be imported and works."""
     extension = build_extension(scratch, python)
-    run([sys.executable, "-I", "-c", f"import sys; sys.path.insert(0, '.'){SELF_TEST}"], scratch)
+    run_self_test(scratch)
     return extension
+
+
+def run_self_test(root: Path) -> None:
+    """Test the extension of the package `wire` in the directory `root`, or raise BuildError."""
+    run([sys.executable, "-I", "-c", f"import sys; sys.path.insert(0, '.'){SELF_TEST}"], root)
+
+
+def has_working_extension(root: Path) -> bool:
+    """Return whether a checkout already has an extension for its current sources and this Python."""
+    try:
+        run_self_test(root)
+    except (BuildError, OSError):
+        return False
+    return True
 
 
 def install_extension(built: Path) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib.util
 import re
+import shutil
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -17,6 +18,7 @@ from packaging.tags import Tag
 from pykbroker.installation import compiling
 from pykbroker.installation.source_commit import COMMIT_FILE
 from tests.support.paths import ROOT
+from wire.records.parsing import IS_COMPILED
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="other systems have no such tags")
 
@@ -107,6 +109,14 @@ def test_wheel_falls_back_to_plain_python_unless_the_extension_is_required(
     monkeypatch.setenv("PYKBROKER_COMPILED", "1")
     with pytest.raises(RuntimeError, match=failure), wheel_data(hook):
         pass
+
+
+def test_extension_is_reused_until_its_source_changes(tmp_path: Path) -> None:
+    shutil.copytree(ROOT / "wire", tmp_path / "wire", ignore=shutil.ignore_patterns("messages"))
+    assert compiling.has_working_extension(tmp_path) == IS_COMPILED
+    with open(tmp_path / "wire/records/parsing.pxd", "a") as source:
+        source.write("\n")
+    assert not compiling.has_working_extension(tmp_path)
 
 
 def test_concurrent_builds_each_have_a_complete_manual(hook, monkeypatch) -> None:
