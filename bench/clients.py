@@ -162,6 +162,21 @@ def transactions(target: Target, count: int, messages: int, transactional: bool 
         return {"rate": count * messages / elapsed_s, "cpu_us": meter.us_per(count * messages)}
 
 
+def write_one(
+    producer: Producer, topic: str, partition: int, size: int = 1, timeout_s: float = TIMEOUT_S
+) -> bool:
+    """Produce one record, and return whether it was acknowledged in time."""
+    errors: list[object] = []
+    deadline = time.monotonic() + timeout_s
+    producer.produce(
+        topic, b"v" * size, partition=partition, on_delivery=lambda error, _: errors.append(error)
+    )
+    while not errors and time.monotonic() < deadline:
+        producer.poll(0.1)
+    assert not any(errors), f"a write failed: {errors[0]}"
+    return bool(errors)
+
+
 def one_message(target: Target, count: int, partitions: int = 1, replicas: int = 1) -> Figures:
     """Produce and flush one record at a time. Return the p50 and p99 latency in ms, and CPU us."""
     warm_up = count // 10

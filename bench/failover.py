@@ -1,41 +1,33 @@
-"""Measure how long writes stall after `kill -9` of one of three combined nodes, compared with Apache Kafka 4.4.0.
+"""Measure how long writes stall after `kill -9` of one of three combined nodes.
 
-    python bench/failover.py                 needs Java 17 and Maven
-    python bench/failover.py --alone         pykbroker only
+    python bench/failover.py --kafka
 
-Both clusters have default timeouts and `min.insync.replicas=2`, and each node leads one of three partitions. A producer
+The clusters have default timeouts and `min.insync.replicas=2`, and each node leads one of three partitions. A producer
 with short backoffs writes to every partition with acks=all. The stall is the time from the kill until each partition has
 acknowledged a record that was sent after it.
 """
 
 from __future__ import annotations
 
-import argparse
 import os
 import random
 import sys
-import tempfile
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
-from pathlib import Path
 
 from confluent_kafka import ElectionType, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from nodes import RunningCluster, argument_parser, chosen_brokers, running_cluster
 from procfs import wait_until_idle
 from table import Results, Row, render
-from voters import NODES, quorum_nodes
 
 from pykbroker_conformance.frame import BrokerInfo, Kafka
-from pykbroker_conformance.harness.cluster import Cluster
-from pykbroker_conformance.reference.cluster import KafkaCluster
 from wire.messages.describe_quorum import DescribeQuorumRequest, RequestPartitionData, RequestTopicData
 
-OURS, KAFKA = "3 pykbrokers", "3 Apache Kafkas"
+NODES = 3
 TOPIC = "failover"
 TIMEOUT_S = 120
-KAFKA_DEFAULTS = {"broker.session.timeout.ms": "9000", "broker.heartbeat.interval.ms": "2000"}
 PRODUCER = {
     "enable.idempotence": True,
     "linger.ms": 0,
@@ -49,14 +41,14 @@ PRODUCER = {
     "log_level": 0,
 }
 ORDINARY, IN_CHARGE = "a leader and follower", "the controller and quorum leader"
-ROWS = [Row(role, "s", f"stall after kill -9 of {role}: s", False, 2) for role in (ORDINARY, IN_CHARGE)]
+ROWS = [Row(role, "s", f"`kill -9` of {role}, s", False, 2) for role in (ORDINARY, IN_CHARGE)]
 
 
 class Trial:
-    """Kills the nodes of one running cluster. Their IDs are `first_id` and the following numbers."""
+    """Kills the nodes of one running cluster."""
 
-    def __init__(self, cluster: Cluster, first_id: int) -> None:
-        self._nodes = dict(enumerate(cluster.nodes, first_id))
+    def __init__(self, cluster: RunningCluster) -> None:
+        self._nodes = dict(enumerate(cluster.nodes))
         self._bootstrap = cluster.bootstrap
         self._producer = Producer({"bootstrap.servers": cluster.bootstrap, **PRODUCER})
         ids = [*self._nodes]
@@ -136,35 +128,22 @@ def wait_until(condition: Callable[[], bool]) -> None:
     raise SystemExit(f"the cluster did not recover within {TIMEOUT_S} s")
 
 
-def start_ours(stack: ExitStack) -> Trial:
-    nodes = quorum_nodes(Path(__file__).parent.parent)
-    cluster = Cluster("pykbroker", [*nodes])
-    stack.callback(cluster.close)
-    threads = stack.enter_context(ThreadPoolExecutor(NODES))  # A process dies with its parent thread.
-    list(threads.map(lambda node: node.start(), nodes))
-    cluster.wait_complete()
-    return Trial(cluster, 1)
-
-
-def start_kafka(stack: ExitStack) -> Trial:
-    folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="failover-")))
-    return Trial(stack.enter_context(KafkaCluster(folder, "4.4.0", KAFKA_DEFAULTS)), 0)
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    parser.add_argument("--rounds", type=int, default=9)
-    parser.add_argument("--alone", action="store_true", help="skip Apache Kafka")
-    arguments = parser.parse_args()
+def measure(names: list[str], rounds: int) -> Results:
+    results = Results(names)
     with ExitStack() as stack:
-        trials = {OURS: start_ours(stack)} | ({} if arguments.alone else {KAFKA: start_kafka(stack)})
-        results = Results([*trials])
-        for _ in range(arguments.rounds):
+        trials = {name: Trial(stack.enter_context(running_cluster(name, NODES))) for name in names}
+        for _ in range(rounds):
             for role in (ORDINARY, IN_CHARGE):
                 for name, trial in trials.items():
                     results.add(role, name, {"s": trial.stall_s(role)})
+    return results
+
+
+def main() -> int:
+    parser = argument_parser(__doc__)
+    parser.add_argument("--rounds", type=int, default=9)
+    arguments = parser.parse_args()
+    results = measure(chosen_brokers(arguments), arguments.rounds)
     print(f"Load average: {os.getloadavg()[0]:.1f}\n")
     print(render(results, ROWS))
     return 0

@@ -1,10 +1,14 @@
 """The brokers to compare: pykbroker, downloaded brokers, and brokers that already run.
 
 "pykbroker" and "kafka" are configured as in production, with an authorizer, metrics and default quotas. "bare" has none.
+A name that is an absolute path is the executable of another pykbroker installation, which is configured like "pykbroker".
 """
 
 from __future__ import annotations
 
+import argparse
+import os
+import shutil
 from contextlib import closing
 from dataclasses import dataclass
 
@@ -56,14 +60,44 @@ class Dev(PykbrokerProcess):
         ]
 
 
+class Installed(PykbrokerProcess):
+    """`serve` of another installation, such as the last release."""
+
+    def __init__(self, executable: str, settings: dict[str, str], protocols: tuple[str, ...]) -> None:
+        super().__init__(settings=settings, protocols=protocols)
+        self._executable = executable
+
+    def command(self) -> list[str]:
+        command = super().command()
+        return [self._executable, *command[command.index("serve") :]]
+
+
+def add_baseline_option(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--baseline",
+        type=find_executable,
+        metavar="EXECUTABLE",
+        help="compare with another installed pykbroker, such as the last release",
+    )
+
+
+def find_executable(name: str) -> str:
+    path = shutil.which(name)
+    if path is None:
+        raise argparse.ArgumentTypeError(f"{name} is not an executable")
+    return os.path.abspath(path)
+
+
 def make(
     name: str, fast: bool = True, protocols: tuple[str, ...] = (), settings: dict[str, str] | None = None
 ) -> BrokerProcess:
     """Create a broker without starting it. `fast` enables the JVM's full JIT, and `protocols` adds listeners."""
     settings = settings or {}
+    production = AUTHORIZER | {"pykbroker.metrics.listen": f"127.0.0.1:{free_port()}"}
     if name == "pykbroker":
-        metrics = {"pykbroker.metrics.listen": f"127.0.0.1:{free_port()}"}
-        return PykbrokerProcess(settings=AUTHORIZER | metrics | settings, protocols=protocols)
+        return PykbrokerProcess(settings=production | settings, protocols=protocols)
+    if os.path.isabs(name):
+        return Installed(name, production | settings, protocols)
     if name in ("bare", "construct", "dev"):
         codec = {"pykbroker.codec": name} if name == "construct" else {}
         return (Dev if name == "dev" else PykbrokerProcess)(settings=codec | settings, protocols=protocols)
@@ -84,8 +118,9 @@ def set_quota(bootstrap: str, key: str, is_on: bool = True) -> None:
 def start_target(name: str, with_tls: bool = False) -> Target:
     process = make(name, protocols=("SSL",) if with_tls else ())
     process.start()
-    for key in QUOTAS if name in ("pykbroker", "kafka") else ():
-        set_quota(process.bootstrap, key)
+    if name in ("pykbroker", "kafka") or os.path.isabs(name):
+        for key in QUOTAS:
+            set_quota(process.bootstrap, key)
     if with_tls:
         assert isinstance(process, PykbrokerProcess | ApacheKafka), f"--tls is not supported for {name}"
         return Target(name, process.listeners["SSL"], process, (process.pid,), str(process.ca_file))

@@ -2,6 +2,7 @@
 
     python bench/run.py                              pykbroker as in production, bare, and as `dev`
     python bench/run.py --tansu --kfake --kafka      with tansu (pip), kfake (Go) and Apache Kafka (Maven)
+    python bench/run.py --baseline EXECUTABLE        as in production, with another installed pykbroker
     python bench/run.py --scale 0.1 --reps 1         a quick run
     python bench/run.py --only produce,start         selected measurements
 
@@ -12,33 +13,37 @@ from __future__ import annotations
 
 import argparse
 import json
+import shutil
 import sys
 from collections.abc import Callable
 from functools import partial
+from statistics import median
 
 import peers
 import procfs
 import python_build
 import start
 from clients import Figures, one_message, produce_and_consume, transactions
-from idle_partitions import PARTITION_COUNTS, one_active_partition
+from idle_consumer import PARTITION_COUNTS, one_active_partition
 from peers import Target
 from services import DURATION_S, WORKLOADS, run_workload
 from small_requests import connects, many_connections, metadata, pipelined, produce_one
 from table import Results, Row, render
+from throughput import throughput
 
 from pykbroker_conformance.harness.fetched import Unavailable
 from wire.records.parsing import IS_COMPILED
 
-KINDS = ("produce", "latency", "transactions", "small", "services", "idle", "start")
+KINDS = ("throughput", "produce", "latency", "transactions", "small", "services", "idle", "start")
 SIZES = (("100 B", 3_000_000, 100), ("1 KiB", 800_000, 1024))
+FRANZ_GO_SIZES = (("100 B, franz-go", 6_000_000, 100), ("1 KiB, franz-go", 800_000, 1024))
 WARM_UP_ROUNDS = 2  # For the JIT, the page cache and lazy imports.
 KAFKA_WARM_UP_ROUNDS = 8  # for its JIT compiler
 NON_TRANSACTIONAL = "without transactions, 750"
 ROWS = [
     *(
         row
-        for size, _, _ in SIZES
+        for size, _, _ in (*FRANZ_GO_SIZES, *SIZES)
         for what in ("produce", "consume")
         for row in (
             Row(f"{what} {size}", "rate", f"{what} {size}, acks=all: messages/s", True),
@@ -98,6 +103,11 @@ def measures(
         return {name: work(target)}
 
     selected: list[tuple[str, Callable[[Target], dict[str, Figures]]]] = []
+    if "throughput" in kinds:
+        for name, count, size in FRANZ_GO_SIZES:
+            count = max(1000, int(count * scale))
+            transfer = partial(throughput, name=name, count=count, size=size, wait_until_idle=wait_until_idle)
+            selected.append((name, transfer))
     if "produce" in kinds:
         selected += [(size, partial(both_ways, size, count, bytes_)) for size, count, bytes_ in SIZES]
     if "latency" in kinds:
@@ -142,15 +152,23 @@ def is_settled(results: Results, name: str) -> bool:
 
 
 def measure_all(
-    targets: list[Target], results: Results, kinds: set[str], scale: float, reps: int, most_reps: int
+    targets: list[Target],
+    results: Results,
+    kinds: set[str],
+    scale: float,
+    reps: int,
+    most_reps: int,
+    rows: list[Row] = ROWS,
 ) -> None:
-    """Run all rounds, rotating the order of the brokers. A failure is recorded and does not stop the run."""
+    """Run the measurements that `rows` need, rotating the order of the brokers. A failure is only recorded."""
     wait_until_idle = partial(procfs.wait_until_idle, *(pid for target in targets for pid in target.pids))
     wait_until_idle()
     for round_number in range(-KAFKA_WARM_UP_ROUNDS, max(reps, most_reps)):
         warm_up = round_number < 0
         first = round_number % len(targets)
         for name, work in measures(kinds, scale, wait_until_idle):
+            if not any(row.measure.endswith(name) for row in rows):
+                continue
             if round_number >= reps and is_settled(results, name):
                 continue
             for target in targets[first:] + targets[:first]:
@@ -194,6 +212,7 @@ def parse(argv: list[str] | None = None) -> argparse.Namespace:
         metavar="NAME=HOST:PORT[/PID]",
         help="compare with running brokers; a PID adds their CPU time",
     )
+    peers.add_baseline_option(parser)
     parser.add_argument("--construct", action="store_true", help="compare with pykbroker.codec=construct")
     parser.add_argument("--tansu", action="store_true", help="compare with tansu")
     parser.add_argument("--kfake", action="store_true", help="compare with kfake, franz-go's test broker")
@@ -213,11 +232,29 @@ def parse(argv: list[str] | None = None) -> argparse.Namespace:
     return arguments
 
 
+def chosen_brokers(arguments: argparse.Namespace) -> list[str]:
+    names = [] if arguments.without_ours else ["pykbroker"]
+    if arguments.baseline:
+        names.append(arguments.baseline)
+    elif not arguments.without_ours:
+        names += ["bare"] if arguments.tls else ["bare", "dev"]
+    return names + [name for name in ("construct", "tansu", "kfake", "kafka") if getattr(arguments, name)]
+
+
+def print_cpu_ratio(results: Results, baseline: str) -> None:
+    ratios_by_row = [results.ratios(row, baseline) for row in ROWS if row.key == "cpu_us"]
+    medians = [median(ratios) for ratios in ratios_by_row if ratios]
+    if medians:
+        print(f"\nCPU time to the baseline's, as the median of {len(medians)} rows: {median(medians):.2f}")
+
+
 def main() -> int:
     arguments = parse()
     kinds = set(arguments.only.split(","))
-    names = [] if arguments.without_ours else ["pykbroker", "bare", *([] if arguments.tls else ["dev"])]
-    names += [name for name in ("construct", "tansu", "kfake", "kafka") if getattr(arguments, name)]
+    if "throughput" in kinds and shutil.which("go") is None:
+        print("Skipping the throughput with franz-go, because Go is not installed.", file=sys.stderr)
+        kinds.remove("throughput")
+    names = chosen_brokers(arguments)
     targets: list[Target] = []
     busy_before, all_before = procfs.machine_busy_s()
     try:
@@ -245,6 +282,8 @@ def main() -> int:
     busy_after, all_after = procfs.machine_busy_s()
     busy = (busy_after - busy_before) / (all_after - all_before)
     print(render(results, ROWS))
+    if arguments.baseline:
+        print_cpu_ratio(results, arguments.baseline)
     print(f"\n{python_build.describe()}")
     print(f"pykbroker is {'compiled' if IS_COMPILED else 'plain Python'}, as `pykbroker version` reports.")
     print(f"Scale {arguments.scale}; the machine was {busy:.0%} busy, including this run. ", end="")

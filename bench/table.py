@@ -84,6 +84,32 @@ def render(results: Results, rows: list[Row]) -> str:
     return "\n".join(lines)
 
 
+def render_medians(results: Results, rows: list[Row], headings: list[str], with_ratio: bool = False) -> str:
+    """Render a table for the manual, with one figure per cell and the number of rounds below it.
+
+    Raises:
+        ValueError: A measurement failed, or a cell has no figure.
+    """
+    if results.errors:
+        raise ValueError("\n".join(results.errors))
+    if with_ratio:
+        headings = [*headings, "ratio"]
+    lines = [_line(["", *headings]), "|---" * (1 + len(headings)) + "|"]
+    for row in rows:
+        cells = [_three_digits(median(results.values(row, name))) for name in results.brokers]
+        if with_ratio:
+            cells.append(f"{median(results.ratios(row, results.brokers[1])):.2f}")
+        lines.append(_line([row.title, *cells]))
+    rounds = len(results.values(rows[0], results.brokers[0]))
+    lines += ["", "One round." if rounds == 1 else f"Medians of {rounds} rounds."]
+    return "\n".join(lines)
+
+
+def _three_digits(value: float) -> str:
+    rounded = float(f"{value:.3g}")
+    return f"{rounded:,.0f}" if rounded >= 100 else f"{rounded:g}"
+
+
 def _cell(values: list[float], digits: int) -> str:
     if not values:
         return "-"

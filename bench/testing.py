@@ -95,7 +95,7 @@ def one_test(watch: Stopwatch, broker: Broker) -> None:
     watch.time("first poll of a new group", lambda: consumer.poll(TIMEOUT_S))
     watch.time("close of a consumer", consumer.close)
     watch.time("a test of 7 days' retention", lambda: retention_test(broker))
-    watch.time("clean between two tests", broker.clear)
+    watch.time("reset between two tests", broker.clear)
 
 
 def start_workers() -> None:
@@ -119,6 +119,22 @@ def resource_usage() -> str:
     return f"{threading.active_count()} threads, {files} descriptors, {resident_mb(os.getpid()):.1f} MB"
 
 
+def measure(rounds: int) -> Stopwatch:
+    watch = Stopwatch()
+    first_record()  # Warm up.
+    for _ in range(rounds):
+        watch.time("start to first acknowledged record, and stop", first_record)
+        watch.time("the same with librdkafka's mock", lambda: produce("", **{"test.mock.num.brokers": 1}))
+    with Broker() as broker, Control(broker) as control:
+        first_record_via_control_port(control)
+        for _ in range(rounds):
+            one_test(watch, broker)
+            watch.time(
+                "first record through the control port", lambda: first_record_via_control_port(control)
+            )
+    return watch
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
@@ -126,18 +142,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=50)
     parser.add_argument("--starts", type=int, default=1000)
     options = parser.parse_args()
-    watch = Stopwatch()
-    first_record()  # Warm up.
-    for _ in range(options.rounds):
-        watch.time("start to first acknowledged record, and stop", first_record)
-        watch.time("the same with librdkafka's mock", lambda: produce("", **{"test.mock.num.brokers": 1}))
-    with Broker() as broker, Control(broker) as control:
-        first_record_via_control_port(control)
-        for _ in range(options.rounds):
-            one_test(watch, broker)
-            watch.time(
-                "first record through the control port", lambda: first_record_via_control_port(control)
-            )
+    watch = measure(options.rounds)
     watch.time(f"{WORKERS} interpreters, each with a broker", start_workers)
     watch.print()
     containers = [

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 import sys
 from runpy import run_path
@@ -50,6 +51,34 @@ finally:
 )
 def test_more_rounds_tolerate_more_outliers(rounds: list[float], is_stable: bool) -> None:
     assert run_path(str(BENCH / "table.py"))["is_median_stable"](rounds) is is_stable
+
+
+def test_report_replaces_only_the_named_table(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.syspath_prepend(BENCH)
+    report = run_path(str(BENCH / "report.py"))
+    replace_table = report["replace_table"]
+    other = "<!-- table b -->kept<!-- end -->"
+    page = replace_table(f"text<!-- table a -->old<!-- end -->{other}", "a", "new")
+    assert page == f"text<!-- table a -->\n\nnew\n\n<!-- end -->{other}"
+    for damaged in (other, f"<!-- table a -->old{other}"):
+        with pytest.raises(ValueError, match="lacks a marker"):
+            replace_table(damaged, "a", "new")
+    markers = re.findall(r"<!-- table (\w+) -->", report["PAGE"].read_text(encoding="utf-8"))
+    assert markers == list(report["TABLES"])
+
+
+def test_report_has_one_figure_per_cell_and_rejects_a_failed_run() -> None:
+    table = run_path(str(BENCH / "table.py"))
+    results = table["Results"](["a", "b"])
+    for rate in (1, 1_234_567, 9_000_000):
+        results.add("produce", "a", {"rate": rate})
+        results.add("produce", "b", {"rate": rate / 2})
+    rows = [table["Row"]("produce", "rate", "records/s", True)]
+    text = table["render_medians"](results, rows, ["A", "B"], with_ratio=True)
+    assert "| records/s | 1,230,000 | 617,000 | 2.00 |" in text
+    results.errors.append("timed out")
+    with pytest.raises(ValueError, match="timed out"):
+        table["render_medians"](results, rows, ["A", "B"])
 
 
 def test_voters_gives_each_checkout_the_same_number_of_writes(monkeypatch: pytest.MonkeyPatch) -> None:
