@@ -1,4 +1,4 @@
-"""The README's pytest example passes in a project of its own."""
+"""The README's Python examples pass in a project of their own."""
 
 from tests.support.paths import ROOT
 from tests.support.processes.doc_examples import blocks
@@ -6,6 +6,6 @@ from tests.support.processes.doc_examples import blocks
 pytest_plugins = ["pytester"]
 
 
-def test_readme_example_passes(pytester):
+def test_readme_examples_pass(pytester):
     pytester.makepyfile(*blocks((ROOT / "README.md").read_text(encoding="utf-8"), "python"))
     pytester.runpytest_subprocess("-p", "no:hypothesispytest").assert_outcomes(passed=1)
