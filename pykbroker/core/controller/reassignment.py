@@ -125,9 +125,9 @@ def maybe_complete_reassignment(
     added replicas make up for the removed ones. A partition without a leader is not completed, because a replica that
     would be removed may be the only one with all records.
     """
-    replicas = target_replicas(partition)
     if not is_reassigning(partition) or partition.leader == NO_LEADER:
         return partition
+    replicas = target_replicas(partition)
     required = set(replicas)
     if len(partition.adding) >= len(partition.removing):
         required &= {*partition.adding, *partition.isr}

@@ -221,8 +221,12 @@ class PartitionStateMachine:
                 unconfirmed.add(key)
             return elected_state
 
-        after = map_partitions(current, change, topics)
-        if (deferred or unconfirmed) and await living.probe():
+        def change_until_unsure(topic: TopicImage, partition: PartitionImage) -> PartitionImage:
+            return partition if deferred or unconfirmed else change(topic, partition)
+
+        after = map_partitions(current, change_until_unsure, topics)
+        if deferred or unconfirmed:
+            await living.probe()
             deferred.clear()
             after = map_partitions(current, change, topics)
         self._defer(deferred)
