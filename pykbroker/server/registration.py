@@ -165,6 +165,7 @@ class Registration:
         if unclean_shutdown:
             self._metadata_store.make_durable()  # New leader epochs must be durable before they are used.
         await self._register(cluster_id, unclean_shutdown)
+        await self._local_commands.finish_loading(self._clock)
         if may_lack_logs:
             await lost_logs.record_run(self._store, self._broker_id, run)
         if previous_dir_count != len(dirs):

@@ -88,6 +88,11 @@ class FollowerState:
         self.caught_up_ms = self.fetched_ms
         self.progress_ms = self.fetched_ms
 
+    def forget_catching_up(self) -> None:
+        if self.idle is not None:
+            self.idle.activate()
+        self.caught_up_ms = NEVER
+
     @property
     def last_seen_ms(self) -> int:
         """The time of the last fetch, or the start of the leader epoch for an ISR member that has not fetched yet."""
@@ -214,14 +219,14 @@ class LeaderState:
         """Set the ISR. A removed member may be dead, so the high watermark waits for it only after it catches up again."""
         for broker_id in self.isr:
             if broker_id not in isr and broker_id in self.followers:
-                self.followers[broker_id].caught_up_ms = NEVER
+                self.followers[broker_id].forget_catching_up()
         self.isr = isr
         self.partition_epoch = partition_epoch
 
     def forget_dead_follower(self, broker_id: int) -> None:
         """Stop waiting for a dead follower outside the ISR, which cannot join anyway."""
         if broker_id in self.followers and broker_id not in self.isr:
-            self.followers[broker_id].caught_up_ms = NEVER
+            self.followers[broker_id].forget_catching_up()
 
     def record_fetch(
         self,

@@ -81,8 +81,6 @@ def shrink_isr(partition: Partition) -> tuple[int, ...] | None:
 def forget_dead_follower(partition: Partition, broker_id: int) -> None:
     """Stop waiting for that broker's replica, unless it is in the ISR."""
     if partition.followers is not None:
-        if broker_id not in partition.isr:
-            partition.log.invalidate_reads()  # Its idle fetches must not count later.
         partition.followers.forget_dead_follower(broker_id)
         _recheck_watermarks(partition)
 

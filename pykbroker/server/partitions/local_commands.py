@@ -11,6 +11,8 @@ from collections.abc import Iterable
 
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.replication.replica_commands import StopReplica, commands_for, without_own_leadership
+from pykbroker.machine.clock import Clock
+from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.server.partitions.replica_manager import ReplicaManager
 
@@ -41,6 +43,12 @@ class LocalCommands:
             self._replicas.apply_commands(commands._replace(stop=(*commands.stop, *removed)))
         else:
             self._apply_metadata(old, new)
+
+    async def finish_loading(self, clock: Clock) -> None:
+        """Open the remaining logs of the first image, and let other tasks run in between."""
+        turns = TimeSlice(clock)
+        for _ in self._replicas.open_postponed():
+            await turns.yield_if_due()
 
     def put_in_doubt(self) -> None:
         """Put every leader that has followers in doubt, because the broker's registration is gone (roles.py)."""

@@ -18,6 +18,7 @@ Kafka counterpart: ReplicaManager.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -71,6 +72,8 @@ logger = get_logger(__name__)
 Partitions = dict[int, Partition]
 
 DELETE_BATCH_SIZE = 20  # Deleting this many logs takes a millisecond or two.
+# Opening thousands of logs in one step can take longer than the broker's session lasts.
+MAX_OPENED_AT_ONCE = 100
 # How long a live follower may be silent, in addition to the wait time of its fetches.
 FOLLOWER_TIMEOUT_MARGIN_MS = 2_000
 
@@ -110,6 +113,7 @@ class ReplicaManager:
         self._by_id: dict[bytes, Partitions] = {}
         self._failed: dict[tuple[str, int], tuple[HostReplica, OSError]] = {}
         self._deferred: dict[str, dict[int, HostReplica]] = {}
+        self._postponed: deque[HostReplica] = deque()
         self.update_fetcher: Callable[[Partition], None] | None = None  # None until replication starts.
         self.failed_log_dirs: FailedLogDirs | None = None  # So is this.
         # Replication sets these when it starts, and then checks all ISRs.
@@ -253,7 +257,24 @@ class ReplicaManager:
     def load(self, image: ClusterImage) -> None:
         """Find all logs at startup, and host the replicas that the image assigns here. This may raise StartError."""
         self.logs.load(image)
-        self.apply_commands(commands_for(self._broker_id, ClusterImage(), image))
+        commands = commands_for(self._broker_id, ClusterImage(), image)
+        first = list(commands.host[:MAX_OPENED_AT_ONCE])
+        for command in commands.host[MAX_OPENED_AT_ONCE:]:
+            if command.partition.leader == self._broker_id:
+                first.append(command)
+            else:
+                self._postponed.append(command)
+        self.apply_commands(commands._replace(host=tuple(first)))
+        for command in self._postponed:
+            self._deferred.setdefault(command.topic, {})[command.partition.index] = command
+
+    def open_postponed(self) -> Iterator[None]:
+        """Open the followers' logs that `load` has deferred, and yield after each. Startup must call this."""
+        while self._postponed:
+            topic, _, partition = self._postponed.popleft()
+            if (command := self._pop_deferred(topic, partition.index)) is not None:
+                self._host(command)
+                yield
 
     def apply_commands(self, commands: ReplicaCommands) -> None:
         """Execute a controller's commands, or raise STALE_CONTROLLER_EPOCH if they come from a former controller."""
@@ -572,6 +593,8 @@ class ReplicaManager:
 
         Return False if a log could not be flushed. The next startup then recovers it.
         """
+        for _ in self.open_postponed():  # Startup was interrupted, and some of them may need recovery.
+            pass
         for partition in self:
             partition.close()
         run_all = partial(run_in_parallel, self._threads.for_each)

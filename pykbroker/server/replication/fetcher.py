@@ -17,8 +17,9 @@ A broker that does not know yet that it is the leader is retried sooner. A throt
 while the rate is exceeded (core/replication/throttle.py).
 
 Partitions can be added and removed at any time. A new partition does not wait for a pending request, which an idle
-leader would hold for half a second, delaying a topic's first record. Data for a removed partition or for a former
-leader epoch is dropped.
+leader would hold for half a second, delaying a topic's first record. But cancelling a request costs a new session, and
+the controller sends thousands of changes in many small requests. So for a while after a change, a fetcher with many
+partitions asks only for short waits instead. Data for a removed partition or for a former leader epoch is dropped.
 
 Kafka counterparts: ReplicaFetcherThread, AbstractFetcherThread.
 """
@@ -68,6 +69,10 @@ LEADER_NOT_READY_ERRORS = (
 )
 MIN_BACKOFF_MS = 10  # The first backoff for those errors. It doubles with each retry.
 NEW_PARTITION_WAIT_S = 0.02  # How long a newly added partition waits for a pending request that lacks it.
+UNSETTLED_WAIT_MS = 20
+UNSETTLED_TIMEOUT_S = 2.0  # Replaces NEW_PARTITION_WAIT_S for a request that has asked for that short wait.
+MANY_PARTITIONS = 100  # A new session for fewer takes only a few milliseconds.
+SETTLE_MS = 1_000
 DRAIN_WAIT_MS = 5
 # Appending this much takes a millisecond. The fetcher's task appends the rest.
 MAX_INLINE_BYTES = 1024 * 1024
@@ -146,6 +151,8 @@ class ReplicaFetcher:
         self.partitions: dict[TopicIdPartition, Partition] = {}
         self._delayed: dict[TopicIdPartition, DelayedPartition] = {}
         self._has_pending_request = False
+        self._has_short_wait = False  # The last request was built before `_settled_ms`.
+        self._settled_ms = 0
         self._fetch_scope = trio.CancelScope()
         # The throttled partitions that had all committed records after their last fetch.
         self._caught_up: set[TopicIdPartition] = set()
@@ -178,13 +185,18 @@ class ReplicaFetcher:
         self._changed[key] = None
         self._delayed.pop(key, None)
         if self._has_pending_request and self._requested_epoch(key) != partition.leader_epoch:
-            self._fetch_scope.deadline = min(
-                self._fetch_scope.deadline, trio.current_time() + NEW_PARTITION_WAIT_S
-            )
+            wait_s = UNSETTLED_TIMEOUT_S if self._has_short_wait else NEW_PARTITION_WAIT_S
+            if self._fetch_scope.deadline == FOREVER:
+                self._fetch_scope.deadline = trio.current_time() + wait_s
+        self._expect_more_changes()
         if partition.log.unflushed_truncation.is_set:
             self._deferred.append((key, partition.leader_epoch, self._flush))
         self._caught_up.discard(key)
         self._partition_added.set()
+
+    def _expect_more_changes(self) -> None:
+        if len(self.partitions) >= MANY_PARTITIONS:
+            self._settled_ms = self._clock.monotonic_ms() + SETTLE_MS
 
     def _requested_epoch(self, key: TopicIdPartition) -> int:
         """Return the partition's leader epoch as of the last request, or -1 if that left it out."""
@@ -292,6 +304,9 @@ class ReplicaFetcher:
             wait_ms = min(self._max_wait_ms(), self._sync_wait_ms or self._rules.wait_ms)
         else:
             wait_ms = self._rules.idle_wait_ms if self._is_idle else self._rules.wait_ms
+        self._has_short_wait = now_ms < self._settled_ms
+        if self._has_short_wait:
+            wait_ms = min(wait_ms, UNSETTLED_WAIT_MS)
         request = self._session.build_request(positions, self._rules, wait_ms, self._replica())
         self._has_pending_request = request is not None
         return request
@@ -442,6 +457,8 @@ class ReplicaFetcher:
         backoff_ms = self._rules.backoff_ms
         if isinstance(error, ApiError) and error.code in LEADER_NOT_READY_ERRORS:
             backoff_ms = min(backoff_ms, MIN_BACKOFF_MS if last is None else 2 * last.backoff_ms)
+        if last is None:  # Usually the leader has learned of a change first.
+            self._expect_more_changes()
         now_ms = self._clock.monotonic_ms()
         since_ms, log_at_ms = (now_ms, now_ms + STALL_LOG_DELAY_MS) if last is None else last[2:]
         if now_ms >= log_at_ms:

@@ -60,6 +60,8 @@ LIMITS: dict[str, tuple[int, tuple[str, ...]]] = {
     "DECISION_BATCH_SIZE": (1, ("server.controller.partition_state_machine",)),
     "PREPARED_PER_YIELD": (1, ("api.fetching.preparation", "api.handlers.fetch")),
     "PARTITIONS_PER_YIELD": (1, ("api.fetching.passes",)),
+    "MAX_OPENED_AT_ONCE": (1, ("server.partitions.replica_manager",)),
+    "MANY_PARTITIONS": (4, ("server.replication.fetcher",)),
 }
 
 

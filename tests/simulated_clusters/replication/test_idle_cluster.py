@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 from collections import Counter
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import trio
 
 from pykbroker.api.fetching import passes, preparation
 from pykbroker.api.handlers import fetch
+from pykbroker.server.partitions import local_commands, replica_manager
 from pykbroker.server.partitions.follower_tracking import record_follower_fetch
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.waiters import FetchWaiter
+from pykbroker.server.replication import fetcher
+from pykbroker.server.replication.fetch_session import FetchSessionHandler
 from pykbroker.server.replication.fetcher import ReplicaFetcher
 from tests.support.world.cluster import Cluster
 from tests.support.world.decorators import on_cluster
@@ -141,3 +145,44 @@ async def test_fetch_reads_again_only_when_enough_bytes_are_committed(
             )
     assert len(response.responses[0].partitions[0].records) == 50 * len(batch)
     assert reads[50 * len(batch)] == 2
+
+
+@on_cluster()
+async def test_changes_in_many_requests_do_not_each_cost_a_fetch_session(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(fetcher, "MANY_PARTITIONS", 2)
+    await cluster.create_topic("t", 6)
+    await trio.sleep(20)
+    restarts = []
+    restart = FetchSessionHandler.restart
+    monkeypatch.setattr(FetchSessionHandler, "restart", lambda self: (restarts.append(self), restart(self)))
+    for number in range(5):
+        await cluster.create_topic(f"new{number}", 3)
+        with trio.fail_after(0.3):
+            await cluster.produce(f"new{number}", b"first")
+        await trio.sleep(0.1)
+    assert max(Counter(restarts).values()) == 1
+
+
+@pytest.mark.parametrize("is_killed", [False, True])
+@on_cluster()
+async def test_startup_lets_other_tasks_run_between_the_logs_of_followers(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, is_killed: bool
+) -> None:
+    """Opening thousands of logs in one step let the session expire, so that startup began again and again."""
+    await cluster.create_topic("t", 9)
+    await cluster.produce("t", b"kept")
+    broker_id = await cluster.move_leader_off_controller("t")
+    if is_killed:
+        cluster.kill(broker_id)
+    else:
+        await cluster.stop(broker_id)
+    yield_if_due = AsyncMock(side_effect=trio.lowlevel.checkpoint)
+    monkeypatch.setattr(local_commands, "TimeSlice", lambda _: Mock(yield_if_due=yield_if_due))
+    monkeypatch.setattr(replica_manager, "MAX_OPENED_AT_ONCE", 2)
+    await cluster.start(broker_id)
+    assert yield_if_due.await_count == 7
+    assert len(list(cluster.brokers[broker_id].replicas)) == 9
+    await cluster.wait_until_in_sync("t")
+    assert await cluster.consume("t") == [b"kept"]

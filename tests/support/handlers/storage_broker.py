@@ -138,6 +138,7 @@ class StorageBroker:
         self.fetches = FetchManager(self.config, self.clock)
         self.upkeep = Upkeep(self.replicas, log_dirs, lambda: self.config, self.clock, self.threads)
         self.replicas.load(self.metadata.image)
+        list(self.replicas.open_postponed())
         if self.recovers:
             self.recover_logs()
 
