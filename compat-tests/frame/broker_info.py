@@ -140,13 +140,16 @@ class BrokerInfo:
     def provides_topic_ids(self) -> bool:
         return self.assigns_topic_ids is not False and self.metadata_version >= FIRST_METADATA_WITH_IDS
 
+    @property
+    def is_zookeeper_mode(self) -> bool:
+        return ZOOKEEPER_MODE_APIS.issubset(self.announced)
+
     @cached_property
     def line(self) -> str | None:
         """The Kafka release line that the broker resembles: "3.9", "4.x" or None."""
         if self.given_line:
             return None if self.given_line == "none" else self.given_line
-        is_zookeeper_mode = ZOOKEEPER_MODE_APIS.issubset(self.announced)
-        if is_zookeeper_mode and self.announced[METADATA][1] < FIRST_4X_METADATA:
+        if self.is_zookeeper_mode and self.announced[METADATA][1] < FIRST_4X_METADATA:
             return "3.9"
         level = self.features.get("metadata.version")
         if level is None:

@@ -93,6 +93,12 @@ class Brokers:
         """Return the values to accept where Kafka 3.9 and 4.x differ: both, if the broker resembles neither."""
         return {"3.9": (v3,), "4.x": (v4,)}.get(self.line or "", (v3, v4))
 
+    def by_mode(self, *, zookeeper: T, kraft: T) -> tuple[T, ...]:
+        """Like `either`, where the modes of Kafka 3.9 differ. A 3.9 broker without ZooKeeper may return both."""
+        if self.line == "3.9" and not self.broker_info.is_zookeeper_mode:
+            return (zookeeper, kraft)
+        return self.either(v3=zookeeper, v4=kraft)
+
     def version(self, message: Message) -> int:
         """Return the version in which `request` sends this request type."""
         if self._check is not None and self._check.api is message and self._check.version is not None:

@@ -19,7 +19,7 @@ from pykbroker_conformance.frame.kafka import Kafka
 from pykbroker_conformance.frame.messages import error_codes
 from pykbroker_conformance.frame.needs import ClusterChanges, Exclusive
 from pykbroker_conformance.frame.polling import NeverTrue
-from pykbroker_conformance.frame.report.diagnosis import DATA_APIS, Context, diagnose, differences_of
+from pykbroker_conformance.frame.report.diagnosis import Context, diagnose, differences_of
 from pykbroker_conformance.frame.report.findings import shorten_reason
 from pykbroker_conformance.frame.report.origin import Location, definition_of, origin_of
 from pykbroker_conformance.frame.report.rerun import HIDDEN
@@ -86,10 +86,9 @@ def result_of(
     result.ended = getattr(report, "broker_ended", "")
     _add_diagnosis(result, call.excinfo, operands, culprit)
     has_evidence = not (result.step or call.excinfo.errisinstance(NO_EVIDENCE))
-    if case is not None and case.guards_data and has_evidence:
+    has_failed_request = culprit is not None and _is_failed_request(culprit)
+    if case is not None and case.guards_data and has_evidence and not has_failed_request:
         result.severity = DATA_LOSS
-    if result.severity == DATA_LOSS and culprit is not None and _explains_missing_data(culprit):
-        result.severity = CLIENT_FAILS
     return result
 
 
@@ -200,10 +199,8 @@ def _add_diagnosis(
 
     response = culprit and culprit.response
     context = Context(definitions, response)
-    text, result.severity = diagnose(error.value, statement_at(*location), operands, api, context)
+    text, result.severity = diagnose(error.value, statement_at(*location), operands, context)
     codes = error_codes(response) if response else set()
-    if codes and result.severity == DATA_LOSS and api in DATA_APIS:
-        result.severity = CLIENT_FAILS  # The broker rejected the write.
     was_waiting = culprit and culprit.api and culprit.received is None
     if error.errisinstance(pytest.fail.Exception) and was_waiting:
         text = "timed out waiting for a response"
@@ -215,7 +212,7 @@ def _add_diagnosis(
         result.expected += f" {inspect.cleandoc(reused.__doc__ or '')} ({reused.__name__})"
     if result.ended:
         result.severity = CLIENT_FAILS
-    elif result.kind == "hostile" and result.severity != DATA_LOSS:
+    elif result.kind == "hostile":
         result.severity = COSMETIC  # Correct clients do not send such requests.
     step = failed_step(error.value)
     failed_in_tested_api = api == result.api and not isinstance(error.value, StepKeepsFailing)
@@ -243,9 +240,9 @@ def omission(exchange: Exchange) -> str:
     return f"the response to a request{condition} has none of the requested partitions"
 
 
-def _explains_missing_data(culprit: Exchange) -> bool:
-    """Return whether a failed read, and not what the broker stores, explains that data is missing."""
-    if culprit.api not in ("Fetch", "ListOffsets", "OffsetFetch") or culprit.response is None:
+def _is_failed_request(culprit: Exchange) -> bool:
+    """Return whether the broker has rejected or ignored the request, which says nothing about what it stores."""
+    if culprit.response is None:
         return False
     return bool(omission(culprit) or error_codes(culprit.response) - {ErrorCode.OFFSET_OUT_OF_RANGE})
 

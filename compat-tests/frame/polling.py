@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
+from pykbroker_conformance.frame.connection import InvalidResponse
 from pykbroker_conformance.frame.report.source_text import parse_file
 
 T = TypeVar("T")
@@ -31,6 +32,7 @@ def eventually(predicate: Callable[[], T], timeout_s: float = DEFAULT_TIMEOUT_S,
     """Poll `predicate`, with backoff, and return its first true result.
 
     An AssertionError from `predicate` counts as false. On timeout, that error or `NeverTrue` is raised.
+    `InvalidResponse` is raised at once, because no state of a broker excuses a malformed response.
     """
     started = time.monotonic()
     while True:
@@ -38,6 +40,8 @@ def eventually(predicate: Callable[[], T], timeout_s: float = DEFAULT_TIMEOUT_S,
         late = waited_s > timeout_s
         try:
             result = predicate()
+        except InvalidResponse:
+            raise
         except AssertionError:
             if late:
                 raise

@@ -83,7 +83,7 @@ def test_failed_request_is_not_data_loss(tmp_path: Path, error: str, severity: s
             "assert send().error_code == ErrorCode.INVALID_PRODUCER_EPOCH",
             ("==", 0, ErrorCode.INVALID_PRODUCER_EPOCH),
             "the error is NONE instead of INVALID_PRODUCER_EPOCH",
-            "data loss",
+            "client fails",
         ),
         (
             "assert code in (ErrorCode.INVALID_CONFIG,)",
@@ -95,7 +95,7 @@ def test_failed_request_is_not_data_loss(tmp_path: Path, error: str, severity: s
             "assert committed_values(kafka, topic) == [b'a']",
             ("==", [], [b"a"]),
             "the list of committed record values is [] instead of [b'a']",
-            "data loss",
+            "client fails",
         ),
         (
             "assert row.aborted_transactions is None",
@@ -113,22 +113,19 @@ def test_failed_request_is_not_data_loss(tmp_path: Path, error: str, severity: s
     ],
 )
 def test_title_names_what_was_wrong(statement: str, operands: Any, text: str, severity: str) -> None:
-    assert diagnose(AssertionError(), statement, operands, "Produce") == (text, severity)
+    assert diagnose(AssertionError(), statement, operands) == (text, severity)
 
 
 def test_failed_restart_is_not_blamed_on_a_response() -> None:
     assert (
-        diagnose(StartFailed("exited with code 1"), "outages.restore()", None, "Fetch").text
+        diagnose(StartFailed("exited with code 1"), "outages.restore()", None).text
         == "the broker did not start"
     )
 
 
 def test_python_error_is_explained() -> None:
     error = ValueError("not enough values to unpack (expected 1, got 0)")
-    assert (
-        diagnose(error, "(row,) = response.topics", None, "Metadata").text
-        == "the number of topics is 0 instead of 1"
-    )
+    assert diagnose(error, "(row,) = response.topics", None).text == "the number of topics is 0 instead of 1"
 
 
 def test_timeout_names_the_condition_and_its_values() -> None:

@@ -8,10 +8,11 @@ import threading
 from collections.abc import Callable, Iterator
 from functools import partial
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
-from pykbroker_conformance.frame import Closed, InvalidResponse, NoResponse
+from pykbroker_conformance.frame import Closed, InvalidResponse, NoResponse, eventually
 from pykbroker_conformance.frame.connection import Connection
 from pykbroker_conformance.frame.exchanges import Trace
 from pykbroker_conformance.frame.quotas import until_throttled
@@ -129,3 +130,8 @@ def test_delay_without_a_throttle_time_is_reported(peer: Peer, monkeypatch: pyte
 def test_close_while_waiting_for_a_throttle_time_is_reported(peer: Peer) -> None:
     with peer.respond_with(close=True) as connection, pytest.raises(Closed):
         until_throttled(SimpleNamespace(connection=lambda about: connection), REQUEST, "client")
+
+
+def test_polling_does_not_hide_a_malformed_response() -> None:
+    with pytest.raises(InvalidResponse):
+        eventually(Mock(side_effect=[AssertionError(), InvalidResponse(), True]))

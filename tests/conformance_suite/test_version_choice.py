@@ -50,3 +50,12 @@ def test_only_the_topic_id_zero_selects_topic_names(
     assert broker_info.assigns_topic_ids is None, "a check without topics must not create one"
     detect_topic_ids(broker_info, FetchRequest)
     assert broker_info.version(FetchRequest) == fetch_version
+
+
+@pytest.mark.parametrize(
+    ("keys", "features", "accepts_kraft"), [((3, 4, 6), {}, False), ((3,), {"metadata.version": 21}, True)]
+)
+def test_expectation_follows_the_mode_of_kafka_3_9(keys, features, accepts_kraft) -> None:
+    broker_info = BrokerInfo("127.0.0.1:1")
+    vars(broker_info).update(announced=dict.fromkeys(keys, (0, 12)), features=features)
+    assert ("b" in Kafka(broker_info).by_mode(zookeeper="a", kraft="b")) == accepts_kraft

@@ -1,7 +1,7 @@
 """What was wrong in a failed check, in words, and how severe that is.
 
 Both follow from the statement that failed. The severity is therefore an estimate: it says what the assertion was about, not
-what a particular application would notice.
+what a particular application would notice. It is never data loss, which only a case can declare (`guards_data`).
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from pykbroker_conformance.frame.report.results import CLIENT_FAILS, COSMETIC, DATA_LOSS, SEVERITIES
+from pykbroker_conformance.frame.report.results import CLIENT_FAILS, COSMETIC, SEVERITIES
 from pykbroker_conformance.frame.report.subjects import Definitions, field_with, subject_of
 from pykbroker_conformance.harness.process import StartFailed
 from wire.errors import ErrorCode
@@ -28,17 +28,7 @@ RELATIONS = {
     ">=": "but must be at least",
 }  # fmt: skip
 
-READS_DATA = re.compile(r"\b(records|records_in|\w*values|committed_offset|last_stable_offset|aborted\w*)\b")
-"""Matches source that compares which records or committed offsets a client sees."""
 IS_DECORATION = re.compile(r"\b(error_message|documentation|throttle_time_ms|\w*authorized_operations)\b")
-DATA_APIS = {"Produce", "EndTxn", "OffsetCommit", "TxnOffsetCommit", "WriteTxnMarkers", "ShareAcknowledge"}
-"""The APIs that store data, so that accepting a request which Kafka rejects can duplicate or overwrite it."""
-FENCING_ERRORS = {
-    ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.INVALID_PRODUCER_EPOCH, ErrorCode.PRODUCER_FENCED,
-    ErrorCode.INVALID_TXN_STATE, ErrorCode.TRANSACTION_ABORTABLE, ErrorCode.CORRUPT_MESSAGE, ErrorCode.ILLEGAL_GENERATION,
-    ErrorCode.STALE_MEMBER_EPOCH, ErrorCode.FENCED_INSTANCE_ID, ErrorCode.NOT_LEADER_OR_FOLLOWER,
-    ErrorCode.NOT_ENOUGH_REPLICAS,
-}  # fmt: skip
 
 CONDITIONS = {
     "closes": "the broker did not close the connection",
@@ -93,7 +83,6 @@ def diagnose(
     error: BaseException,
     statement: str,
     operands: tuple[str, Any, Any] | None,
-    api: str,
     context: Context = NO_CONTEXT,
 ) -> Diagnosis:
     """Diagnose a failure.
@@ -101,12 +90,11 @@ def diagnose(
     Args:
         statement: The innermost statement of the suite that raised `error`.
         operands: The operator and the values of the last comparison that failed in an assertion.
-        api: The API of the response that was wrong.
     """
     definitions = context.definitions
     test = _asserted(statement) if isinstance(error, AssertionError) else None
     if differences := differences_of(error, statement, operands):
-        found = [_describe(each, api, context) for each in differences]
+        found = [_describe(each, context) for each in differences]
         severity = min((diagnosis.severity for diagnosis in found), key=SEVERITIES.index)
         return Diagnosis("; ".join(each.text for each in found[:2]), severity)
     if test is not None:
@@ -183,7 +171,7 @@ def _differences(whole: Comparison) -> Iterator[Comparison]:
         yield from _differences(each)
 
 
-def _describe(found: Comparison, api: str, context: Context) -> Diagnosis:
+def _describe(found: Comparison, context: Context) -> Diagnosis:
     source = ast.unparse(found.source)
     relation = RELATIONS.get(found.operator, found.operator)
     wanted = [*found.expected] if isinstance(found.expected, tuple | list | set) else [found.expected]
@@ -193,30 +181,22 @@ def _describe(found: Comparison, api: str, context: Context) -> Diagnosis:
     )
     if is_code and all(isinstance(each, int) for each in (found.actual, *wanted)):
         text = f"the error is {_error_name(found.actual)} {relation} {', '.join(map(_error_name, wanted))}"
-        return Diagnosis(text, _severity_of_code(found.actual, wanted, api))
+        return Diagnosis(text, _severity_of_code(found.actual, wanted))
     name = subject or f"`{_shorten(source)}`"
     text = f"{name} is {_format(found.actual)} {relation} {_format(found.expected)}"
     if found.expected == NO_VALUE and "committed_offset" not in source:
         return Diagnosis(text, COSMETIC)  # Clients ignore a field that Kafka leaves unset.
     if found.expected is None and found.actual == []:
         return Diagnosis(text, COSMETIC)
-    severity = _severity_of(source)
-    return Diagnosis(text, CLIENT_FAILS if found.actual is None and severity == DATA_LOSS else severity)
+    return Diagnosis(text, _severity_of(source))
 
 
 def _severity_of(source: str) -> str:
-    if IS_DECORATION.search(source):
-        return COSMETIC
-    if "batches_in" in source:  # Batch headers and boundaries can be wrong although every record is there.
-        return CLIENT_FAILS
-    return DATA_LOSS if READS_DATA.search(source.replace(".values()", "")) else CLIENT_FAILS
+    return COSMETIC if IS_DECORATION.search(source) else CLIENT_FAILS
 
 
-def _severity_of_code(actual: int, wanted: list[int], api: str) -> str:
+def _severity_of_code(actual: int, wanted: list[int]) -> str:
     """One rejection instead of another is cosmetic, unless a client would retry only one of them."""
-    if not actual:
-        accepts_a_fenced_write = api in DATA_APIS and not FENCING_ERRORS.isdisjoint(wanted)
-        return DATA_LOSS if accepts_a_fenced_write else CLIENT_FAILS
     codes = [ErrorCode(each) for each in (actual, *wanted)]
     is_final = all(each and each != ErrorCode.UNKNOWN_SERVER_ERROR and not each.retriable for each in codes)
     return COSMETIC if is_final else CLIENT_FAILS

@@ -230,7 +230,9 @@ def test_empty_topic(kafka: Kafka) -> None:
 def test_illegal_topic(kafka: Kafka) -> None:
     """An invalid topic name returns INVALID_TOPIC_EXCEPTION, or UNKNOWN_TOPIC_OR_PARTITION in ZooKeeper mode."""
     code = alter(kafka, TOPIC, "a b", (RETENTION, SET, "1")).error_code
-    assert code in kafka.either(v3=ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, v4=ErrorCode.INVALID_TOPIC_EXCEPTION)
+    assert code in kafka.by_mode(
+        zookeeper=ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, kraft=ErrorCode.INVALID_TOPIC_EXCEPTION
+    )
 
 
 @case(IncrementalAlterConfigsRequest, feature=FEATURE, why=WHY)

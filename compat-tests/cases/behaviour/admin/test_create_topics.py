@@ -67,11 +67,13 @@ def test_invalid_name(kafka: Kafka, name: str) -> None:
 
 @case(CreateTopicsRequest, versions="latest", feature="create topics", why="Topic.validate")
 def test_invalid_name_and_bad_counts(kafka: Kafka) -> None:
-    """If both the name and the partition count are invalid, Kafka 4.x returns INVALID_TOPIC_EXCEPTION and 3.9 returns
+    """If both the name and the partition count are invalid, KRaft returns INVALID_TOPIC_EXCEPTION and ZooKeeper mode returns
     INVALID_PARTITIONS.
     """
     code = create_one(kafka, "a b", 0, 1).error_code
-    assert code in kafka.either(v3=ErrorCode.INVALID_PARTITIONS, v4=ErrorCode.INVALID_TOPIC_EXCEPTION)
+    assert code in kafka.by_mode(
+        zookeeper=ErrorCode.INVALID_PARTITIONS, kraft=ErrorCode.INVALID_TOPIC_EXCEPTION
+    )
 
 
 @case(CreateTopicsRequest, versions="latest", feature="create topics", why="Topic.MAX_NAME_LENGTH")
@@ -115,9 +117,11 @@ def test_no_replicas(kafka: Kafka, count: int) -> None:
 
 @case(CreateTopicsRequest, versions="latest", feature="create topics", why=WHY)
 def test_no_partitions_and_no_replicas(kafka: Kafka) -> None:
-    """If both counts are invalid, Kafka 4.x returns INVALID_REPLICATION_FACTOR and 3.9 returns INVALID_PARTITIONS."""
+    """If both counts are invalid, KRaft returns INVALID_REPLICATION_FACTOR and ZooKeeper mode returns INVALID_PARTITIONS."""
     code = create_one(kafka, kafka.name("topic"), 0, 0).error_code
-    assert code in kafka.either(v3=ErrorCode.INVALID_PARTITIONS, v4=ErrorCode.INVALID_REPLICATION_FACTOR)
+    assert code in kafka.by_mode(
+        zookeeper=ErrorCode.INVALID_PARTITIONS, kraft=ErrorCode.INVALID_REPLICATION_FACTOR
+    )
 
 
 @case(CreateTopicsRequest, feature="create topics", why=WHY)
@@ -432,13 +436,13 @@ def test_config_twice(kafka: Kafka) -> None:
 )
 @case(CreateTopicsRequest, versions="latest", feature="create topics", why="ConfigDef.parseType")
 def test_number_forms(kafka: Kafka, given: str, shown: str) -> None:
-    """A numeric config accepts surrounding spaces, a plus sign and leading zeros. Kafka 4.x returns the value as given,
-    and 3.9 returns it normalized.
+    """A numeric config accepts surrounding spaces, a plus sign and leading zeros. KRaft returns the value as given,
+    and ZooKeeper mode returns it normalized.
     """
     row = create_one(kafka, kafka.name("topic"), configs=[("retention.ms", given)])
     assert row.error_code == 0
     value = {config.name: config.value for config in row.configs}["retention.ms"]
-    assert value in kafka.either(v3=shown, v4=given)
+    assert value in kafka.by_mode(zookeeper=shown, kraft=given)
 
 
 @pytest.mark.parametrize("given", ["delete,compact", "compact, delete", "compact"], ids=repr)

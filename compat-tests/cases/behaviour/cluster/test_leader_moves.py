@@ -92,7 +92,7 @@ def test_fetch_with_the_former_leader_epoch(kafka: Kafka) -> None:
     assert kafka.fetch(topic, current_leader_epoch=second).error_code == 0
 
 
-@move_case(ProduceRequest, why="Partition.makeFollower", guards_data=True)
+@move_case(ProduceRequest, why="Partition.makeFollower")
 def test_former_leader_rejects_records(kafka: Kafka) -> None:
     """The former leader returns NOT_LEADER_OR_FOLLOWER, even on a connection that it accepted records on before."""
     topic = kafka.topic(replicas=2)
@@ -156,7 +156,7 @@ def test_deleted_records_stay_deleted(kafka: Kafka) -> None:
     assert kafka.fetch(topic, 0).error_code == ErrorCode.OFFSET_OUT_OF_RANGE
 
 
-@move_case(FetchRequest, why="UnifiedLog.appendAsFollower", also=(*ALSO, *LOG_STATE_APIS), guards_data=True)
+@move_case(FetchRequest, why="UnifiedLog.appendAsFollower", also=(*ALSO, *LOG_STATE_APIS))
 def test_log_state(kafka: Kafka) -> None:
     """A follower that becomes the leader has the same offsets, transactions, timestamps and producer state."""
     topic = kafka.topic(replicas=2)

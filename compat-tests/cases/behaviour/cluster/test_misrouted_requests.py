@@ -115,7 +115,7 @@ def test_topology_description_on_another_broker(kafka: Kafka, api: Message) -> N
     check_not_coordinator(kafka, api, topology_description={})
 
 
-@coordinator_case(TxnOffsetCommitRequest, also=(*TRANSACTION_APIS, AddOffsetsToTxnRequest), guards_data=True)
+@coordinator_case(TxnOffsetCommitRequest, also=(*TRANSACTION_APIS, AddOffsetsToTxnRequest))
 def test_transactional_commit_on_another_broker(kafka: Kafka, api: Message) -> None:
     """A broker that does not coordinate the group returns NOT_COORDINATOR for a valid transaction's offsets."""
     group, producer = kafka.group(), transactional(kafka)

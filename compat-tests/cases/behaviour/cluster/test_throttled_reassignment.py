@@ -101,9 +101,9 @@ def test_cancelled_reassignment(kafka: Kafka) -> None:
     also=(*CONFIG_APIS, AlterPartitionReassignmentsRequest, CreatePartitionsRequest),
 )
 def test_more_partitions_during_a_reassignment(kafka: Kafka) -> None:
-    """During a reassignment, CreatePartitions returns REASSIGNMENT_IN_PROGRESS in Kafka 3.9 and succeeds in 4.x."""
+    """During a reassignment, CreatePartitions returns REASSIGNMENT_IN_PROGRESS in ZooKeeper mode and succeeds in KRaft."""
     with temporary_topic(kafka, 2) as topic, throttled_move(kafka, topic, "leader"):
         fields = {"topics": [{"name": topic.name, "count": 3, "assignments": None}], "timeout_ms": 10_000}
         (result,) = kafka.request(make(CreatePartitionsRequest, fields)).results
         reassign(kafka, topic, None)
-    assert result.error_code in kafka.either(v3=ErrorCode.REASSIGNMENT_IN_PROGRESS, v4=0)
+    assert result.error_code in kafka.by_mode(zookeeper=ErrorCode.REASSIGNMENT_IN_PROGRESS, kraft=0)

@@ -66,7 +66,7 @@ def elect(kafka: Kafka, topic: Topic, kind: int) -> int:
 
 
 @long_timeout
-@outage_case(ProduceRequest, why="Partition.appendRecordsToLeader", also=CONFIG_APIS, guards_data=True)
+@outage_case(ProduceRequest, why="Partition.appendRecordsToLeader", also=CONFIG_APIS)
 def test_too_few_in_sync_replicas(kafka: Kafka, outages: Outages) -> None:
     """Below min.insync.replicas, acks=all returns NOT_ENOUGH_REPLICAS and appends nothing, until the setting is lowered."""
     topic = kafka.topic(replicas=3, min_insync_replicas=3)
@@ -79,7 +79,7 @@ def test_too_few_in_sync_replicas(kafka: Kafka, outages: Outages) -> None:
 
 
 @long_timeout
-@outage_case(ProduceRequest, why="KIP-226", also=CONFIG_APIS, guards_data=True)
+@outage_case(ProduceRequest, why="KIP-226", also=CONFIG_APIS)
 def test_default_min_insync_replicas(kafka: Kafka, outages: Outages) -> None:
     """A topic without an override has the cluster's min.insync.replicas."""
     topic = kafka.topic(replicas=3)
@@ -118,7 +118,7 @@ def test_commit_that_cannot_be_replicated(kafka: Kafka, outages: Outages) -> Non
 
 
 @long_timeout
-@outage_case(MetadataRequest, why="KIP-106", also=CONFIG_APIS, guards_data=True)
+@outage_case(MetadataRequest, why="KIP-106", also=CONFIG_APIS)
 def test_default_unclean_election(kafka: Kafka, outages: Outages) -> None:
     """A replica outside the ISR becomes the leader only if the topic or the cluster enables unclean elections."""
     name = "unclean.leader.election.enable"

@@ -60,7 +60,7 @@ def other_than(kafka: Kafka, node: int | None) -> int:
 # --- leaders
 
 
-@leader_case(ProduceRequest, versions="3+", why="Partition.appendRecordsToLeader", guards_data=True)
+@leader_case(ProduceRequest, versions="3+", why="Partition.appendRecordsToLeader")
 def test_produce_to_a_follower(kafka: Kafka) -> None:
     """A follower rejects a Produce with NOT_LEADER_OR_FOLLOWER, and the record is not appended."""
     topic = kafka.topic(replicas=2)
@@ -81,7 +81,7 @@ def test_produce_response_names_the_leader(kafka: Kafka) -> None:
     assert endpoints == {state.leader_id: kafka.nodes[state.leader_id]}
 
 
-@leader_case(ProduceRequest, versions="latest", why="KafkaApis.handleProduceRequest", guards_data=True)
+@leader_case(ProduceRequest, versions="latest", why="KafkaApis.handleProduceRequest")
 def test_produce_without_acks_to_a_follower(kafka: Kafka) -> None:
     """A follower closes the connection after a Produce with acks=0, which makes the producer refresh its metadata."""
     topic = kafka.topic(replicas=2)
@@ -90,7 +90,7 @@ def test_produce_without_acks_to_a_follower(kafka: Kafka) -> None:
     assert connection.wait_closed()
 
 
-@leader_case(ProduceRequest, versions="latest", why="ReplicaManager.appendToLocalLog", guards_data=True)
+@leader_case(ProduceRequest, versions="latest", why="ReplicaManager.appendToLocalLog")
 def test_produce_to_partitions_of_two_leaders(kafka: Kafka) -> None:
     """A broker appends to the partition that it leads, and returns NOT_LEADER_OR_FOLLOWER only for the other one."""
     own, name = kafka.topic(), kafka.name("topic")
@@ -199,9 +199,7 @@ def test_consumer_heartbeat_to_another_broker(kafka: Kafka) -> None:
     )
 
 
-@coordinator_case(
-    OffsetCommitRequest, why="GroupCoordinatorService", also=(OffsetFetchRequest,), guards_data=True
-)
+@coordinator_case(OffsetCommitRequest, why="GroupCoordinatorService", also=(OffsetFetchRequest,))
 def test_commit_to_another_broker(kafka: Kafka) -> None:
     """An OffsetCommit to another broker returns NOT_COORDINATOR and does not change the committed offset."""
     topic, group = kafka.topic(), kafka.group()

@@ -84,7 +84,7 @@ def test_reading_from_any_offset(kafka: Kafka) -> None:
         assert received == [offset for offset in offsets if offset >= start]
 
 
-@compaction_case(FetchRequest, why="Cleaner.shouldRetainRecord; KIP-534")
+@compaction_case(FetchRequest, why="Cleaner.shouldRetainRecord; KIP-534", guards_data=False)
 def test_committed_tombstone_deletes_the_key(kafka: Kafka) -> None:
     """A committed tombstone removes its key, whereas a committed empty value stays."""
     log, producer = CompactedLog(kafka, delete_retention_ms=0), transactional(kafka)

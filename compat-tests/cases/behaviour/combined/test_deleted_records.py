@@ -77,9 +77,7 @@ def test_retention_with_decreasing_timestamps(kafka: Kafka) -> None:
     eventually(lambda: kafka.offset(topic, EARLIEST) == 3)
 
 
-@deletion_case(
-    ListOffsetsRequest, why="TimeIndex; redpanda-data/redpanda#4035", also=(ProduceRequest,), guards_data=True
-)
+@deletion_case(ListOffsetsRequest, why="TimeIndex; redpanda-data/redpanda#4035", also=(ProduceRequest,))
 def test_search_among_distant_timestamps(kafka: Kafka) -> None:
     """A search by time skips no record if the timestamps in an indexed segment are unordered and months apart."""
     topic, now = kafka.topic(retention_ms=-1, segment_ms=1000 * DAY_MS, index_interval_bytes=1), now_ms()

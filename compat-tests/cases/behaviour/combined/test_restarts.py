@@ -152,7 +152,7 @@ def test_member_left_before_the_restart(kafka: Kafka, own_broker: BrokerProcess)
     eventually(lambda: kafka.request(request).error_code == ErrorCode.REBALANCE_IN_PROGRESS)
 
 
-@restart_case(FetchRequest, why="LogLoader; ProducerStateManager", also=LOG_STATE_APIS)
+@restart_case(FetchRequest, why="LogLoader; ProducerStateManager", also=LOG_STATE_APIS, guards_data=False)
 def test_log_state(kafka: Kafka, own_broker: BrokerProcess) -> None:
     """A partition has the same offsets, transactions, timestamps and producer state after a restart."""
     topic = kafka.topic()

@@ -118,7 +118,7 @@ def test_commit_satisfies_min_bytes(kafka: Kafka) -> None:
     assert len(committed_records(part(connection.receive(), topic))) == 1
 
 
-@transaction_case(FetchRequest, why="ReplicaManager.readFromLog; twmb/franz-go@7aa90507")
+@transaction_case(FetchRequest, why="ReplicaManager.readFromLog; twmb/franz-go@7aa90507", guards_data=False)
 def test_each_partition_has_its_own_limit_and_aborts(kafka: Kafka) -> None:
     """Each partition of a Fetch has its own partition_max_bytes and its own list of aborted transactions."""
     topic, producer = kafka.topic(2), transactional(kafka)
@@ -172,7 +172,9 @@ def test_fencing_discards_pending_offsets(kafka: Kafka) -> None:
     eventually(lambda: stable_offsets() == {0: (0, 2), 1: (0, 9)})
 
 
-@transaction_case(ListOffsetsRequest, why="FileRecords.searchForTimestamp; redpanda-data/redpanda#6606")
+@transaction_case(
+    ListOffsetsRequest, why="FileRecords.searchForTimestamp; redpanda-data/redpanda#6606", guards_data=False
+)
 def test_search_by_time_among_markers(kafka: Kafka) -> None:
     """A search by time finds the exact record in a batch that follows transaction markers."""
     log, producer = SegmentedLog(kafka), transactional(kafka)

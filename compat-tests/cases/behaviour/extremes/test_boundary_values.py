@@ -162,7 +162,6 @@ UNLIMITED = {
     why="LogConfig",
     also=(DescribeConfigsRequest,),
     needs=(*CLEANER, *RETENTION),
-    guards_data=True,
 )
 def test_largest_topic_settings(kafka: Kafka) -> None:
     """A topic with the largest retention times and sizes reports them exactly, and loses neither records nor tombstones."""

@@ -102,7 +102,7 @@ def test_consumer_with_many_topic_names(kafka: Kafka) -> None:
     assert member.leave().error_code == 0
 
 
-@list_case(ProduceRequest, why="LogValidator", guards_data=True)
+@list_case(ProduceRequest, why="LogValidator")
 def test_invalid_record_at_the_end_of_a_large_batch(kafka: Kafka) -> None:
     """One record without a key fails a compressed batch of 2,500 for a compacted topic, but not another partition's."""
     topic = kafka.topic(2, cleanup_policy="compact")

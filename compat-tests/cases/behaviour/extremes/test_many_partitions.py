@@ -62,7 +62,7 @@ def test_produce_to_many_partitions(kafka: Kafka) -> None:
         assert [record.value for record in kafka.records(topic, partition=index)] == [b"%d" % index] * 2
 
 
-@size_case(ProduceRequest, guards_data=True)
+@size_case(ProduceRequest)
 def test_large_compressed_batch_with_acks_1(kafka: Kafka) -> None:
     """A batch that expands to megabytes is appended in order, also if the producer does not wait for the replicas."""
     topic = kafka.topic()

@@ -60,7 +60,6 @@ transaction_case = partial(
     feature="transactions",
     why="KIP-447; KIP-890",
     also=(*TRANSACTION_APIS, AddOffsetsToTxnRequest, JoinGroupRequest),
-    guards_data=True,
 )
 
 

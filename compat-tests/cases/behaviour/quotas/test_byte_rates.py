@@ -181,6 +181,16 @@ def test_throttled_fetch(kafka: Kafka, consumer: str) -> None:
     assert throttle_time(kafka, produce(topic), consumer) == 0
 
 
+@quota_case(FetchRequest, versions="8+")
+def test_throttled_fetch_is_not_held_back(kafka: Kafka, consumer: str) -> None:
+    """A throttled Fetch response arrives before its throttle time has passed, because the client waits for that itself."""
+    topic = topic_with(kafka, bytes(LARGE))
+    started_s = time.monotonic()
+    _, response = until_throttled(kafka, fetch_request(topic), consumer)
+    waited_ms = (time.monotonic() - started_s) * 1000
+    assert waited_ms < response.throttle_time_ms
+
+
 @quota_case(FetchRequest, needs=WINDOWS)
 def test_throttled_consumer_is_muted(kafka: Kafka, consumer: str) -> None:
     """After a throttled Fetch, the connection's next request waits for the throttle time."""

@@ -84,7 +84,7 @@ def test_recompression(kafka: Kafka, name: str) -> None:
 
 
 @pytest.mark.parametrize("name", TOPIC_CODECS)
-@codec_case(FetchRequest, why="MemoryRecords.filterTo", needs=CLEANER, guards_data=True)
+@codec_case(FetchRequest, why="MemoryRecords.filterTo", needs=CLEANER)
 def test_compaction_rewrites_each_codec(kafka: Kafka, name: str) -> None:
     """When compaction removes records from a batch, the rest are unchanged and in a form that all clients can read."""
     log = CompactedLog(kafka)

@@ -111,7 +111,7 @@ def test_replaced_settings(kafka: Kafka) -> None:
     eventually(lambda: [EFFECTS[name].is_seen(kafka, topic) for name in (old, new)] == [False, True])
 
 
-@effect_case(IncrementalAlterConfigsRequest, needs=CLEANER, guards_data=True)
+@effect_case(IncrementalAlterConfigsRequest, needs=CLEANER)
 def test_topic_becomes_compacted(kafka: Kafka) -> None:
     """After a change to cleanup.policy=compact, the earlier records are compacted, and those without a key are removed."""
     log = SegmentedLog(kafka, min_cleanable_dirty_ratio=0.001)
