@@ -63,7 +63,8 @@ class Purgatory:
         # The caller is in the middle of an append or a role change, so the operation runs afterwards.
         if not connection.poller.call_soon(partial(self._try_complete, connection)):
             self._resumed.append(connection)
-            self._sleep.cancel()
+            if len(self._resumed) == 1:
+                self._sleep.cancel()
 
     def _try_complete(self, connection: Connection, _ended: bool = False) -> bool:
         request = self._requests.get(connection)

@@ -242,6 +242,8 @@ class FetchPlan:
         """Return the partitions that must be read now, in order."""
         if self.session is None:
             return self._partitions
+        if len(self.session.active) < 2:
+            return list(self.session.active)
         return sorted(self.session.active, key=rank_of)
 
 

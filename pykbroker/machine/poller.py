@@ -310,8 +310,11 @@ class EpollPoller:
         if self._soon and (not turn_count or self._now_ms() != self._soon_ms):
             runs_calls = True
             turn_count += len(self._soon)
-        if self._unfinished or runs_calls:
+        if self._unfinished or (runs_calls and ready):
             self._pass = self._all_turns(ready, runs_calls)
+        elif runs_calls:
+            self._pass = iter(self._soon)
+            self._soon = deque()
         else:
             self._pass = iter(ready)
         if turn_count > 1:

@@ -69,17 +69,18 @@ class DelayedFetch(WaitingFetch[FetchResponse]):
             self.waiter.add(partition)
             has_changed |= partition.log.version != version
         idle = idle_partitions_of(self.plan)
-        if idle is not None:
-            idle.waiter = self.waiter
-            has_changed |= idle.activations != fetch_pass.activations
-        elif fetch_pass.idle_count:  # The session was evicted or taken over.
-            has_changed = True
+        if fetch_pass.idle_count:
+            if idle is None:  # The session was evicted or taken over.
+                has_changed = True
+            else:
+                idle.waiter = self.waiter
+                has_changed |= idle.activations != fetch_pass.activations
         self.waiter.rearm(self._min_bytes - fetch_pass.available_bytes)
         is_quiet = idle is not None and not (fetch_pass.responses or idle.in_doubt)
-        if self.isolation == READ_ALL and not is_quiet:
+        normal_wait_ms = self.ctx.broker.fetches.follower_wait_ms
+        if self.isolation == READ_ALL and not is_quiet and self.request.max_wait_ms > normal_wait_ms:
             # An idle follower requests a long wait, which applies only while none of its partitions changes.
-            normal_wait_s = self.ctx.broker.config.integer("replica.fetch.wait.max.ms") / 1000
-            self.deadline = min(self._last_deadline, trio.current_time() + normal_wait_s)
+            self.deadline = min(self._last_deadline, trio.current_time() + normal_wait_ms / 1000)
         if has_changed:
             self.waiter.wake()
 

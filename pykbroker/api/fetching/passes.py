@@ -25,9 +25,9 @@ PARTITIONS_PER_YIELD = 50  # reading 1,000 partitions takes 10 ms
 def begin_pass(ctx: Context, plan: FetchPlan, isolation: int, skips_cold: bool) -> FetchPass:
     fetch_pass = FetchPass(skips_cold)
     idle = idle_partitions_of(plan)
-    if idle is not None:
+    if idle is not None and idle.partitions:
         check_permissions(ctx, idle, isolation)
-        fetch_pass.idle_count = idle.count
+        fetch_pass.idle_count = len(idle.partitions)
         fetch_pass.activations = idle.activations
     return fetch_pass
 

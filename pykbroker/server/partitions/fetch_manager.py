@@ -20,6 +20,7 @@ class FetchManager:
         self.cache = FetchCache()
         self.wakeup_queue = FetchWakeupQueue()
         self.producer_queue = FetchWakeupQueue()  # Acknowledgements must not wait for slow fetches.
+        self.follower_wait_ms = config.integer("replica.fetch.wait.max.ms")
         self.max_bytes = config.integer("fetch.max.bytes")
 
     def reconfigure(self, config: BrokerConfig) -> None:

@@ -72,6 +72,7 @@ class IdlePartitions:
     """The idle partitions of one session.
 
     Attributes:
+        partitions: The idle ones.
         fetched_ms: When the session's last request arrived.
         activations: How often a partition has become active.
         in_doubt: Those whose leadership is in doubt (roles.py).
@@ -86,23 +87,23 @@ class IdlePartitions:
         self._session = session
         self._reader = reader
         self._permissions: Hashable = None
-        self._idle: dict[SessionPartition, IdlePartition] = {}
+        self.partitions: dict[SessionPartition, IdlePartition] = {}
         self._slow_pass: SlowPass[SessionPartition] = SlowPass(now_ms)
-
-    @property
-    def count(self) -> int:
-        return len(self._idle)
 
     def begin_request(self, reader: Reader, now_ms: int) -> None:
         if reader != self._reader:
             self.activate_all()
             self._reader = reader
-        for requested in self._slow_pass.next_slice(self._idle, now_ms):
-            idle = self._idle.get(requested)
+        if self.partitions:
+            self._take_slice_of_slow_pass(now_ms)
+        self.fetched_ms = now_ms
+
+    def _take_slice_of_slow_pass(self, now_ms: int) -> None:
+        for requested in self._slow_pass.next_slice(self.partitions, now_ms):
+            idle = self.partitions.get(requested)
             if idle is not None and not self.is_unchanged(requested, idle.partition):
                 self._slow_pass.report_missed_change(idle.partition)
                 self.activate(requested)
-        self.fetched_ms = now_ms
 
     def update_permissions(self, permissions: Hashable) -> None:
         if permissions != self._permissions:
@@ -126,7 +127,7 @@ class IdlePartitions:
         """Set aside an active partition that `is_unchanged`."""
         del self._session.active[requested]
         idle = IdlePartition(self, requested, partition, follower)
-        self._idle[requested] = idle
+        self.partitions[requested] = idle
         partition.log.watchers[idle] = None
         if follower is not None:
             follower.idle = idle
@@ -135,7 +136,7 @@ class IdlePartitions:
 
     def activate(self, requested: SessionPartition) -> None:
         """Make a partition active if it is idle."""
-        idle = self._idle.pop(requested, None)
+        idle = self.partitions.pop(requested, None)
         if idle is None:
             return
         self._session.active[requested] = None
@@ -148,5 +149,5 @@ class IdlePartitions:
             self.waiter.add(idle.partition)
 
     def activate_all(self) -> None:
-        for requested in list(self._idle):
+        for requested in list(self.partitions):
             self.activate(requested)

@@ -63,6 +63,9 @@ def diverging_epoch(log: Log, offset: int, last_fetched_epoch: int) -> EpochEnd 
 
     The reader's log ends at `offset`, in `last_fetched_epoch`. This raises OFFSET_OUT_OF_RANGE if `log` does not cover them.
     """
+    is_latest_epoch = last_fetched_epoch == log.epochs.latest != NO_EPOCH
+    if is_latest_epoch and log.log_start_offset <= offset <= log.log_end_offset:
+        return None  # This is nearly every fetch of a follower.
     epoch_end = log.epochs.end_offset(last_fetched_epoch, log.log_end_offset)
     if epoch_end.epoch == NO_EPOCH or epoch_end.end_offset == NO_OFFSET:
         raise ApiError(

@@ -19,6 +19,10 @@ from wire.messages.fetch import (
 FetchPosition = tuple[int, int, int, int]
 NEVER_FETCHED: FetchPosition = (-1, -1, -1, -1)
 
+new_request = FetchRequest.cls
+new_topic = FetchTopic.cls
+new_entry = FetchPartition.cls
+
 
 class FetcherOptions(NamedTuple):
     """The `replica.fetch.*` settings.
@@ -79,7 +83,7 @@ class FetchSessionHandler:
         if self.epoch == 0:
             changed = self.positions
             removed = []
-        return FetchRequest(
+        return new_request(
             replica_state=replica,
             max_wait_ms=wait_ms,
             min_bytes=rules.min_bytes,
@@ -105,7 +109,7 @@ class FetchSessionHandler:
 def topics_of(positions: dict[TopicIdPartition, FetchPosition], max_bytes: int) -> list[FetchTopic]:
     entries: dict[bytes, list[FetchPartition]] = {}
     for (topic_id, index), (leader_epoch, offset, last_epoch, log_start) in positions.items():
-        entry = FetchPartition(
+        entry = new_entry(
             partition=index,
             current_leader_epoch=leader_epoch,
             fetch_offset=offset,
@@ -114,4 +118,4 @@ def topics_of(positions: dict[TopicIdPartition, FetchPosition], max_bytes: int) 
             partition_max_bytes=max_bytes,
         )
         entries.setdefault(topic_id, []).append(entry)
-    return [FetchTopic(topic_id=topic_id, partitions=partitions) for topic_id, partitions in entries.items()]
+    return [new_topic(topic_id=topic_id, partitions=partitions) for topic_id, partitions in entries.items()]

@@ -273,7 +273,8 @@ class ReplicaFetcher:
             partition = self.partitions.get(key)
             if partition is None:
                 continue
-            if self._must_leave_out(key, partition, now_ms):
+            is_unusual = self._delayed or self._is_draining or partition.is_follower_throttled
+            if is_unusual and self._must_leave_out(key, partition, now_ms):
                 self._changed[key] = None
                 continue
             log = partition.log

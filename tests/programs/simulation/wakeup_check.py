@@ -116,7 +116,7 @@ class WakeupCheck:
         for broker in self._cluster.alive.values():
             for session in broker.fetches.sessions._sessions.values():
                 if session.idle is not None and session.idle.waiter is waiter:
-                    yield from (each.partition for each in session.idle._idle.values())
+                    yield from (each.partition for each in session.idle.partitions.values())
 
     def __call__(self, _changed: Sequence[Partition]) -> None:
         for broker in self._cluster.alive.values():
@@ -139,7 +139,7 @@ def check_idle_partitions(sessions: FetchSessionCache) -> None:
     for session in sessions._sessions.values():
         if session.idle is None:
             continue
-        for requested, idle in session.idle._idle.items():
+        for requested, idle in session.idle.partitions.items():
             if not session.idle.is_unchanged(requested, idle.partition):
                 raise missed_wakeup(idle.partition, "a fetch session in which it is idle")
 
