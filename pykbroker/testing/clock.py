@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any
 import trio
 
 from pykbroker.machine.clock import SystemClock
-from pykbroker.testing.unpatched import time
+from pykbroker.testing.unpatched import time, wall_clock_ns
 
 if TYPE_CHECKING:
     from trio.testing import MockClock
@@ -51,6 +51,11 @@ class RunningClock(SteppingClock):
 
     def __init__(self) -> None:
         self._offset = -time.perf_counter()
+        self._jumped_s = 0.0
+
+    def date_ms(self) -> int:
+        """Return the machine's date plus all jumps. Unlike `current_time`, it continues while the machine sleeps."""
+        return wall_clock_ns() // 1_000_000 + round(self._jumped_s * 1000)
 
     def start_clock(self) -> None:
         pass
@@ -65,6 +70,7 @@ class RunningClock(SteppingClock):
         if seconds < 0:
             raise ValueError("time can't go backwards")
         self._offset += seconds
+        self._jumped_s += seconds
 
 
 class VirtualClock:
@@ -101,7 +107,7 @@ class VirtualClock:
             from trio.testing import MockClock  # noqa: PLC0415
 
             self.for_trio = MockClock(rate, 0.0 if jumps else math.inf)
-        self._start_ms = start_ms
+        self.set(start_ms)
         self._rng = random.Random(seed)
         self._worked_ns = 0
 
@@ -110,7 +116,12 @@ class VirtualClock:
         return round(self.for_trio.current_time() * 1_000_000) // 1000
 
     def now_ms(self) -> int:
-        return self._start_ms + self.monotonic_ms()
+        return self._date_offset_ms + self._date_source_ms()
+
+    def _date_source_ms(self) -> int:
+        if type(self.for_trio) is RunningClock:
+            return self.for_trio.date_ms()
+        return self.monotonic_ms()
 
     def work_ns(self) -> int:
         if self.for_trio.rate:
@@ -135,7 +146,7 @@ class VirtualClock:
 
     def set(self, now_ms: int) -> None:
         """Set the wall clock without moving any deadline."""
-        self._start_ms = now_ms - self.monotonic_ms()
+        self._date_offset_ms = now_ms - self._date_source_ms()
 
     async def advance_settled(
         self, seconds: float, before: Callable[[float], object] = lambda _seconds: None

@@ -60,10 +60,23 @@ def http_client() -> Any:
 
 def wall_clock_ns() -> int:
     """Return the real `time.time_ns()`. time-machine replaces the C function, which all copies of the module share."""
-    if "time_machine" in sys.modules:
-        with suppress(ValueError, AttributeError):  # It is not active.
-            return int(sys.modules["time_machine"].escape_hatch.time.time_ns())
-    return time.time_ns()
+    if "time_machine" not in sys.modules:
+        return time.time_ns()
+    while True:
+        if (real_ns := _escape_time_machine()) is not None:
+            return real_ns
+        # The test's thread may start to travel at any moment. This call then returns its time, or fails.
+        with suppress(IndexError):
+            now_ns = time.time_ns()
+            return _escape_time_machine() or now_ns
+
+
+def _escape_time_machine() -> int | None:
+    """Return the real time if time-machine is active."""
+    try:
+        return int(sys.modules["time_machine"].escape_hatch.time.time_ns())
+    except (ValueError, AttributeError):
+        return None
 
 
 system.socket = socket

@@ -92,3 +92,21 @@ def test_advancing_the_clock_wakes_sleeping_tasks() -> None:
 def test_random_values_are_reproducible_from_the_seed() -> None:
     one, same, other = (random_uuid(VirtualClock(seed=seed)) for seed in (1, 1, 2))
     assert one == same != other
+
+
+def test_only_a_running_clock_follows_the_date_of_a_machine_that_has_slept(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    machine_ms = 5000
+    monkeypatch.setattr("pykbroker.testing.clock.wall_clock_ns", lambda: machine_ms * 1_000_000)
+    running = VirtualClock(machine_ms, rate=1.0, jumps=False)
+    paused = VirtualClock(machine_ms)
+    running.advance(60)
+    machine_ms += 7_200_000
+    assert running.now_ms() == machine_ms + 60_000
+    assert running.monotonic_ms() < 7_200_000
+    assert paused.now_ms() == 5000
+
+    running.set(1000)
+    machine_ms += 7
+    assert running.now_ms() == 1007
