@@ -18,6 +18,7 @@ import trio
 from pykbroker.api.bound_apis import HandlerWrapper
 from pykbroker.api.dispatch import Dispatcher
 from pykbroker.api.dispatchers import new_dispatcher
+from pykbroker.api.member_connections import track_member_connections
 from pykbroker.api.waiting_admin_clients import WaitingAdminClients
 from pykbroker.assembly.security import BrokerSecurity
 from pykbroker.config.dynamic import apply_dynamic
@@ -132,6 +133,8 @@ class BrokerComponents(ABC):
 
             self.race_hooks = self.races = injector.RaceInjector(self)
             self._wrappers = partial(handlers.wrap_handler, self.races), *wrappers
+        if config.boolean("pykbroker.group.expire.disconnected.members"):
+            self._wrappers = track_member_connections, *self._wrappers
 
         # Many brokers never need these, so they are imported and built on demand.
         self.replication: Replication | None = None

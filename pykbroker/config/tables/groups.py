@@ -12,6 +12,8 @@ group.max.session.timeout.ms | int 1800000 |  | read-only | used
     The highest session timeout that a member of a classic group may request.
 group.initial.rebalance.delay.ms | int 0 kafka=3000 |  | read-only | used
     How long an empty classic group waits for more members before its first rebalance.
+pykbroker.group.expire.disconnected.members | boolean false |  | read-only | used
+    For development: a join ends the sessions of members that closed their connections 2 s ago. `pykbroker dev` enables it.
 group.max.size | int 2147483647 | >=1 | read-only | used
     The maximum number of members in a classic group.
 offset.metadata.max.bytes | int 4096 |  | read-only | used

@@ -22,6 +22,7 @@ from pykbroker.machine.clock import Clock, ClockJumpDetector
 from pykbroker.machine.threads import Threads, WorkerThreads
 from pykbroker.program_log import get_logger
 from pykbroker.server.coordinators.coordinator import Coordinator
+from pykbroker.server.coordinators.disconnected_members import DisconnectedMembers
 from pykbroker.server.coordinators.pattern_matching import matching_names
 from pykbroker.server.coordinators.shard import Shard, ShardOptions
 from pykbroker.server.coordinators.share_effects import run_share_effect
@@ -86,6 +87,11 @@ class GroupCoordinator(Coordinator[GroupCommand, Record]):
     def internal_topics(self) -> InternalTopicCreator:
         assert self._nursery is not None, "start() must be called first"
         return InternalTopicCreator(self._nursery, self._clock)
+
+    @cached_property
+    def disconnected_members(self) -> DisconnectedMembers:
+        assert self._nursery is not None, "start() must be called first"
+        return DisconnectedMembers(self.shard_for, self._nursery, self._clock)
 
     def _perform_effect(
         self, shard: GroupShard, effect: GroupDowngraded | MatchTopics | ShareEffect | OffloadedDecision

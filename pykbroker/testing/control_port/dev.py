@@ -165,6 +165,16 @@ def _reject_multi_node_quorum(config: BrokerConfig) -> None:
         raise ConfigError(name, config.value(name), fix)
 
 
+def interactive_defaults(plan: DevPlan, settings: dict[str, str]) -> dict[str, str]:
+    """Return the defaults for a developer who restarts an application. A broker for tests must behave like Kafka."""
+    config = BrokerConfig(settings)
+    is_for_tests = plan.control is not None or config.release is not None or config.boolean("pykbroker.races")
+    is_container_image = ENTRY_POINT in os.environ
+    if is_for_tests or is_container_image:
+        return {}
+    return {"pykbroker.group.expire.disconnected.members": "true"}
+
+
 def _start_broker(plan: DevPlan, settings: dict[str, str], security: Security) -> DevBroker:
     users = None
     if security.uses_kerberos:
@@ -172,7 +182,7 @@ def _start_broker(plan: DevPlan, settings: dict[str, str], security: Security) -
         # The realm replaces any other krb5.conf.
         settings = settings | security.settings()
     return DevBroker(
-        settings,
+        interactive_defaults(plan, settings) | settings,
         has_default_host=plan.port is not None,
         port=DEFAULT_PORT if plan.port is None else plan.port,
         data_dir=plan.data_dir,

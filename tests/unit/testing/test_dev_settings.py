@@ -8,9 +8,10 @@ from types import SimpleNamespace
 import pytest
 
 from pykbroker.cli.dev import open_console
+from pykbroker.config.image_variables import ENTRY_POINT
 from pykbroker.errors import ConfigError
 from pykbroker.testing import Broker
-from pykbroker.testing.control_port.dev import DevPlan, settings_of
+from pykbroker.testing.control_port.dev import DevPlan, interactive_defaults, settings_of
 
 SEVERAL = {
     "KAFKA_PROCESS_ROLES": "broker,controller",
@@ -69,3 +70,13 @@ def test_console_of_a_secured_broker_requires_a_token(
     monkeypatch.setattr("pykbroker.cli.dev.ConsoleListener", entrance)
     with Broker(sasl=sasl) as broker:
         assert open_console("0", broker, None) == ("with token" if sasl else "open")
+
+
+def test_disconnected_members_expire_early_only_in_a_plain_dev(monkeypatch: pytest.MonkeyPatch) -> None:
+    plain = DevPlan(0, None)
+    assert interactive_defaults(plain, {}) == {"pykbroker.group.expire.disconnected.members": "true"}
+    assert interactive_defaults(DevPlan(0, control="9090"), {}) == {}
+    assert interactive_defaults(plain, {"pykbroker.emulate": "3.9"}) == {}
+    assert interactive_defaults(plain, {"pykbroker.races": "true"}) == {}
+    monkeypatch.setenv(ENTRY_POINT, "1")
+    assert interactive_defaults(plain, {}) == {}
