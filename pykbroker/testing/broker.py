@@ -176,6 +176,7 @@ class Broker(DataApi):
         )
         # What was deleted since the last reset, if a fixture may have created it.
         self._deleted: set[str] = set()
+        self._first_leader_epochs: dict[str, int] = {}  # Those of `TopicAdmin`, kept across restarts.
         self._registry: Registry | None = None
         self._registry_url = ""
         self._registry_host = LOCALHOST
@@ -246,6 +247,7 @@ class Broker(DataApi):
 
     def _prepare(self, server: Server) -> None:
         self._consumers.allow_creation(server)
+        server.controller.topics.first_leader_epochs = self._first_leader_epochs
         server.metadata.subscribe(self._note_deletions)
         if server.races is not None:
             server.races.pending.hits = self._race_hits

@@ -269,13 +269,18 @@ class Cluster(DataApi):
         return self._broker("broker", broker).kill()
 
     def clear(self) -> None:
-        """Restart the killed brokers, and reset the cluster as `Broker.clear` resets a broker."""
+        """Restart the killed brokers, and reset the cluster as `Broker.clear` resets a broker.
+
+        If a topic's leader has changed, a new topic of that name continues above its leader epochs, so that connected
+        clients accept the new metadata.
+        """
         self.faults.clear()
         brokers = [each for each in self.brokers if not each._loop.has_ended]
         # A restart needs healthy peers.
         running_first = sorted(brokers, key=lambda broker: not broker.is_running)
         for broker in running_first:
             broker.end_faults()
+            broker._node.run(reset.recover_log_dirs)
         router = self._router
         topics = self.topics
         router.retry(self._abort_transactions)
@@ -285,6 +290,8 @@ class Cluster(DataApi):
         router.wait_until_known("the reset", lambda image: image.configs == router.image().configs)
         wait_until_settled(controller)
         for broker in brokers:
+            # Any of them may be the controller by the time that a topic is created again.
+            broker._first_leader_epochs.update(controller.server.controller.topics.first_leader_epochs)
             broker.reset_races()
             broker._forget_clients(topics)
         self.requests.clear()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
 
 import pytest
 from confluent_kafka import Consumer
@@ -12,21 +11,9 @@ from pykbroker.testing import Broker
 from pykbroker.testing.control_port.json_faults import add
 from pykbroker.testing.fault_injection.broker_faults import BROKER_FAULTS
 from pykbroker.testing.fault_injection.request_faults import REQUEST_FAULTS
-from tests.support.faults.clients import send
+from tests.support.faults.clients import FAULT_ARGUMENTS, send
 from tests.support.waiting import DEADLINE_S
 
-ARGUMENTS: dict[str, dict[str, Any]] = {
-    "fail": {"error": "COORDINATOR_NOT_AVAILABLE", "api": "FindCoordinator"},
-    "fail_after": {"error": "NOT_ENOUGH_REPLICAS_AFTER_APPEND", "api": "Produce"},
-    "delay": {"seconds": 0.01},
-    "delay_response": {"seconds": 0.01},
-    "trickle": {"seconds": 0.01},
-    "throttle": {"milliseconds": 10},
-    "truncate_response": {"size": 20},
-    "disk_slow": {"seconds": 0.001},
-    "expire_session": {"group": "g"},
-    "rebalance": {"group": "g"},
-}
 # A client cannot recover from these faults without losing something.
 FATAL = {
     "expire_transaction",
@@ -84,7 +71,7 @@ def test_records_arrive_after_a_fault(shared_broker: Broker, kind: str) -> None:
     try:
         if kind in ("expire_session", "rebalance"):
             assert next_value(reader) == b"first"
-        given = ARGUMENTS.get(kind, {}) | ({"times": 3} if kind in REQUEST_FAULTS else {})
+        given = FAULT_ARGUMENTS.get(kind, {}) | ({"times": 3} if kind in REQUEST_FAULTS else {})
         shared_broker.requests.clear()
         fault = add(shared_broker.faults, kind, given)
         if fault is not None and kind in LASTING:

@@ -118,3 +118,15 @@ def test_timeout_states_how_long_the_operation_has_waited(monkeypatch):
         router = broker._router
         with pytest.raises(TimeoutError, match=r"within 0\.05 s$"):
             router.retry(lambda: router.ask(broker._node, hang), timeout=0)
+
+
+def test_disk_that_was_full_takes_no_new_replica_offline_after_a_reset():
+    with Cluster(2) as cluster:
+        cluster.create_topic("orders")
+        cluster.faults.disk_full()
+        with pytest.raises((ApiError, OSError)):
+            cluster.produce("orders", "lost")
+        cluster.clear()
+        cluster.produce("orders", "new")
+        replicas = [broker.harness.server.replicas.partition("orders", 0) for broker in cluster.brokers]
+        assert [replica.is_offline for replica in replicas] == [False, False]

@@ -91,6 +91,10 @@ class TopicAdmin:
         wait_propagated: Waits until the other brokers know the change, or until a timeout.
         discover_brokers: Adds the brokers that have registered by now to the image.
         refresh_configs: Updates the brokers' configurations in the image, which say whether they are cordoned.
+
+    Attributes:
+        first_leader_epochs: The topics whose new partitions do not start at leader epoch 0. Only the reset of a test broker
+            adds any (testing/data/reset.py).
     """
 
     def __init__(
@@ -114,6 +118,7 @@ class TopicAdmin:
         self._wait_propagated = wait_propagated
         self._discover_brokers = discover_brokers
         self._refresh_configs = refresh_configs
+        self.first_leader_epochs: dict[str, int] = {}
 
     async def create(
         self, topics: Sequence[NewTopic], validate_only: bool = False, charge: ChargeQuota = no_quota
@@ -271,10 +276,17 @@ class TopicAdmin:
                     )
                 if by_lower_case is not None:
                     check_case_collision(by_lower_case, topic.name)
-                results.append(planned)
+                results.append(self._with_first_epoch(planned, existing_count=0))
             except ApiError as error:
                 results.append(error)
         return results
+
+    def _with_first_epoch(self, topic: TopicImage, existing_count: int) -> TopicImage:
+        epoch = self.first_leader_epochs.get(topic.name)
+        if epoch is None:
+            return topic
+        added = tuple(each._replace(leader_epoch=epoch) for each in topic.partitions[existing_count:])
+        return topic._replace(partitions=topic.partitions[:existing_count] + added)
 
     def _random_below(self, bound: int) -> int:
         return int.from_bytes(self._clock.random_bytes(4), "big") % bound
@@ -300,6 +312,9 @@ class TopicAdmin:
                         await trio.lowlevel.checkpoint()
                     try:
                         topic, added = plan_partitions(image, request, budget, self._config().behavior)
+                        existing_count = len(topic.partitions) - len(added)
+                        topic = self._with_first_epoch(topic, existing_count)
+                        added = topic.partitions[existing_count:]
                         if not validate_only:
                             charge(len(added))
                             await self._create_logs(topic, added, logs)

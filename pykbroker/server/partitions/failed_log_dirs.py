@@ -228,6 +228,12 @@ class FailedLogDirs:
                 logger.warning("Cannot notify the controller of a log directory failure; retrying: %s", error)
                 await trio.sleep(RETRY_S)
 
+    async def probe_now(self) -> None:
+        """Bring recovered directories back without waiting for the next probe, as the reset of a test broker must."""
+        for directory in sorted(self._directories_to_probe()):
+            if await self._probe(directory):
+                await self._notify_controller()
+
     async def _probe_and_notify(self, directory: str) -> None:
         if await self._probe(directory):
             self._recovered_at = trio.current_time()

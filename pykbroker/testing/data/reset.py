@@ -68,12 +68,31 @@ async def clear(server: Server, setup: Setup, kept: Collection[str] = ()) -> lis
     image = server.metadata.image
     fenced = await contents.abort_transactions(server) if TRANSACTION_STATE_TOPIC in image.topics else []
     obsolete = [name for name in image.topics if name not in (TRANSACTION_STATE_TOPIC, *kept)]
+    _continue_leader_epochs(server)
     await delete_topics(server, obsolete)
     await restore_configs(server, setup.configs)
     await restore_acls(server, setup.acls)
     await _restore_topics(server, setup, kept)
     await contents.reset_races(server)
     return fenced
+
+
+def _continue_leader_epochs(server: Server) -> None:
+    """Let recreated topics start above their former leader epochs.
+
+    librdkafka ignores metadata with a lower epoch than it has seen, even for a new topic ID. A client that stays connected
+    would then never find the new leader.
+    """
+    for name, topic in server.metadata.image.topics.items():
+        highest = max((partition.leader_epoch for partition in topic.partitions), default=0)
+        if highest > 0 and not is_internal(name):
+            server.controller.topics.first_leader_epochs[name] = highest + 1
+
+
+async def recover_log_dirs(server: Server) -> None:
+    """A directory that was full would otherwise take the next test's replicas offline for several seconds."""
+    if server.replicas.failed_log_dirs is not None:
+        await server.replicas.failed_log_dirs.probe_now()
 
 
 def failed_topics(server: Server) -> set[str]:

@@ -12,6 +12,21 @@ from pykbroker.testing.control_port.control import ControlPort
 from tests.support.json_http import request_json
 from tests.support.waiting import DEADLINE_MS, DEADLINE_S
 
+# For each kind of fault that needs any, with the group "g" and the topic "t".
+FAULT_ARGUMENTS: dict[str, dict[str, Any]] = {
+    "fail": {"error": "COORDINATOR_NOT_AVAILABLE", "api": "FindCoordinator"},
+    "fail_after": {"error": "NOT_ENOUGH_REPLICAS_AFTER_APPEND", "api": "Produce"},
+    "delay": {"seconds": 0.01},
+    "delay_response": {"seconds": 0.01},
+    "trickle": {"seconds": 0.01},
+    "throttle": {"milliseconds": 10},
+    "truncate_response": {"size": 20},
+    "disk_slow": {"seconds": 0.001},
+    "expire_session": {"group": "g"},
+    "rebalance": {"group": "g"},
+    "lose_records": {"topic": "t"},
+}
+
 
 def send(broker: Broker, value: bytes, **settings: object) -> str | None:
     """Produce a record to topic "t", and return the name of the delivery error, or None."""
