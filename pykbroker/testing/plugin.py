@@ -109,11 +109,13 @@ def pytest_configure(config: pytest.Config) -> None:
 
         report_export(config)
     if explain_old_pytest() is None:
+        from pykbroker.testing import plugin_hooks  # noqa: PLC0415
         from pykbroker.testing.plugin_resets import RESETS, Resets  # noqa: PLC0415
 
         config.stash[RESETS] = Resets(config.getini("kafka_always_reset"), exported)
         config.pluginmanager.register(config.stash[RESETS], "pykbroker.testing.plugin_resets")
-        config.pluginmanager.import_plugin("pykbroker.testing.plugin_hooks")
+        # `import_plugin` would warn if the module is already imported, as it is for pyfakefs (patches.py).
+        config.pluginmanager.register(plugin_hooks)
     if config.getini("kafka_strict"):
         from pykbroker.testing import mistakes  # noqa: PLC0415
 

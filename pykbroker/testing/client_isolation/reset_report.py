@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 MAX_REMEMBERED = 1000
 MAX_LINES = 20
+MAX_RESETS = 3  # They may be unrelated to the failure.
 MAX_NAMES = 20
 MAX_NAME_CHARS = 250
 NO_FIXTURE = "no active fixture had made by the end of its setup"
@@ -38,7 +39,7 @@ class ResetReport:
         self._removed: dict[str, str] = {}  # The line about each topic or other object, by its name.
         self._deleted_by_tests: set[str] = set()  # The names in `_removed` that no reset has changed.
         self._lost: dict[str, str] = {}  # The line about each topic that a test without a reset may miss.
-        self._other_losses: deque[str] = deque(maxlen=MAX_LINES)  # A line for each of the latest resets.
+        self._other_losses: deque[str] = deque(maxlen=MAX_RESETS)  # A line for each of the latest resets.
         self._is_without_reset = False
 
     def begin_test(self) -> None:

@@ -286,3 +286,26 @@ def test_failure_on_the_trio_backend_of_anyio_names_the_fix(run):
     result = run("anyio", "anyio", source)
     result.assert_outcomes(passed=1, failed=2)
     assert result.stdout.str().count("which pykbroker installs") == 1
+
+
+def test_time_travel_that_starts_while_the_broker_reads_its_date_does_not_reach_it(run):
+    source = """
+    import time_machine
+
+    from pykbroker.testing import unpatched
+
+    def test_date(monkeypatch):
+        travel = time_machine.travel(1e9)
+        time_ns = unpatched.time.time_ns
+        monkeypatch.setattr(unpatched.time, "time_ns", lambda: travel.start() and time_ns())
+        now_ns = unpatched.wall_clock_ns()
+        travel.stop()
+        assert now_ns > 1.5e18
+    """
+    run("time_machine", "", source).assert_outcomes(passed=1)
+
+
+def test_broker_imported_in_conftest_causes_no_warning_with_pyfakefs(run, pytester):
+    pytester.makeconftest("from pykbroker.testing import Broker")
+    source = "def test_produce(kafka_broker): kafka_broker.produce('orders', 'x')"
+    run("pyfakefs", "fakefs", source, "-Werror").assert_outcomes(passed=1)
