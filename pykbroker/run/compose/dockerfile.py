@@ -8,12 +8,16 @@ import json
 import os
 import posixpath
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from pykbroker.containers.files import ContainerFiles
 from pykbroker.containers.images.families import family_of
+from pykbroker.containers.images.family import Family
+from pykbroker.containers.images.paths import image_paths
+from pykbroker.containers.images.sample_files import image_files
 from pykbroker.containers.report import Report
 from pykbroker.errors import ExitCode, StartError, shorten
 from pykbroker.run.compose.document import Tree
@@ -30,7 +34,9 @@ CONFIGURES_SERVER = re.compile(
     r"|--add-scram|rpk .*config|/etc/(confluent|kafka)/docker/"
 )
 """Matches an instruction that may affect security or listeners."""
+MKDIR = re.compile(r"(?:^|&&|;)\s*mkdir\s([^;&|<>`(]*)")
 MAX_STAGES = 100
+RELEASE_WITH_ALL_FOLDERS = (3, 9)  # Later ones have no config/kraft.
 
 
 class Instruction(NamedTuple):
@@ -50,6 +56,7 @@ class BuiltImage:
         base: The image that the stage, or its first ancestor, starts from.
         entrypoint: None if the base image's applies. The same holds for `command` and `working_dir`.
         copies: Maps a path in the image to a file or folder of this machine.
+        folders: Those that WORKDIR and `RUN mkdir` create.
         not_applied: The instructions whose effect is not reproduced.
     """
 
@@ -61,11 +68,15 @@ class BuiltImage:
     working_dir: str | None = None
     shell: list[str] = field(default_factory=lambda: ["/bin/sh", "-c"])
     copies: dict[str, str] = field(default_factory=dict)
+    folders: set[str] = field(default_factory=set)
     not_applied: list[str] = field(default_factory=list)
 
 
-def read_dockerfile(build: Tree, files: ContainerFiles) -> BuiltImage:
+def read_dockerfile(build: Tree, files: ContainerFiles, resolve_image: Callable[[str], str]) -> BuiltImage:
     """Return the stage that would be built, and mount the files that it copies.
+
+    Args:
+        resolve_image: Applies `--image-family` to the name of a base image.
 
     Raises:
         StartError: The Dockerfile is missing or malformed.
@@ -78,7 +89,8 @@ def read_dockerfile(build: Tree, files: ContainerFiles) -> BuiltImage:
     pairs = (
         given.items() if isinstance(given, dict) else (each.split("=", 1) for each in given if "=" in each)
     )
-    reader = _Reader(build["context"], {name: str(value) for name, value in pairs if value is not None})
+    arguments = {name: str(value) for name, value in pairs if value is not None}
+    reader = _Reader(build["context"], arguments, resolve_image)
     try:
         image = reader.read(text, build.get("target"))
     except ValueError as error:
@@ -128,7 +140,10 @@ def parse_instructions(text: str, escape: str) -> Iterator[Instruction]:
 
 
 class _Reader:
-    def __init__(self, context: str, given_arguments: Mapping[str, str]) -> None:
+    def __init__(
+        self, context: str, given_arguments: Mapping[str, str], resolve_image: Callable[[str], str]
+    ) -> None:
+        self._resolve_image = resolve_image
         self._context = context
         self._given = given_arguments
         self._escape = "\\"
@@ -154,6 +169,8 @@ class _Reader:
 
     def _apply(self, instruction: Instruction) -> None:
         stage, (_, keyword, text, documents) = self._stage, instruction
+        if keyword == "RUN":
+            self._record_folders(text)
         if keyword == "FROM":
             self._from(text)
         elif keyword == "ARG":
@@ -172,6 +189,7 @@ class _Reader:
                 raise ValueError(f"the variables have more than {MAX_VALUE} characters")
         elif keyword == "WORKDIR":
             stage.working_dir = self._path("".join(self._words(text, splits=False)))
+            stage.folders.add(stage.working_dir)
         elif keyword == "CMD":
             stage.command, self._has_command = self._argv(text), True
         elif keyword == "ENTRYPOINT":
@@ -212,12 +230,8 @@ class _Reader:
         if is_archive or not all(found) or re.search("--(from|exclude|parents)", flags[0]):
             return False
         target, sources = self._path(destination), sorted(path for paths in found for path in paths)
-        family = family_of(self._stage.base)
         is_folder = (
-            len(sources) > 1
-            or posixpath.basename(destination) in ("", ".")
-            or target
-            in ("/tmp", "/opt", "/usr/bin", "/usr/local/bin", self._stage.working_dir, family and family.home)
+            len(sources) > 1 or posixpath.basename(destination) in ("", ".") or self._is_folder(target)
         )
         for source in sources:
             if os.path.isdir(source):  # its entries are added to those of the image
@@ -229,8 +243,34 @@ class _Reader:
             self._stage.copies |= entries
         return True
 
+    def _is_folder(self, path: str) -> bool:
+        """Return whether the base image is known to have this folder, or an earlier instruction has created it."""
+        stage = self._stage
+        family = self._family()
+        folders = {*stage.folders, *image_paths(family, "/", tools=["kafka-topics"]).directories}
+        files = ContainerFiles()
+        if family is not None:
+            files.image = image_files(family, RELEASE_WITH_ALL_FOLDERS)
+            if family.home is not None:
+                folders.add(f"{family.home}/libs")
+        for folder in folders:
+            files.mount(folder, None)
+        for target, source in stage.copies.items():
+            files.mount(target, source)
+        return files.is_dir(path)
+
+    def _record_folders(self, script: str) -> None:
+        """Record the operands of each `mkdir` in a RUN instruction."""
+        for operands in MKDIR.findall(script):
+            with suppress(ValueError):  # They use syntax that only a shell understands.
+                words = self._words(operands)
+                self._stage.folders.update(self._path(word) for word in words if not word.startswith("-"))
+
+    def _family(self) -> Family | None:
+        return family_of(self._resolve_image(self._stage.base))
+
     def _path(self, path: str) -> str:
-        family = family_of(self._stage.base)
+        family = self._family()
         directory = self._stage.working_dir or (family.working_dir if family else "/")
         return posixpath.normpath(posixpath.join(directory, path))
 
@@ -244,7 +284,7 @@ class _Reader:
         Raises:
             ValueError: A quote is not closed.
         """
-        family = family_of(self._stage.base)
+        family = self._family()
         home = {"KAFKA_HOME": family.home} if family and family.home else {}
         variables, escape = home | self._stage.arguments | self._stage.environment, re.escape(self._escape)
 

@@ -62,13 +62,16 @@ def _service(name: str, tree: Tree, project: Project, image_families: Sequence[s
         with reporting(key, service.report):
             yield tree.get(key)
 
+    def resolve_image(base: str) -> str:
+        return declared_image(base, image_families, name)
+
     image = BuiltImage(str(tree.get("image") or ""))
     with reading("build") as build:
         if build:
-            image = read_dockerfile({"context": build[BUILD_FOLDER]} | build, service.files)
+            image = read_dockerfile({"context": build[BUILD_FOLDER]} | build, service.files, resolve_image)
     service.environment = image.environment
     working_dir = str(tree.get("working_dir") or "") or image.working_dir
-    service.use_image(declared_image(image.base, image_families, name), working_dir)
+    service.use_image(resolve_image(image.base), working_dir)
     service.is_derived = service.is_built or service.image != image.base
     report_instructions(image, service.report)
     own: dict[str, str] = {}

@@ -92,3 +92,23 @@ def test_instruction_that_is_not_applied_is_reported(
     (finding,) = report.errors if is_error else report.warnings
     assert finding.key == "build"
     assert reason in finding.message
+
+
+@pytest.mark.parametrize(
+    ("start", "folder"),
+    [
+        ("FROM bitnami/kafka:3.7", "/opt/bitnami/kafka/config"),
+        ("FROM apache/kafka:3.9.0", "/opt/kafka/config/kraft"),
+        ("FROM apache/kafka", "/opt/kafka/bin"),
+        ("FROM apache/kafka", "/mnt/shared/config"),
+        ("FROM confluentinc/cp-kafka", "/etc/kafka/secrets"),
+        ("FROM alpine", "/etc"),
+        ("FROM alpine\nRUN chmod 777 /tmp && mkdir -p /a /b/c", "/b"),
+        ("FROM alpine\nWORKDIR /a\nWORKDIR /b", "/a"),
+        ("FROM alpine\nCOPY scripts /a", "/a"),
+    ],
+)
+def test_file_is_copied_into_an_existing_folder(load: Load, start: str, folder: str) -> None:
+    files = built(load, f"{start}\nCOPY a.conf {folder}\nCOPY a.conf {folder}/renamed").files
+    assert files.read_text(f"{folder}/a.conf", "") == "a"
+    assert files.read_text(f"{folder}/renamed", "") == "a"
