@@ -8,11 +8,11 @@ from collections.abc import Callable
 from contextlib import closing
 
 from pykbroker.machine.files import DiskFiles, File, Files
+from pykbroker.machine.linux_calls import read_byte_nowait
 
-IS_SUPPORTED = sys.platform == "linux" and hasattr(os, "RWF_NOWAIT")
+IS_SUPPORTED = sys.platform == "linux"
 PROBE_INTERVAL_BYTES = 256 * 1024
 READ_BYTES = 256 * 1024  # between two reports of progress
-PROBE_BUFFERS = [bytearray(1)]
 
 
 def has_page_cache(files: Files) -> bool:
@@ -30,7 +30,7 @@ def is_cold(file: File, positions: range) -> bool:
         descriptor = file.fileno()
         try:
             for position in (positions[-1], *positions[::PROBE_INTERVAL_BYTES]):
-                os.preadv(descriptor, PROBE_BUFFERS, position, os.RWF_NOWAIT)
+                read_byte_nowait(descriptor, position)
         except BlockingIOError:
             return True
     return False

@@ -16,11 +16,12 @@ import ssl
 import tempfile
 from base64 import b64decode, b64encode
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.installation.install_commands import extra_install_command
+from pykbroker.machine.linux_calls import memfd_create
 from pykbroker.tls import java_keystore
 from pykbroker.tls.der import elements
 from wire import text_encoding
@@ -223,9 +224,11 @@ def describe_load_error(
 @contextmanager
 def temporary_path(data: bytes) -> Iterator[str]:
     """Yield a path from which OpenSSL can read `data`. Where possible, the file exists only in memory."""
-    in_memory = getattr(os, "memfd_create", None)  # Linux only.
-    if in_memory is not None and os.path.isdir("/proc/self/fd"):
-        fd: int = in_memory("keystore")
+    fd = None
+    if os.path.isdir("/proc/self/fd"):
+        with suppress(OSError):  # The system lacks this call.
+            fd = memfd_create("keystore")
+    if fd is not None:
         try:
             os.write(fd, data)
             yield f"/proc/self/fd/{fd}"

@@ -21,6 +21,7 @@ GUARDED = {  # files in which such a line is reached on Linux alone
     "pykbroker/processes/unix_children.py": "forking() says so",
     "pykbroker/machine/poller.py": "new_poller creates an EpollPoller only on Linux",
     "pykbroker/machine/cpus.py": "usable_cpus checks the platform",
+    "pykbroker/machine/linux_calls.py": "memfd_create checks the platform",
     "pykbroker/machine/page_cache.py": "_start_reading checks the platform",
 }
 

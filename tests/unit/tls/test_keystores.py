@@ -6,6 +6,7 @@ import os
 import ssl
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from cryptography.hazmat.primitives.serialization import (
@@ -258,7 +259,7 @@ def test_zookeeper_stores_accept_any_format(certificates: DevCertificates) -> No
 
 def test_key_is_loaded_without_memfd(monkeypatch: pytest.MonkeyPatch) -> None:
     """macOS and Windows have no memfd_create."""
-    monkeypatch.delattr(os, "memfd_create", raising=False)
+    monkeypatch.setattr("pykbroker.tls.keystores.memfd_create", Mock(side_effect=OSError))
     with keystores.temporary_path(b"a key") as path:
         assert Path(path).read_bytes() == b"a key"
         assert sys.platform == "win32" or os.stat(path).st_mode & 0o077 == 0

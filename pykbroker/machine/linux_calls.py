@@ -1,0 +1,56 @@
+"""Linux system calls that `os` lacks if Python was built against an old C library, as conda's is.
+
+The machine's own C library usually has them, so such a Python calls them through ctypes.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import errno
+import os
+import sys
+from functools import cache
+
+RWF_NOWAIT = 8
+MFD_CLOEXEC = 1
+PROBE_BUFFERS = [bytearray(1)]
+
+
+def read_byte_nowait(descriptor: int, position: int) -> None:
+    """Read and discard one byte of a file, if it is in the page cache.
+
+    Raises:
+        BlockingIOError: The read would wait for the disk.
+        OSError: The system or the file system cannot tell.
+    """
+    if sys.platform == "linux" and hasattr(os, "RWF_NOWAIT"):
+        os.preadv(descriptor, PROBE_BUFFERS, position, RWF_NOWAIT)
+        return
+    byte = ctypes.c_char()
+    iovec = (ctypes.c_size_t * 2)(ctypes.addressof(byte), 1)
+    _call_libc("preadv64v2", descriptor, iovec, 1, ctypes.c_int64(position), RWF_NOWAIT)
+
+
+def memfd_create(name: str) -> int:
+    """Return the descriptor of a new file that exists only in memory. Raises: OSError."""
+    if sys.platform == "linux" and hasattr(os, "memfd_create"):
+        return os.memfd_create(name)
+    return _call_libc("memfd_create", name.encode(), MFD_CLOEXEC)
+
+
+@cache
+def _load_libc() -> ctypes.CDLL:
+    if sys.platform != "linux":
+        raise OSError(errno.ENOSYS, "this system call needs Linux")
+    return ctypes.CDLL(None, use_errno=True)
+
+
+def _call_libc(name: str, *arguments: object) -> int:
+    libc = _load_libc()
+    if not hasattr(libc, name):
+        raise OSError(errno.ENOSYS, f"the C library has no {name}")
+    result: int = getattr(libc, name)(*arguments)
+    if result < 0:
+        code = ctypes.get_errno()
+        raise OSError(code, os.strerror(code))
+    return result
