@@ -16,6 +16,7 @@ decisions.py decides what to keep, and segment_swap.py describes the file names.
 
 from __future__ import annotations
 
+import errno
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
@@ -256,11 +257,20 @@ class CompactionJob:
             new.seal()
             new.aborted.save()
             last = f"{self._task.directory}/{offset_name(bases[-1])}{LOG_SUFFIX}"
-            self._files.set_modified_ms(new.handle.path, self._files.modified_ms(last))
+            self._copy_modified_time(last, new.handle.path)
             self._make_durable(prefix, new.aborted.unsynced)
         finally:
             new.retire()
         return CleanedSegment(bases, new.size, self._task.suffix)
+
+    def _copy_modified_time(self, source: str, target: str) -> None:
+        """Keep a segment's age, if the mount allows it. Otherwise records without a timestamp are retained longer."""
+        modified_ms = self._files.modified_ms(source)
+        try:
+            self._files.set_modified_ms(target, modified_ms)
+        except OSError as error:
+            if error.errno not in (errno.EPERM, errno.EACCES, errno.ENOTSUP, errno.ENOSYS):
+                raise
 
     def _copy(
         self, source: SealedSegment, writer: SegmentWriter, unchanged_bytes: int = 0

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -265,6 +267,20 @@ def test_merged_segment_keeps_the_modification_time_of_its_last_source(
     disk.now_ms = lambda: 9000
     compact(log, 1000)
     assert [segment.modified_ms() for segment in log.segments[:-1]] == [2000]
+
+
+@pytest.mark.parametrize("code", [errno.EPERM, errno.ENOTSUP])
+def test_log_is_compacted_on_a_mount_that_cannot_set_times(
+    disk: Any, open_log: Callable[..., Log], code: int
+) -> None:
+    disk.set_modified_ms = Mock(side_effect=OSError(code, "refused"))
+    log = open_log(disk, **COMPACT)
+    for number in range(3):
+        append(log, f"a={number}")
+        roll(log)
+    compact(log, 1000)
+    assert disk.set_modified_ms.called
+    assert len(log.segments) == 2
 
 
 def test_offset_gap_at_the_end_of_a_segment_counts_as_clean(disk: Any, open_log: Callable[..., Log]) -> None:
