@@ -261,3 +261,15 @@ def test_download_without_matches_saves_no_file(page: Page, broker: Broker) -> N
     show(page, "search=b")
     click(page, "Download")
     wait_for_text(page, "dialog", "no file was saved")
+
+
+def test_narrow_window_labels_the_key_but_no_json_field(page: Page, broker: Broker) -> None:
+    broker.produce("t", '{"id": 7}', key="k")
+    page.emulate_screen(*PHONE)
+    show(page)
+    wait_for_texts(page, "td.key", "k")
+    page.run("document.querySelector('.open').click()")
+    wait_for_text(page, "pre .key", '"id"')
+    labels = "[...document.querySelectorAll({!r})].map(node => getComputedStyle(node, '::before').content)"
+    assert page.run(labels.format("td.key")) == ['"key "']
+    assert set(page.run(labels.format("pre *"))) == {"none"}
