@@ -25,6 +25,7 @@ from pykbroker.config.broker import BrokerConfig
 from pykbroker.errors import ConfigError, ExitCode, StartError
 from pykbroker.machine.daemon_thread import DaemonThread
 from pykbroker.machine.localhost import LOCALHOST
+from pykbroker.processes.interpreter import PythonCommand, python_command
 from pykbroker.processes.ready_notification import SWITCH_INTERVAL_S, print_status
 from pykbroker.processes.this_process import exit_code_queue, raise_open_files_limit
 from pykbroker.program_log import get_logger
@@ -72,7 +73,7 @@ def registry_process(config: BrokerConfig, address: str, log_level: str) -> Iter
     """Start the registry and wait until it listens. Yield a function to call when the broker is ready."""
     host, port = parse_registry_address(address)
     request = {"broker": config.given, "host": host, "port": port, "log_level": log_level}
-    child = RegistryProcess([sys.executable, "-m", __name__], request)
+    child = RegistryProcess(python_command(__name__), request)
     try:
         child.start()
         yield child.broker_is_ready
@@ -83,7 +84,7 @@ def registry_process(config: BrokerConfig, address: str, log_level: str) -> Iter
 class RegistryProcess:
     """Keeps the child running until `stop`, unless it exits by itself."""
 
-    def __init__(self, command: list[str], request: dict[str, Any]) -> None:
+    def __init__(self, command: PythonCommand, request: dict[str, Any]) -> None:
         self._command = command
         self._request = request
         self._urls: list[str] = []
@@ -115,7 +116,9 @@ class RegistryProcess:
 
     def _spawn(self) -> subprocess.Popen[bytes]:
         self._close_input()
-        self._process = subprocess.Popen(self._command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        self._process = subprocess.Popen(
+            self._command.arguments, env=self._command.environ, stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        )
         self._send(json.dumps(self._request) + ("\n\n" if self._is_broker_ready else "\n"))
         return self._process
 

@@ -55,12 +55,12 @@ class SpawnedChild:
         return await read_ready_address(self._ready_fd)
 
 
-async def spawn(arguments: Sequence[str], environ: Mapping[str, str]) -> SpawnedChild:
-    """Start `pykbroker` with these arguments."""
+async def spawn(command: Sequence[str], environ: Mapping[str, str]) -> SpawnedChild:
+    """Start a command that reports its readiness through `--ready-fd`."""
     ready_fd, write_fd = os.pipe()
     try:
         process = await trio.lowlevel.open_process(
-            [sys.executable, "-m", "pykbroker", *arguments, f"--ready-fd={write_fd}"],
+            [*command, f"--ready-fd={write_fd}"],
             env=environ,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,

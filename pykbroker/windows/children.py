@@ -47,10 +47,10 @@ class Spawned:
         self._stdin.close()  # type: ignore[attr-defined]  # A pipe's stream has close().
 
 
-async def spawn(arguments: Sequence[str], environ: Mapping[str, str]) -> Spawned:
-    """Start `pykbroker` with these arguments."""
+async def spawn(command: Sequence[str], environ: Mapping[str, str]) -> Spawned:
+    """Start a command that reports its readiness through `--ready-fd`."""
     process = await trio.lowlevel.open_process(
-        [sys.executable, "-m", "pykbroker", *arguments, "--ready-fd=1"],
+        [*command, "--ready-fd=1"],
         env={**environ, ENDS_WITH_STDIN: "1"},
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,

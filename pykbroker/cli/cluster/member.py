@@ -15,6 +15,7 @@ from pykbroker.machine.localhost import (
     LOCALHOST,
 )
 from pykbroker.processes.children import Child, Fork, spawn
+from pykbroker.processes.interpreter import python_command
 
 STOP_TIMEOUT_S = 15.0  # for each broker, before it is killed
 CONNECTION_TIMEOUT_MS = 60_000  # The metadata server may be slow to start, but must not be missing.
@@ -98,7 +99,8 @@ class ClusterProcess:
     async def start(self) -> Child:
         """Start the process unless it has been forked, and wait until it is ready."""
         if not self._is_forked:
-            self.process = await spawn(self._arguments(self._bind_address), self._environ)
+            command = python_command("pykbroker", *self._arguments(self._bind_address), environ=self._environ)
+            self.process = await spawn(command.arguments, command.environ)
         self._is_forked = False
         process = self.process
         assert process is not None

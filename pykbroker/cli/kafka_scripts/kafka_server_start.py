@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import subprocess
-import sys
 
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import argument, flag, option
@@ -12,6 +11,7 @@ from pykbroker.cli.serve import run_serve
 from pykbroker.cli.server_options import ServeOptions
 from pykbroker.cli.tables import print_lines
 from pykbroker.client.errors import CommandError
+from pykbroker.processes.interpreter import python_command
 
 OUTPUT = "kafkaServer.out"
 
@@ -27,10 +27,12 @@ def kafka_server_start(
         return run_serve(ServeOptions(config=file, set=overrides))
     arguments = ["serve", "--config", file, *(word for each in overrides for word in ("--set", each))]
     path = os.path.join(os.environ.get("LOG_DIR", ""), OUTPUT)
+    command = python_command("pykbroker", *arguments)
     try:
         with open(path, "ab") as output:
             broker = subprocess.Popen(
-                [sys.executable, "-m", "pykbroker", *arguments],
+                command.arguments,
+                env=command.environ,
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,

@@ -9,7 +9,6 @@ from __future__ import annotations
 import os
 import re
 import subprocess
-import sys
 import threading
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -34,6 +33,7 @@ from pykbroker.containers.shell.system import (
     require_known,
 )
 from pykbroker.containers.spec import HOST
+from pykbroker.processes.interpreter import python_command
 
 if TYPE_CHECKING:
     from pykbroker.containers.programs.container import ContainerSystem
@@ -304,13 +304,16 @@ def _run_process(system: ContainerSystem, call: Call, arguments: Sequence[str], 
     reads_input = call.name.endswith("console-producer")
     if reads_input and isinstance(call.streams.stdin, StringIO):
         require_known(call.name, [call.streams.stdin.getvalue()])
+    command = python_command(
+        "pykbroker.cli.script_process", folder, call.name, *arguments, environ=environment
+    )
     try:
         process = subprocess.Popen(
-            [sys.executable, "-P", "-m", "pykbroker.cli.script_process", folder, call.name, *arguments],
+            command.arguments,
             stdin=subprocess.PIPE if reads_input else subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
-            env=environment,
+            env=command.environ,
             bufsize=0,
         )
     except OSError as error:

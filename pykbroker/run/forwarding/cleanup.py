@@ -7,7 +7,6 @@ removes the container without them. A separate process does the work when its st
 
 from __future__ import annotations
 
-import os
 import signal
 import subprocess
 import sys
@@ -17,6 +16,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any
 
+from pykbroker.processes.interpreter import python_command
 from pykbroker.run.forwarding.ownership import BORROWER_LABEL, own_objects
 from pykbroker.run.forwarding.upstream import EngineUnavailable, Upstream
 from pykbroker.web.web_server import HttpError
@@ -34,13 +34,14 @@ class Janitor:
 
     def __init__(self, upstream: Upstream, run_id: str) -> None:
         self._lock = threading.Lock()
+        command = python_command(__name__, upstream.endpoint, upstream.api_version, run_id)
         self._process = subprocess.Popen(
-            [sys.executable, "-Pm", __name__, upstream.endpoint, upstream.api_version, run_id],
+            command.arguments,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
             bufsize=0,
-            env=os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)},
+            env=command.environ,
             start_new_session=True,  # It must survive a signal to this process's group.
         )
 

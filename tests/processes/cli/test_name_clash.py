@@ -1,4 +1,4 @@
-"""A project's own `wire` or `zk` package does not break the commands."""
+"""A project's own modules, such as `wire`, `zk` or `queue`, do not break the commands."""
 
 from __future__ import annotations
 
@@ -8,6 +8,9 @@ import sys
 from pathlib import Path
 
 import pytest
+
+from pykbroker_conformance.harness.process import free_port
+from tests.support.processes.process import ServerProcess
 
 
 def python_with(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -32,3 +35,21 @@ def test_command_line_works_despite_a_name_clash(tmp_path: Path) -> None:
     (tmp_path / "wire.py").touch()
     done = python_with(tmp_path, "-m", "pykbroker", "version")
     assert (done.returncode, done.stderr) == (0, "")
+
+
+# Like the installed command, this does not search the working directory. Without pidfds, `cluster` cannot fork.
+COMMAND = "import os, sys; from pykbroker.cli import main; vars(os).pop('pidfd_open', None); sys.exit(main())"
+
+
+@pytest.mark.parametrize(("command", "argument"), [("serve", "--schema-registry=0"), ("cluster", "1")])
+def test_child_process_imports_nothing_from_the_working_directory(
+    tmp_path: Path, command: str, argument: str
+) -> None:
+    (tmp_path / "queue.py").write_text("open('imported', 'w').close()")
+    program = [sys.executable, "-Pc", COMMAND]
+    listen = (
+        f"--listen=127.0.0.1:{free_port() if command == 'serve' else 0}"  # The registry needs a fixed port.
+    )
+    with ServerProcess(tmp_path, argument, listen, command=command, program=program) as server:
+        assert server.start().stop() == 0
+    assert not (tmp_path / "imported").exists()

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from pykbroker.cli.registry_process import RegistryProcess
+from pykbroker.processes.interpreter import PythonCommand
 from pykbroker.testing import Broker
 from pykbroker.tls.dev_certificates import create_certificates
 from pykbroker_conformance.harness.process import free_port
@@ -167,7 +168,7 @@ def test_killed_registry_is_restarted(tmp_path: Path) -> None:
         'import os, sys; print(\'{"urls": ["http://127.0.0.1:1"]}\', flush=True);'
         "open(sys.argv[1], 'w').write(str(os.getpid())); sys.stdin.read()"
     )
-    child = RegistryProcess([sys.executable, "-c", program, str(pids)], {})
+    child = RegistryProcess(PythonCommand([sys.executable, "-c", program, str(pids)], dict(os.environ)), {})
     child.start()
     os.kill(int(pids.read_text()), signal.SIGKILL)
     second = int(pids.read_text())

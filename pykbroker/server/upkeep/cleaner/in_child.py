@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
-import sys
 from contextlib import suppress
 
 import trio
@@ -14,6 +12,7 @@ from pykbroker.log.segments.segment_swap import CleanedSegment
 from pykbroker.machine.cpus import usable_cpus
 from pykbroker.machine.memory import usable_memory_bytes
 from pykbroker.machine.threads import Threads
+from pykbroker.processes.interpreter import python_command
 from pykbroker.processes.programs import NEW_PROCESS_GROUP
 from pykbroker.server.upkeep.cleaner import child, messages
 from pykbroker.server.upkeep.cleaner.running_pass import RunningPass
@@ -71,13 +70,12 @@ async def run_in_child(running: RunningPass, package_stamp: str, threads: Thread
 
 
 async def _start_child() -> trio.Process:
-    """Start an interpreter that finds the same modules as this one. It inherits no port and no lock."""
-    # A launcher script may have added a Path object, which imports ignore.
-    module_paths = [entry for entry in sys.path if isinstance(entry, str)]
+    """Start a new interpreter, which inherits no port and no lock."""
+    command = python_command(child.__name__)
     try:
         return await trio.lowlevel.open_process(
-            [sys.executable, "-P", "-m", child.__name__],
-            env=os.environ | {"PYTHONPATH": os.pathsep.join(module_paths)},
+            command.arguments,
+            env=command.environ,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,

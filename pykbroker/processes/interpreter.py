@@ -1,0 +1,30 @@
+"""How to start another Python interpreter for one of pykbroker's modules."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Mapping
+from typing import NamedTuple
+
+
+class PythonCommand(NamedTuple):
+    """The command line and the environment of a child process."""
+
+    arguments: list[str]
+    environ: dict[str, str]
+
+
+def python_command(module: str, *arguments: str, environ: Mapping[str, str] | None = None) -> PythonCommand:
+    """Return a command that runs a module, and finds the same modules as this process.
+
+    A plain `python -m` searches the working directory first, and would import a user's `queue.py` instead of Python's.
+
+    Args:
+        environ: The child's environment variables. The default is those of this process.
+    """
+    child_environ = dict(os.environ if environ is None else environ)
+    # A launcher script may have added a Path object, which imports ignore.
+    module_paths = [entry for entry in sys.path if isinstance(entry, str)]
+    child_environ["PYTHONPATH"] = os.pathsep.join(module_paths)
+    return PythonCommand([sys.executable, "-P", "-m", module, *arguments], child_environ)
