@@ -289,7 +289,7 @@ class Dispatcher:
 def cache_type_of(api: Api) -> type[Cache] | None:
     """Return the API's cache, if it has one. Like the handler, it is imported at the first request."""
     if api.name == "Produce":
-        from pykbroker.api.cached_produce import CachedProduces  # noqa: PLC0415
+        from pykbroker.api.producing.cached import CachedProduces  # noqa: PLC0415
 
         return CachedProduces
     if api.name == "Fetch":

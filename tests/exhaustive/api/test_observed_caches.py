@@ -166,7 +166,7 @@ def observe(seed, codec, caplog):
 @pytest.mark.parametrize("seed", range(4))
 def test_cached_requests_are_observed_like_plain_ones(seed, caplog, monkeypatch):
     monkeypatch.setattr("pykbroker.api.fetching.cached.UNCACHED_FETCHES", 0)
-    monkeypatch.setattr("pykbroker.api.cached_produce.UNCACHED_PRODUCES", 0)
+    monkeypatch.setattr("pykbroker.api.producing.cached.UNCACHED_PRODUCES", 0)
     (expected, unused), (observed, cached) = (
         observe(seed, codec, caplog) for codec in ("construct", "generated")
     )

@@ -29,7 +29,7 @@ LATEST = ProduceRequest.versions.last
 
 @pytest.fixture(autouse=True)
 def learns_every_request(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pykbroker.api.cached_produce.UNCACHED_PRODUCES", 0)
+    monkeypatch.setattr("pykbroker.api.producing.cached.UNCACHED_PRODUCES", 0)
 
 
 @pytest.mark.parametrize("version", range(3, LATEST + 1))

@@ -15,7 +15,7 @@ from unittest.mock import patch
 # The value of each constant, and the modules in `pykbroker` that define or import it.
 LIMITS: dict[str, tuple[int, tuple[str, ...]]] = {
     "LARGE_BATCH_BYTES": (400, ("log.log", "log.directories.move_copy", "server.replication.fetcher")),
-    "SMALL_BATCH_BYTES": (100, ("api.handlers.produce",)),
+    "SMALL_BATCH_BYTES": (100, ("api.producing.appender",)),
     "SLOW_RECORD_COUNT": (2, ("log.batches.validate",)),
     "MAX_INLINE_BYTES": (300, ("log.segments.timestamp_search", "server.replication.fetcher")),
     "HEADERS_PER_STEP": (2, ("log.segments.timestamp_search",)),

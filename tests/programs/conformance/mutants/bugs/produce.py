@@ -7,7 +7,8 @@ from tests.programs.mutants import Bug, Edit
 PRODUCERS = "pykbroker/log/state/producers.py"
 VALIDATE = "pykbroker/log/batches/validate.py"
 LOG = "pykbroker/log/log.py"
-HANDLER = "pykbroker/api/handlers/produce.py"
+APPENDER = "pykbroker/api/producing/appender.py"
+APPEND_LOOP = "pykbroker/api/producing/append_loop.py"
 
 BUGS = (
     Bug(
@@ -37,9 +38,9 @@ BUGS = (
         symptom="A batch that is retried on a new connection is stored twice.",
         blind=True,
         edits=(
-            Edit(HANDLER, "ACKS_ALL = -1", "WROTE: dict[object, object] = {}\nACKS_ALL = -1"),
+            Edit(APPENDER, "class Appender:", "WROTE: dict[object, object] = {}\nclass Appender:"),
             Edit(
-                HANDLER,
+                APPENDER,
                 "            appended = partition.append_as_leader(records, CLIENT, acks, checked, header)\n",
                 "            who = partition, -1 if header is None else header.producer_id\n"
                 "            if WROTE.setdefault(who, self.ctx.connection) is not self.ctx.connection:\n"
@@ -90,16 +91,16 @@ BUGS = (
         blind=True,
         edits=(
             Edit(
-                HANDLER,
-                "partition, records = result\n",
-                "partition, records = result\n                    planned = partition.log.log_end_offset\n",
+                APPEND_LOOP,
+                "partition, records = validation.batch\n",
+                "partition, records = validation.batch\n        planned = partition.log.log_end_offset\n",
             ),
             Edit(
-                HANDLER,
-                "result = self.write(topic, partition, records, header, checked)\n",
-                "result = self.write(topic, partition, records, header, checked)\n"
-                "                        if isinstance(result, LogAppendInfo):\n"
-                "                            result = result._replace(base_offset=planned)\n",
+                APPEND_LOOP,
+                "row = appender.write(topic, partition, records, header, checked)\n",
+                "row = appender.write(topic, partition, records, header, checked)\n"
+                "                if not row.error_code:\n"
+                "                    row.base_offset = planned\n",
             ),
         ),
     ),
@@ -137,9 +138,9 @@ BUGS = (
         blind=True,
         edits=(
             Edit(
-                "pykbroker/api/handlers/produce.py",
-                "            if self.failures:\n                name, row =",
-                "            if self.failures and not self.topics:\n                name, row =",
+                "pykbroker/api/producing/responses.py",
+                "        if appender.failures:\n            name, row =",
+                "        if appender.failures and not appender.topics:\n            name, row =",
             ),
         ),
     ),

@@ -9,7 +9,7 @@ FENCING = "pykbroker/core/transactions/fencing.py"
 LOG = "pykbroker/log/log.py"
 OFFSETS = "pykbroker/core/groups/offsets.py"
 READING = "pykbroker/server/partitions/partition.py"
-ADMISSION = "pykbroker/api/transactional_produce.py"
+ADMISSION = "pykbroker/api/producing/verification.py"
 PRODUCERS = "pykbroker/log/state/producers.py"
 
 BUGS = (

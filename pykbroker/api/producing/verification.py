@@ -6,10 +6,10 @@ to Produce v11 the producer has added the partition itself; from v12 on it is ad
 producer's transaction is already open needs no verification.
 
 A batch is rejected if the transactional ID belongs to another producer ID, if the epoch is fenced, if the partition was not
-added, or while the coordinator is completing the previous transaction. error_codes.py maps the errors to the request
+added, or while the coordinator is completing the previous transaction. api/error_codes.py maps the errors to the request
 version.
 
-This module only decides; handlers/produce.py appends. Kafka's counterpart is ReplicaManager.handleProduceAppend.
+This module only decides; appender.py appends. Kafka's counterpart is ReplicaManager.handleProduceAppend.
 """
 
 from __future__ import annotations

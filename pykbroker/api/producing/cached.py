@@ -2,7 +2,7 @@
 
 Most producers send one partition per request, with the same acks, timeout and topic each time. If the bytes around the
 partition's entry equal those of the connection's template, only that entry is decoded and only its row is encoded. The
-`Appender` of handlers/produce.py appends the batch, and completes the response if it has an error or has to wait.
+handler's own steps append the batch, and complete the response if it has an error or has to wait.
 """
 
 from __future__ import annotations
@@ -12,7 +12,9 @@ from contextlib import suppress
 
 from pykbroker.api.bound_apis import LARGE_REQUEST_BYTES, BoundApi, Cache, Encoded, ResponseBody
 from pykbroker.api.context import Context
-from pykbroker.api.handlers.produce import Appender, SlowBatch
+from pykbroker.api.producing.acks import delay_response
+from pykbroker.api.producing.appender import Appender, SlowBatch
+from pykbroker.api.producing.responses import build_response
 from pykbroker.api.recovering_logs import is_unopened
 from pykbroker.log.batches.validate import header_of
 from wire.encoded_elements import element_of, with_encoded
@@ -41,7 +43,7 @@ class Template:
         empty = Appender(ctx, request)
         empty.add_topic(self.topic, [b""])  # type: ignore[list-item]
         self.response_head, _, *response_tail = with_encoded(ProduceResponse, PartitionProduceResponse).build(
-            ctx.version, empty.response()
+            ctx.version, build_response(empty)
         )
         self.tail = b"".join(tail)
         self.response_tail = b"".join(response_tail)
@@ -84,7 +86,9 @@ class CachedProduces(Cache):
             )
         template.appender = Appender(ctx, appender.request)
         appender.add_topic(topic, [row])
-        return appender.finish()
+        if appender.pending:
+            return delay_response(appender)
+        return build_response(appender)
 
     def _miss(self, ctx: Context, body: bytes) -> None:
         """Now and then, make a request the template for the next ones. The handler gets this one."""

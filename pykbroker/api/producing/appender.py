@@ -1,0 +1,194 @@
+"""Check and append one batch of a Produce request at a time, and collect the results."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from pykbroker.api.context import Context
+from pykbroker.api.partitions import PARTITION_ERRORS, error_code_of
+from pykbroker.api.producing.checks import ACKS_ALL, VALID_ACKS, check_batch
+from pykbroker.api.producing.errors import FIRST_VERSION_WITH_TOPIC_IDS, error_row, log_start_for_error
+from pykbroker.api.producing.verification import Verification
+from pykbroker.errors import ApiError
+from pykbroker.log.batches.validate import (
+    CLIENT,
+    SMALL_BATCH_BYTES,
+    SPECIAL_ATTRIBUTES,
+    ValidatedBatch,
+    is_slow_to_validate,
+)
+from pykbroker.server.partitions.partition import Partition
+from wire.errors import ErrorCode
+from wire.messages.produce import (
+    PartitionProduceResponse,
+    ProduceRequest,
+    TopicProduceData,
+    TopicProduceResponse,
+)
+from wire.records.batch import BatchHeader
+
+# The generated classes take positional arguments, which is faster.
+# These are index, error_code, base_offset, log_append_time_ms and log_start_offset.
+new_partition_response = PartitionProduceResponse.cls
+new_topic_response = TopicProduceResponse.cls  # name, topic_id, partition_responses
+
+
+class PendingAck(NamedTuple):
+    """A batch that is appended but cannot be acknowledged yet."""
+
+    partition: Partition
+    end_offset: int  # the offset after its last record
+    truncations: int  # the log's truncation count at the time of the append
+    row: PartitionProduceResponse
+
+
+class SlowBatch(NamedTuple):
+    """A batch that a worker thread must validate before `Appender.write`."""
+
+    partition: Partition
+    records: bytes | memoryview
+
+
+class Appender:
+    """Append the batches of one Produce request and collect the results."""
+
+    __slots__ = ("ctx", "failures", "pending", "record_bytes", "request", "topics", "verification")
+
+    def __init__(
+        self, ctx: Context, request: ProduceRequest, verification: Verification | None = None
+    ) -> None:
+        self.ctx = ctx
+        self.request = request
+        self.verification = verification
+        self.topics: list[TopicProduceResponse] = []
+        self.pending: list[PendingAck] = []
+        self.failures: list[tuple[str, PartitionProduceResponse]] = []  # with the topic name from the request
+        self.record_bytes = 0  # removed from the request by `AppendLoop`
+
+    def add_topic(self, topic: TopicProduceData, rows: list[PartitionProduceResponse]) -> None:
+        self.topics.append(new_topic_response(topic.name, topic.topic_id, rows))
+
+    def append(
+        self, topic: TopicProduceData, index: int, records: bytes | memoryview, header: BatchHeader | None
+    ) -> PartitionProduceResponse | SlowBatch:
+        """Check and append one batch, and return its row. After a `SlowBatch`, nothing has happened yet."""
+        ctx = self.ctx
+        acks = self.request.acks
+        try:
+            if ctx.version < FIRST_VERSION_WITH_TOPIC_IDS:
+                partition = ctx.broker.replicas.partition(topic.name, index)
+            else:
+                partition = ctx.broker.replicas.partition_by_id(topic.topic_id, index)
+        except PARTITION_ERRORS as error:
+            self.record_rejection_during_recovery(topic, index, header)
+            return self.reject(topic, index, error)
+        try:
+            # A small, plain batch for an ordinary topic passes `check_batch`, and is quick to validate.
+            needs_checks = (
+                header is None
+                or header.attributes & SPECIAL_ATTRIBUTES
+                or len(records) > SMALL_BATCH_BYTES
+                or acks not in VALID_ACKS
+                or partition.is_internal
+            )
+            if needs_checks:
+                check_batch(ctx, self.request, partition, records, header)
+        except PARTITION_ERRORS as error:
+            return self.reject(topic, index, error)
+        if self.verification is not None and self.verification.errors:
+            rejection = self.verification.errors.get((topic.topic_id, topic.name, index))
+            if rejection is not None:
+                return self.reject_unverified(topic, partition, records, header, rejection)
+        if needs_checks:
+            try:
+                if is_slow_to_validate(records, header, partition.log.rules, ctx.broker.clock.now_ms()):
+                    partition.check_leader()  # fail early, before the expensive validation
+                    if acks == ACKS_ALL:
+                        partition.check_min_insync_replicas()
+                    return SlowBatch(partition, records)
+            except PARTITION_ERRORS as error:
+                return self.reject_batch(topic, partition, records, header, error)
+        return self.write(topic, partition, records, header, None)
+
+    def record_rejection_during_recovery(
+        self, topic: TopicProduceData, index: int, header: BatchHeader | None
+    ) -> None:
+        """If the log is being recovered, keep the producer's next batch from overtaking this one afterwards."""
+        broker = self.ctx.broker
+        image = broker.metadata.image
+        known = image.topics.get(topic.name or image.topic_names.get(topic.topic_id, ""))
+        if (
+            header is not None
+            and known is not None
+            and broker.replicas.logs.is_recovering((known.name, index))
+        ):
+            broker.replicas.options.rejected_batches.record(
+                (known.topic_id, index), header, ErrorCode.KAFKA_STORAGE_ERROR, broker.clock.monotonic_ms()
+            )
+
+    def write(
+        self,
+        topic: TopicProduceData,
+        partition: Partition,
+        records: bytes | memoryview,
+        header: BatchHeader | None,
+        checked: ValidatedBatch | None,
+    ) -> PartitionProduceResponse:
+        acks = self.request.acks
+        try:
+            appended = partition.append_as_leader(records, CLIENT, acks, checked, header)
+        except PARTITION_ERRORS as error:
+            return self.reject_batch(topic, partition, records, header, error)
+        base_offset, last_offset, append_time_ms, log_start_offset, _, _ = appended
+        row = new_partition_response(partition.index, 0, base_offset, append_time_ms, log_start_offset)
+        if partition.high_watermark <= last_offset and (acks == ACKS_ALL or partition.delays_acks()):
+            self.pending.append(PendingAck(partition, last_offset + 1, partition.log.truncations, row))
+        return row
+
+    def reject_batch(
+        self,
+        topic: TopicProduceData,
+        partition: Partition,
+        records: bytes | memoryview,
+        header: BatchHeader | None,
+        error: ApiError | OSError,
+    ) -> PartitionProduceResponse:
+        """Like `reject`, for a batch that has reached its partition."""
+        row = self.reject(topic, partition.index, error)
+        row.log_start_offset = log_start_for_error(partition, records, error)
+        partition.record_rejection(header, error)
+        if error_code_of(error) == ErrorCode.INVALID_TIMESTAMP:
+            # The broker's clock may be the wrong one, and many clients show only the error code.
+            connection = self.ctx.connection
+            what = (
+                f"Produce from {connection.peer} to {partition.topic}-{partition.index}: {row.error_message}"
+            )
+            self.ctx.warn_about_client(connection, what, "INVALID_TIMESTAMP")
+        return row
+
+    def reject(
+        self, topic: TopicProduceData, index: int, error: ApiError | OSError
+    ) -> PartitionProduceResponse:
+        """Record that nothing was appended to a partition, and return its part of the response."""
+        row = error_row(self.ctx, topic, index, error)
+        self.failures.append((topic.name, row))
+        return row
+
+    def reject_unverified(
+        self,
+        topic: TopicProduceData,
+        partition: Partition,
+        records: bytes | memoryview,
+        header: BatchHeader | None,
+        error: ApiError,
+    ) -> PartitionProduceResponse:
+        """Like `reject`, for a transactional batch that has failed its verification."""
+        if error.code is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER:  # In Kafka the log raises this error.
+            try:
+                partition.check_rejected_batches(header)
+            except ApiError as earlier:
+                error = earlier
+        elif error.code is not ErrorCode.NOT_LEADER_OR_FOLLOWER:
+            return self.reject(topic, partition.index, error)
+        # If this broker becomes the leader, the producer's next batch must not overtake this one.
+        return self.reject_batch(topic, partition, records, header, error)
