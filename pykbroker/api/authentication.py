@@ -122,7 +122,7 @@ class SaslServerAuthenticator:
         state.is_raw = is_raw
         state.exchange = self._mechanisms.create_server(mechanism)
         self._limit_frames(connection, "sasl.server.max.receive.size")
-        report_step(connection, is_authenticated=False)
+        connection.report_sasl_step(is_authenticated=False)
 
     async def _handle_raw_token(
         self, connection: Connection, state: AuthenticationState, data: bytes
@@ -159,8 +159,7 @@ class SaslServerAuthenticator:
     # Handlers.
 
     def _limit_frames(self, connection: Connection, setting: str) -> None:
-        connection.limit_name = setting
-        connection.max_frame_bytes = self._broker.config.integer(setting)
+        connection.limit_frames(self._broker.config.integer(setting), setting)
 
     def _wrap_handler(self, bound: BoundApi) -> Handler:
         """Return the handler that replaces the API's own during authentication (a `HandlerWrapper`)."""
@@ -206,7 +205,7 @@ class SaslServerAuthenticator:
         assert isinstance(response, ApiVersionsResponse)
         if response.error_code == ErrorCode.NONE:
             state.has_sent_api_versions = True
-            report_step(ctx.connection, is_authenticated=False)
+            ctx.connection.report_sasl_step(is_authenticated=False)
         return response
 
     def _handshake(self, ctx: Context, request: SaslHandshakeRequest) -> SaslHandshakeResponse:
@@ -260,7 +259,7 @@ class SaslServerAuthenticator:
             state.failure = f"{state.mechanism} authentication{as_user} failed: {error.cause}"
             raise
         state.failure = None
-        report_step(connection, isinstance(outcome, SaslSuccess))
+        connection.report_sasl_step(isinstance(outcome, SaslSuccess))
         return (outcome.response if isinstance(outcome, SaslSuccess) else outcome), lifetime_ms
 
     def _start_session(self, connection: Connection, state: AuthenticationState, success: SaslSuccess) -> int:
@@ -278,14 +277,12 @@ class SaslServerAuthenticator:
             if lifetimes_ms[-1] <= 0:
                 raise SaslAuthenticationError("the credentials have expired")
         self._states.pop(connection, None)  # the connection may have closed meanwhile
-        connection.principal = success.principal
         self._limit_frames(connection, "socket.request.max.bytes")
-        connection.context = None  # the next dispatcher creates its own
         if not lifetimes_ms:
-            connection.service = self._inner
+            connection.start_session(success.principal, self._inner)
             return 0
         lifetime_ms = min(lifetimes_ms)
-        connection.service = ExpiringSession(
+        new_session = ExpiringSession(
             self,
             self._inner,
             state.mechanism,
@@ -293,12 +290,8 @@ class SaslServerAuthenticator:
             lifetime_ms,
             is_first=session is None,
         )
+        connection.start_session(success.principal, new_session)
         return lifetime_ms
-
-
-def report_step(connection: Connection, is_authenticated: bool) -> None:
-    if connection.on_sasl_step is not None:
-        connection.on_sasl_step(is_authenticated)
 
 
 class ExpiringSession:

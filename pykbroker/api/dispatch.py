@@ -235,11 +235,10 @@ class Dispatcher:
                 await self._threads.free(only_reference)
 
     def _create_context(self, connection: Connection) -> DispatchState:
-        ctx = connection.context = DispatchState(
-            self._broker, connection, self._threads, self.warn_about_client
-        )
+        ctx = DispatchState(self._broker, connection, self._threads, self.warn_about_client)
         ctx.caches = {}
         ctx.skips_idle_partitions = not self._uses_construct
+        connection.attach_context(ctx)
         return ctx
 
     def closed(self, connection: Connection, reason: str | None) -> None:

@@ -206,7 +206,7 @@ class QuotaUsage:
                 throttle_ms = max(throttle_ms, self.charge_time())
             self.throttle_ms = throttle_ms
         if throttle_ms:
-            self._ctx.connection.pause = partial(sleep_while_open, throttle_ms)  # after the response is sent
+            self._ctx.connection.pause_after_response(partial(sleep_while_open, throttle_ms))
         return throttle_ms
 
 

@@ -37,7 +37,7 @@ class WaitingFetch(DelayedOperation[T]):
         """Wake up when the connection ends or expires the request. Call this last, because `rearm` would undo a wakeup."""
         # Wake up through the queue, because thousands of clients may disconnect at once.
         self.ctx.connection.when_ended(self.waiter.wake)
-        self.ctx.connection.on_expire = self.expire
+        self.ctx.connection.when_evicted(self.expire)
 
 
 class DelayedFetch(WaitingFetch[FetchResponse]):

@@ -291,7 +291,7 @@ def read_partition(
         inline_bytes = limit
     result = partition.read(requested.fetch_offset, limit, isolation, min_one, fetched_epoch, inline_bytes)
     if isinstance(result.records, FileSlice):
-        ctx.connection.sends_files = True
+        ctx.connection.allow_file_parts()
     return result
 
 

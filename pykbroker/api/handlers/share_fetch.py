@@ -179,7 +179,7 @@ class DelayedShareFetch:
             cleanup.callback(waiter.close)
             ctx.connection.when_ended(waiter.wake)
             with trio.move_on_after(self._max_wait_ms / 1000) as timeout:
-                ctx.connection.on_expire = timeout.cancel
+                ctx.connection.when_evicted(timeout.cancel)
                 while not ctx.connection.ended:
                     rows = await self._try_acquire(partial(self._watch, watched, cleanup, waiter))
                     if rows or self._cannot_wait:

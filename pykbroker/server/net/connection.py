@@ -26,7 +26,7 @@ from contextlib import closing
 from enum import Enum
 from typing import Any, Final, Protocol
 
-from pykbroker.core.security.principals import ANONYMOUS
+from pykbroker.core.security.principals import ANONYMOUS, Principal
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.poller import Poller
 from pykbroker.machine.transport import Buffer, Part, Transport, is_disconnect
@@ -94,7 +94,7 @@ class Service(Protocol):
 
 
 class Connection:
-    """The connection to one peer.
+    """The connection to one peer. Other modules read its attributes, and change them only through its methods.
 
     Attributes:
         listener: The name of the listener that accepted it.
@@ -102,41 +102,39 @@ class Connection:
         last_active_ms: The monotonic time of the last request.
         ended: The peer has sent EOF, or the connection is closed.
         peer_closed_ms: The monotonic time of the peer's EOF or reset. It stays None if the broker closes first.
-        sends_files: Set by the service before a response of up to SEND_ABOVE bytes has a part that is still in its file.
-        on_expire: Set by the service for a waiting request that can respond at any time, as a Fetch can. It is called if
-            other clients need the request's memory.
-        on_sasl_step: Called by the service after each step of SASL, with whether the peer is now authenticated.
-        pause: Set by the service for a waiting request. It is awaited after the response, before anything more is read.
+        principal: ANONYMOUS until SASL or a client certificate authenticates the peer.
+        context: What the current service has stored with `attach_context`, or None.
+        pause: What `pause_after_response` has scheduled for the current request, or None.
     """
 
     __slots__ = (
+        "_close_callbacks",
         "_kept_bytes",
+        "_limit_name",
         "_now_ms",
         "_on_end",
+        "_on_evict",
+        "_on_sasl_step",
         "_receiver",
         "_responses",
+        "_sends_files",
         "_state",
         "closed",
         "context",
         "ended",
         "last_active_ms",
-        "limit_name",
         "listener",
         "local_host",
         "local_port",
         "max_frame_bytes",
         "memory",
         "number",
-        "on_close",
-        "on_expire",
-        "on_sasl_step",
         "pause",
         "peer_closed_ms",
         "peer_host",
         "peer_port",
         "poller",
         "principal",
-        "sends_files",
         "service",
         "spawn",
         "transport",
@@ -152,37 +150,45 @@ class Connection:
         clock: Clock,
         budget: MemoryBudget,
         poller: Poller,
+        *,
         limit_name: str = "socket.request.max.bytes",
+        principal: Principal = ANONYMOUS,
+        local_host: str | None = None,
+        on_close: Callable[[Connection], None] | None = None,
+        on_sasl_step: Callable[[Connection, bool], None] | None = None,
     ) -> None:
         """
         Args:
             spawn: Starts an async function as a task of the server. An exception that escapes from it stops the server.
             poller: Gives the connection its turns. The caller registers `on_ready` with it.
             limit_name: The setting that the log line names if a frame exceeds `max_frame_bytes`.
+            local_host: Replaces the transport's local address.
+            on_close: The first callback of `when_closed`.
+            on_sasl_step: Called after each step of the first SASL exchange, with whether the peer is now authenticated.
         """
         self.transport = transport
         self.service = service
         self.listener = listener
         self.number = next(CONNECTION_NUMBERS)
         self.max_frame_bytes = max_frame_bytes
-        self.limit_name = limit_name
+        self._limit_name = limit_name
         self.peer_host = transport.peer_host
         self.peer_port = transport.peer_port
-        self.local_host = transport.local_host
+        self.local_host = transport.local_host if local_host is None else local_host
         self.local_port = transport.local_port
         self._now_ms = clock.monotonic_ms
         self.last_active_ms = clock.monotonic_ms()
         self.ended = False
         self.peer_closed_ms: int | None = None
-        self.sends_files = False
+        self._sends_files = False
         self.closed = False
-        self.on_close: Callable[[Connection], None] | None = None
-        self.on_expire: Callable[[], None] | None = None
-        self.on_sasl_step: Callable[[bool], None] | None = None
+        self._close_callbacks = [] if on_close is None else [on_close]
+        self._on_evict: Callable[[], None] | None = None
+        self._on_sasl_step = on_sasl_step
         self.poller = poller
-        self.context: Any = None  # for the service's use
+        self.context: Any = None
         self.pause: Callable[[Connection], Awaitable[None]] | None = None
-        self.principal = ANONYMOUS  # until SASL or a client certificate authenticates the peer
+        self.principal = principal
         self.spawn = spawn
         self.memory = MemoryAccount(self, budget, clock)
         self._receiver = FrameReceiver(transport, self.memory)
@@ -210,6 +216,37 @@ class Connection:
     def peer(self) -> str:
         """The peer's HOST:PORT, for log lines."""
         return f"{self.peer_host}:{self.peer_port}"
+
+    def attach_context(self, context: object) -> None:
+        """Keep the service's state for this connection."""
+        self.context = context
+
+    def limit_frames(self, max_frame_bytes: int, limit_name: str) -> None:
+        """Change the maximum size of a frame, and the setting that the log line names if one exceeds it."""
+        self.max_frame_bytes = max_frame_bytes
+        self._limit_name = limit_name
+
+    def start_session(self, principal: Principal, service: Service) -> None:
+        """Pass the next requests to `service`, because the peer has authenticated as `principal`."""
+        self.principal = principal
+        self.service = service
+        self.context = None  # The new service creates its own.
+
+    def report_sasl_step(self, is_authenticated: bool) -> None:
+        """Notify the listener of a completed step of SASL, unless the peer is re-authenticating."""
+        callback = self._on_sasl_step
+        if is_authenticated:
+            self._on_sasl_step = None
+        if callback is not None:
+            callback(self, is_authenticated)
+
+    def allow_file_parts(self) -> None:
+        """Expect parts that are still in their files. Call this before a response of up to SEND_ABOVE bytes has one."""
+        self._sends_files = True
+
+    def postpone_idle_timeout(self, milliseconds: int) -> None:
+        """Delay the idle timeout. A test broker calls this when it advances its clock."""
+        self.last_active_ms += milliseconds
 
     def on_ready(self, ended: bool = False) -> bool:
         """Proceed, because the transport may have become readable or writable. Return whether work is left.
@@ -241,6 +278,18 @@ class Connection:
         if self.ended:
             callback()
 
+    def when_closed(self, callback: Callable[[Connection], None]) -> None:
+        """Have `close` call `callback` after the earlier ones, while the transport is still open."""
+        self._close_callbacks.append(callback)
+
+    def when_evicted(self, callback: Callable[[], None]) -> None:
+        """Call `callback` if other clients need the memory of the waiting request, which must then respond."""
+        self._on_evict = callback
+
+    def pause_after_response(self, pause: Callable[[Connection], Awaitable[None]]) -> None:
+        """Await `pause` after the response of the waiting request, before anything more is read."""
+        self.pause = pause
+
     def release_request(self) -> None:
         """Stop charging the waiting request, because it waits for other clients, whose requests may need the memory."""
         self._state = PARKED if self.waiting else IDLE
@@ -261,15 +310,15 @@ class Connection:
     def is_waiting_for_peer(self) -> bool:
         """Whether only the peer keeps this connection from releasing its memory."""
         if self._is_processing:
-            return self.on_expire is not None
+            return self._on_evict is not None
         return self._responses.size > 0 or self._receiver.is_waiting_for_peer
 
     def evict(self, reason: str) -> None:
         """Release the memory of a stalled connection: complete its waiting request, or else close it."""
         if not self._is_processing:
             self.close(reason)
-        elif self.on_expire is not None:
-            self.on_expire()
+        elif self._on_evict is not None:
+            self._on_evict()
 
     def reschedule(self) -> None:
         """Have the poller call `on_ready` again."""
@@ -294,8 +343,8 @@ class Connection:
         self.memory.release_all()
         try:
             with closing(self.transport):
-                if self.on_close is not None:
-                    self.on_close(self)
+                for callback in self._close_callbacks:
+                    callback(self)
             self.service.closed(self, reason)
             self._mark_ended()  # otherwise a Fetch could keep its request in memory for weeks
         except Exception:
@@ -349,7 +398,7 @@ class Connection:
                 is_small = responses.size <= SEND_ABOVE and not responses.is_streaming
                 if is_small and receiver.unprocessed is None and self.poller.defer(self._send_deferred):
                     return False  # `_send_deferred` continues in a moment, and updates the budget
-                if not responses.send(self.sends_files):
+                if not responses.send(self._sends_files):
                     break
                 if responses.is_streaming:
                     now_ms = self._now_ms()
@@ -401,7 +450,7 @@ class Connection:
                 (length,) = unpack_length(data, at)
                 end = start + length
                 if length > self.max_frame_bytes:
-                    check_length(bytes(data[at:start]), self.max_frame_bytes, self.limit_name)
+                    check_length(bytes(data[at:start]), self.max_frame_bytes, self._limit_name)
                 if end > size:
                     self._receiver.keep_incomplete(data, at)
                     at = size
@@ -436,7 +485,7 @@ class Connection:
         except (ProtocolError, FrameError) as error:
             if pending:
                 self._responses.adopt(parts, pending)
-                self._responses.send(self.sends_files)  # respond to the valid requests before the bad one
+                self._responses.send(self._sends_files)  # respond to the valid requests before the bad one
             raise ProtocolError(str(error)) from None
         self._responses.adopt(parts, pending)
         if at < size:
@@ -458,7 +507,7 @@ class Connection:
                 self.pause = None
                 self._receiver.discard_waiting()
                 self._on_end = None
-                self.on_expire = None
+                self._on_evict = None
                 self.reply(frame)
                 frame = None
                 await pause(self)
@@ -476,7 +525,7 @@ class Connection:
         self._receiver.release_waiting()
         self._state = IDLE
         self._on_end = None
-        self.on_expire = None
+        self._on_evict = None
         self._kept_bytes = None
         self.reply(frame)
 
@@ -494,7 +543,7 @@ class Connection:
         if self.closed or not self._responses.size:
             return
         try:
-            is_blocked = not self._responses.send(self.sends_files)
+            is_blocked = not self._responses.send(self._sends_files)
             has_more = is_blocked or self._responses.size or self._receiver.is_readable
             if not (has_more or self.memory.response_bytes):
                 return  # the usual case

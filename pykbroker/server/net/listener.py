@@ -273,15 +273,14 @@ class Listener:
             budget=budget,
             poller=self._poller,
             limit_name=limit_name,
+            principal=principal,
+            local_host=self._host_name,
+            on_close=partial(self._on_close, accepted),
+            on_sasl_step=None if self._sasl is None else partial(self._on_sasl_step, accepted),
         )
-        connection.principal = principal
-        if self._host_name is not None:
-            connection.local_host = self._host_name
-        connection.on_close = partial(self._on_close, accepted)
         self._poller.add(transport.fileno(), connection.on_ready)  # First, because it can fail.
         self.connections[connection] = None
         if self._sasl is not None:
-            connection.on_sasl_step = partial(self._on_sasl_step, accepted, connection)
             self._pending.add(
                 accepted, connection.close, lambda: connection.waiting or connection.memory.is_queued
             )
@@ -292,7 +291,6 @@ class Listener:
         if not is_authenticated:
             self._pending.record_progress(accepted)
             return
-        connection.on_sasl_step = None
         connection.memory.release_all()
         connection.memory.budget = self._budget
         self._pending.remove(accepted)

@@ -126,9 +126,9 @@ class RequestChain(Generic[Request, Response]):
             self._clock,
             MemoryBudget(UNBOUNDED, self._clock),
             self._poller,
-            "the limit",
+            limit_name="the limit",
+            on_close=self._on_close,
         )
-        connection.on_close = self._on_close
         self._poller.add(transport.fileno(), connection.on_ready)
         return connection
 

@@ -12,7 +12,6 @@ Kafka counterpart: SharePartitionManager.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import partial
 
 import trio
 
@@ -530,14 +529,10 @@ class SharePartitionManager:
         self._connections[session_key] = connection
         if connection not in self._watched:
             self._watched.add(connection)
-            connection.on_close = partial(self._connection_closed, connection.on_close)
+            connection.when_closed(self._connection_closed)
         return session
 
-    def _connection_closed(
-        self, previous_callback: Callable[[Connection], None] | None, connection: Connection
-    ) -> None:
-        if previous_callback is not None:
-            previous_callback(connection)
+    def _connection_closed(self, connection: Connection) -> None:
         self._watched.discard(connection)
         for session_key in [
             session_key for session_key, each in self._connections.items() if each is connection

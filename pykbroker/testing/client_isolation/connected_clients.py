@@ -11,8 +11,7 @@ client is expected to reconnect.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from functools import partial
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
 from pykbroker.api.bound_apis import BoundApi, Hooks
@@ -23,7 +22,6 @@ from pykbroker.server.net.connection import Connection
 if TYPE_CHECKING:
     from pykbroker.assembly.broker import Broker as Server
 
-    OnClose = Callable[[Connection], None] | None
     Name = tuple[str, ...]
 
 MAX_TRACKED_CLIENTS = 10_000  # The least recently active are dropped.
@@ -67,11 +65,9 @@ class ConnectedClients:
             del self._connections[least_recent]
         if connection not in self._watched:
             self._watched.add(connection)
-            connection.on_close = partial(self._on_close, connection.on_close)
+            connection.when_closed(self._on_close)
 
-    def _on_close(self, previous_callback: OnClose, connection: Connection) -> None:
-        if previous_callback is not None:
-            previous_callback(connection)
+    def _on_close(self, connection: Connection) -> None:
         self._watched.discard(connection)
         if connection.ended:  # The client closed it, and not the broker.
             for name, current in self._connections.items():
@@ -94,7 +90,7 @@ class ConnectedClients:
                     machine.transactions[name] = transaction._replace(updated_ms=updated_ms)
         for listener in server.ports.listeners:
             for connection in listener.connections:
-                connection.last_active_ms += milliseconds
+                connection.postpone_idle_timeout(milliseconds)
                 if hasattr(connection.service, "postpone"):  # A SASL session with a limited lifetime.
                     connection.service.postpone(milliseconds)
 

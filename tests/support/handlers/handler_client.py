@@ -94,6 +94,18 @@ class FakeConnection:
     def when_ended(self, callback: Callable[[], object]) -> None:
         self.on_ended = callback
 
+    def when_evicted(self, callback: Callable[[], object]) -> None:
+        self.on_expire = callback
+
+    def attach_context(self, context: Any) -> None:
+        self.context = context
+
+    def allow_file_parts(self) -> None:
+        self.sends_files = True
+
+    def pause_after_response(self, pause: Any) -> None:
+        self.pause = pause
+
     def record_replicated(self, byte_count: int) -> None:
         pass
 

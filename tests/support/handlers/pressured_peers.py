@@ -67,7 +67,7 @@ class PressuredPeer:
     async def _respond_later(self, key, wait_ms, response):
         with trio.move_on_after(wait_ms / 1000) as scope:
             if key == FETCH:
-                self.connection.on_expire = scope.cancel
+                self.connection.when_evicted(scope.cancel)
             await trio.sleep_forever()
         return response
 

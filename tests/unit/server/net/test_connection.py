@@ -266,7 +266,7 @@ def test_large_response_is_read_only_as_fast_as_it_is_sent() -> None:
 def test_small_response_can_have_a_file_part() -> None:
     peer = MemoryPeer()
     peer.service.serve = lambda *_: [struct.pack(">i", 8), LazyRegion(b"file", []), b"tail"]
-    peer.connection.sends_files = True
+    peer.connection.allow_file_parts()
     assert peer.send(frame(b"one") + frame(b"two")) == frame(b"filetail") * 2
 
 
@@ -298,7 +298,7 @@ async def test_pause_after_a_response_delays_only_the_next_request() -> None:
     async with trio.open_nursery() as nursery:
         peer.connection.spawn = nursery.start_soon
         peer.send(frame(long)[:1000])
-        peer.connection.pause = pause
+        peer.connection.pause_after_response(pause)
         peer.send(frame(long)[1000:] + frame(b"next"))
         await trio.testing.wait_all_tasks_blocked()
         assert peer.connection.waiting

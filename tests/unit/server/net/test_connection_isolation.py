@@ -254,7 +254,7 @@ async def test_error_in_a_throttle_pause_closes_one_connection(autojump_clock, c
     async with Server("broker", uses_tls=False).running() as server:
         client = await server.connect()
         [connection] = server.listener.connections
-        connection.pause = fail
+        connection.pause_after_response(fail)
         await MemoryStream(client).send_all(frame(b"wait"))
         await server.wait_closed(client)
         assert await server.echoes(await server.connect())

@@ -206,8 +206,8 @@ def test_sasl_client_keeps_its_handshake_slot_until_it_has_authenticated(monkeyp
     class FakeSasl(EchoService):
         def serve(self, connection: Connection, buffer: Any, start: int, end: int) -> Any:
             if bytes(buffer[start:end]) == b"let me in":
-                connection.service = service
-                connection.on_sasl_step(True)
+                connection.start_session(connection.principal, service)
+                connection.report_sasl_step(is_authenticated=True)
             return super().serve(connection, buffer, start, end)
 
     async def main() -> None:
