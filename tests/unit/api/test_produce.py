@@ -14,6 +14,7 @@ import trio.testing
 
 from pykbroker.api.handlers.produce import handle
 from pykbroker.log.batches.validate import SLOW_CHECKSUM_BYTES, SLOW_COMPRESSED_COUNT, SLOW_RECORD_COUNT
+from pykbroker.server.coordinators.transaction_verification import VerificationGuards
 from pykbroker.server.net.connection import Disconnect
 from tests.support.handlers.handler_client import HandlerClient
 from tests.support.handlers.storage_broker import (
@@ -566,3 +567,18 @@ async def test_produce_to_many_partitions_yields_to_other_tasks(broker: StorageB
     done = sum(broker.partition(index=index).log_end_offset for index in range(100))
     assert 10 < done <= 21  # A turn takes one to two milliseconds, from the second partition on.
     assert [each.error_code for each in partitions_of(await waiting)] == [0] * 100
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="The guard starts only with the task.")
+async def test_slow_batch_is_rejected_if_its_transaction_ends_before_its_task_starts(
+    broker: StorageBroker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pykbroker.api.producing.appender.is_slow_to_validate", lambda *_: True)
+    broker.set_topics(topic("t"))
+    guards = VerificationGuards(lambda _: 0)
+    broker.transactions = Mock(watch=guards.watch, verify=lambda _: ErrorCode.NONE)
+    records = batch(attributes=TRANSACTIONAL_BIT, producer_id=1, producer_epoch=0, base_sequence=0)
+    waiting = produce(broker, ("t", 0, records), transactional_id="x")
+    guards.invalidate(producer_id=1)
+    assert only_partition(await waiting).error_code == ErrorCode.NOT_ENOUGH_REPLICAS
+    assert broker.partition().log_end_offset == 0
