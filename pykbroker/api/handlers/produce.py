@@ -24,7 +24,7 @@ from pykbroker.api.producing.acks import ack_deadline, delay_response, release_r
 from pykbroker.api.producing.append_loop import AppendLoop
 from pykbroker.api.producing.appender import Appender
 from pykbroker.api.producing.responses import build_response
-from pykbroker.api.producing.verification import Verification, verify
+from pykbroker.api.producing.verification import TransactionGuard, Verification, verify
 from pykbroker.errors import ApiError
 from wire.messages.produce import ProduceRequest, ProduceResponse
 
@@ -49,14 +49,18 @@ def append_and_respond(appender: Appender) -> MaybeAwaitable[ProduceResponse | N
     batches = AppendLoop(appender)
     is_done = batches.append_inline()
     if not is_done:
-        return append_rest_and_respond(appender, batches)
+        # The guard starts now, because other requests can run before the task does.
+        guard = TransactionGuard(appender.ctx, appender.verification)
+        return append_rest_and_respond(appender, batches, guard)
     if appender.pending:
         return delay_response(appender)
     return build_response(appender)
 
 
-async def append_rest_and_respond(appender: Appender, batches: AppendLoop) -> ProduceResponse | None:
-    await batches.append_rest()
+async def append_rest_and_respond(
+    appender: Appender, batches: AppendLoop, guard: TransactionGuard
+) -> ProduceResponse | None:
+    await batches.append_rest(guard)
     release_records(appender)
     return await respond_after_acks(appender, ack_deadline(appender))
 

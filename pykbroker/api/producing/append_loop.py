@@ -13,13 +13,14 @@ so that a request that waits for its replicas holds almost no memory.
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import nullcontext
+from contextlib import closing
 from functools import partial
 from typing import NamedTuple
 
 import trio
 
 from pykbroker.api.producing.appender import Appender, SlowBatch
+from pykbroker.api.producing.verification import TransactionGuard
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import ValidatedBatch, header_of
 from wire.messages.produce import PartitionProduceData, PartitionProduceResponse, TopicProduceData
@@ -75,21 +76,18 @@ class AppendLoop:
             self._rows = []
         return True
 
-    async def append_rest(self) -> None:
-        """Append the batches that `append_inline` has left."""
+    async def append_rest(self, guard: TransactionGuard) -> None:
+        """Append the batches that `append_inline` has left. A transaction can end during each wait."""
         ctx = self._appender.ctx
-        verification = self._appender.verification
-        # A transaction can end during each wait.
-        guard = nullcontext(lambda: None) if verification is None else verification.guard(ctx)
-        with guard as recheck_transaction:
+        with closing(guard):
             is_done = False
             while not is_done:
                 if self._validation is not None:
-                    await self._append_slow_batch(self._validation, recheck_transaction)
+                    await self._append_slow_batch(self._validation, guard.recheck)
                     self._validation = None
                 else:
                     await trio.lowlevel.checkpoint()
-                    recheck_transaction()
+                    guard.recheck()
                     self._is_new_turn = True
                     self._turn_start_ms = ctx.broker.clock.monotonic_ms()
                 is_done = self.append_inline()

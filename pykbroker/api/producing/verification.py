@@ -14,8 +14,8 @@ This module only decides; appender.py appends. Kafka's counterpart is ReplicaMan
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Sequence
+from contextlib import ExitStack
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.api.context import Context, MaybeAwaitable
@@ -87,35 +87,41 @@ class Verification:
     def reject_all(self, error: ApiError) -> None:
         self.errors.update((batch.requested, error) for batch in self.batches)
 
-    @contextmanager
-    def guard(self, ctx: Context) -> Iterator[Callable[[], ApiError | None]]:
-        """Watch for transaction markers and leader changes while an append is suspended.
 
-        Yields a function to call after each suspension. If the verification no longer holds, the function rejects all
-        transactional batches that are still to be appended, and returns the retriable error.
-        """
-        partitions = [batch.partition for batch in self.batches]
-        with ExitStack() as stack:
-            guards = [
-                stack.enter_context(ctx.broker.transactions.watch(producer.id, partitions))
-                for producer in self.producers
-            ]
+class TransactionGuard:
+    """Watches for transaction markers and leader changes while an append is suspended, until it is closed.
 
-            def recheck() -> ApiError | None:
-                if all(guard.is_valid for guard in guards):
-                    return None
-                message = "the transaction ended while the request was being processed"
-                error = produce_error(ctx, ErrorCode.CONCURRENT_TRANSACTIONS, message)
-                self.reject_all(error)
-                return error
+    `verification` is None for a request without a transactional ID.
+    """
 
-            yield recheck
+    def __init__(self, ctx: Context, verification: Verification | None) -> None:
+        self._ctx = ctx
+        self._verification = verification
+        self._stack = ExitStack()
+        self._watches = []
+        if verification is not None:
+            partitions = [batch.partition for batch in verification.batches]
+            for producer in verification.producers:
+                watch = ctx.broker.transactions.watch(producer.id, partitions)
+                self._watches.append(self._stack.enter_context(watch))
+
+    def recheck(self) -> ApiError | None:
+        """If the verification no longer holds, reject the remaining transactional batches and return the retriable error."""
+        if self._verification is None or all(watch.is_valid for watch in self._watches):
+            return None
+        message = "the transaction ended while the request was being processed"
+        error = produce_error(self._ctx, ErrorCode.CONCURRENT_TRANSACTIONS, message)
+        self._verification.reject_all(error)
+        return error
+
+    def close(self) -> None:
+        self._stack.close()
 
 
 def verify(ctx: Context, request: ProduceRequest) -> MaybeAwaitable[Verification]:
     """Verify a request that has a transactional ID.
 
-    The result holds only until the next checkpoint, so the caller must append at once or use `Verification.guard`.
+    The result holds only until the next checkpoint, so the caller must append at once or use a `TransactionGuard`.
     """
     if ctx.is_large:
         return verify_large_request(ctx, request)

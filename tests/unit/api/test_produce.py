@@ -569,7 +569,6 @@ async def test_produce_to_many_partitions_yields_to_other_tasks(broker: StorageB
     assert [each.error_code for each in partitions_of(await waiting)] == [0] * 100
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="The guard starts only with the task.")
 async def test_slow_batch_is_rejected_if_its_transaction_ends_before_its_task_starts(
     broker: StorageBroker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
