@@ -107,6 +107,8 @@ class LogLoader:
             recovery_point,
             needs_sync=has_swapped,
         )
+        if loaded.unflushed_truncation.is_set and self.pace is None:
+            raise RecoveryNeeded(self.directory)  # The job flushes the log, so that no append is rejected.
         if loaded.segments:
             self._mark_missing_segments(loaded)
         self._remove_leftovers({segment.base_offset for segment in loaded.segments})

@@ -159,6 +159,18 @@ async def test_new_leader_rejects_appends_until_it_has_flushed_its_truncation():
     assert partition.log_end_offset == 2
 
 
+async def test_marker_that_an_older_version_has_kept_rejects_no_append():
+    broker = StorageBroker(PurePosixPath("/data"), files=MemoryDisk(), threads=InlineThreads())
+    broker.set_topics(topic("t"))
+    append_batch(broker.partition(), b"v")
+    broker.files.open(f"{broker.partition().log.path}/{TRUNCATION_FILE}", create=True).close()
+    broker.restart()
+    list(broker.replicas.open_deferred())
+    broker.recover_logs()
+    append_batch(broker.partition(), b"v")
+    assert broker.partition().log_end_offset == 2
+
+
 async def test_failed_sync_of_a_truncation_takes_the_log_offline(monkeypatch):
     partition = diverged_follower().partition()
     monkeypatch.setattr(MemoryFile, "fsync", Mock(side_effect=OSError(errno.EIO, "broken")))
