@@ -130,6 +130,7 @@ class LogRecovery:
                     with closing(self._files.open(segment.aborted.path)) as file:
                         file.fsync()
                 segment.rebuild_indexes()
+                segment.save_withheld_indexes()
 
     def _resume(self, segment: LogSegment) -> tuple[int, int]:
         """Load the state up to the batch of `segment` at which the scan begins. Return its position and offset."""

@@ -591,6 +591,17 @@ class LogSegment:
                     self.save_indexes()
             self._report_index_memory()
 
+    def save_withheld_indexes(self) -> None:
+        """Write the indexes if their rebuild has left them in memory. This waits for the disk."""
+        times = self._time_index
+        if times is None or not times.stale:
+            return
+        times.append(self.max_timestamp, self.max_timestamp_offset - self.base_offset)
+        self._files.atomic_write(self.prefix + TIME_INDEX_SUFFIX + self.suffix, times.encode())
+        times.saved = len(times)
+        times.stale = False
+        self.save_indexes()
+
     def _index_until_damage(self, position: int) -> int | None:
         """Index the batches from `position` on. Return the position of the next valid one if damage stops the scan."""
         offsets = range(self.base_offset, self.base_offset + MAX_RELATIVE_OFFSET + 1)

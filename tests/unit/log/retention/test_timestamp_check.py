@@ -178,6 +178,24 @@ def test_power_cut_hides_no_entry_of_a_rebuilt_time_index(disk, open_log, timest
         assert log.segments[0].largest_timestamp() == 5
 
 
+def test_lost_indexes_are_recovered_only_once_if_the_first_batch_has_no_timestamp(disk, open_log):
+    log = open_log(disk, index_interval_bytes=0)
+    for offset, timestamp in enumerate([-1, 5, -1, -1]):
+        log.append_as_follower(batch(offset, timestamp), NOW_MS)
+    log.roll_segment(4, NOW_MS)
+    log.append_as_follower(batch(4, 6), NOW_MS)
+    log.close()
+    for suffix in (".index", ".timeindex"):
+        disk.unlink(log.segments[0].prefix + suffix)
+    open_log(disk, recovery_point=5, index_interval_bytes=0).close()
+
+    for seed in range(30):
+        crashed = disk.after_crash(seeded_random(seed))
+        assert open_log(crashed, recovery_point=5).segments[0].largest_timestamp() == 5
+    without_recovery = Log.open(disk, log.path, "t", 0, log.settings, NOW_MS, recovery_point=5, pace=None)
+    assert without_recovery.segments[0].largest_timestamp() == 5
+
+
 def test_damaged_header_does_not_replace_intact_indexes(disk, open_log):
     log = open_log(disk, index_interval_bytes=0)
     for offset, delta_ms in enumerate([1, 5, 0, 0, 0, 0]):
