@@ -32,7 +32,11 @@ def read_byte_nowait(descriptor: int, position: int) -> None:
 
 
 def memfd_create(name: str) -> int:
-    """Return the descriptor of a new file that exists only in memory. Raises: OSError."""
+    """Return the descriptor of a new file that exists only in memory.
+
+    Raises:
+        OSError: The system lacks this call, or cannot create the file.
+    """
     if sys.platform == "linux" and hasattr(os, "memfd_create"):
         return os.memfd_create(name)
     return _call_libc("memfd_create", name.encode(), MFD_CLOEXEC)

@@ -15,16 +15,20 @@ class PythonCommand(NamedTuple):
     environ: dict[str, str]
 
 
-def python_command(module: str, *arguments: str, environ: Mapping[str, str] | None = None) -> PythonCommand:
-    """Return a command that runs a module, and finds the same modules as this process.
+def python_command(
+    module: str, *arguments: str, environ: Mapping[str, str] | None = None, inherits_path: bool = True
+) -> PythonCommand:
+    """Return a command that runs a module.
 
     A plain `python -m` searches the working directory first, and would import a user's `queue.py` instead of Python's.
 
     Args:
         environ: The child's environment variables. The default is those of this process.
+        inherits_path: The child gets this process's `sys.path`, and so finds the same modules.
     """
     child_environ = dict(os.environ if environ is None else environ)
-    # A launcher script may have added a Path object, which imports ignore.
-    module_paths = [entry for entry in sys.path if isinstance(entry, str)]
-    child_environ["PYTHONPATH"] = os.pathsep.join(module_paths)
+    if inherits_path:
+        # A launcher script may have added a Path object, which imports ignore.
+        module_paths = [entry for entry in sys.path if isinstance(entry, str)]
+        child_environ["PYTHONPATH"] = os.pathsep.join(module_paths)
     return PythonCommand([sys.executable, "-P", "-m", module, *arguments], child_environ)

@@ -304,8 +304,14 @@ def _run_process(system: ContainerSystem, call: Call, arguments: Sequence[str], 
     reads_input = call.name.endswith("console-producer")
     if reads_input and isinstance(call.streams.stdin, StringIO):
         require_known(call.name, [call.streams.stdin.getvalue()])
+    # A KafkaContainer runs inside pytest, which puts the tests' folders first in `sys.path`. They may have a `types.py`.
     command = python_command(
-        "pykbroker.cli.script_process", folder, call.name, *arguments, environ=environment
+        "pykbroker.cli.script_process",
+        folder,
+        call.name,
+        *arguments,
+        environ=environment,
+        inherits_path=False,
     )
     try:
         process = subprocess.Popen(

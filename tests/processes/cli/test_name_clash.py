@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from pykbroker.testing import KafkaContainer
 from pykbroker_conformance.harness.process import free_port
 from tests.support.processes.process import ServerProcess
 
@@ -53,3 +54,15 @@ def test_child_process_imports_nothing_from_the_working_directory(
     with ServerProcess(tmp_path, argument, listen, command=command, program=program) as server:
         assert server.start().stop() == 0
     assert not (tmp_path / "imported").exists()
+
+
+def test_container_script_imports_nothing_from_the_folder_of_the_tests(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "types.py").touch()
+    monkeypatch.syspath_prepend(tmp_path)
+    script = (
+        "/etc/confluent/docker/run & kafka-topics --bootstrap-server localhost:9092 --create --topic t; wait"
+    )
+    with KafkaContainer().with_kraft().with_command(["sh", "-c", script]) as kafka:
+        assert "t" in kafka.broker.topics
