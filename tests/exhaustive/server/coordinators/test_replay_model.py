@@ -86,6 +86,9 @@ class RandomLog:
             if record.key in KEYS:
                 self.written.append((record.key, record.value))
                 latest[record.key] = offset, record.value
+                if producer_id is None and record.value is None:  # A running coordinator does the same.
+                    for pending in self.pending.values():
+                        pending.pop(record.key, None)
 
     def end_transaction(self, producer_id: int, committed: bool) -> None:
         self.append(build_marker(EndMarker(committed, 0), producer_id, 0, 1))
