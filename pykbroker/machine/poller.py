@@ -54,7 +54,7 @@ LINGER_S, ALONE_LINGER_S = 0.001, 0.002
 TURN_MS = 2  # The clock counts whole milliseconds, so this is 1.5 ms on average.
 MAX_TURN_MS = 4
 MIN_CHURN_PER_PASS = 8
-CROWD_SIZE = 64  # With more ready sockets in one pass, the poller `is_crowded`.
+CROWD_SIZE = 64  # With more ready sockets in one pass, the poller `has_queue`.
 NO_SOCKET = -1
 if sys.platform == "linux":
     epoll = select.epoll
@@ -82,11 +82,9 @@ class Poller(Protocol):
     """Calls each registered socket's `on_ready` whenever the socket may have become readable or writable.
 
     Attributes:
-        is_crowded: So many sockets are ready that each should process only one request in its turn.
         has_queue: Sockets wait for their turns, so a connection must not process requests outside of its own.
     """
 
-    is_crowded: bool
     has_queue: bool
 
     def add(self, fd: int, on_ready: OnReady) -> None:
@@ -120,7 +118,6 @@ class Poller(Protocol):
 class PlainPoller:
     """The scheduling of a poller that simply gives each ready socket one turn per iteration of Trio's loop."""
 
-    is_crowded = False
     has_queue = False
 
     def set_urgent(self, fd: int, is_urgent: bool) -> None:
@@ -165,7 +162,6 @@ class EpollPoller:
     """A `Poller` that serves all sockets in one task."""
 
     def __init__(self, clock: Clock) -> None:
-        self.is_crowded = False
         self.has_queue = False
         self._now_ms = clock.monotonic_ms
         self._epoll = epoll()
@@ -303,10 +299,10 @@ class EpollPoller:
     def _begin_pass(self) -> bool:
         """Poll the sockets and prepare the next pass. Return False if there is no work."""
         ready = self._poll()
-        self.is_crowded = len(ready) > CROWD_SIZE
-        self.has_queue = self.is_crowded or len(self._unfinished) > 1
+        is_crowded = len(ready) > CROWD_SIZE
+        self.has_queue = is_crowded or len(self._unfinished) > 1
         turn_count = len(ready) + bool(self._unfinished)
-        runs_calls = self.is_crowded
+        runs_calls = is_crowded
         if self._soon and (not turn_count or self._now_ms() != self._soon_ms):
             runs_calls = True
             turn_count += len(self._soon)

@@ -11,9 +11,8 @@ call (response_queue.py). It is muted, as Kafka mutes a channel, and neither rea
 If the peer sends EOF, a waiting request is notified (`when_ended`). Most such peers are gone, but a few still read.
 
 A connection yields after one to two milliseconds, wherever it is in the received data, and the poller calls it again after
-the other connections (machine/poller.py). In a crowd, it yields after each request, so that pipelining gains no larger
-share. Responses are sent strictly in the order of the requests. A peer that sends without reading can tie up only one read
-and the responses to it, up to about SEND_ABOVE bytes.
+the other connections (machine/poller.py). Responses are sent strictly in the order of the requests. A peer that sends
+without reading can tie up only one read and the responses to it, up to about SEND_ABOVE bytes.
 
 Kafka's counterpart is KafkaChannel. docs/decisions/0005-one-poller.md compares this design with one task per connection.
 """
@@ -421,13 +420,11 @@ class Connection:
             if receiver.unprocessed is not None:
                 data, at, size = receiver.take_unprocessed()
                 self._process(data, at, size, deadline_ms)
-                only_send = self.poller.is_crowded and receiver.incomplete is None
             elif receiver.incomplete is not None:
                 if not receiver.receive_frame():
                     self._close_after_peer()
             elif received := receiver.receive(self.ended):
                 self._process(received, 0, len(received), deadline_ms)
-                only_send = self.poller.is_crowded and receiver.incomplete is None
             elif received is not None:  # EOF
                 self._close_after_peer()
         if (responses.size or memory.response_bytes) and not (self.closed or memory.is_queued):
@@ -480,7 +477,7 @@ class Connection:
                     if result is not DELAYED:
                         self.spawn(self.await_response, result)
                     break
-                if at == size or self._now_ms() > deadline_ms or self.poller.is_crowded:
+                if at == size or self._now_ms() > deadline_ms:
                     break
         except (ProtocolError, FrameError) as error:
             if pending:

@@ -249,11 +249,11 @@ async def test_every_kind_of_client_gets_its_turns_within_a_few_rounds(monkeypat
     assert max(rounds.values()) <= MAX_ROUNDS_PER_TURN, (counts, rounds)
 
 
-async def test_pipelining_gains_no_larger_share_in_a_crowd(monkeypatch):
+async def test_pipelining_gains_at_most_one_full_turn_per_round(monkeypatch):
     broker = Broker(monkeypatch)
     await broker.run({"light": 200, "pipelined": 50}, rounds=8)
     share = len(broker.waits_ms["pipelined"]) / 50 / (len(broker.waits_ms["light"]) / 200)
-    assert 0.5 < share < 1.5
+    assert 1 <= share <= TURN_MS["pipelined"] / REQUEST_MS
 
 
 async def test_follower_with_large_responses_gets_several_turns_per_round(monkeypatch):

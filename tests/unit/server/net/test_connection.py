@@ -157,15 +157,6 @@ def test_completed_request_leaves_the_next_one_to_its_turn_while_others_queue() 
     assert peer.send(b"") == frame(b"next")
 
 
-def test_connection_in_a_crowd_processes_one_request_per_turn() -> None:
-    peer = MemoryPeer()
-    peer.connection.poller.is_crowded = True
-    peer.transport.push(frame(b"next") * 3)
-    for _ in range(2):
-        assert peer.connection.on_ready()
-        assert peer.transport.take() == frame(b"next")
-
-
 def test_deferred_send_does_not_also_process_the_backlog() -> None:
     """Requests beyond the first read are processed in a later turn, so other connections wait for only one send."""
     peer, deferred = MemoryPeer(), []
