@@ -1,4 +1,4 @@
-"""The warning of a saturated broker, and the measurements behind it."""
+"""The warning of a saturated broker, and its measurements."""
 
 from itertools import count
 
