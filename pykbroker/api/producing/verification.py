@@ -36,6 +36,7 @@ if TYPE_CHECKING:
 
 FIRST_VERSION_THAT_ADDS_PARTITIONS = 12
 TRANSACTION_VERSION_2 = 2
+ENDED_MESSAGE = "the transaction ended while the request was being processed"
 
 # The default texts of these errors do not say that they are about the transaction coordinator.
 COORDINATOR_MESSAGES = {
@@ -99,7 +100,8 @@ class TransactionGuard:
         self._verification = verification
         self._stack = ExitStack()
         self._watches = []
-        if verification is not None:
+        # With several producers, all batches are already rejected.
+        if verification is not None and len(verification.producers) == 1:
             partitions = [batch.partition for batch in verification.batches]
             for producer in verification.producers:
                 watch = ctx.broker.transactions.watch(producer.id, partitions)
@@ -109,8 +111,7 @@ class TransactionGuard:
         """If the verification no longer holds, reject the remaining transactional batches and return the retriable error."""
         if self._verification is None or all(watch.is_valid for watch in self._watches):
             return None
-        message = "the transaction ended while the request was being processed"
-        error = produce_error(self._ctx, ErrorCode.CONCURRENT_TRANSACTIONS, message)
+        error = produce_error(self._ctx, ErrorCode.CONCURRENT_TRANSACTIONS, ENDED_MESSAGE)
         self._verification.reject_all(error)
         return error
 
@@ -187,7 +188,26 @@ def check_producer_state(ctx: Context, verification: Verification) -> None:
 async def wait_for_coordinator(
     ctx: Context, verification: Verification, pending: PendingVerification
 ) -> Verification:
-    return apply_result(ctx, verification, await pending.wait())
+    result = await pending.wait()
+    reject_if_no_longer_open(ctx, verification)
+    return apply_result(ctx, verification, result)
+
+
+def reject_if_no_longer_open(ctx: Context, verification: Verification) -> None:
+    """Reject the batches that needed no verification, if their transaction has ended during the wait for the others."""
+    for requested, (name, index), producer, _ in verification.batches:
+        if requested in verification.unverified or requested in verification.errors:
+            continue
+        try:
+            entry = ctx.broker.replicas.partition(name, index).log.producers.entries.get(producer.id)
+        except ApiError as error:
+            verification.errors[requested] = error
+            continue
+        # The append itself rejects a fenced epoch.
+        if entry is None or (entry.epoch == producer.epoch and entry.txn_first_offset < 0):
+            verification.errors[requested] = produce_error(
+                ctx, ErrorCode.CONCURRENT_TRANSACTIONS, ENDED_MESSAGE
+            )
 
 
 def apply_result(

@@ -14,7 +14,7 @@ import trio.testing
 
 from pykbroker.api.handlers.produce import handle
 from pykbroker.log.batches.validate import SLOW_CHECKSUM_BYTES, SLOW_COMPRESSED_COUNT, SLOW_RECORD_COUNT
-from pykbroker.server.coordinators.transaction_verification import VerificationGuards
+from pykbroker.server.coordinators.transaction_verification import PendingVerification, VerificationGuards
 from pykbroker.server.net.connection import Disconnect
 from tests.support.handlers.handler_client import HandlerClient
 from tests.support.handlers.storage_broker import (
@@ -29,6 +29,7 @@ from tests.support.handlers.storage_broker import (
 from wire.errors import ErrorCode
 from wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
 from wire.records.batch import CONTROL_BIT, HEADER, TRANSACTIONAL_BIT, Codec
+from wire.records.markers import EndMarker
 from wire.records.record import Record, build_batch
 
 VERSIONS = range(3, 14)
@@ -581,3 +582,39 @@ async def test_slow_batch_is_rejected_if_its_transaction_ends_before_its_task_st
     guards.invalidate(producer_id=1)
     assert only_partition(await waiting).error_code == ErrorCode.NOT_ENOUGH_REPLICAS
     assert broker.partition().log_end_offset == 0
+
+
+def transactional_batch(producer_id: int, sequence: int = 0) -> bytes:
+    return batch(
+        attributes=TRANSACTIONAL_BIT, producer_id=producer_id, producer_epoch=0, base_sequence=sequence
+    )
+
+
+@pytest.mark.parametrize("ends", [False, True])
+async def test_batch_is_rejected_if_its_transaction_ends_while_another_is_verified(
+    broker: StorageBroker, ends: bool
+) -> None:
+    broker.set_topics(topic("t", partitions=2))
+    pending = Mock(spec=PendingVerification)
+    pending.wait.return_value = ErrorCode.NONE
+    broker.transactions = Mock(verify=Mock(side_effect=[ErrorCode.NONE, pending]))
+    produce(broker, ("t", 0, transactional_batch(1)), transactional_id="x")
+    waiting = produce(
+        broker, ("t", 0, transactional_batch(1, 1)), ("t", 1, transactional_batch(1)), transactional_id="x"
+    )
+    if ends:
+        broker.partition().append_marker(EndMarker(False, 0), 1, 0, False)
+    assert partitions_of(await waiting)[0].error_code == (ErrorCode.NOT_ENOUGH_REPLICAS if ends else 0)
+    assert bool(broker.partition().log.producers.ongoing) != ends
+
+
+async def test_request_with_many_producer_ids_watches_no_transaction(broker: StorageBroker) -> None:
+    """One watch of all batches for each producer would take quadratic time."""
+    broker.set_topics(topic("t"))
+    broker.clock.monotonic_ms = iter(range(1 << 30)).__next__
+    broker.transactions = Mock(watch=Mock(wraps=VerificationGuards(lambda _: 0).watch))
+    response = await produce(
+        broker, *[("t", 0, transactional_batch(each)) for each in range(20)], transactional_id="x"
+    )
+    assert {row.error_code for row in partitions_of(response)} == {ErrorCode.INVALID_PRODUCER_ID_MAPPING}
+    assert not broker.transactions.watch.called
