@@ -81,8 +81,11 @@ def _continue_leader_epochs(server: Server) -> None:
     """Let recreated topics start above their former leader epochs.
 
     librdkafka ignores metadata with a lower epoch than it has seen, even for a new topic ID. A client that stays connected
-    would then never find the new leader.
+    would then never find the new leader. A single broker has no other leader, and many tests share it, so its topics keep
+    starting at 0.
     """
+    if not server.metadata_store.is_shared:
+        return
     for name, topic in server.metadata.image.topics.items():
         highest = max((partition.leader_epoch for partition in topic.partitions), default=0)
         if highest > 0 and not is_internal(name):
