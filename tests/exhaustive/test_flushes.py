@@ -215,6 +215,21 @@ def rebuilt_index_keeps_its_aborted_transactions(disk: FlushOmittingDisk) -> Non
 
 
 @scenario
+def rebuilt_time_index_survives_if_the_first_batch_has_no_timestamp(disk: FlushOmittingDisk) -> None:
+    manager = start_log_manager(disk, "/d")
+    log = manager.create("t", 0, TOPIC_ID, TopicSettings(), 1000)
+    for timestamp in -1, 1000:
+        log.append(batch(timestamp=timestamp), 0, 1000)
+    log.roll_segment(2, 1000)
+    fill(log)
+    manager.close()
+    for suffix in ".index", ".timeindex":
+        disk.unlink(f"/d/t-0/{0:020}{suffix}")
+    start_log_manager(disk, "/d")
+    assert_durable(disk, f"{0:020}.timeindex", disk.after_crash_with_all_names())
+
+
+@scenario
 def directory_that_cannot_flush_is_not_writable(disk: FlushOmittingDisk) -> None:
     disk.mkdir("/d")
     disk.fsync_fails = True
