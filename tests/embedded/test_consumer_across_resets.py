@@ -83,3 +83,17 @@ def test_leader_epochs_continue_after_a_reset_under_any_controller():
         cluster.create_topic("untouched")
         assert min(epochs("moved")) > former
         assert epochs("untouched") == [0]
+
+
+def test_crash_in_one_test_does_not_change_the_leader_epochs_of_the_next():
+    def epoch():
+        return broker.harness.server.metadata.image.partition("t", 0).leader_epoch
+
+    with Broker() as broker:
+        broker.produce("t", "first")
+        broker.faults.restart()
+        broker.produce("t", "second")
+        assert epoch() > 0
+        broker.clear()
+        broker.produce("t", "third")
+        assert epoch() == 0
