@@ -1,10 +1,8 @@
-"""Produce: appends, acks, validation errors, idempotence, and work that is moved off the event loop."""
+"""Produce: appends, acks and validation errors."""
 
 from __future__ import annotations
 
 import errno
-import sys
-from collections.abc import Coroutine
 from typing import Any
 from unittest.mock import Mock
 
@@ -12,53 +10,20 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.api.handlers.produce import handle
-from pykbroker.log.batches.validate import SLOW_CHECKSUM_BYTES, SLOW_COMPRESSED_COUNT, SLOW_RECORD_COUNT
-from pykbroker.server.coordinators.transaction_verification import PendingVerification, VerificationGuards
 from pykbroker.server.net.connection import Disconnect
-from tests.support.handlers.handler_client import HandlerClient
+from tests.support.handlers.produce_requests import only_partition, partitions_of, produce
 from tests.support.handlers.storage_broker import (
     NOW_MS,
     StorageBroker,
     batch,
     keyed_batch,
     topic,
-    topic_id,
     values,
 )
 from wire.errors import ErrorCode
-from wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
-from wire.records.batch import CONTROL_BIT, HEADER, TRANSACTIONAL_BIT, Codec
-from wire.records.markers import EndMarker
-from wire.records.record import Record, build_batch
+from wire.records.batch import CONTROL_BIT, TRANSACTIONAL_BIT, Codec
 
 VERSIONS = range(3, 14)
-
-
-def request(*entries: tuple[str, int, Any], acks: int = -1, timeout_ms: int = 600_000, **options: Any) -> Any:
-    topics = [
-        TopicProduceData(
-            name=name,
-            topic_id=topic_id(name),
-            partition_data=[PartitionProduceData(index=index, records=records)],
-        )
-        for name, index, records in entries
-    ]
-    return ProduceRequest(acks=acks, timeout_ms=timeout_ms, topic_data=topics, **options)
-
-
-def produce(broker: StorageBroker, *entries: tuple[str, int, Any], version: int = 9, **options: Any) -> Any:
-    client_id = options.pop("client_id", "test")
-    return HandlerClient(broker, client_id=client_id).send(version, request(*entries, **options))
-
-
-def partitions_of(response: Any) -> list[Any]:
-    return [row for each in response.responses for row in each.partition_responses]
-
-
-def only_partition(response: Any) -> Any:
-    (only,) = partitions_of(response)
-    return only
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -361,260 +326,3 @@ def test_full_disk_is_a_storage_error_until_space_is_freed(broker: StorageBroker
     )
     broker.files.full = False
     assert only_partition(produce(broker, ("t", 0, batch()))).base_offset == 0
-
-
-# Idempotence
-
-
-def idempotent_batch(sequence: int, count: int = 1, epoch: int = 0, producer_id: int = 9) -> bytes:
-    return batch(*[b"v"] * count, producer_id=producer_id, producer_epoch=epoch, base_sequence=sequence)
-
-
-def send(broker: StorageBroker, records: bytes) -> tuple[int, int]:
-    result = only_partition(produce(broker, ("t", 0, records)))
-    return result.error_code, result.base_offset
-
-
-def test_duplicate_batch_returns_its_original_offset_and_is_not_appended(broker: StorageBroker) -> None:
-    broker.set_topics(topic("t"))
-    for sequence in range(5):
-        assert send(broker, idempotent_batch(2 * sequence, 2)) == (0, 2 * sequence)
-    assert send(broker, idempotent_batch(0, 2)) == (0, 0)
-    assert send(broker, idempotent_batch(8, 2)) == (0, 8)
-    assert broker.partition().log_end_offset == 10
-    assert send(broker, idempotent_batch(10, 2)) == (0, 10)
-    assert send(broker, idempotent_batch(0, 2))[0] == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, (
-        "only the last five batches are remembered"
-    )
-
-
-def test_sequence_gap_is_rejected(broker: StorageBroker) -> None:
-    broker.set_topics(topic("t"))
-    assert send(broker, idempotent_batch(0)) == (0, 0)
-    assert send(broker, idempotent_batch(2)) == (ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, -1)
-    assert send(broker, idempotent_batch(1)) == (0, 1)
-
-
-@pytest.mark.parametrize("appended", [0, 2], ids=["first batches", "later batches"])
-def test_batches_after_a_rejected_one_are_rejected_until_it_is_retried(
-    broker: StorageBroker, appended: int
-) -> None:
-    """Otherwise the producer would bump its epoch and resend unacknowledged batches, which duplicates them."""
-    broker.set_topics(topic("t"))
-    partition = broker.partition()
-    for sequence in range(appended):
-        send(broker, idempotent_batch(sequence))
-    partition.suspend()
-    assert send(broker, idempotent_batch(appended))[0] == ErrorCode.NOT_LEADER_OR_FOLLOWER
-    partition.resume()
-    assert send(broker, idempotent_batch(appended + 1))[0] == ErrorCode.NOT_LEADER_OR_FOLLOWER
-    for sequence in range(appended, appended + 3):
-        assert send(broker, idempotent_batch(sequence)) == (0, sequence)
-    assert send(broker, idempotent_batch(appended + 4)) == (ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, -1)
-
-
-@pytest.mark.parametrize("codec", [Codec.NONE, Codec.GZIP])
-def test_batch_header_is_parsed_once(broker: StorageBroker, codec: Codec) -> None:
-    """This also holds while rejected batches are tracked, which needs the header too."""
-    broker.set_topics(topic("t", 2, {"min.insync.replicas": "2"}, replicas=(0, 1), isr=(0,)))
-    produce(broker, ("t", 1, idempotent_batch(0)))
-    assert broker.replicas.options.rejected_batches.entries
-    requested = request(
-        ("t", 0, batch(b"v", codec=codec, producer_id=9, producer_epoch=0, base_sequence=0)), acks=1
-    )
-    read: list[Any] = []
-
-    def record_unpack(_frame: Any, event: str, called: Any) -> None:
-        if event == "c_call" and called.__name__ in ("unpack", "unpack_from"):
-            read.append(called.__self__)
-
-    ctx = broker.client.context(9)
-    sys.setprofile(record_unpack)
-    try:
-        result = handle(ctx, requested)
-    finally:
-        sys.setprofile(None)
-    assert only_partition(result).base_offset == 0
-    assert read == [HEADER]
-
-
-def test_new_epoch_starts_at_0_and_fences_the_old_one(broker: StorageBroker) -> None:
-    broker.set_topics(topic("t"))
-    send(broker, idempotent_batch(0))
-    assert send(broker, idempotent_batch(5, epoch=1))[0] == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
-    assert send(broker, idempotent_batch(0, epoch=1)) == (0, 1)
-    assert send(broker, idempotent_batch(1, epoch=0))[0] == ErrorCode.INVALID_PRODUCER_EPOCH
-
-
-@pytest.mark.parametrize("crash", [False, True], ids=["clean", "crash"])
-def test_sequences_survive_a_restart(broker: StorageBroker, crash: bool) -> None:
-    broker.set_topics(topic("t"))
-    send(broker, idempotent_batch(0, 3))
-    broker.restart(crash=crash)
-    assert send(broker, idempotent_batch(0, 3)) == (0, 0)
-    assert send(broker, idempotent_batch(4)) == (ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, -1)
-    assert send(broker, idempotent_batch(3)) == (0, 3)
-
-
-def test_duplicate_batch_also_waits_for_replication(broker: StorageBroker) -> None:
-    broker.set_topics(topic("t", replicas=(0, 1)))
-
-    async def run() -> None:
-        for _ in range(2):
-            response = await produce(broker, ("t", 0, idempotent_batch(0)), timeout_ms=10)
-            assert only_partition(response).error_code == ErrorCode.REQUEST_TIMED_OUT
-
-    trio.run(run)
-    assert broker.partition().log_end_offset == 1
-
-
-@pytest.mark.slower
-async def test_slow_validation_runs_off_the_event_loop(broker: StorageBroker) -> None:
-    """The request has a batch with many records, a compressed one, a plain one and a corrupt one."""
-    broker.set_topics(topic("t"), topic("u", config={"cleanup.policy": "compact"}), topic("v"), topic("w"))
-    many = batch(*[b""] * (SLOW_RECORD_COUNT + 1))
-    compressed = build_batch(
-        [Record(0, NOW_MS, b"k", bytes(10_000))] * (SLOW_COMPRESSED_COUNT + 1), codec=Codec.GZIP
-    )
-    bad = bytearray(many)
-    bad[70] ^= 1
-    waiting = produce(broker, ("t", 0, many), ("u", 0, compressed), ("v", 0, batch()), ("w", 0, bytes(bad)))
-    assert isinstance(waiting, Coroutine)
-    assert broker.partition("v").log_end_offset == 0  # the handler has yielded before this partition
-    found = partitions_of(await waiting)
-    assert [each.error_code for each in found] == [0, 0, 0, ErrorCode.CORRUPT_MESSAGE]
-    assert [broker.partition(name).log_end_offset for name in "tuvw"] == [
-        SLOW_RECORD_COUNT + 1,
-        SLOW_COMPRESSED_COUNT + 1,
-        1,
-        0,
-    ]
-    assert not isinstance(produce(broker, ("t", 0, batch(*[b""] * SLOW_RECORD_COUNT))), Coroutine)
-
-
-async def test_checksum_of_a_huge_record_is_computed_off_the_event_loop(broker: StorageBroker) -> None:
-    broker.set_topics(topic("t", config={"max.message.bytes": "100000000"}))
-    waiting = produce(broker, ("t", 0, batch(bytes(SLOW_CHECKSUM_BYTES))))
-    assert isinstance(waiting, Coroutine)
-    assert only_partition(await waiting).error_code == 0
-
-
-async def test_large_batch_is_written_off_the_event_loop(
-    broker: StorageBroker, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """It starts a new segment, and a full disk is reported as usual."""
-    monkeypatch.setattr("pykbroker.log.log.LARGE_BATCH_BYTES", 1000)
-    broker.set_topics(topic("t"))
-    produce(broker, ("t", 0, batch()))
-    large = batch(*[b""] * (SLOW_RECORD_COUNT + 1))
-    broker.files.full = True
-    assert only_partition(await produce(broker, ("t", 0, large))).error_code == ErrorCode.KAFKA_STORAGE_ERROR
-    broker.files.full = False
-    assert only_partition(await produce(broker, ("t", 0, large))).base_offset == 1
-    assert [segment.base_offset for segment in broker.partition().log.segments] == [0, 1]
-    broker.restart(crash=True)
-    assert broker.partition().log_end_offset == SLOW_RECORD_COUNT + 2
-
-
-@pytest.mark.parametrize(
-    ("options", "code"),
-    [
-        ({"leader": 1}, ErrorCode.NOT_LEADER_OR_FOLLOWER),
-        ({"config": {"min.insync.replicas": "2"}}, ErrorCode.NOT_ENOUGH_REPLICAS),
-    ],
-)
-def test_large_batch_that_cannot_be_appended_is_rejected_before_validation(
-    broker: StorageBroker, options: Any, code: ErrorCode
-) -> None:
-    """A producer may resend 80 MB many times until enough replicas are in sync."""
-    broker.set_topics(topic("t", replicas=(0, 1), isr=(0,), **options))
-    rejected = produce(broker, ("t", 0, batch(*[b""] * (SLOW_RECORD_COUNT + 1))))
-    assert only_partition(rejected).error_code == code
-
-
-@pytest.mark.slower
-async def test_highly_compressed_batch_is_validated_off_the_event_loop(
-    broker: StorageBroker,
-) -> None:
-    """This applies whenever the broker must decompress it: for a topic setting, or to check its timestamps."""
-    broker.set_topics(
-        topic("plain"),
-        topic("compacted", config={"cleanup.policy": "compact"}),
-        topic("timed", config={"message.timestamp.type": "LogAppendTime"}),
-        topic("packed", config={"compression.type": "lz4"}),
-    )
-    zeros = bytes(20 << 20)
-    dense = build_batch([Record(0, NOW_MS, b"k", zeros)], codec=Codec.ZSTD)
-    late = build_batch([Record(0, NOW_MS + 7 * 86_400_000, b"k", zeros)], codec=Codec.ZSTD)
-    assert len(dense) < 4096
-    assert not isinstance(produce(broker, ("plain", 0, dense)), Coroutine)  # stored without decompression
-    for name in ("compacted", "timed", "packed"):
-        waiting = produce(broker, (name, 0, dense))
-        assert isinstance(waiting, Coroutine)
-        assert only_partition(await waiting).error_code == 0
-        small = build_batch([Record(0, NOW_MS, b"k", b"v")], codec=Codec.ZSTD)
-        assert not isinstance(produce(broker, (name, 0, small)), Coroutine)
-    waiting = produce(broker, ("plain", 0, late))
-    assert isinstance(waiting, Coroutine)
-    assert only_partition(await waiting).error_code == ErrorCode.INVALID_TIMESTAMP
-
-
-async def test_produce_to_many_partitions_yields_to_other_tasks(broker: StorageBroker) -> None:
-    broker.set_topics(topic("t", partitions=100))
-    steps = iter(range(10, 1 << 30))
-    broker.clock.monotonic_ms = lambda: next(steps) // 10
-    waiting = produce(broker, *[("t", index, batch()) for index in range(100)])
-    assert isinstance(waiting, Coroutine)
-    done = sum(broker.partition(index=index).log_end_offset for index in range(100))
-    assert 10 < done <= 21  # A turn takes one to two milliseconds, from the second partition on.
-    assert [each.error_code for each in partitions_of(await waiting)] == [0] * 100
-
-
-async def test_slow_batch_is_rejected_if_its_transaction_ends_before_its_task_starts(
-    broker: StorageBroker, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("pykbroker.api.producing.appender.is_slow_to_validate", lambda *_: True)
-    broker.set_topics(topic("t"))
-    guards = VerificationGuards(lambda _: 0)
-    broker.transactions = Mock(watch=guards.watch, verify=lambda _: ErrorCode.NONE)
-    records = batch(attributes=TRANSACTIONAL_BIT, producer_id=1, producer_epoch=0, base_sequence=0)
-    waiting = produce(broker, ("t", 0, records), transactional_id="x")
-    guards.invalidate(producer_id=1)
-    assert only_partition(await waiting).error_code == ErrorCode.NOT_ENOUGH_REPLICAS
-    assert broker.partition().log_end_offset == 0
-
-
-def transactional_batch(producer_id: int, sequence: int = 0) -> bytes:
-    return batch(
-        attributes=TRANSACTIONAL_BIT, producer_id=producer_id, producer_epoch=0, base_sequence=sequence
-    )
-
-
-@pytest.mark.parametrize("ends", [False, True])
-async def test_batch_is_rejected_if_its_transaction_ends_while_another_is_verified(
-    broker: StorageBroker, ends: bool
-) -> None:
-    broker.set_topics(topic("t", partitions=2))
-    pending = Mock(spec=PendingVerification)
-    pending.wait.return_value = ErrorCode.NONE
-    broker.transactions = Mock(verify=Mock(side_effect=[ErrorCode.NONE, pending]))
-    produce(broker, ("t", 0, transactional_batch(1)), transactional_id="x")
-    waiting = produce(
-        broker, ("t", 0, transactional_batch(1, 1)), ("t", 1, transactional_batch(1)), transactional_id="x"
-    )
-    if ends:
-        broker.partition().append_marker(EndMarker(False, 0), 1, 0, False)
-    assert partitions_of(await waiting)[0].error_code == (ErrorCode.NOT_ENOUGH_REPLICAS if ends else 0)
-    assert bool(broker.partition().log.producers.ongoing) != ends
-
-
-async def test_request_with_many_producer_ids_watches_no_transaction(broker: StorageBroker) -> None:
-    """One watch of all batches for each producer would take quadratic time."""
-    broker.set_topics(topic("t"))
-    broker.clock.monotonic_ms = iter(range(1 << 30)).__next__
-    broker.transactions = Mock(watch=Mock(wraps=VerificationGuards(lambda _: 0).watch))
-    response = await produce(
-        broker, *[("t", 0, transactional_batch(each)) for each in range(20)], transactional_id="x"
-    )
-    assert {row.error_code for row in partitions_of(response)} == {ErrorCode.INVALID_PRODUCER_ID_MAPPING}
-    assert not broker.transactions.watch.called
