@@ -7,9 +7,14 @@ from typing import Any
 from tests.support.handlers.handler_client import HandlerClient
 from tests.support.handlers.storage_broker import (
     StorageBroker,
+    batch,
     topic_id,
 )
 from wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
+
+
+def idempotent_batch(sequence: int, count: int = 1, epoch: int = 0, producer_id: int = 9) -> bytes:
+    return batch(*[b"v"] * count, producer_id=producer_id, producer_epoch=epoch, base_sequence=sequence)
 
 
 def request(*entries: tuple[str, int, Any], acks: int = -1, timeout_ms: int = 600_000, **options: Any) -> Any:

@@ -10,7 +10,7 @@ import trio
 import trio.testing
 
 from pykbroker.api.handlers.produce import handle
-from tests.support.handlers.produce_requests import only_partition, produce, request
+from tests.support.handlers.produce_requests import idempotent_batch, only_partition, produce, request
 from tests.support.handlers.storage_broker import (
     StorageBroker,
     batch,
@@ -18,10 +18,6 @@ from tests.support.handlers.storage_broker import (
 )
 from wire.errors import ErrorCode
 from wire.records.batch import HEADER, Codec
-
-
-def idempotent_batch(sequence: int, count: int = 1, epoch: int = 0, producer_id: int = 9) -> bytes:
-    return batch(*[b"v"] * count, producer_id=producer_id, producer_epoch=epoch, base_sequence=sequence)
 
 
 def send(broker: StorageBroker, records: bytes) -> tuple[int, int]:

@@ -11,7 +11,7 @@ import trio
 import trio.testing
 
 from pykbroker.server.net.connection import Disconnect
-from tests.support.handlers.produce_requests import only_partition, partitions_of, produce
+from tests.support.handlers.produce_requests import idempotent_batch, only_partition, partitions_of, produce
 from tests.support.handlers.storage_broker import (
     NOW_MS,
     StorageBroker,
