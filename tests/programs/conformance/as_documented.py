@@ -32,7 +32,9 @@ from wire.messages.describe_client_quotas import DescribeClientQuotasRequest
 from wire.messages.describe_user_scram_credentials import DescribeUserScramCredentialsRequest
 from wire.messages.list_config_resources import ListConfigResourcesRequest
 
-BROKERS = ("serve", "cluster", *(f"kafka-{version}" for version in apache.VERSIONS))
+KAFKAS = {f"kafka-{version}": kind for version, kind in apache.VERSIONS.items()}
+KAFKAS["kafka-3.9.2-kraft"] = apache.launcher("3.9.2", kraft=True)
+BROKERS = ("serve", "cluster", *KAFKAS)
 DELETION_TIMEOUT_S = 120  # With ZooKeeper, Kafka deletes topics in the background.
 
 
@@ -60,7 +62,7 @@ class PlainPykbroker(BrokerProcess):
 def new_broker(name: str, program: Sequence[str]) -> BrokerProcess:
     if name in ("serve", "cluster"):
         return PlainPykbroker(program, 1 if name == "serve" else 3)
-    kind = apache.VERSIONS[name.removeprefix("kafka-")]
+    kind = KAFKAS[name]
     settings = apache.stock_settings(has_zookeeper=kind is apache.ApacheKafkaWithZooKeeper)
     return kind(settings=settings, tuned_for_speed=True)
 
