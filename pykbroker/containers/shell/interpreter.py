@@ -104,7 +104,6 @@ class Shell:
         self.shadowed: list[dict[str, Variable]] = []
         self._depth = 0
         self._is_tested = False  # `set -e` does not apply
-        self._is_text_tested = False  # the same, when the innermost `run_text` began
         self._defers_errors = False  # an enclosing loop or substitution handles Unsupported
         self._substitution_status = 0
 
@@ -146,12 +145,7 @@ class Shell:
         self.system.steps += len(script) // 100
         command = parse(script)
         self._outermost = self._outermost or command
-        was_text_tested = self._is_text_tested
-        self._is_text_tested = self._is_tested
-        try:
-            return self.run(command, streams)
-        finally:
-            self._is_text_tested = was_text_tested
+        return self.run(command, streams)
 
     def run_to_exit(self, body: Callable[[], int], streams: Streams) -> int:
         """Run everything that this process does, including its EXIT trap, and return its exit status."""
@@ -310,8 +304,8 @@ class Shell:
         match command:
             case Block([Simple([], [], [Redirect(0, "<")] as redirects)]):
                 command = Simple([], [(Text("cat"),)], redirects)
-                # bash exits even in a condition, unless that condition runs `eval` or `source`.
-                is_checked = "e" in options and not self._is_text_tested
+                # bash 5.2 exits even in a condition, but scripts for images with an older bash rely on a fallback there.
+                is_checked = "e" in options and not self._is_tested
         try:
             with self._deferring_errors():
                 self._substitution_status = self._in_subshell(command, streams._replace(stdout=output.write))

@@ -135,7 +135,11 @@ def generate(seed: int) -> str:
         choice = random.choice(CHOICES[rule]) if depth < MAX_DEPTH else CHOICES[rule][0]
         return re.sub(r"«(\w+)»", lambda found: expand(found[1], depth + 1), choice)
 
-    return expand("script", 0).replace("\r", "\n")
+    script = expand("script", 0).replace("\r", "\n")
+    if "set -e" in script:
+        # Versions of bash disagree on whether a failed `$(< FILE)` ends such a script.
+        script = script.replace("$(< ", "$(cat < ")
+    return script
 
 
 def bash_command() -> list[str]:

@@ -194,10 +194,7 @@ SAMPLE = r"printf 'Orders.V1, a-z_[x]\t\\ 09:é\r\nlast' | "
 @pytest.mark.parametrize(
     "script",
     [
-        "set -e; if A=$(< missing); then echo a; fi; echo b",
-        "set -e; (echo $(< missing); echo a) || echo b",
-        "set -e; eval 'echo $(< missing)' && echo a; A=$(< missing) || echo b",
-        "set -e; echo 'echo $(< missing)' > s; . ./s && echo a",
+        "set -e; A=$(< missing); echo a",
         "cat <<-END\n\trequired\\\n\tuser;\n\tEND",
         "cat <<-END\n\t\\\n\ta\\\\\n\tb\\\\\\\n\tc\n\tEND",
         "cat <<-'END'\n\ta\\\n\tb\\\n\tEND",

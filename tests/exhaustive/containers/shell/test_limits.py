@@ -76,3 +76,7 @@ def test_script_is_rejected_with_the_reason(script: str, reason: str) -> None:
 )
 def test_utilities_print_the_expected_output(script: str, output: str) -> None:
     assert interpreted(script).output == output
+
+
+def test_script_can_fall_back_from_a_missing_file_as_before_bash_5_2() -> None:
+    assert interpreted("set -e; A=$(< /tmp/missing) || A=default; echo $A").output == "default\n"
