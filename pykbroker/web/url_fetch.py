@@ -8,6 +8,8 @@
 URLs come only from the broker's startup settings, never from a request. The size and duration of a fetch are limited,
 and it never blocks the event loop. Redirects are not followed, because they would let the server choose which host the
 broker contacts.
+
+Responses are parsed with http.client, because h11 rejects irregular headers that Java's client accepts.
 """
 
 from __future__ import annotations
@@ -15,11 +17,12 @@ from __future__ import annotations
 import os
 import ssl
 from collections.abc import Callable, Mapping
+from http.client import HTTPException, HTTPResponse, IncompleteRead
+from io import BytesIO
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlencode, urlsplit
 
-import h11
 import trio
 
 from pykbroker.errors import ConfigError, shorten
@@ -121,11 +124,9 @@ async def fetch_document(
     """
     if url.scheme == "file":
         return await world.threads.run(read_file, url.target)
-    exchange = HttpExchange(url)
-    request = exchange.build_request(form, headers or {})
     try:
         with trio.fail_after(timeout_s):
-            return await send_request(world, exchange, request, trust)
+            return await send_request(world, url, build_request(url, form, headers or {}), trust)
     except trio.TooSlowError:
         raise TimeoutError(f"{url} did not respond within {timeout_s:g} s") from None
     except trio.BrokenResourceError as error:
@@ -141,10 +142,16 @@ def read_file(path: str) -> bytes:
     return data
 
 
-async def send_request(
-    world: World, exchange: HttpExchange, request: bytes, trust: TrustFactory | None
-) -> bytes:
-    url = exchange.url
+def build_request(url: DocumentUrl, form: Mapping[str, str] | None, headers: Mapping[str, str]) -> bytes:
+    body = b"" if form is None else urlencode(form).encode()
+    lines = {"Host": authority(url), "Accept": "application/json", "Connection": "close", **headers}
+    if form is not None:
+        lines |= {"Content-Type": "application/x-www-form-urlencoded", "Content-Length": str(len(body))}
+    head = "".join(f"{name}: {value}\r\n" for name, value in lines.items())
+    return f"{'GET' if form is None else 'POST'} {url.target} HTTP/1.1\r\n{head}\r\n".encode() + body
+
+
+async def send_request(world: World, url: DocumentUrl, request: bytes, trust: TrustFactory | None) -> bytes:
     # Without TLS, nothing would show that another host has taken over a remembered address.
     stream = await world.network.connect_to(await lookup_in_time(world.network, url.host), url.port)
     try:
@@ -152,10 +159,13 @@ async def send_request(
             context = await world.threads.run(trust or system_trust_context)
             stream = trio.SSLStream(stream, context, server_hostname=url.host, https_compatible=True)
         await stream.send_all(request)
+        received = bytearray()
         while True:
             piece = await stream.receive_some(RECEIVE_BYTES)
-            # A piece can contain thousands of tiny chunks, whose parsing would block the event loop.
-            body = await world.threads.run(exchange.receive, bytes(piece))
+            received += piece
+            if len(received) > MAX_DOCUMENT_BYTES:
+                raise OSError(f"the response of {url} is larger than {MAX_DOCUMENT_BYTES} bytes")
+            body = await world.threads.run(parse_body, url, bytes(received), not piece)
             if body is not None:
                 return body
     finally:
@@ -167,73 +177,40 @@ def system_trust_context() -> SSLContext:
     return ssl.create_default_context()
 
 
-class HttpExchange:
-    """One HTTP request and its response, without I/O."""
+class BufferSocket:
+    """Presents received bytes to http.client as a socket."""
 
-    def __init__(self, url: DocumentUrl) -> None:
-        self.url = url
-        self._http = h11.Connection(h11.CLIENT, max_incomplete_event_size=MAX_DOCUMENT_BYTES)
-        self._received_bytes = 0
-        self._body = bytearray()
+    def __init__(self, data: bytes) -> None:
+        self._data = data
 
-    def build_request(self, form: Mapping[str, str] | None, headers: Mapping[str, str]) -> bytes:
-        """Encode a GET request, or a POST request if there is a form.
+    def makefile(self, _mode: str) -> BytesIO:
+        return BytesIO(self._data)
 
-        Raises:
-            OSError: The URL or a header cannot be sent.
-        """
-        method = "GET"
-        body = b""
-        fields = {"Host": authority(self.url), "Accept": "application/json", "Connection": "close", **headers}
-        if form is not None:
-            method = "POST"
-            body = urlencode(form).encode()
-            fields["Content-Type"] = "application/x-www-form-urlencoded"
-            fields["Content-Length"] = str(len(body))
-        try:
-            head = h11.Request(method=method, target=self.url.target, headers=list(fields.items()))
-        except h11.LocalProtocolError:
-            # h11's message would quote the header, which can contain a secret.
-            raise OSError(f"the request to {self.url} has a character that HTTP does not allow") from None
-        events = head, h11.Data(body), h11.EndOfMessage()
-        return b"".join(self._http.send(event) or b"" for event in events)
 
-    def receive(self, piece: bytes) -> bytes | None:
-        """Parse a piece of the response, and return the body once it is complete. An empty piece ends the stream.
-
-        Raises:
-            OSError: The response is malformed, truncated or too large, or its status is not 200.
-        """
-        self._received_bytes += len(piece)
-        if self._received_bytes > MAX_DOCUMENT_BYTES:
-            raise OSError(f"the response of {self.url} is larger than {MAX_DOCUMENT_BYTES} bytes")
-        is_in_body = self._http.their_state is h11.SEND_BODY
-        self._http.receive_data(piece)
-        try:
-            return self._read_events()
-        except h11.RemoteProtocolError as error:
-            if is_in_body and not piece:
-                raise OSError(f"the response of {self.url} is truncated") from None
-            # After the colon, h11 quotes the input, which can contain a token.
-            reason = str(error).partition(":")[0] if piece else "it closed the connection"
-            raise OSError(f"{self.url} did not send a valid HTTP response: {reason}") from None
-
-    def _read_events(self) -> bytes | None:
-        while (event := self._http.next_event()) is not h11.NEED_DATA:
-            if isinstance(event, h11.Response):
-                self._check_status(event)
-            elif isinstance(event, h11.Data):
-                self._body += event.data
-            elif isinstance(event, h11.EndOfMessage):
-                return bytes(self._body)
+def parse_body(url: DocumentUrl, received: bytes, at_eof: bool) -> bytes | None:
+    """Return the response's body, or None if it is still incomplete. Raise OSError for a bad response."""
+    if b"\r\n\r\n" not in received and not at_eof:
         return None
-
-    def _check_status(self, response: h11.Response) -> None:
-        if response.status_code == OK:
-            return
-        reason = shorten(response.reason.decode("latin-1"), 80)
-        message = f"{self.url} responded with status {response.status_code} {reason}"
-        location = dict(response.headers).get(b"location", b"").decode("latin-1").partition("?")[0]
-        if location:
-            message += f"; redirects are not followed, so configure {shorten(location, 200)}"
-        raise OSError(message)
+    socket: Any = BufferSocket(received)
+    response = HTTPResponse(socket)
+    try:
+        response.begin()
+        if response.status != OK:
+            location = response.getheader("Location", "").partition("?")[0]
+            advice = (
+                f"; redirects are not followed, so configure {shorten(location, 200)}" if location else ""
+            )
+            raise OSError(
+                f"{url} responded with status {response.status} {shorten(response.reason, 80)}{advice}"
+            )
+        has_end = received.endswith(b"\r\n\r\n") if response.chunked else response.length is not None
+        if not has_end and not at_eof:
+            return None
+        return response.read()
+    except IncompleteRead:
+        if at_eof:
+            raise OSError(f"the response of {url} is truncated") from None
+        return None
+    except (HTTPException, ValueError) as error:
+        # The error's message can quote the response, which can contain a token.
+        raise OSError(f"{url} did not send a valid HTTP response: {type(error).__name__}") from None

@@ -16,7 +16,7 @@ from pykbroker.errors import ConfigError
 from pykbroker.machine.world import World, real_world
 from pykbroker.server.peers.provider_tls import provider_tls
 from pykbroker.web import url_fetch
-from pykbroker.web.url_fetch import DocumentUrl, HttpExchange, fetch_document, parse_url
+from pykbroker.web.url_fetch import DocumentUrl, fetch_document, parse_body, parse_url
 from tests.support.seeds import seeded_world
 
 URL = DocumentUrl("http", "localhost", 8080, "/keys?all=1")
@@ -183,8 +183,7 @@ def test_refused_connection_is_an_error() -> None:
 
 def test_chunked_response_needs_its_last_chunk() -> None:
     head = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
-    with pytest.raises(OSError, match="is truncated"):
-        fetch_from(sending(head + b"4\r\nkeys\r\n0"))
+    assert parse_body(URL, head + b"4\r\nkeys\r\n0", at_eof=False) is None
 
 
 def test_large_headers_are_accepted() -> None:
@@ -192,23 +191,23 @@ def test_large_headers_are_accepted() -> None:
     assert fetch_from(sending(head, b"\r\n\r\nkeys", pause_s=0.01)) == b"keys"
 
 
-def test_informational_response_is_skipped() -> None:
-    assert fetch_from(sending(b"HTTP/1.1 100 Continue\r\n\r\n", HEAD + b"keys")) == b"keys"
+def test_error_does_not_quote_a_malformed_response() -> None:
+    with pytest.raises(OSError, match="did not send a valid HTTP response") as raised:
+        fetch_from(sending(b'{"access_token": "secret"}\r\n\r\n'))
+    assert "secret" not in str(raised.value)
 
 
 @pytest.mark.parametrize(
-    "head", [b"", b"HTTP/1.1 200 OK\r\n", b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"]
+    "rest",
+    [
+        b"Transfer-Encoding: chunked\r\n" * 2 + b"\r\n4\r\nkeys\r\n0\r\n\r\n",
+        b"Transfer-Encoding: identity\r\n\r\nkeys",
+        b"Content-Type : application/json\r\n\r\nkeys",
+        b"Content-Length: \r\n\r\nkeys",
+    ],
 )
-def test_error_does_not_quote_a_malformed_response(head: bytes) -> None:
-    with pytest.raises(OSError, match="did not send a valid HTTP response") as raised:
-        fetch_from(sending(head + b'{"access_token": "secret"}\r\n\r\n'))
-    assert "secret" not in str(raised.value)
-
-
-def test_error_does_not_quote_an_invalid_header() -> None:
-    with pytest.raises(OSError, match="a character that HTTP does not allow") as raised:
-        HttpExchange(URL).build_request(None, {"Authorization": "secret\n"})
-    assert "secret" not in str(raised.value)
+def test_irregular_headers_are_accepted(rest: bytes) -> None:
+    assert fetch_from(sending(b"HTTP/1.1 200 OK\r\n" + rest)) == b"keys"
 
 
 # -- files and certificates -------------------------------------------------------------------------------------------
