@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import math
 import random
+import sys
 from abc import abstractmethod
 from collections.abc import Callable
 from copy import copy
@@ -52,10 +53,16 @@ class RunningClock(SteppingClock):
     def __init__(self) -> None:
         self._offset = -time.perf_counter()
         self._jumped_s = 0.0
+        self._counter_to_date_ns = wall_clock_ns() - time.perf_counter_ns()
 
     def date_ms(self) -> int:
         """Return the machine's date plus all jumps. Unlike `current_time`, it continues while the machine sleeps."""
-        return wall_clock_ns() // 1_000_000 + round(self._jumped_s * 1000)
+        counter_ns = time.perf_counter_ns()
+        # These libraries replace the date in C, for all threads, and not all of their versions offer the real one.
+        may_be_patched = "time_machine" in sys.modules or "libfaketime" in sys.modules
+        if not may_be_patched:
+            self._counter_to_date_ns = wall_clock_ns() - counter_ns
+        return (counter_ns + self._counter_to_date_ns) // 1_000_000 + round(self._jumped_s * 1000)
 
     def start_clock(self) -> None:
         pass

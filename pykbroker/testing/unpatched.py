@@ -74,7 +74,10 @@ def wall_clock_ns() -> int:
 def _escape_time_machine() -> int | None:
     """Return the real time if time-machine is active."""
     try:
-        return int(sys.modules["time_machine"].escape_hatch.time.time_ns())
+        escape_hatch = sys.modules["time_machine"].escape_hatch
+        if not escape_hatch.is_travelling():
+            return None  # The call below would crash the process in older versions, such as 2.16.
+        return int(escape_hatch.time.time_ns())
     except (ValueError, AttributeError):
         return None
 

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import sys
+from unittest.mock import Mock
+
 import pytest
 import trio
 import trio.testing
 
 from pykbroker.machine.clock import Clock, SystemClock, random_uuid
 from pykbroker.testing.clock import START_MS, VirtualClock
+from pykbroker.testing.unpatched import wall_clock_ns
 
 
 async def check_clock(clock: Clock) -> None:
@@ -97,6 +101,7 @@ def test_random_values_are_reproducible_from_the_seed() -> None:
 def test_only_a_running_clock_follows_the_date_of_a_machine_that_has_slept(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    monkeypatch.delitem(sys.modules, "time_machine", raising=False)
     machine_ms = 5000
     monkeypatch.setattr("pykbroker.testing.clock.wall_clock_ns", lambda: machine_ms * 1_000_000)
     running = VirtualClock(machine_ms, rate=1.0, jumps=False)
@@ -110,3 +115,22 @@ def test_only_a_running_clock_follows_the_date_of_a_machine_that_has_slept(
     running.set(1000)
     machine_ms += 7
     assert running.now_ms() == 1007
+
+
+@pytest.mark.parametrize("library", ["time_machine", "libfaketime"])
+def test_running_clock_ignores_a_date_that_a_library_may_have_patched(
+    monkeypatch: pytest.MonkeyPatch, library: str
+) -> None:
+    clock = VirtualClock(rate=1.0, jumps=False)
+    monkeypatch.setitem(sys.modules, library, Mock())
+    monkeypatch.setattr("pykbroker.testing.clock.wall_clock_ns", lambda: 0)
+    clock.advance(60)
+    assert clock.now_ms() >= START_MS + 60_000
+
+
+def test_idle_time_machine_is_not_asked_for_the_real_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    time_machine = Mock()
+    time_machine.escape_hatch.is_travelling.return_value = False
+    monkeypatch.setitem(sys.modules, "time_machine", time_machine)
+    wall_clock_ns()
+    time_machine.escape_hatch.time.time_ns.assert_not_called()
