@@ -6,6 +6,8 @@ A member is *disconnected* if its client has closed every connection on which it
 broker closed says nothing about the client. A join starts a watch of its group, which lasts until the rebalance is over
 and no member is disconnected. The watch sends the same command as the session timer, so a client that was alive after
 all rejoins as after any expiry. Static members are exempt, because their sessions are meant to outlast a restart.
+So is a member that has once returned after the grace period: two clients that close idle connections between their
+heartbeats would otherwise expire each other with every join.
 """
 
 from __future__ import annotations
@@ -38,6 +40,7 @@ class TrackedMember:
     """The connections of a member at the time of its last request."""
 
     connections: set[Connection]
+    reconnects_late: bool = False
     is_expiry_logged: bool = False
 
     def disconnected_since_ms(self) -> int | None:
@@ -63,11 +66,14 @@ class DisconnectedMembers:
 
     def track(self, group_id: str, member_id: str, connection: Connection) -> None:
         """Record that a member uses a connection."""
-        connections = {connection}
+        member = TrackedMember({connection})
         known = self._members.pop((group_id, member_id), None)
         if known is not None:
-            connections.update(each for each in known.connections if not each.ended)
-        self._members[group_id, member_id] = TrackedMember(connections)
+            member.connections.update(each for each in known.connections if not each.ended)
+            since_ms = known.disconnected_since_ms()
+            is_late = since_ms is not None and self._clock.monotonic_ms() - since_ms >= RECONNECT_GRACE_MS
+            member.reconnects_late = known.reconnects_late or (is_late and not connection.ended)
+        self._members[group_id, member_id] = member
         if len(self._members) > MAX_TRACKED_MEMBERS:
             least_recent = next(iter(self._members))
             del self._members[least_recent]
@@ -99,7 +105,9 @@ class DisconnectedMembers:
         needs_watch = group.state.value not in ("Stable", "Empty")
         for member_id in dynamic_member_ids(group):
             member = self._members.get((group_id, member_id))
-            if member is None or (since_ms := member.disconnected_since_ms()) is None:
+            if member is None or member.reconnects_late:
+                continue
+            if (since_ms := member.disconnected_since_ms()) is None:
                 continue
             # A member whose JoinGroup or SyncGroup is parked does not expire, so the command may have to be repeated.
             needs_watch = True

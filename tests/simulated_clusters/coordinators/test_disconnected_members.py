@@ -189,3 +189,18 @@ async def test_members_that_were_killed_during_a_rebalance_expire(world):
         await new.begin_join()
         await trio.sleep(3)
         assert member_ids(broker) == {new.id}
+
+
+@both_protocols
+@in_world()
+async def test_member_that_disconnects_between_its_heartbeats_keeps_its_session(world, member_type):
+    async with group_of_one(world, member_type) as (broker, old, new):
+        await old.client.aclose()
+        await trio.sleep(3)
+        old.client = await connect(world, "a")
+        await old.heartbeat()
+        await old.heartbeat()
+        await old.client.aclose()
+        await new.begin_join()
+        await trio.sleep(WITHIN_SESSION_S)
+        assert member_ids(broker) == {old.id, new.id}
