@@ -162,6 +162,7 @@ class ReplicaFetcher:
         self._session = FetchSessionHandler()
         self._is_idle = False  # The last response was empty.
         self._is_draining = False
+        self._is_rate_exceeded = False  # The state of the throttle at the last request.
         self._changed: dict[TopicIdPartition, None] = {}  # The next request must examine these.
         self._slow_pass: SlowPass[TopicIdPartition] = SlowPass(clock.monotonic_ms())
         self.is_reachable = True
@@ -261,7 +262,7 @@ class ReplicaFetcher:
         if self._is_draining and partition.high_watermark == partition.log_end_offset:
             return True
         is_throttled = partition.is_follower_throttled and key not in self._caught_up
-        return is_throttled and self._throttle.wait_ms(now_ms) > 0
+        return is_throttled and self._is_rate_exceeded
 
     def _fetch_positions(
         self, keys: Iterable[TopicIdPartition], now_ms: int
@@ -296,15 +297,21 @@ class ReplicaFetcher:
         self._take_slice_of_slow_pass(now_ms)
         keys = self._changed
         self._changed = {}
-        if self._session.epoch == 0 or self._is_draining:
+        was_rate_exceeded = self._is_rate_exceeded
+        self._is_rate_exceeded = self._throttle.wait_ms(now_ms) > 0
+        # The throttle also applies to the partitions that did not fit into the last response.
+        begins_throttling = self._is_rate_exceeded and not was_rate_exceeded
+        if self._session.epoch == 0 or self._is_draining or begins_throttling:
             keys |= dict.fromkeys(self.partitions)
         positions = self._fetch_positions(keys, now_ms)
         if self._is_draining:
             wait_ms = DRAIN_WAIT_MS
         elif self._delayed or self._sync_wait_ms:
             wait_ms = min(self._max_wait_ms(), self._sync_wait_ms or self._rules.wait_ms)
+        elif self._is_idle and not self._is_rate_exceeded:
+            wait_ms = self._rules.idle_wait_ms
         else:
-            wait_ms = self._rules.idle_wait_ms if self._is_idle else self._rules.wait_ms
+            wait_ms = self._rules.wait_ms
         self._has_short_wait = now_ms < self._settled_ms
         if self._has_short_wait:
             wait_ms = min(wait_ms, UNSETTLED_WAIT_MS)

@@ -1,4 +1,4 @@
-"""A follower applies a fetch response only in the leader epoch in which it sent the request."""
+"""A follower obeys its throttle, and applies a fetch response only in the leader epoch of its request."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import pytest
 import trio
 import trio.testing
 
+from pykbroker.core.replication.throttle import ReplicationThrottle
 from pykbroker.log.batches.batch_file import LARGE_BATCH_BYTES
 from pykbroker.server.replication.fetch_session import FetcherOptions
 from pykbroker.server.replication.fetcher import ReplicaFetcher
@@ -92,7 +93,7 @@ async def test_response_from_a_former_leader_epoch_is_dropped(
 
     leader = Mock(fetch=fetch, fetch_offset_range=AsyncMock(return_value=(0, 3)), aclose=AsyncMock())
     fetcher = ReplicaFetcher(
-        1, leader, ReplicaState, FetcherOptions(), SteppingClock(), Mock(), Mock(), Mock()
+        1, leader, ReplicaState, FetcherOptions(), SteppingClock(), Mock(), ReplicationThrottle(), Mock()
     )
     fetcher.add_partition(partition)
     async with trio.open_nursery() as nursery:
@@ -103,3 +104,30 @@ async def test_response_from_a_former_leader_epoch_is_dropped(
     assert partition.flush.await_count == (method == "truncate_to_leader" and not has_new_epoch)
     assert getattr(partition, method).called != has_new_epoch
     assert (not steps) == (method.startswith("truncate") and not has_new_epoch)
+
+
+def test_throttle_pauses_partitions_that_were_not_in_the_last_response() -> None:
+    throttle = ReplicationThrottle(rate=1000)
+    options = FetcherOptions()
+    clock = Mock(monotonic_ms=Mock(return_value=0))
+    fetcher = ReplicaFetcher(1, Mock(), ReplicaState, options, clock, Mock(), throttle, Mock())
+    log = Mock(
+        log_end_offset=0,
+        log_start_offset=0,
+        flush_state=Mock(durable_log_start=0),
+        unflushed_truncation=Mock(is_set=False),
+    )
+    for index in range(3):
+        fetcher.add_partition(
+            Mock(topic_id=TOPIC_ID, index=index, log=log, log_end_offset=0, is_follower_throttled=index > 0)
+        )
+    fetcher._build_request()
+
+    throttle.record(1000, 0)
+    request = fetcher._on_response(FetchResponse(session_id=1))
+    assert [topic.partitions for topic in request.forgotten_topics_data] == [[1], [2]]
+    assert request.max_wait_ms == options.wait_ms  # The idle wait would outlast the pause.
+
+    clock.monotonic_ms.return_value = 1000
+    request = fetcher._on_response(FetchResponse(session_id=1))
+    assert [entry.partition for entry in request.topics[0].partitions] == [1, 2]

@@ -8,6 +8,7 @@ import pytest
 import trio
 import trio.testing
 
+from pykbroker.core.replication.throttle import ReplicationThrottle
 from pykbroker.errors import ApiError
 from pykbroker.log.flushing.truncation_marker import TRUNCATION_FILE
 from pykbroker.log.log import Log
@@ -69,7 +70,9 @@ async def run_fetcher(broker, *rows):
         on_response(FetchResponse(responses=[response]))
 
     leader = Mock(fetch=fetch, fetch_offset_range=AsyncMock(return_value=(0, 1)), aclose=AsyncMock())
-    fetcher = ReplicaFetcher(1, leader, ReplicaState, FetcherOptions(), broker.clock, Mock(), Mock(), Mock())
+    fetcher = ReplicaFetcher(
+        1, leader, ReplicaState, FetcherOptions(), broker.clock, Mock(), ReplicationThrottle(), Mock()
+    )
     fetcher.add_partition(broker.partition())
     with trio.CancelScope() as scope:
         await fetcher.run()
