@@ -151,9 +151,10 @@ def prepare_for_follower(
         if idle is not None and requested.is_reported and idle.is_unchanged(requested, partition):
             follower = partition.followers.followers[state.replica_id]
             is_recorded = follower.idle is None and follower.fetched_ms >= idle.fetched_ms
-            # Until all records are committed, each fetch checks whether a lagging replica still counts.
-            if (
-                is_recorded
-                and follower.log_end_offset == partition.high_watermark == partition.log_end_offset
-            ):
+            log_end = partition.log_end_offset
+            if not is_recorded or follower.log_end_offset != log_end:
+                continue
+            is_committed = partition.high_watermark == log_end
+            # A follower outside the ISR stops counting without any event, so each fetch must check for that.
+            if is_committed or not partition.followers.waits_outside_isr(log_end, follower.fetched_ms):
                 idle.add(requested, partition, follower)

@@ -271,6 +271,14 @@ class LeaderState:
                 lowest = end
         return max(current, lowest)
 
+    def waits_outside_isr(self, leader_end: int, now_ms: int) -> bool:
+        """Return whether the high watermark waits for a follower outside the ISR that keeps up (invariant 2)."""
+        return any(
+            follower.log_end_offset < leader_end and follower.keeps_up(leader_end, now_ms, self.lag_ms)
+            for broker_id, follower in self.followers.items()
+            if broker_id not in self.isr
+        )
+
     def log_start_of(self, broker_id: int) -> int:
         """Return a follower's log start offset, or -1 if it is unknown."""
         follower = self.followers.get(broker_id)

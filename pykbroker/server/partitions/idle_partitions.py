@@ -9,7 +9,7 @@ Invariants:
 
 1. A partition reports a change before it wakes its fetches. A waiting fetch is registered with it in between, so it needs no
    registration with idle partitions.
-2. A follower's partition becomes idle only just after its fetch offset was recorded, and if all records are committed. From
+2. A follower's partition becomes idle only just after its fetch offset was recorded, and if that is the log end offset. From
    then on, each request of the session counts as a fetch from that offset (`FollowerState.idle`). That changes only times,
    so only an offset that the follower has sent can advance the high watermark.
 """

@@ -297,6 +297,30 @@ def test_fetch_reads_only_the_partition_that_has_changed(read):
     run(test)
 
 
+def test_partition_is_idle_while_another_isr_member_lags(read):
+    async def test(h):
+        def fetch(follower, times):
+            for _ in range(times):
+                follower.send()
+                response = follower.receive()
+            return response
+
+        healthy, lagging = h.fetchers[-2:]
+        partition = h.broker.partition("replicated")
+        append_batch(partition, acks=1)
+        fetch(healthy, times=2)
+        read.clear()
+        fetch(healthy, times=1)
+        assert partition.high_watermark == 0
+        assert read == []
+
+        fetch(lagging, times=2)
+        _, (changed,) = fetch(healthy, times=1)
+        assert [row.high_watermark for row in changed.partitions] == [1]
+
+    run(test)
+
+
 def test_slow_pass_turns_a_missed_notification_into_a_delay(monkeypatch):
     missed = []
     monkeypatch.setattr(SlowPass, "report_missed_change", missed.append)
