@@ -4,7 +4,7 @@
 
 - A batch has very many records or must be decompressed. A worker thread validates it, and also writes it if it is large
   (log/batches/batch_file.py).
-- The request has so many partitions that its turn of one to two milliseconds is over, and other connections must run.
+- The request has so many partitions that its turn of about a millisecond is over, and other connections must run.
 
 The connection's next request waits meanwhile, so its batches stay in order. Appending removes the records from the request,
 so that a request that waits for its replicas holds almost no memory.
@@ -26,6 +26,10 @@ from pykbroker.log.batches.validate import ValidatedBatch, header_of
 from wire.messages.produce import PartitionProduceData, PartitionProduceResponse, TopicProduceData
 from wire.records.batch import BatchHeader
 
+# A turn ends at the clock's next tick, which can come within a microsecond. So that a small request needs no task, its
+# batches get one more millisecond. Longer turns for all would delay other clients, which wait for a turn of every task.
+SMALL_REQUEST_BATCHES = 16
+
 
 class Validation(NamedTuple):
     """A slow batch, its position in the request, and the work for its thread."""
@@ -41,13 +45,22 @@ class Validation(NamedTuple):
 class AppendLoop:
     """A pass over the batches of one request. It can stop, and continues at the first batch that has no row yet."""
 
-    __slots__ = ("_appender", "_headers", "_is_new_turn", "_rows", "_turn_start_ms", "_validation")
+    __slots__ = (
+        "_appender",
+        "_batch_count",
+        "_headers",
+        "_is_new_turn",
+        "_rows",
+        "_turn_start_ms",
+        "_validation",
+    )
 
     def __init__(self, appender: Appender) -> None:
         verification = appender.verification
         self._appender = appender
         self._headers = None if verification is None else iter(verification.headers)
         self._rows: list[PartitionProduceResponse] = []  # of the current topic
+        self._batch_count = 0  # finished, in all topics
         self._is_new_turn = True
         self._turn_start_ms: int | None = None
         self._validation: Validation | None = None  # set while the loop is stopped at a slow batch
@@ -96,7 +109,9 @@ class AppendLoop:
         now_ms = self._appender.ctx.broker.clock.monotonic_ms()
         if self._turn_start_ms is None:
             self._turn_start_ms = now_ms
-        return now_ms > self._turn_start_ms + 1  # One tick of the clock can be a single microsecond.
+        if self._batch_count < SMALL_REQUEST_BATCHES:
+            return now_ms > self._turn_start_ms + 1
+        return now_ms > self._turn_start_ms
 
     def _prepare_validation(
         self,
@@ -140,5 +155,6 @@ class AppendLoop:
     def _finish_batch(self, data: PartitionProduceData, row: PartitionProduceResponse) -> None:
         """Keep a batch's row, and remove its records from the request."""
         self._rows.append(row)
+        self._batch_count += 1
         self._appender.record_bytes += len(data.records or b"")
         data.records = None

@@ -121,8 +121,16 @@ async def test_produce_to_many_partitions_yields_to_other_tasks(broker: StorageB
     waiting = produce(broker, *[("t", index, batch()) for index in range(100)])
     assert isinstance(waiting, Coroutine)
     done = sum(broker.partition(index=index).log_end_offset for index in range(100))
-    assert 10 < done <= 21  # A turn takes one to two milliseconds, from the second partition on.
+    assert 10 < done < 20  # The clock ticks after every ten partitions.
     assert [each.error_code for each in partitions_of(await waiting)] == [0] * 100
+
+
+async def test_small_produce_needs_no_task_if_the_clock_ticks_once(broker: StorageBroker) -> None:
+    broker.set_topics(topic("t", partitions=12))
+    first_readings = iter([1, 1, 1])
+    broker.clock.monotonic_ms = lambda: next(first_readings, 2)
+    response = produce(broker, *[("t", index, batch()) for index in range(12)])
+    assert [each.error_code for each in partitions_of(response)] == [0] * 12
 
 
 async def test_slow_batch_is_rejected_if_its_transaction_ends_before_its_task_starts(
