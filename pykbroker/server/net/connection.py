@@ -508,14 +508,14 @@ class Connection:
                 self.reply(frame)
                 frame = None
                 await pause(self)
-            self.complete(frame)
+            self.complete(frame, is_own_turn=True)
         except ProtocolError as error:
             self.close(str(error))
         except Exception:
             self.close_after_bug()
 
-    def complete(self, frame: ResponseFrame | None) -> None:
-        """Send the response of the waiting request, and unmute the connection."""
+    def complete(self, frame: ResponseFrame | None, *, is_own_turn: bool = False) -> None:
+        """Send the response of the waiting request, and unmute the connection. `is_own_turn` is as in `reply`."""
         if self.pause is not None:
             self.spawn(self.await_response, as_coroutine(frame))
             return
@@ -524,15 +524,19 @@ class Connection:
         self._on_end = None
         self._on_evict = None
         self._kept_bytes = None
-        self.reply(frame)
+        self.reply(frame, is_own_turn=is_own_turn)
 
-    def reply(self, frame: ResponseFrame | None) -> None:
-        """Send a response and proceed. A waiting request may call this before it ends; the connection stays muted."""
+    def reply(self, frame: ResponseFrame | None, *, is_own_turn: bool = False) -> None:
+        """Send a response and proceed. A waiting request may call this before it ends; the connection stays muted.
+
+        Args:
+            is_own_turn: The caller is the request's own task, so the next requests need not wait for the poller.
+        """
         if self.closed:
             return
         if frame:
             self._responses.add(frame)
-        if self._proceed(only_send=self.poller.has_queue):
+        if self._proceed(only_send=self.poller.has_queue and not is_own_turn):
             self.reschedule()
 
     def _send_deferred(self) -> None:

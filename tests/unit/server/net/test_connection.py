@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import struct
 import tracemalloc
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 import trio
@@ -13,7 +13,7 @@ import trio.testing
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pykbroker.server.net.connection import Connection
+from pykbroker.server.net.connection import DELAYED, Connection
 from pykbroker.server.net.frame_receiver import GROW_BYTES, RECEIVE_BYTES
 from pykbroker.server.net.response_queue import PIECE_BYTES, SEND_ABOVE
 from pykbroker.testing.simulated.disk import failure
@@ -151,10 +151,20 @@ def test_backlog_after_a_parked_request_is_rescheduled() -> None:
 def test_completed_request_leaves_the_next_one_to_its_turn_while_others_queue() -> None:
     peer = MemoryPeer()
     peer.connection.poller.has_queue = True
-    peer.send(frame(b"wait") + frame(b"next"))
-    assert frame(b"next") not in peer.finish_parked()
+    with patch.object(peer.service, "serve", return_value=DELAYED):
+        peer.send(frame(b"wait") + frame(b"next"))
+    peer.connection.complete([frame(b"done")])
+    assert peer.transport.take() == frame(b"done")
     assert peer.connection.poller.rescheduled == 1
     assert peer.send(b"") == frame(b"next")
+
+
+def test_task_of_a_request_continues_with_the_next_one_while_others_queue() -> None:
+    peer = MemoryPeer()
+    peer.connection.poller.has_queue = True
+    peer.send(frame(b"wait") + frame(b"next"))
+    assert peer.finish_parked().endswith(frame(b"next"))
+    assert peer.connection.poller.rescheduled == 0
 
 
 def test_deferred_send_does_not_also_process_the_backlog() -> None:
