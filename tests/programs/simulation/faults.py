@@ -474,12 +474,13 @@ class FaultInjector:
             if number:
                 await trio.sleep(self._rng.choice(DOWNTIMES_S))
             await self._start(each)
-            # A broker whose disk errors kept it from recording its run cannot show that its logs are intact.
-            has_recorded_run = log_incarnations(self._cluster).get(each, 0) >= 0
+            # A broker whose disk errors kept it from recording this run or the last cannot show that its logs are intact.
+            incarnation = log_incarnations(self._cluster).get(each, 0)
+            has_recorded_runs = incarnation >= 0 and incarnations.get(each, 0) >= 0
             has_settled = (
                 downtime_s and not between_s
             )  # None of the last metadata writes was still in flight.
-            if has_recorded_run and has_settled:
+            if has_recorded_runs and has_settled:
                 await self._wait_for_leaders(
                     each,
                     [
