@@ -80,7 +80,7 @@ def until_throttled(kafka: Kafka, request: Any, client_id: str) -> tuple[Connect
         return response if response.throttle_time_ms > 0 else None
 
     # Errors are returned, because `eventually` would retry on a connection that is no longer usable.
-    outcome = eventually(throttle_time_above_0, timeout_s=5)
+    outcome = eventually(throttle_time_above_0)
     if isinstance(outcome, AssertionError):
         raise outcome
     return connection, outcome

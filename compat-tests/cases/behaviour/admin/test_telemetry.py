@@ -102,7 +102,7 @@ def test_invalid_push(kafka: Kafka, client: str) -> None:
 def test_request_quota(kafka: Kafka, api: Message) -> None:
     """A client above its request_percentage gets a throttle time."""
     with quota(kafka, {CLIENT_ID: (name := kafka.name("client"))}, request_percentage=1e-9):
-        eventually(lambda: request_once(kafka, api(), name).throttle_time_ms > 0, timeout_s=3)
+        eventually(lambda: request_once(kafka, api(), name).throttle_time_ms > 0)
 
 
 @pytest.mark.parametrize("codec", Codec, ids=lambda codec: codec.name.lower())

@@ -165,7 +165,7 @@ def test_quota_applies_to_an_open_connection(kafka: Kafka) -> None:
     connection = kafka.connection(about=(request := produce(topic)))
     assert [connection.request(request, client_id=client).throttle_time_ms for _ in range(3)] == [0, 0, 0]
     with quota(kafka, {CLIENT_ID: client}, producer_byte_rate=RATE):
-        eventually(lambda: connection.request(request, client_id=client).throttle_time_ms > 0, timeout_s=5)
+        eventually(lambda: connection.request(request, client_id=client).throttle_time_ms > 0)
 
 
 # --- consumers
@@ -219,7 +219,7 @@ def test_throttled_fetch_session_loses_nothing(kafka: Kafka, consumer: str) -> N
         assert (response.error_code, response.session_id) == (0, request.session_id)
         return response
 
-    eventually(lambda: next_fetch(consumer).throttle_time_ms > 0, timeout_s=5)
+    eventually(lambda: next_fetch(consumer).throttle_time_ms > 0)
     assert part(next_fetch("conformance"), topic).records
 
 

@@ -55,7 +55,7 @@ def count_accepted(kafka: Kafka, at_most: int, timeout_s: float | None = None) -
 def test_connection_rate_quota(kafka: Kafka, address: str | None) -> None:
     """The broker closes new connections from an address above its connection_creation_rate, and keeps the open ones."""
     with quota(kafka, {IP: address}, connection_creation_rate=1):
-        eventually(lambda: count_accepted(kafka, 30) < 30, timeout_s=5)
+        eventually(lambda: count_accepted(kafka, 30) < 30)
         assert kafka.request(ApiVersionsRequest(), 0).error_code == 0
     eventually(lambda: count_accepted(kafka, 30) == 30)
 

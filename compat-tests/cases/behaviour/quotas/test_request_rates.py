@@ -88,7 +88,7 @@ def busy_admin(kafka: Kafka) -> Iterator[str]:
         return bool(response.throttle_time_ms > 0)
 
     with quota(kafka, {CLIENT_ID: client}, controller_mutation_rate=FEW_MUTATIONS):
-        eventually(creation_is_throttled, timeout_s=5, every_s=0.05)
+        eventually(creation_is_throttled, every_s=0.05)
         yield client
 
 
