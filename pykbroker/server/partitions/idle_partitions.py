@@ -112,6 +112,9 @@ class IdlePartitions:
 
     def is_unchanged(self, requested: SessionPartition, partition: Partition) -> bool:
         """Return whether a read would add nothing to the partition's last response."""
+        if requested.current_leader_epoch == NO_EPOCH and requested.last_fetched_epoch >= 0:
+            # No new leader epoch fences this reader, so only a read detects that it has diverged.
+            return False
         return (
             requested.is_reported
             and requested.fetch_offset == partition.readable_end_offset(self._reader.isolation)

@@ -234,6 +234,22 @@ def test_generated_history_matches_the_uncached_responses(seed: int) -> None:
     run(test, seed)
 
 
+def test_idle_session_without_a_current_leader_epoch_learns_of_a_divergence() -> None:
+    async def test(h: History) -> None:
+        append_batch(h.broker.partition("t"), acks=1)
+        h.broker.update_partitions("t", leader_epoch=1)
+        log_end = h.broker.partition("t").log_end_offset
+        entry = FetchPartition(fetch_offset=log_end, last_fetched_epoch=1, partition_max_bytes=1000)
+        request = FetchRequest(session_epoch=0, topics=[FetchTopic("t", topic_id("t"), [entry])])
+        session_id = h.broker.client.send(13, request).session_id
+        assert not h.broker.client.send(13, FetchRequest(session_id=session_id, session_epoch=1)).responses
+        h.broker.update_partitions("t", leader_epoch=2)  # This replaces epoch 1, which has no records.
+        response = h.broker.client.send(13, FetchRequest(session_id=session_id, session_epoch=2))
+        assert [row.diverging_epoch.epoch for each in response.responses for row in each.partitions] == [0]
+
+    run(test)
+
+
 def request_of(indexes: Any, max_bytes: int = 1000, **fields: Any) -> FetchRequest:
     entries = [FetchPartition(partition=index, partition_max_bytes=max_bytes) for index in indexes]
     return FetchRequest(min_bytes=1, topics=[FetchTopic("t", topic_id("t"), entries)], **fields)
