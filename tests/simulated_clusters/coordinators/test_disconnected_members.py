@@ -1,4 +1,4 @@
-"""With pykbroker.group.expire.disconnected.members, a joining member does not wait for one whose process is gone."""
+"""A joining member does not wait for a killed one if pykbroker.group.expire.disconnected.members is set."""
 
 from __future__ import annotations
 

@@ -76,7 +76,7 @@ def test_broker_connection_rate(kafka: Kafka) -> None:
     why="KIP-402", also=CONFIG_APIS, needs=(*ALONE, SECURED), profile="expiry", differs="connection-limit"
 )
 def test_max_connections(kafka: Kafka) -> None:
-    """At max.connections, a new connection waits, as in Kafka, or is closed. It succeeds once others have been closed."""
+    """A new connection waits at max.connections, as in Kafka, or is closed. It succeeds once others have been closed."""
     secured = kafka.login("SASL_PLAINTEXT")
     with overridden(kafka, BROKER, "", "max.connections", 20):
         for _ in range(2):
