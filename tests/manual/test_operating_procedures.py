@@ -64,7 +64,7 @@ class Installations(Machines):
         repeated = [step._replace(machines=[name]) for name in "abc" for step in on_each_node]
         for step in *steps[:first], *repeated, steps[-1]:
             if step.command.endswith("/health"):
-                self.follow("old-data.md", "Check a node without `/health`")
+                self.follow("older-versions.md", "Check a node without `/health`")
             else:
                 self.perform(step)
 
@@ -91,7 +91,7 @@ def test_cluster_is_upgraded_operated_and_rolled_back(tmp_path: Path) -> None:
         assert machines.on_previous == set()
         machines.run("a", f"pykbroker group reset readers --topic orders --to 1 --execute {BOOTSTRAP}")
         produce(machines, "second")
-        machines.follow("old-data.md", "Move the metadata directory")
+        machines.follow("older-versions.md", "Move the metadata directory")
 
         machines.follow("operations.md", "Restart a broker: controlled shutdown")
         machines.follow("operations.md", "Replace a failed disk")
@@ -100,7 +100,7 @@ def test_cluster_is_upgraded_operated_and_rolled_back(tmp_path: Path) -> None:
         machines.follow("operations.md", "Add a broker")
         machines.follow("operations.md", "Decommission a broker")
 
-        machines.roll("Roll back", *steps_of("old-data.md", "Roll back to 0.1.0"))
+        machines.roll("Roll back", *steps_of("older-versions.md", "Roll back to 0.1.0"))
         assert machines.on_previous == set("abc")
         produce(machines, "third")
         assert consumed_values(machines) == ["first", "second", "third"]

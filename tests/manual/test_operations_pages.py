@@ -10,7 +10,7 @@ import pytest
 from pykbroker.cli.commands import commands
 from pykbroker.cli.manual import find_page
 
-PAGES = ["cluster", "operations", "migration", "old-data", "durability", "troubleshooting", "zookeeper"]
+PAGES = ["cluster", "operations", "migration", "older-versions", "durability", "troubleshooting", "zookeeper"]
 
 
 @pytest.mark.parametrize("page", PAGES)
