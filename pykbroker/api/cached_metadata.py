@@ -19,6 +19,8 @@ class CachedMetadata(Cache):
     max_request_bytes = LARGE_REQUEST_BYTES
 
     def respond(self, ctx: Context, body: bytes) -> ResponseBody | Awaitable[ResponseBody]:
+        if ctx.rejected_by is not None:
+            return None  # The handler may close the connection.
         broker = ctx.broker
         client = ctx.connection
         responses = broker.metadata.responses

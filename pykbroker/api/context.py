@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from pykbroker.server.coordinators.coordinator import Coordinator
     from pykbroker.server.coordinators.pending_results import PendingLoad, PendingResult
     from pykbroker.server.net.connection import Connection
+    from pykbroker.server.partitions.partition import Partition
     from pykbroker.server.partitions.waiters import FetchWaiter
     from wire.messages.fetch import FetchRequest
     from wire.messages.metadata import MetadataResponseBroker
@@ -69,6 +70,8 @@ class Context:
             client.
         fetch_waiter: The waiter of the last cached Fetch, which may still be registered with its partitions.
         follower_progress: What the last response reported to a follower that got no fetch session.
+        has_fetched_nothing: The last Fetch found no records, and included a leader that is cut off (stranded_clients.py).
+        rejected_by: Such a leader, if it has rejected a request since the last Metadata request.
         quota_usage: The request's quota accounting, or None while no quotas exist.
         software: The name and version of the client software, from ApiVersions.
         warn_about_client: Logs a rate-limited warning about the client.
@@ -84,9 +87,11 @@ class Context:
         "correlation_id",
         "fetch_waiter",
         "follower_progress",
+        "has_fetched_nothing",
         "is_large",
         "quota_usage",
         "recorded",
+        "rejected_by",
         "request_bytes",
         "skips_idle_partitions",
         "software",
@@ -114,6 +119,8 @@ class Context:
         )
         self.fetch_waiter: FetchWaiter | None = None
         self.follower_progress: dict[SessionKey, SessionPartition] | None = None
+        self.has_fetched_nothing = False
+        self.rejected_by: Partition | None = None
         self.quota_usage: HandlerQuotas | None = None
         self.software = ("unknown", "unknown")
         self._threads = threads

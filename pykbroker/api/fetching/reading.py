@@ -19,6 +19,7 @@ from pykbroker.api.context import Context
 from pykbroker.api.error_codes import client_code
 from pykbroker.api.operations import AclOperation, ResourceType
 from pykbroker.api.partitions import LEADER_ERRORS, PARTITION_ERRORS, current_leader
+from pykbroker.api.stranded_clients import is_cut_off, record_rejection
 from pykbroker.core.fetch_sessions import PartitionResponses, SessionPartition
 from pykbroker.core.replication.nearest_replica import preferred_read_replica
 from pykbroker.errors import ApiError
@@ -71,6 +72,7 @@ class FetchPass:
         throttled_bytes: The part of `byte_count` that counts towards the replication throttle.
         respond_now: The response must be sent now, even with fewer than min_bytes.
         watched: The partitions that may get more records, each with the version of its log at the time of the read.
+        cut_off: The positions in `responses` of the leaders that are cut off, and have nothing for this consumer.
         idle_count, activations: Those of the session's `IdlePartitions` when the pass began.
         skips_cold: A partition is not read if that would wait for the disk.
         cold: What must be loaded for those partitions. If there is any, the pass is incomplete and must be repeated.
@@ -81,6 +83,7 @@ class FetchPass:
         "available_bytes",
         "byte_count",
         "cold",
+        "cut_off",
         "idle_count",
         "respond_now",
         "responses",
@@ -93,6 +96,7 @@ class FetchPass:
         self.skips_cold = skips_cold
         self.cold: list[ColdRead] = []
         self.responses: PartitionResponses = []
+        self.cut_off: list[int] = []
         self.byte_count = 0
         self.available_bytes = 0
         self.throttled_bytes = 0
@@ -206,8 +210,21 @@ def read_partitions(
                 )
             if 0 <= requested.sent_log_start_offset < result.log_start_offset:
                 fetch_pass.respond_now = True  # DeleteRecords waits for all replicas
+        elif partition.in_doubt and is_cut_off(partition):
+            fetch_pass.cut_off.append(len(responses) - 1)
         fetch_pass.watched.append((partition, partition.log.version))
     return fetch_pass
+
+
+def reject_stranded_consumer(ctx: Context, fetch_pass: FetchPass) -> None:
+    """Apply rule 2 of stranded_clients.py to the last pass of a Fetch."""
+    has_nothing = bool(fetch_pass.cut_off) and not fetch_pass.byte_count
+    if has_nothing and ctx.has_fetched_nothing:
+        error = ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        for position in fetch_pass.cut_off:
+            requested, _ = fetch_pass.responses[position]
+            fetch_pass.responses[position] = requested, error_row(ctx, requested, error)
+    ctx.has_fetched_nothing = has_nothing
 
 
 def unreturned_bytes(
@@ -383,6 +400,7 @@ def error_row(ctx: Context, requested: SessionPartition, error: ApiError | OSErr
         aborted_transactions=[] if code in UNKNOWN_TOPIC_ERRORS else None,
         records=b"",
     )
+    record_rejection(ctx, requested.topic, requested.index)
     if ctx.version >= FIRST_WITH_CURRENT_LEADER and code in LEADER_ERRORS:
         leader, epoch = current_leader(ctx, requested.topic, requested.index)
         row.current_leader = LeaderIdAndEpoch(leader_id=leader, leader_epoch=epoch)

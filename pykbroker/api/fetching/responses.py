@@ -7,6 +7,7 @@ from pykbroker.api.fetching.reading import (
     FIRST_WITH_CURRENT_LEADER,
     FIRST_WITH_TOPIC_IDS,
     FetchPass,
+    reject_stranded_consumer,
 )
 from pykbroker.api.partitions import LEADER_ERRORS, node_endpoints
 from pykbroker.core.fetch_sessions import (
@@ -48,6 +49,8 @@ def finish_session(
     broker = ctx.broker
     if ctx.quota_usage is not None and ctx.quota_usage.throttle_fetch(fetch_pass.byte_count):
         return broker.fetches.sessions.finish_throttled(plan)
+    if fetch_pass.cut_off or ctx.has_fetched_nothing:
+        reject_stranded_consumer(ctx, fetch_pass)
     if plan.privileged:
         ctx.connection.record_replicated(fetch_pass.byte_count)
     if fetch_pass.throttled_bytes:

@@ -27,6 +27,7 @@ from pykbroker.api.context import Context, MaybeAwaitable
 from pykbroker.api.error_codes import client_code
 from pykbroker.api.long_requests import Steps, run_cooperatively, run_inline
 from pykbroker.api.partitions import PARTITION_ERRORS, error_rows
+from pykbroker.api.stranded_clients import record_rejection
 from pykbroker.errors import ApiError
 from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.server.partitions.offset_lookups import (
@@ -136,6 +137,7 @@ def look_up(
             row.old_style_offsets = segment_offsets(partition, timestamp, requested.max_num_offsets, now_ms)
             return row
     except PARTITION_ERRORS as error:
+        record_rejection(ctx, name, requested.partition_index)
         row.error_code = int(client_code("ListOffsets", ctx.version, read_error_code(error)))
         return row
     isolation = isolation_of(request)

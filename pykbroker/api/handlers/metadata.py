@@ -26,6 +26,7 @@ from typing import NamedTuple
 from pykbroker.api.context import Context, MaybeAwaitable
 from pykbroker.api.error_codes import client_code
 from pykbroker.api.operations import CLUSTER_OPERATIONS, TOPIC_OPERATIONS
+from pykbroker.api.stranded_clients import disconnect_if_stranded
 from pykbroker.core.cluster.image import ClusterImage, TopicImage
 from pykbroker.core.cluster.topics import invalid_topic_name, is_internal
 from pykbroker.errors import ApiError
@@ -48,6 +49,7 @@ NO_VERSION = 1 << 15  # no Metadata version knows THROTTLING_QUOTA_EXCEEDED
 
 
 def handle(ctx: Context, request: MetadataRequest) -> MaybeAwaitable[MetadataResponse]:
+    disconnect_if_stranded(ctx)
     image: ClusterImage = ctx.broker.metadata.image
     if len(request.topics or image.topics) > MAX_INLINE_TOPICS:
         return _look_up_in_thread(ctx, request, image)

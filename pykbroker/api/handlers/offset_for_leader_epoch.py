@@ -15,6 +15,7 @@ from functools import partial
 
 from pykbroker.api.context import Context, MaybeAwaitable
 from pykbroker.api.partitions import PARTITION_ERRORS, Rows, error_code_of, error_rows, respond_per_partition
+from pykbroker.api.stranded_clients import record_rejection
 from pykbroker.core.controller.log_choice import ANY_REPLICA_ID
 from pykbroker.errors import ApiError
 from wire.messages.offset_for_leader_epoch import (
@@ -54,6 +55,7 @@ def look_up(
         partition.check_leader(requested.current_leader_epoch, allow_follower)
         epoch, end_offset = partition.epoch_end_offset(requested.leader_epoch)
     except PARTITION_ERRORS as error:
+        record_rejection(ctx, topic.topic, requested.partition)
         return error_row(error, topic, requested)
     return EpochEndOffset(partition=requested.partition, leader_epoch=epoch, end_offset=end_offset)
 

@@ -31,6 +31,7 @@ from pykbroker.api.sharing import (
     requested_partitions,
     session_key,
 )
+from pykbroker.api.stranded_clients import record_rejection
 from pykbroker.core.sharing.acquisition import AcquireRequest
 from pykbroker.core.sharing.sessions import FINAL_EPOCH, INITIAL_EPOCH, ShareSession
 from pykbroker.errors import ApiError
@@ -294,6 +295,7 @@ def error_row(ctx: Context, key: TopicIdPartition, code: ErrorCode) -> Partition
     row = PartitionData(partition_index=index, error_code=code, error_message=code.meaning, records=b"")
     if code in LEADER_ERRORS:
         name = ctx.broker.metadata.image.topic_names.get(topic_id)
+        record_rejection(ctx, name, index)
         leader, epoch = current_leader(ctx, name, index)
         row.current_leader = LeaderIdAndEpoch(leader_id=leader, leader_epoch=epoch)
     return row

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pykbroker.api.context import Context
 from pykbroker.api.error_codes import client_code
 from pykbroker.api.partitions import current_leader, error_code_of, error_message_of
+from pykbroker.api.stranded_clients import record_rejection
 from pykbroker.errors import ApiError, RecordValidationError
 from pykbroker.log.batches.validate import single_batch_size
 from pykbroker.server.partitions.partition import Partition
@@ -51,6 +52,8 @@ def set_error(
     code = client_code("Produce", ctx.version, error_code_of(error))
     row.error_code = int(code)
     row.error_message = error_message_of(error)
+    if code == ErrorCode.NOT_LEADER_OR_FOLLOWER:
+        record_rejection(ctx, topic, row.index)
     if code == ErrorCode.NOT_LEADER_OR_FOLLOWER and ctx.version >= FIRST_VERSION_WITH_CURRENT_LEADER:
         leader, epoch = current_leader(ctx, topic, row.index)
         row.current_leader = LeaderIdAndEpoch(leader_id=leader, leader_epoch=epoch)

@@ -154,6 +154,10 @@ class ReplicaManager:
         except KeyError:
             return self._open_deferred(topic, index)
 
+    def get(self, topic: str, index: int) -> Partition | None:
+        """Return a partition if it is open."""
+        return self._topics.get(topic, {}).get(index)
+
     def partition_by_id(self, topic_id: bytes, index: int) -> Partition:
         """Like `partition`, but by topic ID. This also raises UNKNOWN_TOPIC_ID."""
         try:

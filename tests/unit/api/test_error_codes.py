@@ -57,6 +57,7 @@ def failed_response(api: str, version: int, error: ApiError) -> Any:
     broker = minimal_broker()
     broker.metadata = MetadataCache(ClusterImage().with_topics([local_topic(EXISTING_NAME, 2, TOPIC_ID)]))
     broker.controller_id = 0
+    broker.replicas = SimpleNamespace(get=lambda topic, index: None)
     broker.log_dirs = SimpleNamespace(dirs=[SimpleNamespace(path="/logs")])
     bound = BoundApi(spec, version)
 

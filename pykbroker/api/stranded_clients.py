@@ -1,0 +1,41 @@
+"""Make clients leave a broker that may be cut off from its cluster.
+
+Such a broker suspends its leaders (replication/leadership_monitor.py), but its metadata still names them. A client that
+asks only this broker would never learn of their successors. So the broker follows two rules:
+
+1. After a suspended leader has rejected a request, the next Metadata request on that connection closes it. The client
+   then asks another broker.
+2. A suspended leader rejects a consumer's Fetch if it is the second in a row without any records.
+
+The broker may as well be the only survivor. So its Metadata responses do not change, and a consumer can still read its
+backlog, and sees the end of it in the first empty response.
+"""
+
+from __future__ import annotations
+
+from pykbroker.api.context import Context
+from pykbroker.server.net.connection import Disconnect
+from pykbroker.server.partitions.partition import Partition
+from pykbroker.server.partitions.roles import Role
+
+
+def is_cut_off(partition: Partition) -> bool:
+    """Return whether a leader is suspended because it has lost both the metadata store and a follower."""
+    return partition.in_doubt and partition.role is Role.SUSPENDED
+
+
+def record_rejection(ctx: Context, topic: str | None, index: int) -> None:
+    """Record that the client gets an error for a partition."""
+    partition = None if topic is None else ctx.broker.replicas.get(topic, index)
+    if partition is not None and is_cut_off(partition):
+        ctx.rejected_by = partition
+
+
+def disconnect_if_stranded(ctx: Context) -> None:
+    """Apply rule 1 to a Metadata request, by raising Disconnect."""
+    partition = ctx.rejected_by
+    ctx.rejected_by = None
+    if partition is not None and is_cut_off(partition):
+        raise Disconnect(
+            "this broker may have been replaced as a leader, so the client must ask another for metadata"
+        )

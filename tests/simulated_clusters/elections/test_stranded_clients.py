@@ -1,0 +1,97 @@
+"""Clients leave a broker that is cut off from its cluster, unless it can still serve them."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from tests.support.world.client import batch_of, fetch, send_batch
+from tests.support.world.cluster import UNLIMITED_RETENTION
+from tests.support.world.decorators import on_cluster
+from wire.errors import ErrorCode
+from wire.messages.fetch import FetchPartition, FetchTopic
+from wire.messages.list_offsets import ListOffsetsPartition, ListOffsetsTopic
+from wire.messages.metadata import MetadataRequestTopic
+
+SUSPENSION_S = 15
+
+
+async def cut_off_leader(cluster):
+    """Isolate the leader of t-0, which has one record. That broker also leads t-3, which is empty."""
+    await cluster.create_topic("t", partitions=4)
+    await cluster.produce("t", b"backlog")
+    leader = await cluster.leader("t")
+    assert await cluster.leader("t", 3) == leader
+    cluster.isolate(leader)
+    await trio.sleep(SUSPENSION_S)
+    return leader
+
+
+async def reported_leader(client):
+    response = await client.request("Metadata", topics=[MetadataRequestTopic(name="t")])
+    return response.topics[0].partitions[0].leader_id
+
+
+async def produce(client):
+    return await send_batch(client, "t", batch_of(b"value"))
+
+
+async def fetch_twice_at_the_end(client):
+    first = await fetch(client, "t", 1)
+    assert (first.error_code, first.high_watermark) == (0, 1), "a consumer must see the end of its backlog"
+    return await fetch(client, "t", 1)
+
+
+async def list_offsets(client):
+    topic = ListOffsetsTopic(name="t", partitions=[ListOffsetsPartition(partition_index=0, timestamp=-1)])
+    response = await client.request("ListOffsets", replica_id=-1, topics=[topic])
+    return response.topics[0].partitions[0]
+
+
+@pytest.mark.parametrize("send", [produce, fetch_twice_at_the_end, list_offsets])
+@on_cluster(UNLIMITED_RETENTION, delay_s=0.001)
+async def test_rejected_client_is_disconnected_at_its_next_metadata_request(cluster, send):
+    leader = await cut_off_leader(cluster)
+    async with await cluster.connect(leader) as client:
+        assert await reported_leader(client) == leader  # The response is now cached.
+        assert (await send(client)).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+        with pytest.raises(trio.BrokenResourceError):
+            await reported_leader(client)
+
+
+@on_cluster(UNLIMITED_RETENTION, delay_s=0.001)
+async def test_backlog_stays_readable_beside_an_empty_partition(cluster):
+    leader = await cut_off_leader(cluster)
+    partitions = [FetchPartition(partition=index, partition_max_bytes=1000) for index in (0, 3)]
+    async with await cluster.connect(leader) as client:
+        for _ in range(3):
+            response = await client.request(
+                "Fetch", 12, topics=[FetchTopic(topic="t", partitions=partitions)]
+            )
+            backlog, empty = response.responses[0].partitions
+            assert backlog.records
+            assert empty.error_code == ErrorCode.NONE
+            assert (await fetch(client, "t", 1)).error_code == ErrorCode.NONE
+            assert await reported_leader(client) == leader
+
+
+@on_cluster(UNLIMITED_RETENTION, delay_s=0.001)
+async def test_rejected_client_stays_connected_if_the_broker_has_rejoined(cluster):
+    leader = await cut_off_leader(cluster)
+    async with await cluster.connect(leader) as client:
+        assert (await produce(client)).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+        cluster.heal()
+        await cluster.wait_until_in_sync("t")
+        assert await reported_leader(client) == await cluster.leader("t")
+
+
+@on_cluster(UNLIMITED_RETENTION, delay_s=0.001)
+async def test_outage_of_the_metadata_store_rejects_no_consumer(cluster):
+    await cluster.create_topic("t")
+    await cluster.produce("t", b"backlog")
+    leader = await cluster.leader("t")
+    cluster.isolate_store()
+    await trio.sleep(SUSPENSION_S)
+    async with await cluster.connect(leader) as client:
+        assert (await fetch_twice_at_the_end(client)).error_code == ErrorCode.NONE
+        assert await reported_leader(client) == leader
