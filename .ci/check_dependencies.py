@@ -22,12 +22,11 @@ from packaging.tags import Tag, compatible_tags, cpython_tags, mac_platforms
 from packaging.utils import parse_wheel_filename
 
 INDEX_DATE = "2026-12-29T00:00:00Z"
-PYTHONS = ("3.11", "3.12", "3.13", "3.14", "3.14t")  # "t" is the free-threaded build.
+PYTHONS = ("3.11", "3.12", "3.13", "3.14", "3.14t", "3.15")  # "t" is the free-threaded build.
 
 KNOWN_BUILDS = {
     "confluent-kafka": ["glibc-2.17-*", "musl-*"],
     "cramjam": ["glibc-2.17-*"],
-    "lz4": ["musl-*", "* 3.14t"],
 }
 """The targets on which a package is already built from source, as patterns for "PLATFORM PYTHON"."""
 

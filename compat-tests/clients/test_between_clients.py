@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Sequence
+from random import Random
 
 import pytest
 
@@ -35,3 +36,12 @@ def test_clients_read_records_of_other_clients(
             reader.needs(f"codec {codec}", f"{codec} of others")
             got = reader.read(topic, {0: 0}, len(sent))
             assert [(r.key, r.value, r.timestamp_ms, r.headers) for r in got] == expected, name
+
+
+def test_client_reads_lz4_that_the_broker_compressed(driver: Driver, make_topic: MakeTopic) -> None:
+    """A client reads the broker's own LZ4 frames, also those with several blocks and with uncompressed ones."""
+    driver.needs("codec lz4", "lz4 of others")
+    topic = make_topic("recompressed", configs={"compression.type": "lz4"})
+    values = [b"small", b"text " * 30_000, Random(0).randbytes(150_000)]
+    driver.produce(topic, [Message(value, b"key", 0) for value in values])
+    assert [record.value for record in driver.read(topic, {0: 0}, len(values))] == values

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 import runpy
 
 from tests.support.paths import ROOT
 
-new_builds = runpy.run_path(str(ROOT / ".ci/check_dependencies.py"))["new_builds"]
+CHECK = runpy.run_path(str(ROOT / ".ci/check_dependencies.py"))
+new_builds = CHECK["new_builds"]
 
 
 def package(name, *tags, **fields):
@@ -30,6 +32,13 @@ def test_stable_abi_does_not_serve_free_threaded_python() -> None:
 
 
 def test_known_build_is_allowed_only_on_its_targets() -> None:
-    builds = new_builds([package("lz4")])
-    assert "lz4 has no wheel for windows-x86_64 3.11" in builds
-    assert "lz4 has no wheel for musl-x86_64 3.11" not in builds
+    builds = new_builds([package("confluent-kafka")])
+    assert "confluent-kafka has no wheel for windows-x86_64 3.11" in builds
+    assert "confluent-kafka has no wheel for musl-x86_64 3.11" not in builds
+
+
+def test_every_supported_python_is_checked() -> None:
+    declared = re.findall(r"Python :: (3\.\d+)", (ROOT / "pyproject.toml").read_text())
+    (newest,) = re.findall(r"VERSION=(.+)", (ROOT / ".ci/newest_python.sh").read_text())
+    assert newest in declared
+    assert set(declared) <= set(CHECK["PYTHONS"])

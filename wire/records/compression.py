@@ -8,8 +8,8 @@ too because librdkafka sends them; LZ4 frames with independent blocks, the only 
 Concatenated gzip members, LZ4 frames and zstd frames are all read.
 
 The libraries release the GIL while they decompress, but not while they assemble the output of one call. So each call
-produces about 1 MB at most, and the pieces are joined without the GIL. Each library is imported when a batch first
-needs it.
+produces about 1 MB at most, or one LZ4 block of up to 4 MiB, and the pieces are joined without the GIL. Each library is
+imported when a batch first needs it.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 from typing import Any, Protocol
 
+from wire.records import lz4_frames
 from wire.records.batch import Buffer, Codec, CorruptBatch, InvalidRecord
 
 DEFAULT_LIMIT = 100 * 1024 * 1024  # the decompressed size of one batch's records
@@ -29,19 +30,13 @@ MAX_LIMIT = (
 
 NO_LIMIT = 1 << 62
 
-LZ4_MAGIC = b"\x04\x22\x4d\x18"
-LZ4_INDEPENDENT_BLOCKS = 0x20  # a flag in the byte after the magic
 XERIAL_MAGIC = b"\x82SNAPPY\x00"
 XERIAL_HEADER = XERIAL_MAGIC + b"\x00\x00\x00\x01\x00\x00\x00\x01"  # version 1, compatible with 1
 XERIAL_BLOCK = 32 * 1024  # snappy-java's block size: bytes before compression
 SNAPPY_MAX_RATIO = 22  # the densest element copies 64 bytes for 3
-# In Kafka, the default level selects the fast compressor, and every other level selects the high-compression one.
-LZ4_DEFAULT_LEVEL = 9
-LZ4_FAST = 0
-LZ4_64_KIB_BLOCKS = 4  # the frame format's code
 MAX_FRAMES = 1000  # per batch; producers write one, and a megabyte could hold 100,000 empty ones
 # The input is passed in growing chunks, because the libraries copy whatever follows the end of a frame. The output of a call
-# is limited to OUTPUT_FACTOR times the chunk size, because lz4 allocates the whole limit.
+# is limited to OUTPUT_FACTOR times the chunk size.
 FIRST_CHUNK_BYTES = 8 * 1024
 MAX_CHUNK_BYTES = 1024 * 1024
 OUTPUT_FACTOR = 8
@@ -93,7 +88,8 @@ def decompress_pieces(codec: Codec, data: Buffer, limit: int | None, piece_limit
 
     Args:
         limit: For all pieces together, or None.
-        piece_limit: For a snappy block, which is decompressed at once. Other pieces have at most MAX_CHUNK_BYTES.
+        piece_limit: For a snappy block, which is decompressed at once. Other pieces have at most MAX_CHUNK_BYTES,
+            plus one block for LZ4.
     """
     limit = NO_LIMIT if limit is None else limit
     return (
@@ -116,8 +112,8 @@ def compress_pieces(codec: Codec, pieces: Iterable[Buffer], level: int | None = 
 
 def has_linked_lz4_blocks(data: Buffer) -> bool:
     """Return whether `data` is an LZ4 frame whose blocks may refer to earlier ones, which Java cannot read."""
-    at = len(LZ4_MAGIC)
-    return len(data) > at and not data[at] & LZ4_INDEPENDENT_BLOCKS and data[:at] == LZ4_MAGIC
+    at = lz4_frames.FLAGS_AT
+    return len(data) > at and not data[at] & lz4_frames.INDEPENDENT_BLOCKS and data[:at] == lz4_frames.MAGIC
 
 
 # gzip
@@ -224,33 +220,27 @@ def _snappy_declared_size(block: memoryview) -> int:
 
 
 def _lz4_compress(data: Buffer, level: int | None) -> bytes:
-    import lz4.frame  # noqa: PLC0415
-
-    compressed: bytes = lz4.frame.compress(data, store_size=False, **_lz4_options(level))
-    return compressed
-
-
-def _lz4_compress_pieces(pieces: Iterable[Buffer], level: int | None) -> Iterator[bytes]:
-    import lz4.frame  # noqa: PLC0415
-
-    compressor = lz4.frame.LZ4FrameCompressor(**_lz4_options(level))
-    yield compressor.begin()
-    yield from map(compressor.compress, pieces)
-    yield compressor.flush()
-
-
-def _lz4_options(level: int | None) -> dict[str, int]:
-    return {
-        "compression_level": LZ4_FAST if level is None or level == LZ4_DEFAULT_LEVEL else level,
-        "block_size": LZ4_64_KIB_BLOCKS,
-        "block_linked": False,  # Java's reader rejects dependent blocks
-    }
+    return b"".join(lz4_frames.compress_pieces((data,), level))
 
 
 def _lz4_decompress(data: Buffer, limit: int) -> Iterator[bytes]:
-    import lz4.frame  # noqa: PLC0415
-
-    return _decompress_frames(lz4.frame.LZ4FrameDecompressor, data, limit, "lz4", (RuntimeError, EOFError))
+    content = lz4_frames.decompress_single_block(data)
+    if content is not None:
+        if len(content) > limit:
+            raise TooLarge(limit)
+        yield content
+        return
+    reader = lz4_frames.FrameReader(data, run_bytes=min(max(limit, lz4_frames.BLOCK_BYTES), MAX_CHUNK_BYTES))
+    remaining = limit
+    for _ in range(MAX_FRAMES):
+        for piece in reader.read_frame():
+            remaining -= len(piece)
+            if remaining < 0:
+                raise TooLarge(limit)
+            yield piece
+        if reader.position == len(data):
+            return
+    raise CorruptBatch(f"lz4: more than {MAX_FRAMES} frames")
 
 
 # zstd
@@ -334,7 +324,7 @@ _COMPRESS: dict[Codec, Callable[[Buffer, int | None], bytes]] = {
 _COMPRESS_PIECES: dict[Codec, Callable[[Iterable[Buffer], int | None], Iterator[bytes]]] = {
     Codec.GZIP: _gzip_compress_pieces,
     Codec.SNAPPY: _snappy_compress_pieces,
-    Codec.LZ4: _lz4_compress_pieces,
+    Codec.LZ4: lz4_frames.compress_pieces,
     Codec.ZSTD: _zstd_compress_pieces,
 }
 _DECOMPRESS: dict[Codec, Callable[[Buffer, int], Iterator[bytes]]] = {

@@ -37,6 +37,7 @@ from wire.records.batch import (
     InvalidRecord,
 )
 from wire.records.compression import DEFAULT_LIMIT, compress, decompress
+from wire.records.lz4_frames import DICTIONARY, FLAGS_AT, header_checksum, header_size
 
 HEADERS = (Struct(">qiIbbi"), Struct(">qiIbbqi"))  # indexed by magic; up to and including the key length
 OVERHEADS = (26, 34)  # indexed by magic; the size of a message without key and value
@@ -46,9 +47,6 @@ _FROM_SIZE = Struct(">iIB")  # size, crc, magic
 _PREFIX = Struct(">qiI")  # not covered by the CRC: offset, size, crc
 _HEADS = (Struct(">bbi"), Struct(">bbqi"))  # covered by the CRC, up to and including the key length
 _NULL = SIZE.pack(-1)
-_LZ4_MAGIC_SIZE = 4
-_LZ4_CONTENT_SIZE_BIT = 0x08
-_LZ4_DICTIONARY_BIT = 0x01
 
 
 class UnsupportedCodec(InvalidRecord):
@@ -246,7 +244,7 @@ def build_wrapper(
 
 def repair_lz4(frame: Buffer) -> bytes:
     """Return the frame with the standard header checksum. Raises CorruptBatch if it has no valid header."""
-    return _with_checksum(frame, _LZ4_MAGIC_SIZE)
+    return _with_checksum(frame, FLAGS_AT)
 
 
 def with_legacy_lz4_checksum(frame: Buffer) -> bytes:
@@ -257,28 +255,8 @@ def with_legacy_lz4_checksum(frame: Buffer) -> bytes:
 def _with_checksum(frame: Buffer, start: int) -> bytes:
     """Return the frame with a header checksum that covers the bytes from `start` on."""
     fixed = bytearray(frame)
-    if len(fixed) <= _LZ4_MAGIC_SIZE:
-        raise CorruptBatch("lz4: the frame is truncated")
-    flags = fixed[_LZ4_MAGIC_SIZE]
-    at = _LZ4_MAGIC_SIZE + 2 + (8 if flags & _LZ4_CONTENT_SIZE_BIT else 0)
-    if flags & _LZ4_DICTIONARY_BIT or len(fixed) <= at:
+    at = header_size(fixed) - 1
+    if fixed[FLAGS_AT] & DICTIONARY or len(fixed) <= at:
         raise CorruptBatch("lz4: the frame uses a dictionary or is truncated")
-    fixed[at] = xxh32(fixed[start:at]) >> 8 & 0xFF
+    fixed[at] = header_checksum(fixed[start:at])
     return bytes(fixed)
-
-
-def xxh32(data: Buffer) -> int:
-    """Return the XXH32 hash with seed 0 of fewer than 16 bytes, which is enough for a frame header."""
-    assert len(data) < 16
-    mask = 0xFFFF_FFFF
-    state = 374761393 + len(data)
-    words = len(data) & ~3
-    for pos in range(0, words, 4):
-        state = state + int.from_bytes(data[pos : pos + 4], "little") * 3266489917 & mask
-        state = (state << 17 | state >> 15) * 668265263 & mask
-    for byte in data[words:]:
-        state = state + byte * 374761393 & mask
-        state = (state << 11 | state >> 21) * 2654435761 & mask
-    state = (state ^ state >> 15) * 2246822519 & mask
-    state = (state ^ state >> 13) * 3266489917 & mask
-    return state ^ state >> 16

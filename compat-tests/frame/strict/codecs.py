@@ -6,8 +6,6 @@ import sys
 import zlib
 
 import cramjam
-import lz4.block
-import lz4.frame
 
 if sys.version_info >= (3, 14):
     from compression import zstd
@@ -48,13 +46,7 @@ def decompress(codec: int, data: bytes, magic: int) -> bytes:
         if codec == LZ4:
             return _lz4(data, magic)
         return _zstd(data) if codec == ZSTD else data
-    except (
-        zlib.error,
-        cramjam.DecompressionError,
-        lz4.block.LZ4BlockError,
-        RuntimeError,
-        zstd.ZstdError,
-    ) as error:
+    except (zlib.error, cramjam.DecompressionError, zstd.ZstdError) as error:
         raise Unreadable(f"{NAMES[codec]}: {error}") from None
 
 
@@ -99,14 +91,21 @@ def _lz4(data: bytes, magic: int) -> bytes:
         block = data[at + 4 : at + 4 + size]
         require(size <= max_bytes, f"lz4: a block has {size} bytes, but the frame allows {max_bytes}")
         require(len(block) == size, "lz4: a block is truncated")
-        blocks.append(block if header & STORED_BLOCK else lz4.block.decompress(block, max_bytes))
+        blocks.append(block if header & STORED_BLOCK else _lz4_block(block, max_bytes))
         at += 4 + size + (4 if flags & BLOCK_CHECKSUMS else 0)
     at += 8 if flags & CONTENT_CHECKSUM else 4
     require(at <= len(data), "lz4: the frame has no end mark")
     require(at == len(data), "lz4: data follows the first frame, where Java stops")
     if magic > 0:  # Clients ignore the header checksum of format v0, which Kafka 0.9 got wrong (KIP-57).
-        lz4.frame.decompress(data)
+        cramjam.lz4.decompress(data)
     return b"".join(blocks)
+
+
+def _lz4_block(block: bytes, max_bytes: int) -> bytes:
+    output = bytearray(max_bytes)
+    # Without this prefix, cramjam would also accept a block that has a size prefix of its own.
+    size = cramjam.lz4.decompress_block_into(max_bytes.to_bytes(4, "little") + block, output)
+    return bytes(output[:size])
 
 
 def _zstd(data: bytes) -> bytes:

@@ -13,7 +13,6 @@ from functools import partial
 from typing import Any
 
 import cramjam
-import lz4.frame
 import pytest
 
 from pykbroker_conformance.frame import (
@@ -32,7 +31,9 @@ from pykbroker_conformance.frame.records import changed, prose
 from wire.messages.fetch import FetchRequest
 from wire.messages.list_offsets import ListOffsetsRequest
 from wire.messages.produce import ProduceRequest
-from wire.records.legacy import write_message
+from wire.records import compression
+from wire.records.legacy import repair_lz4, write_message
+from wire.records.lz4_frames import END_MARK, KAFKA_HEADER, MAGIC
 
 if sys.version_info >= (3, 14):
     from compression import zstd
@@ -109,19 +110,31 @@ def snappy_with_one_block(data: bytes) -> bytes:
     return b"\x82SNAPPY\0\0\0\0\1\0\0\0\1" + len(block).to_bytes(4, "big") + block
 
 
+def lz4_with_content_size(data: bytes) -> bytes:
+    blocks = compression.compress(Codec.LZ4, data).removeprefix(KAFKA_HEADER)
+    return repair_lz4(MAGIC + b"\x68\x40" + len(data).to_bytes(8, "little") + b"\0" + blocks)
+
+
+def lz4_with_checksums(data: bytes) -> bytes:
+    """Return a frame with a content checksum, and with the block checksums that cramjam always writes."""
+    compressor = cramjam.lz4.Compressor(content_checksum=True, block_linked=False)
+    compressor.compress(data)
+    return bytes(compressor.finish())
+
+
+def lz4_with_one_block(data: bytes) -> bytes:
+    """Return a frame that allows blocks of 4 MiB."""
+    block = bytes(cramjam.lz4.compress_block(data, store_size=False))
+    return repair_lz4(MAGIC + b"\x60\x70\0" + len(block).to_bytes(4, "little") + block + END_MARK)
+
+
 ENCODINGS: dict[str, tuple[Codec, Callable[[bytes], bytes]]] = {
     "gzip-with-a-time": (Codec.GZIP, partial(gzip.compress, mtime=1_000_000_000)),
     "snappy-raw": (Codec.SNAPPY, lambda data: bytes(cramjam.snappy.compress_raw(data))),
     "snappy-large-block": (Codec.SNAPPY, snappy_with_one_block),
-    "lz4-content-size": (Codec.LZ4, partial(lz4.frame.compress, block_linked=False, store_size=True)),
-    "lz4-checksums": (
-        Codec.LZ4,
-        partial(lz4.frame.compress, block_linked=False, block_checksum=True, content_checksum=True),
-    ),
-    "lz4-large-blocks": (
-        Codec.LZ4,
-        partial(lz4.frame.compress, block_linked=False, block_size=lz4.frame.BLOCKSIZE_MAX4MB),
-    ),
+    "lz4-content-size": (Codec.LZ4, lz4_with_content_size),
+    "lz4-checksums": (Codec.LZ4, lz4_with_checksums),
+    "lz4-large-blocks": (Codec.LZ4, lz4_with_one_block),
     "zstd-stream": (Codec.ZSTD, zstd_stream),
     "zstd-checksum": (
         Codec.ZSTD,
@@ -163,7 +176,12 @@ def test_down_conversion_of_each_codec(kafka: Kafka, version: int, name: str) ->
 
 
 @pytest.mark.parametrize("name", ["uncompressed", "gzip", "gzip with offset 0"])
-@codec_case(ProduceRequest, versions="0-2", why="KIP-31; KIP-32; LogValidator; streamnative/kop#1992")
+@codec_case(
+    ProduceRequest,
+    versions="0-2",
+    why="KIP-31; KIP-32; LogValidator; streamnative/kop#1992",
+    guards_data=True,
+)
 def test_up_conversion(kafka: Kafka, version: int, name: str) -> None:
     """The message set of an old producer gets consecutive offsets, and a current consumer can read it."""
     if not kafka.announces(FetchRequest, 3):

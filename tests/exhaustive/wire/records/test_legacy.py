@@ -30,8 +30,8 @@ from wire.records.legacy import (
     verify_crc,
     with_legacy_lz4_checksum,
     write_message,
-    xxh32,
 )
+from wire.records.lz4_frames import xxh32
 
 with warnings.catch_warnings(action="ignore"):
     from kafka.record.legacy_records import LegacyRecordBatch, LegacyRecordBatchBuilder
