@@ -221,11 +221,15 @@ class EpollPoller:
         trio.lowlevel.add_instrument(self._runnable)
         try:
             yielded_ms = self._now_ms()
+            has_more = False
+            tasks_ms = 0
             while True:
                 other_steps = self._runnable.steps - 1
                 self._runnable.steps = 0
                 self._linger_s = LINGER_S if other_steps else ALONE_LINGER_S
-                tasks_ms = self._time_taken_ms(yielded_ms, other_steps) if other_steps > 1 else 0
+                away_ms = self._time_taken_ms(yielded_ms, other_steps) if other_steps > 1 else 0
+                # A wait for sockets can span idle time and any number of rounds, so it never lengthens the next turn.
+                tasks_ms = away_ms if has_more else min(away_ms, tasks_ms)
                 self._is_in_turn = True
                 has_more = self._turn(tasks_ms)
                 self._is_in_turn = False

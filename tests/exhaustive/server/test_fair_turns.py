@@ -202,8 +202,14 @@ class Broker:
             await receive(stream, response)
             self.waits_ms[kind].append(self.ms - began_ms)
 
-    async def run(self, counts, rounds):
-        """Run these numbers of clients, and return the length of a round."""
+    async def stay_quiet(self, seconds):
+        """Let time pass in which only a timer's task runs."""
+        for _ in range(seconds):
+            self.ms += 1000
+            await trio.lowlevel.checkpoint()
+
+    async def run(self, counts, rounds, quiet_s=0):
+        """Run these numbers of clients after a quiet period, and return the length of a round."""
         round_ms = sum(count * TURN_MS.get(kind, REQUEST_MS) for kind, count in counts.items())
         all_established = trio.Event()
         established_ms = []
@@ -211,6 +217,8 @@ class Broker:
         async def established():
             established_ms.append(self.ms)
             if len(established_ms) == sum(counts.values()):
+                await self.stay_quiet(quiet_s)
+                established_ms[-1] = self.ms
                 all_established.set()
             await all_established.wait()
 
@@ -236,15 +244,16 @@ async def receive(stream, expected):
     assert received == expected
 
 
-@pytest.mark.slower(keep=4)
+@pytest.mark.slower(keep=8)
 @pytest.mark.parametrize("crowd", TURNS)
-async def test_every_kind_of_client_gets_its_turns_within_a_few_rounds(monkeypatch, crowd):
+@pytest.mark.parametrize("quiet_s", [0, 3600])
+async def test_every_kind_of_client_gets_its_turns_within_a_few_rounds(monkeypatch, crowd, quiet_s):
     rng = seeded_random(list(TURNS).index(crowd))
     counts = {kind: rng.choice((1, 1, 2, 10)) for kind in TURNS}
     counts["light"] = rng.randrange(50, 200)
     counts[crowd] += rng.randrange(50, 200)
     broker = Broker(monkeypatch)
-    round_ms = await broker.run(counts, rounds=4 * MAX_ROUNDS_PER_TURN)
+    round_ms = await broker.run(counts, rounds=4 * MAX_ROUNDS_PER_TURN, quiet_s=quiet_s)
     rounds = {kind: max(broker.waits_ms[kind]) / round_ms / turns for kind, turns in TURNS.items()}
     assert max(rounds.values()) <= MAX_ROUNDS_PER_TURN, (counts, rounds)
 
@@ -260,3 +269,20 @@ async def test_follower_with_large_responses_gets_several_turns_per_round(monkey
     broker = Broker(monkeypatch)
     await broker.run({"light": 200, "follower": 1}, rounds=10)
     assert len(broker.waits_ms["follower"]) > 4 * len(broker.waits_ms["light"]) / 200
+
+
+@pytest.mark.parametrize("quiet_s", [0, 3600])
+async def test_tasks_get_their_turns_during_a_backlog(monkeypatch, quiet_s):
+    broker = Broker(monkeypatch)
+    async with trio.open_nursery() as services:
+        services.start_soon(broker.poller.run)
+        services.start_soon(broker.plain.run)
+        stream = await broker.connect(broker.plain)
+        await broker.stay_quiet(quiet_s)
+        await stream.send_all(frame(b"light") * 1000)
+        end_ms = broker.ms + 900 * REQUEST_MS
+        while broker.ms < end_ms:
+            began_ms = broker.ms
+            await trio.lowlevel.checkpoint()
+            assert broker.ms - began_ms <= MAX_ROUNDS_PER_TURN * TURN_MS["pipelined"]
+        services.cancel_scope.cancel()
