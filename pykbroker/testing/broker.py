@@ -38,7 +38,7 @@ from pykbroker.testing.clock import TestClock, VirtualClock
 from pykbroker.testing.data import contents
 from pykbroker.testing.data.broker_lookup import Node, Router
 from pykbroker.testing.data.propagation import wait_until_settled
-from pykbroker.testing.data.reset import Setup, current_acls
+from pykbroker.testing.data.reset import Setup, current_acls, next_leader_epochs
 from pykbroker.testing.data_api import DataApi
 from pykbroker.testing.early_expiry import explain_early_expiry
 from pykbroker.testing.fault_injection.faults import ActiveFault, Faults
@@ -177,6 +177,8 @@ class Broker(DataApi):
         # What was deleted since the last reset, if a fixture may have created it.
         self._deleted: set[str] = set()
         self._first_leader_epochs: dict[str, int] = {}  # Those of `TopicAdmin`, kept across restarts.
+        # These apply from the next reset. Within a test, a recreated topic starts again, as on Kafka.
+        self._next_leader_epochs: dict[str, int] = {}
         self._registry: Registry | None = None
         self._registry_url = ""
         self._registry_host = LOCALHOST
@@ -254,6 +256,8 @@ class Broker(DataApi):
             server.races.peers = self._other_races
 
     def _note_deletions(self, old: ClusterImage, new: ClusterImage) -> None:
+        for name, epoch in next_leader_epochs(old, new).items():
+            self._next_leader_epochs[name] = max(epoch, self._next_leader_epochs.get(name, 0))
         if self._fixtures.may_have_clients:
             self._deleted.update(deleted_names(old, new))
 
@@ -445,7 +449,7 @@ class Broker(DataApi):
         before = Setup(server.metadata.image.configs, topics, current_acls(server))
         setup = fixtures.apply(Setup(self._initial_configs))
         deleted = sorted(self._deleted - startup_topics - {contents.SCHEMAS_TOPIC})
-        outcome = await self._consumers.clear(server, setup)
+        outcome = await self._consumers.clear(server, setup, self._next_leader_epochs)
         self._deleted.clear()
         if schemas:
             await kept_schemas.write_records(server, schemas)

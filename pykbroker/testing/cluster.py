@@ -107,6 +107,8 @@ class Cluster(DataApi):
         self.faults = Faults(self.requests)
         self.faults.attach(self._router)
         self._launcher = Launcher()
+        # The brokers share this, because one that is down misses a deletion.
+        self._next_leader_epochs: dict[str, int] = {}
         try:
             self._store = self._launcher.store("cluster")
             for number, port in enumerate(ports):
@@ -127,6 +129,7 @@ class Cluster(DataApi):
                 self._launcher.own(f"broker-{number}", partial(Broker.stop, broker))
                 self.brokers.append(broker)
                 broker.faults.of_cluster = self.faults
+                broker._next_leader_epochs = self._next_leader_epochs
             # Clients need a certificate if any broker requires one.
             self._security = max((each._security for each in self.brokers), key=lambda each: each.is_mutual)
             self._router.wait_until_known("all brokers", lambda image: len(image.brokers) == count)
@@ -272,7 +275,10 @@ class Cluster(DataApi):
         """Restart the killed brokers, and reset the cluster as `Broker.clear` resets a broker.
 
         If a topic's leader has changed, a new topic of that name continues above its leader epochs, so that connected
-        clients accept the new metadata.
+        clients accept the new metadata. This includes a topic that was deleted before the reset.
+
+        A consumer that outlives the reset keeps its old position, so it can skip the first records of a recreated
+        topic. Seek to the beginning, or create a consumer for each test.
         """
         self.faults.clear()
         brokers = [each for each in self.brokers if not each._loop.has_ended]
@@ -286,12 +292,12 @@ class Cluster(DataApi):
         router.retry(self._abort_transactions)
         controller = router.retry(router.controller)
         setup = reset.Setup(self.brokers[0]._initial_configs)
-        router.retry(partial(router.ask, controller, reset.clear, setup))
+        router.retry(partial(router.ask, controller, reset.clear, setup, self._next_leader_epochs))
         router.wait_until_known("the reset", lambda image: image.configs == router.image().configs)
         wait_until_settled(controller)
         for broker in brokers:
             # Any of them may be the controller by the time that a topic is created again.
-            broker._first_leader_epochs.update(controller.server.controller.topics.first_leader_epochs)
+            broker._first_leader_epochs.update(self._next_leader_epochs)
             broker.reset_races()
             broker._forget_clients(topics)
         self.requests.clear()

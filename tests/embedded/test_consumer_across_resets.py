@@ -68,7 +68,8 @@ def test_consumer_continues_after_a_fault_and_a_reset(start, kind):
         wait_for_value(consumer, b"second")
 
 
-def test_leader_epochs_continue_after_a_reset_under_any_controller():
+@pytest.mark.parametrize("deletions", [0, 1, 2])
+def test_leader_epochs_continue_after_a_reset_under_any_controller(deletions):
     def epochs(topic):
         return [each.leader_epoch for each in cluster._router.image().topics[topic].partitions]
 
@@ -77,6 +78,12 @@ def test_leader_epochs_continue_after_a_reset_under_any_controller():
         cluster.create_topic("untouched")
         cluster.move_leader("moved")
         (former,) = epochs("moved")
+        if deletions:
+            cluster.delete_topic("moved")
+        if deletions == 2:
+            cluster.create_topic("moved")
+            assert epochs("moved") == [0]
+            cluster.delete_topic("moved")
         cluster.clear()
         cluster.kill(cluster._router.controller().server.id)
         cluster.create_topic("moved", 2)

@@ -16,7 +16,7 @@ new member joins a group that was kept on a guess, the kept members are removed.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import trio
@@ -182,7 +182,7 @@ class RunningConsumers:
                 topics |= {topic for member in members for topic, _ in member.partitions}
         return topics
 
-    async def clear(self, server: Server, setup: reset.Setup) -> Outcome:
+    async def clear(self, server: Server, setup: reset.Setup, next_epochs: Mapping[str, int]) -> Outcome:
         """Reset the broker, as `reset.clear` does, but keep the shared groups and topics."""
         self._groups = {}
         self._members = {}
@@ -194,7 +194,7 @@ class RunningConsumers:
             self._forget_closed()
         kept, consumers = await self._choose_kept(server, setup)
         kept_internal = {OFFSETS_TOPIC} if self._groups else set()
-        fenced = await reset.clear(server, setup, kept | kept_internal)
+        fenced = await reset.clear(server, setup, next_epochs, kept | kept_internal)
         self._unclaimed = kept - setup.topics.keys()
         self._of_fixtures = set(setup.topics)
         topics = server.metadata.image.topics

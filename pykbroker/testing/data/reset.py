@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from pykbroker.core.cluster.image import DEFAULT_ENTITY, EMPTY_MAP
+from pykbroker.core.cluster.image import DEFAULT_ENTITY, EMPTY_MAP, ClusterImage
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, is_internal
 from pykbroker.core.cluster.znodes import desanitize
 from pykbroker.core.controller.config_changes import ConfigChange
@@ -51,13 +51,17 @@ def current_acls(server: Server) -> frozenset[Acl]:
     return frozenset((pattern, entry) for pattern, entries in found for entry in entries)
 
 
-async def clear(server: Server, setup: Setup, kept: Collection[str] = ()) -> list[str]:
+async def clear(
+    server: Server, setup: Setup, next_epochs: Mapping[str, int], kept: Collection[str] = ()
+) -> list[str]:
     """Abort open transactions, delete all topics, and restore the startup topics and `setup`.
 
     Groups disappear with their internal topic. Transactional IDs stay, because running programs may still use them
     (client_isolation/).
 
     Args:
+        next_epochs: The leader epochs at which topics start from now on. The caller updates it at each deletion,
+            including those of this reset.
         kept: The topics to empty instead of deleting them. With the offsets topic, all groups stay.
 
     Returns:
@@ -68,8 +72,8 @@ async def clear(server: Server, setup: Setup, kept: Collection[str] = ()) -> lis
     image = server.metadata.image
     fenced = await contents.abort_transactions(server) if TRANSACTION_STATE_TOPIC in image.topics else []
     obsolete = [name for name in image.topics if name not in (TRANSACTION_STATE_TOPIC, *kept)]
-    _continue_leader_epochs(server)
     await delete_topics(server, obsolete)
+    server.controller.topics.first_leader_epochs.update(next_epochs)
     await restore_configs(server, setup.configs)
     await restore_acls(server, setup.acls)
     await _restore_topics(server, setup, kept)
@@ -77,19 +81,18 @@ async def clear(server: Server, setup: Setup, kept: Collection[str] = ()) -> lis
     return fenced
 
 
-def _continue_leader_epochs(server: Server) -> None:
-    """Let recreated topics start above their former leader epochs.
+def next_leader_epochs(old: ClusterImage, new: ClusterImage) -> dict[str, int]:
+    """Return the first unused leader epoch of each deleted topic whose leader had changed.
 
     librdkafka ignores metadata with a lower epoch than it has seen, even for a new topic ID. A client that stays connected
-    would then never find the new leader. A single broker has no other leader, and many tests share it, so its topics keep
-    starting at 0.
+    across a reset would then never find the leader of a recreated topic.
     """
-    if not server.metadata_store.is_shared:
-        return
-    for name, topic in server.metadata.image.topics.items():
-        highest = max((partition.leader_epoch for partition in topic.partitions), default=0)
+    epochs = {}
+    for name in new.topics_deleted_since(old):
+        highest = max((partition.leader_epoch for partition in old.topics[name].partitions), default=0)
         if highest > 0 and not is_internal(name):
-            server.controller.topics.first_leader_epochs[name] = highest + 1
+            epochs[name] = highest + 1
+    return epochs
 
 
 async def recover_log_dirs(server: Server) -> None:
