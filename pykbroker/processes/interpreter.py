@@ -5,7 +5,10 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Mapping
+from importlib.machinery import PathFinder
 from typing import NamedTuple
+
+STANDARD_LIBRARY = os.path.dirname(os.__file__)
 
 
 class PythonCommand(NamedTuple):
@@ -30,5 +33,16 @@ def python_command(
     if inherits_path:
         # A launcher script may have added a Path object, which imports ignore.
         module_paths = [entry for entry in sys.path if isinstance(entry, str)]
+        if _shadows_encodings(module_paths):
+            module_paths.insert(0, STANDARD_LIBRARY)
         child_environ["PYTHONPATH"] = os.pathsep.join(module_paths)
     return PythonCommand([sys.executable, "-P", "-m", module, *arguments], child_environ)
+
+
+def _shadows_encodings(module_paths: list[str]) -> bool:
+    """Return whether a user's module would replace `encodings`, without which Python cannot start.
+
+    This process imported it before `python -m` added the working directory to the path, but PYTHONPATH applies earlier.
+    """
+    found = PathFinder.find_spec("encodings", module_paths)
+    return found != PathFinder.find_spec("encodings", [STANDARD_LIBRARY])

@@ -66,3 +66,11 @@ def test_container_script_imports_nothing_from_the_folder_of_the_tests(
     )
     with KafkaContainer().with_kraft().with_command(["sh", "-c", script]) as kafka:
         assert "t" in kafka.broker.topics
+
+
+def test_child_process_starts_despite_an_encodings_module_on_the_path(tmp_path: Path) -> None:
+    (tmp_path / "encodings.py").touch()
+    program = [sys.executable, "-m", "pykbroker"]
+    listen = f"--listen=127.0.0.1:{free_port()}"
+    with ServerProcess(tmp_path, "--schema-registry=0", listen, program=program) as server:
+        assert server.start().stop() == 0
