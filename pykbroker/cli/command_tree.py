@@ -6,6 +6,7 @@ A group imports a command only when it is used, so that no command pays for the 
 from __future__ import annotations
 
 import ast
+import sys
 from collections.abc import Callable, Mapping, Sequence
 from difflib import get_close_matches
 from importlib import import_module
@@ -22,7 +23,6 @@ from pykbroker.text.paths import parse_path
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
-PAIR_METAVAR = "NAME=VALUE"
 PATH_METAVARS = "FILE", "DIR", "FILE|DIR"
 """The metavars of parameters that take a path."""
 SCRIPTS_HEADING = "Replacements for Kafka's scripts"
@@ -112,14 +112,9 @@ class Command(WithExamples):
         try:
             return super().parse_args(ctx, args)
         except click.NoSuchOption as error:
-            takes_pairs = any(
-                isinstance(each, click.Argument) and PAIR_METAVAR in (each.metavar or "")
-                for each in self.params
-            )
-            message, hint = (
-                error.message,
-                suggestions.option_hint(error.option_name, option_names, takes_pairs),
-            )
+            arguments = [each.human_readable_name for each in self.params if isinstance(each, click.Argument)]
+            message = error.message
+            hint = suggestions.option_hint(error.option_name, option_names, arguments)
             if not hint:
                 raise
         except click.UsageError as error:
@@ -236,8 +231,8 @@ class CommandGroup(WithExamples, click.Group):
             ("Commands", [name for name in names if name not in scripts]),
             (SCRIPTS_HEADING, scripts),
         ):
-            help_width = formatter.width - 6 - max(map(len, listed), default=0)
-            rows = [(name, self.outline(name).get_short_help_str(help_width)) for name in listed]
+            # The formatter wraps a long summary.
+            rows = [(name, self.outline(name).get_short_help_str(limit=sys.maxsize)) for name in listed]
             if rows:
                 with formatter.section(heading):
                     formatter.write_dl(rows)

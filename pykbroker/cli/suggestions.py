@@ -51,6 +51,8 @@ OPTION_HINTS = {
 }
 """Hints for options of other tools that have no equivalent."""
 
+PAIR_METAVAR = "NAME=VALUE"
+
 DASHES = "-\N{HYPHEN}\N{NON-BREAKING HYPHEN}\N{EN DASH}\N{EM DASH}\N{MINUS SIGN}"
 
 EXTRA_ARGUMENT = re.compile(r"Got unexpected extra arguments? \((\S+).*\)", re.DOTALL)
@@ -66,11 +68,15 @@ def restore_hyphens(word: str, known: Collection[str] | None = None) -> str:
     return option if is_option else word
 
 
-def option_hint(name: str, known: Collection[str], takes_pairs: bool = False) -> str:
-    """Return a hint for an unknown option, or "". `takes_pairs` means that the command accepts NAME=VALUE arguments."""
+def option_hint(name: str, known: Collection[str], arguments: Collection[str] = ()) -> str:
+    """Return a hint for an unknown option, or "". `arguments` has the metavars of the command's arguments."""
     equivalent = EQUIVALENT_OPTIONS.get(name, "")
     if equivalent.partition(" ")[0] in known:
         return f"Did you mean '{equivalent}'?"
+    metavar = (equivalent or name).lstrip("-").upper()
+    if metavar in (argument.strip("[].") for argument in arguments):
+        return f"Give {metavar} as an argument, without '{name}'."
+    takes_pairs = any(PAIR_METAVAR in argument for argument in arguments)
     if takes_pairs and name not in OPTION_HINTS:
         return f"Did you mean '{name.lstrip('-')}=VALUE'?"
     return OPTION_HINTS.get(name, "")
@@ -83,5 +89,10 @@ def argument_hint(message: str, command: str, known: Collection[str]) -> str:
         return ""
     if f"--{match[1]}" in known:
         return f"Did you mean '--{match[1]}'?"
+    if match[1].endswith((".properties", ".cfg")):
+        # A client command's --config, if it has one, takes no file.
+        for option in ("--command-config", "--config"):
+            if option in known:
+                return f"Did you mean '{option} {match[1]}'?"
     option = "--group" if "group" in command else "--topic"
     return f"Did you mean '{option} {match[1]}'?" if option in known else ""

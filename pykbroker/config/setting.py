@@ -26,6 +26,9 @@ from pykbroker.config import values
 from pykbroker.config.values import Value
 from pykbroker.text.words import closest_name
 
+UNITS = {"ms": "milliseconds", "seconds": "seconds", "minutes": "minutes", "hours": "hours", "bytes": "bytes"}
+"""The unit of a setting, by the last word of its name."""
+
 IGNORE_REASONS = {
     "runtime": "tunes threads, buffers or metrics of Kafka's JVM process that pykbroker does not have",
     "combined": "schedules work that pykbroker does as part of another task",
@@ -97,7 +100,10 @@ class Setting(NamedTuple):
         try:
             value = values.parse(self.type, text)
         except ValueError as error:
-            raise ValueError(f"{error}; give {values.describe_valid_values(self.type, self.rule)}") from None
+            valid = values.describe_valid_values(self.type, self.rule)
+            if unit := UNITS.get(self.name.rpartition(".")[2]):
+                valid += f", in {unit}"
+            raise ValueError(f"{error}; give {valid}") from None
         values.check(self.rule, value)
         if isinstance(value, list) and self.rule.startswith("any of "):
             return list(dict.fromkeys(value))

@@ -16,6 +16,7 @@ from pykbroker.config.tables import BROKER
 if TYPE_CHECKING:
     from logging import Logger
 
+MAX_NAMED_SETTINGS = 5
 JAAS = "sasl.jaas.config"
 
 INJECTED = ("KAFKA_SERVICE_", "KAFKA_PORT")
@@ -113,7 +114,10 @@ def _summary(ignored: Sequence[str]) -> str | None:
     if not ignored:
         return None
     count = "1 setting has" if len(ignored) == 1 else f"{len(ignored)} settings have"
-    return f"{count} no effect here (--log-level debug lists them)"
+    names = ", ".join(ignored[:MAX_NAMED_SETTINGS])
+    if len(ignored) > MAX_NAMED_SETTINGS:
+        return f"{count} no effect here, such as {names} (--log-level debug lists them)"
+    return f"{count} no effect here: {names} (--log-level debug says why)"
 
 
 def _ignore_reason(name: str) -> str:

@@ -40,9 +40,10 @@ def bind(
             dual_stack=not has_ipv6_listener,
         )
     except OSError as error:
-        raise StartError(
-            f"listeners={address}: {explain_bind_error(error, address.port)}", ExitCode.UNAVAILABLE
-        ) from error
+        reason = explain_bind_error(error, address.port)
+        if error.errno in (errno.EADDRINUSE, errno.EACCES):
+            reason += " with `serve --listen HOST:PORT`, `dev --port PORT` or the setting `listeners`"
+        raise StartError(f"listeners={address}: {reason}", ExitCode.UNAVAILABLE) from error
 
 
 def bind_option(network: Network, option: str, text: str, dual_stack: bool = False) -> ListeningSocket:

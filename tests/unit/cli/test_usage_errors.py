@@ -9,7 +9,9 @@ from __future__ import annotations
 import shlex
 
 import pytest
+from click.testing import CliRunner
 
+from pykbroker.cli.commands import commands
 from pykbroker.cli.exit_codes import INTERRUPTED, run_reporting_errors
 from pykbroker.client.errors import no_response_error
 from pykbroker.errors import ExitCode, StartError
@@ -28,6 +30,10 @@ COMMAND_LINE_ERRORS = {
     "topics \N{EM DASH}bootstrap-server=::1:9092": "put an IPv6 address in brackets, as in [::1]:9092",
     "topics --bootstrap-server localhost:99999": "the highest port is 65535",
     "topics --command-config missing.properties": "missing.properties: No such file or directory",
+    "serve server.properties": "Did you mean '--config server.properties'?",
+    "zookeeper zoo.cfg": "Did you mean '--config zoo.cfg'?",
+    "consume --topic orders": "Give TOPIC as an argument, without '--topic'.",
+    "produce -t orders": "Give TOPIC as an argument, without '-t'.",
     "consume orders --offset 3": "Did you mean '--from'?",
     "consume orders --from-beginning": "Did you mean '--from beginning'?",
     "consume orders -n 5": "Did you mean '--max-messages'?",
@@ -124,3 +130,9 @@ def test_errors_inside_exception_groups_set_the_exit_code(
     assert exit_code_for(KeyboardInterrupt()) == INTERRUPTED
     assert exit_code_for(StartError("no server took us", ExitCode.TEMPFAIL)) == ExitCode.TEMPFAIL
     assert capsys.readouterr().err == "pykbroker: no server took us\n"
+
+
+def test_help_has_complete_summaries() -> None:
+    text = CliRunner().invoke(commands, ["--help"]).output
+    assert "kafka-server-start" in text
+    assert "..." not in text.partition("Commands:")[2]

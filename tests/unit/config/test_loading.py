@@ -156,7 +156,10 @@ def test_compose_environment_loads() -> None:
 def test_zookeeper_connect_is_used_and_its_java_class_settings_are_ignored() -> None:
     config, _, notes, _ = load_with(KAFKA_ZOOKEEPER_CONNECT="zk:2181", KAFKA_ZOOKEEPER_CLIENTCNXNSOCKET="x.Y")
     assert config.text("zookeeper.connect") == "zk:2181"
-    assert notes.summary == "1 setting has no effect here (--log-level debug lists them)"
+    assert (
+        notes.summary
+        == "1 setting has no effect here: zookeeper.clientCnxnSocket (--log-level debug says why)"
+    )
     assert notes.warnings == ()
 
 
@@ -601,3 +604,17 @@ def test_unused_security_settings_get_a_warning(setting: str, listeners: str) ->
     [warning] = load(sets=[setting, f"listeners={listeners}"]).notes.warnings
     assert warning.startswith(f"{setting.partition('=')[0]} (from --set) has no effect")
     assert load(sets=[setting, "listeners=SSL://:1,SASL_SSL://:2"]).notes.warnings == ()
+
+
+@pytest.mark.parametrize(
+    ("setting", "ending"),
+    [
+        ("log.retention.ms=7d", ", in milliseconds"),
+        ("log.retention.hours=7d", ", in hours"),
+        ("log.segment.bytes=1G", ", in bytes"),
+        ("num.partitions=x", "give [^,]+"),
+    ],
+)
+def test_invalid_number_error_names_the_unit(setting: str, ending: str) -> None:
+    with pytest.raises(ConfigError, match=f"{ending}$"):
+        load_with(setting)
