@@ -1,10 +1,11 @@
-"""Measure tables of docs/performance.md, and rewrite them there. Use an otherwise idle machine.
+"""Measure tables of docs/performance.md, and rewrite them there and in the README. Use an otherwise idle machine.
 
     python bench/report.py                    all tables; needs Go, Java 17 and Maven
     python bench/report.py clients testing    only these
     python bench/report.py --trial            check this script at a tiny scale, and leave the page unchanged
 
 A table is between the lines `<!-- table NAME -->` and `<!-- end -->`. If a measurement fails, its table stays as it was.
+The page names the machine of the last complete run. A table from another machine names its own.
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ from small_requests import many_connections, metadata, produce_one
 from table import Results, Row, render_medians
 
 PAGE = Path(__file__).parents[1] / "docs" / "performance.md"
+README = Path(__file__).parents[1] / "README.md"
 COMPARED = ["pykbroker", "Kafka"]
 BROKER_ROWS = [
     Row("produce 100 B, franz-go", "rate", "produce 100 B with franz-go, records/s", True),
@@ -41,13 +43,21 @@ BROKER_ROWS = [
     Row("Produce 50 connections", "rate", "one-record Produce from 50 connections, requests/s", True),
     Row("transactions of 1", "rate", "one-record transactions/s", True),
     Row("latency", "p50", "one record with `acks=all`, median ms", False),
-    Row("latency", "p99", "the same, 99th percentile", False),
+    Row("latency", "p99", "one record with `acks=all`, 99th percentile ms", False),
     Row("produce 100 B, franz-go", "cpu_us", "CPU time per produced record of 100 B, us", False),
     Row("consume 100 B, franz-go", "cpu_us", "CPU time per consumed record of 100 B, us", False),
     Row("service", "cpu_us", "CPU time per record of the service workload, us", False),
     Row("start", "ms", "startup to the first response, ms", False),
     Row("start", "mb", "memory when it has settled, MB", False),
 ]
+README_ROWS = {
+    ("produce 100 B, franz-go", "rate"),
+    ("consume 100 B, franz-go", "rate"),
+    ("Produce 50 connections", "rate"),
+    ("service", "cpu_us"),
+    ("start", "ms"),
+    ("start", "mb"),
+}
 REPLICA_ROWS = [
     Row("1 KiB", "rate", "produce 1 KiB, records/s", True),
     Row("1 KiB", "cpu_us", "produce 1 KiB, CPU time per record, us", False),
@@ -139,12 +149,38 @@ TABLES = {
 }
 
 
-def describe_setup() -> str:
+def describe_version() -> str:
     output = subprocess.check_output([sys.executable, "-m", "pykbroker", "version"], text=True)
     version = output.strip().partition(", commit")[0]
+    return f"Measured on {version}."
+
+
+def describe_machine() -> str:
     model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     processor = model[1] if model else platform.machine()
-    return f"Measured on {version}, with Python {platform.python_version()} and {os.cpu_count()} cores of {processor}."
+    return f"The machine has {os.cpu_count()} cores of {processor}, and Python {platform.python_version()}."
+
+
+def readme_table(page: str) -> str:
+    """Return the README's excerpt of the page's broker table: README_ROWS, and the row with the worst ratio."""
+    table = page.partition("<!-- table broker -->")[2].partition("<!-- end -->")[0]
+    heading, separator, *lines, _, note = table.strip().splitlines()
+    line_of = dict(zip(BROKER_ROWS, lines, strict=True))
+
+    def advantage(row: Row) -> float:
+        ratio = float(line_of[row].split("|")[-2])
+        return ratio if row.more_is_better else 1 / ratio
+
+    worst = min(BROKER_ROWS, key=advantage)
+    line_of[worst] = line_of[worst].replace(worst.title, f"{worst.title} (the worst ratio)")
+    chosen = [line_of[row] for row in BROKER_ROWS if row is worst or (row.measure, row.key) in README_ROWS]
+    return "\n".join([heading, separator, *chosen, "", note])
+
+
+def write_pages(page: str) -> None:
+    PAGE.write_text(page, encoding="utf-8")
+    readme = README.read_text(encoding="utf-8")
+    README.write_text(replace_table(readme, "broker", readme_table(page)), encoding="utf-8")
 
 
 def replace_table(page: str, name: str, table: str) -> str:
@@ -169,14 +205,20 @@ def main() -> None:
     arguments = parser.parse_args()
     if unknown := set(arguments.tables) - TABLES.keys():
         parser.error(f"the tables are {', '.join(TABLES)}, not {', '.join(sorted(unknown))}")
-    setup = describe_setup()
+    version = describe_version()
+    machine = describe_machine()
     for name in arguments.tables or TABLES:
         begin = time.monotonic()
-        table = f"{TABLES[name](arguments.trial)} {setup}"
+        table = f"{TABLES[name](arguments.trial)} {version}"
         print(f"\n{name} took {time.monotonic() - begin:.0f} s\n\n{table}", flush=True)
         if not arguments.trial:
             page = PAGE.read_text(encoding="utf-8")
-            PAGE.write_text(replace_table(page, name, table), encoding="utf-8")
+            if machine not in page.splitlines():
+                table += f" {machine}"
+            write_pages(replace_table(page, name, table))
+    if not arguments.trial and not arguments.tables:
+        page = PAGE.read_text(encoding="utf-8").replace(f" {machine}", "")
+        write_pages(replace_table(page, "machine", machine))
 
 
 if __name__ == "__main__":

@@ -96,18 +96,18 @@ def render_medians(results: Results, rows: list[Row], headings: list[str], with_
         headings = [*headings, "ratio"]
     lines = [_line(["", *headings]), "|---" * (1 + len(headings)) + "|"]
     for row in rows:
-        cells = [_three_digits(median(results.values(row, name))) for name in results.brokers]
+        cells = [two_digits(median(results.values(row, name))) for name in results.brokers]
         if with_ratio:
-            cells.append(f"{median(results.ratios(row, results.brokers[1])):.2f}")
+            cells.append(two_digits(median(results.ratios(row, results.brokers[1]))))
         lines.append(_line([row.title, *cells]))
     rounds = len(results.values(rows[0], results.brokers[0]))
     lines += ["", "One round." if rounds == 1 else f"Medians of {rounds} rounds."]
     return "\n".join(lines)
 
 
-def _three_digits(value: float) -> str:
-    rounded = float(f"{value:.3g}")
-    return f"{rounded:,.0f}" if rounded >= 100 else f"{rounded:g}"
+def two_digits(value: float) -> str:
+    rounded = float(f"{value:.2g}")
+    return f"{rounded:,.0f}" if rounded >= 10 else f"{rounded:#.2g}"
 
 
 def _cell(values: list[float], digits: int) -> str:

@@ -64,7 +64,17 @@ def test_report_replaces_only_the_named_table(monkeypatch: pytest.MonkeyPatch) -
         with pytest.raises(ValueError, match="lacks a marker"):
             replace_table(damaged, "a", "new")
     markers = re.findall(r"<!-- table (\w+) -->", report["PAGE"].read_text(encoding="utf-8"))
-    assert markers == list(report["TABLES"])
+    assert markers == ["machine", *report["TABLES"]]
+
+
+def test_readme_has_the_figures_of_the_manual_and_the_worst_ratio(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.syspath_prepend(BENCH)
+    report = run_path(str(BENCH / "report.py"))
+    page = report["PAGE"].read_text(encoding="utf-8")
+    assert report["readme_table"](page) in report["README"].read_text(encoding="utf-8")
+    for title, ratio in (("transactions/s", 0.01), ("median ms", 100)):
+        changed = re.sub(f"{title} .*", f"{title} | 1 | 1 | {ratio} |", page)
+        assert f"{title} (the worst ratio)" in report["readme_table"](changed)
 
 
 def test_report_has_one_figure_per_cell_and_rejects_a_failed_run() -> None:
@@ -75,7 +85,7 @@ def test_report_has_one_figure_per_cell_and_rejects_a_failed_run() -> None:
         results.add("produce", "b", {"rate": rate / 2})
     rows = [table["Row"]("produce", "rate", "records/s", True)]
     text = table["render_medians"](results, rows, ["A", "B"], with_ratio=True)
-    assert "| records/s | 1,230,000 | 617,000 | 2.00 |" in text
+    assert "| records/s | 1,200,000 | 620,000 | 2.0 |" in text
     results.errors.append("timed out")
     with pytest.raises(ValueError, match="timed out"):
         table["render_medians"](results, rows, ["A", "B"])
