@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pykbroker_conformance.frame.report.comparison import Entry, Run, comparison, entries_on
-from tests.support.paths import ROOT
+from tests.programs.conformance import results
 
 
 def check(case: str, verdict: str, version: int | None = None, **more: Any) -> dict[str, Any]:
@@ -104,6 +104,6 @@ def test_page_round_trips(page: str) -> None:
 
 
 def test_the_page_of_this_checkout_can_be_read() -> None:
-    page = (ROOT / "docs" / "generated" / "conformance.md").read_text()
-    brokers, _, _ = page.partition("\n## Mutation testing of the suite")
-    assert comparison(entries_on(page), None).startswith(brokers)
+    page = results.PAGE.read_text()
+    assert comparison(entries_on(page), None) == page
+    assert results.SUMMARY.read_text() == results.summary_page()

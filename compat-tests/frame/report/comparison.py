@@ -1,7 +1,7 @@
 """The generator of docs/generated/conformance.md, which compares brokers.
 
-The page also stores the results: each broker's Entry comes either from a new JSON report or from the existing page. So
-one broker can be retested while the others keep their figures.
+The manual has the summary. The detailed page also stores the results: each broker's Entry comes either from a new JSON
+report or from that page. So one broker can be retested while the others keep their figures.
 """
 
 from __future__ import annotations
@@ -47,6 +47,16 @@ These are the results of the [conformance suite](../../compat-tests/README.md) f
 - "Minutes" depends on the machine and its load, and is no benchmark.
 - The manual lists the [confirmed data findings](../../compat-tests/README.md#confirmed-data-findings-in-other-brokers).
 - For repeated runs the table shows the last. "Identical" means that every check had the same outcome in all of them.
+"""
+
+DETAILS_HEAD = "# Conformance results in detail\n\n`results.py` stores its results here."
+
+DETAILS = """\
+## Details
+
+In a checkout, this prints the results by feature, each broker's failed cases and each mutant. It starts no broker.
+
+    python -m tests.programs.conformance.results --details
 """
 
 MUTATION_TESTING = """\
@@ -137,20 +147,33 @@ class Entry:
         return cls(run.name, _totals(run), "", _features(run), "\n".join(_failures(run)))
 
 
+def summary(entries: Sequence[Entry], mutation_totals: str) -> str:
+    """Render the page of the manual."""
+    return _page([HEAD, *_brokers_section(entries), MUTATION_TESTING, mutation_totals, DETAILS, UNDOCUMENTED])
+
+
 def comparison(entries: Sequence[Entry], mutation_score: str | None) -> str:
-    """Render the page. `mutation_score` is in Markdown."""
+    """Render the detailed page. `mutation_score` is in Markdown."""
     tested = [entry for entry in entries if entry.totals]
-    absent = [entry.absent for entry in entries if entry.absent]
-    facts = ["broker", "version", "suite", "date", "Kafka line"]
-    columns = _row([*facts, *map(label, COLUMNS), "pass rate", "minutes", "runs"])
-    parts = [HEAD, BROKERS, _table([columns, *(entry.totals for entry in tested)])]
-    parts += ["\n".join(absent)] if absent else []
+    parts = [DETAILS_HEAD, *_brokers_section(entries)]
     parts += [FEATURES, "Each cell shows how many checks passed, of those that ran. It is empty if none ran."]
     parts.append(_table(_feature_rows(tested)))
     parts += [f"## {entry.name}{FAILURES_SUFFIX}\n\n{entry.failures}" for entry in tested]
     if mutation_score is not None:
         parts += [MUTATION_TESTING, mutation_score]
-    parts.append(UNDOCUMENTED)
+    return _page(parts)
+
+
+def _brokers_section(entries: Sequence[Entry]) -> Iterator[str]:
+    facts = ["broker", "version", "suite", "date", "Kafka line"]
+    columns = _row([*facts, *map(label, COLUMNS), "pass rate", "minutes", "runs"])
+    yield BROKERS
+    yield _table([columns, *(entry.totals for entry in entries if entry.totals)])
+    if absent := [entry.absent for entry in entries if entry.absent]:
+        yield "\n".join(absent)
+
+
+def _page(parts: Sequence[str]) -> str:
     return "\n\n".join(part.strip("\n") for part in parts) + "\n"
 
 

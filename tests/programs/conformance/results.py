@@ -1,4 +1,4 @@
-"""Run the conformance suite against each available broker, and update docs/generated/conformance.md.
+"""Run the conformance suite against each available broker, and update results.md and docs/generated/conformance.md.
 
     python -m tests.programs.conformance.results                          all brokers, one at a time
     python -m tests.programs.conformance.results tansu kfake              only these; the others keep their results
@@ -6,6 +6,7 @@
     python -m tests.programs.conformance.results --cases compat-tests/cases/schema --page FILE     some cases, into FILE
     python -m tests.programs.conformance.results pykbroker --times 10     ten runs, listing the checks whose outcome varies
     python -m tests.programs.conformance.results --only-page tansu        no run; use the cached report
+    python -m tests.programs.conformance.results --details                no run; print all stored results
 
 Each broker's last JSON report is cached in compat-tests/.cache/results/. For pykbroker and Apache Kafka, the checks
 that need several brokers are rerun on a cluster of three.
@@ -26,7 +27,7 @@ from typing import Any
 
 from pykbroker_conformance.brokers import PEERS, Unavailable
 from pykbroker_conformance.frame.needs import TOO_FEW_BROKERS
-from pykbroker_conformance.frame.report.comparison import Entry, Run, comparison, entries_on
+from pykbroker_conformance.frame.report.comparison import Entry, Run, comparison, entries_on, summary
 from pykbroker_conformance.frame.report.results import NOT_OBSERVABLE
 from pykbroker_conformance.harness.process import BrokerProcess, PykbrokerProcess, StartFailed
 from pykbroker_conformance.reference import kafka
@@ -36,7 +37,8 @@ from tests.support.paths import ROOT
 
 SUITE = ROOT / "compat-tests"
 CACHE = SUITE / ".cache" / "results"
-PAGE = ROOT / "docs" / "generated" / "conformance.md"
+PAGE = Path(__file__).with_suffix(".md")
+SUMMARY = ROOT / "docs" / "generated" / "conformance.md"
 CHECK_TIMEOUT_S = 8
 STOP_S = 300  # Grace period after --minutes.
 
@@ -60,6 +62,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--times", type=int, default=1, help="number of runs; the page shows the last")
     parser.add_argument("--page", type=Path, default=PAGE, metavar="FILE")
     parser.add_argument("--only-page", action="store_true")
+    parser.add_argument("--details", action="store_true")
     options = parser.parse_args()
     if unknown := [name for name in options.brokers if name not in BROKERS]:
         parser.error(f"unknown broker {', '.join(unknown)}; choose from {', '.join(BROKERS)}")
@@ -161,19 +164,28 @@ def page(before: str, names: Iterable[str]) -> str:
         report = CACHE / f"{name}.json"
         if report.exists():
             entries[name] = Entry.of(Run.read(name, json.loads(report.read_text())))
-    scores = score.read(score.FILE)
     in_order = [entries[name] for name in BROKERS if name in entries]
-    return comparison(in_order, score.table(scores, BUGS) if scores else None)
+    return comparison(in_order, None)
+
+
+def summary_page() -> str:
+    return summary(entries_on(PAGE.read_text()), score.totals(score.read(score.FILE), BUGS))
 
 
 def main() -> int:
     options = arguments()
+    if options.details:
+        mutation_score = score.table(score.read(score.FILE), BUGS)
+        print(comparison(entries_on(options.page.read_text()), mutation_score), end="")
+        return 0
     names = options.brokers or list(BROKERS)
     CACHE.mkdir(parents=True, exist_ok=True)
     if not options.only_page:
         for name in names:
             run(name, options)
     options.page.write_text(page(options.page.read_text() if options.page.exists() else "", names))
+    if options.page == PAGE:
+        SUMMARY.write_text(summary_page())
     return 0
 
 

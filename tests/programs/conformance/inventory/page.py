@@ -1,10 +1,11 @@
-"""Print docs/generated/conformance-inventory.md.
+"""Print docs/generated/conformance-inventory.md, and with --details also each entry.
 
 python -m tests.programs.conformance.inventory.page > docs/generated/conformance-inventory.md
 """
 
 from __future__ import annotations
 
+import argparse
 from collections import Counter
 from collections.abc import Iterator
 from itertools import groupby
@@ -16,9 +17,12 @@ from tests.programs.conformance.inventory.entries import KINDS, all_entries, kin
 HEAD = """\
 # Conformance inventory
 
-This page lists what Apache Kafka 3.9 and 4.4 define, with the [conformance cases](../../compat-tests/README.md) that test
-each entry, or the reason why it has none. `python -m tests.programs.conformance.inventory.page` generates it, and the
-[inventory's README](../../tests/programs/conformance/inventory/README.md) says where the entries come from.
+This page counts what Apache Kafka 3.9 and 4.4 define, and how much of it the
+[conformance cases](../../compat-tests/README.md) test.
+The [inventory's README](../../tests/programs/conformance/inventory/README.md) says where the entries come from.
+In a checkout, this prints each entry with its cases, or the reason why it has none:
+
+    python -m tests.programs.conformance.inventory.page --details
 
 The case of an error code or a response field was measured: it passes on Apache Kafka, and fails if that error is replaced
 with another one, or that field with its default. Other cases may test it too. To run a case, pass its name to
@@ -45,11 +49,11 @@ def rows() -> list[Row]:
     ]
 
 
-def page() -> str:
-    return "\n".join(_lines(rows())) + "\n"
+def page(with_details: bool = False) -> str:
+    return "\n".join(_lines(rows(), with_details)) + "\n"
 
 
-def _lines(found: list[Row]) -> Iterator[str]:
+def _lines(found: list[Row], with_details: bool) -> Iterator[str]:
     by_kind = {kind: list(each) for kind, each in groupby(found, lambda row: kind_of(row.entry))}
     yield HEAD
     yield "| kind | entries | with a case | not observable | observable, but not by this suite | with neither |"
@@ -70,6 +74,8 @@ def _lines(found: list[Row]) -> Iterator[str]:
             for each in read_reasons()
             if each.is_gap == is_gap
         )
+    if not with_details:
+        return
     for kind, listed in by_kind.items():
         yield f"\n## {KINDS[kind]}\n\n| entry | cases, or the reason |\n|---|---|"
         for row in listed:
@@ -80,4 +86,6 @@ def _lines(found: list[Row]) -> Iterator[str]:
 
 
 if __name__ == "__main__":
-    print(page(), end="")
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--details", action="store_true")
+    print(page(parser.parse_args().details), end="")

@@ -40,10 +40,14 @@ def detection_rate(scores: dict[str, dict[str, Any]], bugs: Sequence[Bug], which
     return f"{found} of {len(results)} ({100 * found / len(results):.0f} %)" if results else "none scored"
 
 
+def totals(scores: dict[str, dict[str, Any]], bugs: Sequence[Bug]) -> str:
+    return f"First run: {detection_rate(scores, bugs, 'first')}. Last run: {detection_rate(scores, bugs, 'last')}."
+
+
 def table(scores: dict[str, dict[str, Any]], bugs: Sequence[Bug]) -> str:
     """Return the totals and a row for each mutant, in Markdown."""
     lines = [
-        f"First run: {detection_rate(scores, bugs, 'first')}. Last run: {detection_rate(scores, bugs, 'last')}.",
+        totals(scores, bugs),
         "",
         "| mutant | symptom | similar real bug | blind | first run | detected by (last run) |",
         "|---|---|---|---|---|---|",
