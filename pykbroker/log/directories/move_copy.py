@@ -3,12 +3,14 @@
 The future log is a separate log that replicates the current one batch by batch, as a follower would. So concurrent
 appends and retention need no special handling. The log cleaner waits for the move. After a truncation, the copy
 starts again. Once the future log has caught up, it replaces the current one (move_switch.py). A large batch is read and
-written in a worker thread first.
+written in a worker thread first. The quarantine files are copied last.
 """
 
 from __future__ import annotations
 
 import errno
+from collections.abc import Generator
+from contextlib import closing
 
 from pykbroker.log.batches.batch_file import LARGE_BATCH_BYTES, BatchFile
 from pykbroker.log.checkpoints import write_topic_id
@@ -16,6 +18,7 @@ from pykbroker.log.directories.log_dir import LogDir
 from pykbroker.log.fencing import LogToken
 from pykbroker.log.log import Log
 from pykbroker.log.segments.file_slice import FileSlice
+from pykbroker.log.segments.quarantine import QuarantineFile, list_quarantine
 from wire.records.batch import HEADER_SIZE, read_header
 
 CHUNK_BYTES = 1024 * 1024  # bytes per step, which take about 2 ms
@@ -39,6 +42,7 @@ class LogMove:
         self._token: LogToken | None = None  # of the records that were copied so far
         self.large_batch: FileSlice | None = None
         self._written: tuple[bytes, BatchFile | None] = b"", None
+        self._copied_quarantine: set[QuarantineFile] = set()
 
     def sync_topic_id(self) -> None:
         """Make the future log's topic ID durable before it gets any records. This waits for the disk.
@@ -98,3 +102,31 @@ class LogMove:
         self._written = b"", None
         self.large_batch = None
         self.future_log.append_as_follower(records, now_ms, file)
+
+    def uncopied_quarantine(self) -> list[QuarantineFile]:
+        """Return the quarantine files that the future log still lacks."""
+        present = list_quarantine(self.log.files, self.log.path)
+        return [file for file in present if file not in self._copied_quarantine]
+
+    def copy_quarantine(self, file: QuarantineFile) -> Generator[int, None, None]:
+        """Copy a quarantine file durably, and yield the size of each chunk. Each step waits for the disk."""
+        files = self.future_log.files
+        source_path = f"{self.log.path}/{file.name}"
+        target_path = f"{self.future_log.path}/{file.name}"
+        try:
+            source = self.log.files.open(source_path, write=False)
+        except FileNotFoundError:
+            return  # Retention or an operator has removed it.
+        with closing(source), closing(files.open(target_path, create=True)) as target:
+            target.truncate(0)
+            for position in range(0, file.size, CHUNK_BYTES):
+                try:
+                    data = source.pread(CHUNK_BYTES, position)
+                except OSError as error:
+                    raise OSError(error.errno, error.strerror, source_path) from None
+                target.pwritev([data], len(data), position)
+                yield len(data)
+            target.fsync()
+        files.set_modified_ms(target_path, file.modified_ms)  # Retention counts from this time.
+        files.sync_directory(self.future_log.path)
+        self._copied_quarantine.add(file)

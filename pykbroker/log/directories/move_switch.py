@@ -43,7 +43,7 @@ def begin(dirs: LogManager, log: Log, destination: LogDir, unique: bytes, now_ms
         raise OSError(errno.ENOENT, "the log directory was moved or unmounted", destination.path)
     path = marked_path(f"{destination.path}/{log.topic}-{log.partition}", unique, FUTURE)
     with ExitStack() as on_failure:
-        on_failure.callback(dirs.pending_deletion.append, path)
+        on_failure.callback(_discard, dirs, path)
         future_log = Log.open(
             dirs.files, path, log.topic, log.partition, log.settings, now_ms, pool=dirs.pool
         )
@@ -66,7 +66,17 @@ def cancel(dirs: LogManager, move: LogMove) -> None:
     """Cancel a move, and delete the future log unless the current log has lost its name."""
     interrupt(dirs, move)
     if move.renamed_path is None:
-        dirs.pending_deletion.append(move.future_log.path)
+        _discard(dirs, move.future_log.path)
+
+
+def _discard(dirs: LogManager, future_path: str) -> None:
+    """Schedule the deletion of a future log. Under its own name, a crash in a later switch could make it the log."""
+    deleted_path = future_path.removesuffix(FUTURE) + DELETE
+    try:
+        dirs.files.rename(future_path, deleted_path)
+    except OSError:
+        deleted_path = future_path
+    dirs.pending_deletion.append(deleted_path)
 
 
 def replace(dirs: LogManager, move: LogMove, unique: bytes) -> Log:
@@ -93,6 +103,7 @@ def replace(dirs: LogManager, move: LogMove, unique: bytes) -> Log:
     move.renamed_path = None
     new = future_log
     new.relocate(dirs.pool, path)
+    new.refresh_quarantine()
     new.update_settings(old.settings)  # They may have changed during the move.
     new.protected_end = old.protected_end
     # Both log directories have this offset in their checkpoints.
@@ -160,7 +171,7 @@ def resume(dirs: LogManager, name_of: Callable[[bytes], str | None]) -> dict[Top
                 continue
             key = topic, int(match["partition"])
             if key in dirs.deferred:
-                dirs.pending_deletion.append(path)
+                _discard(dirs, path)
                 unfinished[key] = to
                 continue
             # Startup must fail if this does, or the partition would get a new, empty log.

@@ -7,7 +7,8 @@ flush share the next one.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
 import trio
 
@@ -21,7 +22,16 @@ from pykbroker.server.partitions.waiters import PartitionWaiters
 class LogFlusher:
     """Runs the flushes of one partition. `permits` limits the concurrent flushes of the whole broker."""
 
-    __slots__ = ("_clock", "_faults", "_permits", "_threads", "_waiters", "is_flushing", "last_flush_ms")
+    __slots__ = (
+        "_clock",
+        "_faults",
+        "_is_paused",
+        "_permits",
+        "_threads",
+        "_waiters",
+        "is_flushing",
+        "last_flush_ms",
+    )
 
     def __init__(
         self,
@@ -36,6 +46,7 @@ class LogFlusher:
         self._clock = clock
         self._threads = threads
         self._permits = permits
+        self._is_paused = False
         self.is_flushing = False
         self.last_flush_ms = clock.monotonic_ms()
 
@@ -44,7 +55,7 @@ class LogFlusher:
 
         A log directory move may replace the log during any wait. The new log is then flushed too.
         """
-        while self.is_flushing:
+        while self.is_flushing or self._is_paused:
             await self._waiters.park()
         self.is_flushing = True
         try:
@@ -55,6 +66,16 @@ class LogFlusher:
             await self._flush_and_release(current_log)
         finally:
             self.is_flushing = False
+            self._waiters.unpark()
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Make new flushes wait, so that the log's recovery point stops advancing."""
+        self._is_paused = True
+        try:
+            yield
+        finally:
+            self._is_paused = False
             self._waiters.unpark()
 
     async def _flush_and_release(self, current_log: Callable[[], Log]) -> None:

@@ -7,6 +7,9 @@ ReplicaManager.alterReplicaLogDirs and ReplicaAlterLogDirsThread.
 from __future__ import annotations
 
 import os
+from collections.abc import Awaitable, Callable
+from contextlib import ExitStack, closing, suppress
+from functools import partial
 
 import trio
 
@@ -16,6 +19,7 @@ from pykbroker.log.directories.log_dir import LogDir
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.directories.move_copy import LogMove
 from pykbroker.log.log import Log
+from pykbroker.log.segments.quarantine import QuarantineFile
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.threads import Threads
 from pykbroker.partition_ids import TopicPartition
@@ -28,6 +32,15 @@ logger = get_logger(__name__)
 
 FLUSH_INTERVAL_BYTES = 64 * 1024 * 1024  # keeps the last flush before the switch short
 MAX_SLEEP_S = 1.0
+# A log with flush.messages can stay ahead of its copy forever. After this many attempts, its flushes wait for the switch.
+MAX_RACING_FLUSHES = 3
+
+CopyStep = Callable[[], Awaitable[int]]
+"""Copies the next chunk and returns its size. It returns 0, without yielding, if the future log has caught up."""
+
+
+class MoveAborted(Exception):
+    """The request was withdrawn, or the log was closed."""
 
 
 class LogMoves:
@@ -90,24 +103,23 @@ class LogMoves:
             await self._has_request.wait()
 
     async def _move(self, partition: Partition, to: LogDir) -> None:
-        dirs = self._log_dirs
         clock = self._clock
-        move = move_switch.begin(dirs, partition.log, to, clock.random_bytes(16), clock.now_ms())
+        move = move_switch.begin(self._log_dirs, partition.log, to, clock.random_bytes(16), clock.now_ms())
+        with suppress(MoveAborted):
+            await self.copy_and_switch(partition, move, partial(self._step, partition, move))
+            logger.info("Moved %s to log directory %s", partition, to.path)
+
+    async def copy_and_switch(self, partition: Partition, move: LogMove, step: CopyStep) -> None:
+        """Fill the future log, and make it the partition's log. An exception before the switch cancels the move."""
+        dirs = self._log_dirs
         try:
             await self._threads.run(move.sync_topic_id)
-            await self._copy(partition, move)
+            await self._copy(move, step)
             # This writes the log's start offset to the destination's checkpoint too.
             await self._replicas.checkpointer.sync_log_starts()
-            while self._is_still_requested(partition, move):
-                # If there is nothing left to copy or flush, neither call yields, so no append can precede the switch.
-                if await self._step(move) == 0 and not await self._flush_if_required(partition, move):
-                    log = move_switch.replace(dirs, move, clock.random_bytes(16))
-                    partition.replace_log(log)
-                    await self._threads.run(dirs.sync_names)  # before the old log is removed
-                    log.flush_state.unsynced_parents = ()
-                    logger.info("Moved %s to log directory %s", partition, to.path)
-                    return
-                await trio.lowlevel.checkpoint()
+            log = await self._switch(partition, move, step)
+            await self._threads.run(dirs.sync_names)  # before the old log is removed
+            log.flush_state.unsynced_parents = ()
         except OSError:
             while move.renamed_path is not None and not partition.closed:
                 await trio.sleep(MAX_SLEEP_S)
@@ -122,43 +134,59 @@ class LogMoves:
             if move in dirs.moves.values():
                 move_switch.cancel(dirs, move)
 
-    async def _flush_if_required(self, partition: Partition, move: LogMove) -> bool:
-        """Flush the future log if flush.messages promises durability for its records. Return whether a flush was needed."""
-        if not partition.flush_messages or move.future_log.recovery_point >= move.future_log.log_end_offset:
-            return False
-        await self._flush(move.future_log)
-        return True
+    async def _switch(self, partition: Partition, move: LogMove, step: CopyStep) -> Log:
+        """Replace the log at a moment when the future log has all its records and files, and is flushed as far."""
+        flushes = 0
+        with ExitStack() as held:
+            while True:
+                if await step():
+                    if move.lag:  # Otherwise a busy log would grow again before the switch.
+                        await trio.lowlevel.checkpoint()
+                elif files := move.uncopied_quarantine():
+                    for file in files:
+                        await self._copy_quarantine(move, file, step)
+                elif move.future_log.recovery_point < move.log.recovery_point:
+                    if flushes == MAX_RACING_FLUSHES:
+                        held.enter_context(partition.flusher.paused())
+                    flushes += 1
+                    await self._flush(move.future_log)
+                else:
+                    log = move_switch.replace(self._log_dirs, move, self._clock.random_bytes(16))
+                    partition.replace_log(log)
+                    return log
 
-    def _is_still_requested(self, partition: Partition, move: LogMove) -> bool:
-        key = partition.topic, partition.index
-        return (
-            self._requested.get(key) is move.destination
-            and move.log.token.is_current
-            and not partition.closed
-        )
-
-    async def _step(self, move: LogMove) -> int:
-        """Copy the next chunk and return its size. This yields only for a large batch."""
+    async def _step(self, partition: Partition, move: LogMove) -> int:
+        """The `CopyStep` of a requested move. It yields only for a large batch."""
+        is_requested = self._requested.get((partition.topic, partition.index)) is move.destination
+        if not is_requested or not move.log.token.is_current or partition.closed:
+            raise MoveAborted
         count = move.step(self._clock.now_ms())
         if move.large_batch is not None:
             await self._threads.run(move.write_large_batch)
             move.append_large_batch(self._clock.now_ms())
         return count
 
-    async def _copy(self, partition: Partition, move: LogMove) -> None:
+    async def _copy(self, move: LogMove, step: CopyStep) -> None:
         """Copy and flush the log until the future log has nearly caught up."""
         unflushed = 0
-        while self._is_still_requested(partition, move):
-            count = await self._step(move)
+        while count := await step():
+            has_caught_up = not move.lag
             unflushed += count
-            if unflushed >= FLUSH_INTERVAL_BYTES or not count:
+            if unflushed >= FLUSH_INTERVAL_BYTES:
                 await self._flush(move.future_log)
                 unflushed = 0
-            if not count:
-                return
-            await self._throttle(count)
+            await self.throttle(count)
+            if has_caught_up:
+                break
+        await self._flush(move.future_log)
 
-    async def _throttle(self, count: int) -> None:
+    async def _copy_quarantine(self, move: LogMove, file: QuarantineFile, step: CopyStep) -> None:
+        with closing(move.copy_quarantine(file)) as chunks:
+            while count := await self._threads.run(lambda: next(chunks, 0)):
+                count += await step()
+                await self.throttle(count)
+
+    async def throttle(self, count: int) -> None:
         """Enforce replica.alter.log.dirs.io.max.bytes.per.second, which may change during the wait."""
         throttle = self._replicas.throttles.moving
         throttle.record(count, self._clock.monotonic_ms())

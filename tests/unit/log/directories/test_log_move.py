@@ -275,3 +275,16 @@ def test_moved_log_keeps_its_start_offset_if_compaction_removed_the_first_record
     moved = move_switch.replace(manager, move, UNIQUE)
 
     assert (moved.log_start_offset, moved.log_end_offset) == (0, 6)
+
+
+def test_cancelled_copy_does_not_replace_the_log_after_a_crash_in_a_later_switch(disk: MemoryDisk) -> None:
+    manager, cancelled = begin_move(disk)
+    move_switch.cancel(manager, cancelled)
+    move = move_switch.begin(manager, cancelled.log, manager.dirs[1], b"\xcd" * 16, 1000)
+    catch_up(move)
+    expected = key_values(move.log)
+    disk.rename(move.log.path, "/one/t-0.00-delete")
+
+    restarted, _ = restart(disk.after_kill())
+
+    assert key_values(restarted.logs["t", 0]) == expected

@@ -256,3 +256,57 @@ async def test_failed_switch_and_rollback_lose_no_records(
     broker.restart(crash=True)
     assert contents(broker) == ([b"a"] if stops else [b"a", b"c"])
     broker.log_dirs.abandon()
+
+
+async def move_to_other_dir(broker: StorageBroker) -> None:
+    target = other_dir(broker)
+    broker.upkeep.moves.request_move("t", 0, target)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(broker.upkeep.moves.run)
+        await wait_for_move(broker, target)
+        nursery.cancel_scope.cancel()
+
+
+async def test_move_keeps_quarantine_files_and_their_age(broker: StorageBroker, monkeypatch) -> None:
+    monkeypatch.setattr(move_copy, "CHUNK_BYTES", 4)
+    append(broker, b"a")
+    name = f"{1:020}-{5:020}.log.cut"
+    path = Path(broker.partition().log.path, name)
+    broker.files.atomic_write(str(path), b"the last copy")
+    os.utime(path, (1000, 1000))
+
+    await move_to_other_dir(broker)
+
+    log = broker.partition().log
+    assert broker.files.read(f"{log.path}/{name}") == b"the last copy"
+    assert log.quarantine == [(name, 13, 1_000_000, 5)]
+
+
+async def test_constantly_flushed_log_moves_without_lowering_its_recovery_point(
+    tmp_path: Path, autojump_clock
+) -> None:
+    def takes_s() -> float:
+        is_writer = trio.lowlevel.current_task().name == "writer"
+        return 0.01 if is_writer else 0.1
+
+    broker = StorageBroker(tmp_path, dirs=2, threads=InlineThreads(takes_s))
+    broker.set_topics(topic("t"))
+    partition = broker.partition()
+    old = partition.log
+
+    async def write() -> None:
+        while True:
+            append(broker, b"a")
+            await partition.flush()
+            await trio.lowlevel.checkpoint_if_cancelled()
+
+    broker.upkeep.moves.request_move("t", 0, other_dir(broker))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(write, name="writer")
+        nursery.start_soon(broker.upkeep.moves.run)
+        with trio.fail_after(5):
+            while partition.log is old:  # noqa: ASYNC110 - the switch signals no event
+                await trio.sleep(0.002)
+        assert partition.log.recovery_point >= old.recovery_point > 0
+        nursery.cancel_scope.cancel()
+    broker.log_dirs.abandon()
