@@ -27,6 +27,7 @@ from pykbroker.api.fetching.reading import (
     read_authorizer,
     read_partition,
     row_of,
+    wants_empty_batches,
 )
 from pykbroker.api.fetching.responses import response_of, topic_of
 from pykbroker.api.handlers import fetch
@@ -100,6 +101,7 @@ class CachedFetch(WaitingFetch[ResponseBody]):
             or request.rack_id
             or not 0 < len(request.topics) <= MAX_TOPICS
             or is_from_follower(ctx, request, "")
+            or wants_empty_batches(request)
         ):
             raise NeedsHandler
         if ctx.quota_usage is not None:

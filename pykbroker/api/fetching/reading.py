@@ -37,6 +37,7 @@ from pykbroker.server.partitions.partition_reads import (
     read_error_code,
 )
 from pykbroker.server.partitions.roles import Role
+from pykbroker.server.peers.log_requests import DEBUGGING_REPLICA_ID
 from wire.errors import ErrorCode
 from wire.messages.fetch import (
     AbortedTransaction,
@@ -117,6 +118,11 @@ class FetchPass:
         return expected_bytes
 
 
+def wants_empty_batches(request: FetchRequest) -> bool:
+    """Return whether the reader copies the log, as a repair does. An empty batch has a producer's last sequence number."""
+    return DEBUGGING_REPLICA_ID in (request.replica_id, request.replica_state.replica_id)
+
+
 def read_partitions(
     ctx: Context,
     request: FetchRequest,
@@ -130,6 +136,7 @@ def read_partitions(
     reads_from_followers = ctx.broker.replicas.options.allows_follower_reads
     may_read = read_authorizer(ctx, isolation)
     is_follower = isolation == READ_ALL
+    keeps_empty = wants_empty_batches(request)
     for requested in partitions:
         try:
             if may_read is not None:
@@ -154,7 +161,9 @@ def read_partitions(
                         reads = cold_reads(partition, requested.fetch_offset, loads)
                         remaining_bytes -= fetch_pass.add_cold(reads, limit)
                         continue
-                result = read_partition(ctx, partition, requested, limit, isolation, fetch_pass.byte_count)
+                result = read_partition(
+                    ctx, partition, requested, limit, isolation, fetch_pass.byte_count, keeps_empty
+                )
                 fetch_pass.available_bytes += len(result.records)
                 if request.min_bytes > 1 and fetch_pass.available_bytes < request.min_bytes:
                     fetch_pass.available_bytes += unreturned_bytes(partition, requested, result, isolation)
@@ -254,6 +263,7 @@ def read_partition(
     limit: int,
     isolation: int,
     byte_count: int,
+    keeps_empty: bool = False,
 ) -> PartitionRead:
     """Read up to `limit` bytes of one partition, for a response that has `byte_count` bytes so far."""
     min_one = not byte_count
@@ -306,7 +316,9 @@ def read_partition(
     elif are_descriptors_scarce:
         limit = min(limit, max(0, MAX_IN_MEMORY_BYTES - byte_count))
         inline_bytes = limit
-    result = partition.read(requested.fetch_offset, limit, isolation, min_one, fetched_epoch, inline_bytes)
+    result = partition.read(
+        requested.fetch_offset, limit, isolation, min_one, fetched_epoch, inline_bytes, keeps_empty
+    )
     if isinstance(result.records, FileSlice):
         ctx.connection.allow_file_parts()
     return result

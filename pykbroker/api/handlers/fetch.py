@@ -5,7 +5,7 @@ max_wait_ms, and reads again. An error or a diverging epoch is returned at once.
 which a consumer would otherwise retry in a tight loop. In a fetch session, the response omits unchanged partitions.
 
 A follower reads up to the log end offset, and its fetch offset advances the high watermark. A fetch that has a replica ID,
-but not that broker's epoch, is rejected.
+but not that broker's epoch, is rejected. Replica ID -2 reads as a consumer does, but no empty batch is skipped for it.
 
 Versions:
 

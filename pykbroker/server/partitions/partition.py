@@ -737,12 +737,14 @@ class Partition:
         min_one: bool = True,
         last_fetched_epoch: int = NO_EPOCH,
         max_in_memory: int | None = None,
+        keeps_empty: bool = False,
     ) -> PartitionRead:
         """Read complete batches from `offset`, as far as the isolation level allows. The caller checks the leadership.
 
         Args:
             min_one: Return the first batch even if it exceeds `max_bytes` (KIP-74).
             max_in_memory: Above this many bytes, return a `FileSlice` instead of the data.
+            keeps_empty: Skip no empty batches, whatever the isolation level.
 
         Raises:
             ApiError: OFFSET_OUT_OF_RANGE, or NOT_LEADER_OR_FOLLOWER if the replica is damaged.
@@ -771,7 +773,7 @@ class Partition:
         try:
             records = log.read_or_slice(offset, max_bytes, upto, min_one, max_in_memory)
             # An empty batch is only a header, so the size rules out most reads.
-            if records and len(records) % HEADER_SIZE == 0 and isolation != READ_ALL:
+            if records and len(records) % HEADER_SIZE == 0 and isolation != READ_ALL and not keeps_empty:
                 records = skip_empty_batches(log, records, max_bytes, upto, min_one, max_in_memory)
             aborted = (
                 aborted_in(log, offset, upto, records) if isolation == READ_COMMITTED and records else ()

@@ -9,7 +9,9 @@ import pytest
 
 from pykbroker.server.net.response_queue import SEND_ABOVE
 from pykbroker.server.partitions.partition_reads import READ_ALL, READ_COMMITTED, READ_UNCOMMITTED
+from tests.support.handlers.fetch_requests import fetch, fetch_topic, only_partition
 from tests.support.handlers.storage_broker import NOW_MS, StorageBroker, batch, topic, values
+from wire.messages.fetch import ReplicaState
 from wire.records.batch import HEADER_SIZE, iterate_batches, read_header
 from wire.records.retain import empty_batch
 
@@ -63,6 +65,16 @@ def test_last_empty_batch_of_the_log_is_returned(broker: StorageBroker) -> None:
 def test_followers_receive_all_empty_batches(broker: StorageBroker) -> None:
     partition = fill(broker, empty_batches(0, 2), batch(b"b", base_offset=2, leader_epoch=0))
     assert partition.read(0, 1 << 20, READ_ALL).records == empty_batches(0, 2)
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [{"version": 12, "replica_id": -2}, {"version": 17, "replica_state": ReplicaState(replica_id=-2)}],
+)
+def test_debugging_replica_id_receives_all_empty_batches(broker: StorageBroker, fields: Any) -> None:
+    fill(broker, empty_batches(0, 2), batch(b"b", base_offset=2, leader_epoch=0))
+    response = fetch(broker, fetch_topic("t"), min_bytes=1, **fields)
+    assert only_partition(response).records == empty_batches(0, 2)
 
 
 def test_empty_batches_above_the_in_memory_limit_are_skipped(broker: StorageBroker) -> None:
