@@ -38,6 +38,7 @@ from wire.messages.streams_group_describe import StreamsGroupDescribeRequest
 from wire.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest
 
 LEAVE_EPOCH = -1
+DELETION_TIMEOUT_S = 120  # Kafka lists deleted topics while it removes thousands of other logs.
 HEARTBEAT_PROTOCOLS = (
     (ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest),
     (ShareGroupDescribeRequest, ShareGroupHeartbeatRequest),
@@ -108,15 +109,25 @@ def _delete_topics(kafka: Kafka) -> None:
     names = _created(kafka, kafka.broker_info.topics, listed_topics(kafka))
     if names and kafka.announces(DeleteTopicsRequest):
         states = [DeleteTopicState(name=name) for name in names]
-        kafka.request(DeleteTopicsRequest(topics=states, topic_names=names, timeout_ms=30_000), timeout_s=60)
+        request = DeleteTopicsRequest(topics=states, topic_names=names, timeout_ms=30_000)
+        rows = kafka.request(request, timeout_s=60).responses
+        refused = {row.name for row in rows if row.error_code not in (0, ErrorCode.REQUEST_TIMED_OUT)}
+        deleted = set(names) - refused
+        if _must_delete_unnamed_group(kafka):
+            # Its offsets count as in use while their topics are listed.
+            eventually(lambda: deleted.isdisjoint(listed_topics(kafka)), DELETION_TIMEOUT_S, every_s=0.2)
+
+
+def _must_delete_unnamed_group(kafka: Kafka) -> bool:
+    if is_foreign(kafka.broker_info, ""):
+        return False
+    return kafka.announces(DeleteGroupsRequest) and "" in listed_groups(kafka)
 
 
 def _delete_unnamed_group(kafka: Kafka) -> None:
     """Delete the group with the empty ID, which all processes share, once none of them has offsets in it."""
-    if is_foreign(kafka.broker_info, ""):
-        return
-    if kafka.announces(DeleteGroupsRequest) and "" in listed_groups(kafka):
-        # A broker may list the deleted topics for a moment. A timeout ends this step.
+    if _must_delete_unnamed_group(kafka):
+        # After a timeout, the process that still has offsets deletes the group.
         eventually(lambda: not has_offsets(kafka, ""), every_s=0.2)
         kafka.request(DeleteGroupsRequest(groups_names=[""]))
 

@@ -6,12 +6,23 @@ import os
 import subprocess
 import sys
 from contextlib import closing
+from itertools import count
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from pykbroker.testing import Broker
-from pykbroker_conformance.frame import BrokerInfo, Kafka, consumer_groups, groups, share_groups
+from pykbroker_conformance.frame import (
+    BrokerInfo,
+    Kafka,
+    cleanup,
+    consumer_groups,
+    groups,
+    housekeeping,
+    polling,
+    share_groups,
+)
 from pykbroker_conformance.frame.admin import GROUP_CONFIG, create_one, override
 from pykbroker_conformance.frame.cleanup import clean_up
 from pykbroker_conformance.frame.polling import eventually
@@ -74,6 +85,21 @@ def test_cleanup_removes_groups_with_members_and_their_settings() -> None:
         assert kinds == {"topic", "group", "open", "configuration"}
         clean_up(kafka.broker_info)
         assert as_documented.leftovers(broker.bootstrap_servers, timeout_s=15) == []
+
+
+def test_cleanup_removes_the_unnamed_group_after_a_slow_deletion(monkeypatch: pytest.MonkeyPatch) -> None:
+    with Broker() as broker, closing(Kafka(BrokerInfo(broker.bootstrap_servers))) as kafka:
+        topic = kafka.topic()
+        kafka.group()
+        assert groups.commit(kafka, "", topic) == 0
+        seconds = count()
+        monkeypatch.setattr(
+            polling, "time", SimpleNamespace(monotonic=seconds.__next__, sleep=lambda _: None)
+        )
+        monkeypatch.setattr(cleanup, "listed_topics", lambda _: [topic.name] if next(seconds) < 60 else [])
+        monkeypatch.setattr(cleanup, "has_offsets", lambda *_: next(seconds) < 60)
+        clean_up(kafka.broker_info)
+        assert list(housekeeping.listed_groups(kafka)) == []
 
 
 def test_wait_for_leaders_ignores_the_id_of_a_deleted_topic(monkeypatch: pytest.MonkeyPatch) -> None:
