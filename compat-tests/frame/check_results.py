@@ -86,7 +86,7 @@ def result_of(
     result.ended = getattr(report, "broker_ended", "")
     _add_diagnosis(result, call.excinfo, operands, culprit)
     has_evidence = not (result.step or call.excinfo.errisinstance(NO_EVIDENCE))
-    has_failed_request = culprit is not None and _is_failed_request(culprit)
+    has_failed_request = culprit is not None and _is_failed_request(culprit, result.severity)
     if case is not None and case.guards_data and has_evidence and not has_failed_request:
         result.severity = DATA_LOSS
     return result
@@ -240,11 +240,15 @@ def omission(exchange: Exchange) -> str:
     return f"the response to a request{condition} has none of the requested partitions"
 
 
-def _is_failed_request(culprit: Exchange) -> bool:
+def _is_failed_request(culprit: Exchange, severity: str) -> bool:
     """Return whether the broker has rejected or ignored the request, which says nothing about what it stores."""
     if culprit.response is None:
         return False
-    return bool(omission(culprit) or error_codes(culprit.response) - {ErrorCode.OFFSET_OUT_OF_RANGE})
+    codes = error_codes(culprit.response)
+    # This error shows that records are missing, unless the case expects a rejection and only a detail is wrong.
+    if severity != COSMETIC:
+        codes -= {ErrorCode.OFFSET_OUT_OF_RANGE}
+    return bool(omission(culprit) or codes)
 
 
 def _without_passwords(message: str, passwords: list[str]) -> str:

@@ -116,6 +116,45 @@ def test_title_names_what_was_wrong(statement: str, operands: Any, text: str, se
     assert diagnose(AssertionError(), statement, operands) == (text, severity)
 
 
+DECLARING_CASES = '''
+from pykbroker_conformance.frame import case
+from pykbroker_conformance.frame.transactions import committed_values
+from wire.errors import ErrorCode
+from wire.messages.produce import ProduceRequest
+
+guarding = case(ProduceRequest, versions="latest", feature="produce", why="KIP-98", guards_data=True)
+
+@guarding
+def test_fencing(kafka):
+    """A fenced write is rejected."""
+    assert kafka.produce(kafka.topic(), b"a").error_code == ErrorCode.INVALID_PRODUCER_EPOCH
+
+@guarding
+def test_commit(kafka):
+    """A committed record is read."""
+    assert committed_values(kafka, kafka.topic()) == [b"a"]
+
+@guarding
+def test_detail(kafka):
+    """A rejection leaves a field unset."""
+    row = kafka.fetch(kafka.topic(), 5)
+    assert row.partition_index == -1
+'''
+
+
+def test_accepted_fenced_write_and_missing_record_are_data_loss(tmp_path: Path) -> None:
+    file = tmp_path / "test_declared.py"
+    file.write_text(DECLARING_CASES)
+    command = [sys.executable, "-m", "pytest", "-p", "pykbroker_conformance.conftest", str(file)]
+    subprocess.run([*command, "--report-json=report.json"], cwd=tmp_path)
+    checks = json.loads((tmp_path / "report.json").read_text())["checks"]
+    assert {each["title"]: each["severity"] for each in checks} == {
+        "Produce: the error is NONE instead of INVALID_PRODUCER_EPOCH": "data loss",
+        "Fetch: the list of committed record values is [] instead of [b'a']": "data loss",
+        "Fetch: partition_index is 0 instead of -1": "cosmetic",
+    }
+
+
 def test_failed_restart_is_not_blamed_on_a_response() -> None:
     assert (
         diagnose(StartFailed("exited with code 1"), "outages.restore()", None).text

@@ -69,7 +69,7 @@ def test_a_consumer_without_group_management(kafka: Kafka) -> None:
     assert (row.group_state, row.protocol_type, list(row.members)) == ("Empty", "", [])
 
 
-@case(OffsetCommitRequest, versions="1+", why="OffsetMetadataManager.commitOffset", **CASE)
+@case(OffsetCommitRequest, versions="1+", why="OffsetMetadataManager.commitOffset", guards_data=True, **CASE)
 def test_the_last_commit_counts(kafka: Kafka) -> None:
     """A later commit replaces an earlier one, even if its offset is lower."""
     group, topic = kafka.group(), kafka.topic()
@@ -119,7 +119,7 @@ def test_a_group_that_lost_its_members(kafka: Kafka) -> None:
 # --- commits by members
 
 
-@case(OffsetCommitRequest, versions="1+", why="ClassicGroup.validateOffsetCommit", **CASE)
+@case(OffsetCommitRequest, versions="1+", why="ClassicGroup.validateOffsetCommit", guards_data=True, **CASE)
 def test_commit_of_a_member(kafka: Kafka) -> None:
     """A member of a Stable group can commit offsets for any topic with its generation and member ID."""
     (member,) = stable(kafka)
@@ -128,7 +128,7 @@ def test_commit_of_a_member(kafka: Kafka) -> None:
     assert committed(kafka, member.group, topic).committed_offset == 11
 
 
-@case(OffsetCommitRequest, versions="1+", why="ClassicGroup.validateMember", **CASE)
+@case(OffsetCommitRequest, versions="1+", why="ClassicGroup.validateMember", guards_data=True, **CASE)
 @pytest.mark.parametrize("step", [-1, 1])
 def test_commit_of_another_generation(kafka: Kafka, step: int) -> None:
     """A commit with an older or newer generation returns ILLEGAL_GENERATION and is not stored."""
@@ -353,6 +353,7 @@ def test_retention_time_in_the_request(kafka: Kafka) -> None:
 def test_an_empty_group_id(kafka: Kafka) -> None:
     """An empty group ID is accepted for commits without group membership, because old clients use it."""
     topic = kafka.topic()
+    kafka.wait_coordinator("")
     request = commit_request("", topic, 4)
     assert eventually(lambda: kafka.request(request).topics[0].partitions[0].error_code == 0)
     assert committed(kafka, "", topic).committed_offset == 4
@@ -361,5 +362,6 @@ def test_an_empty_group_id(kafka: Kafka) -> None:
 @case(OffsetCommitRequest, versions="1+", why="GroupCoordinatorService.isGroupIdNotEmpty", **CASE)
 def test_an_empty_group_id_with_a_generation(kafka: Kafka) -> None:
     """A commit with an empty group ID and a generation returns an error, because that group cannot have members."""
+    kafka.wait_coordinator("")
     member = Member(kafka, "", id="me")
     assert member.commit(kafka.topic(), generation_id_or_member_epoch=1) != 0

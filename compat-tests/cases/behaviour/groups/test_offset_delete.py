@@ -64,6 +64,7 @@ def test_an_unknown_group(kafka: Kafka) -> None:
 def test_an_empty_group_id(kafka: Kafka) -> None:
     """An empty group ID returns INVALID_GROUP_ID, even if offsets were committed with it."""
     topic = kafka.topic()
+    kafka.wait_coordinator("")
     commit(kafka, "", topic)
     assert delete(kafka, "", (topic.name, [0])) == (ErrorCode.INVALID_GROUP_ID, {})
 

@@ -84,7 +84,7 @@ def test_others_do_not_get_them(kafka: Kafka) -> None:
     assert acquired(second.take(topic)) == [(3, 3, 1)]
 
 
-@case(ShareFetchRequest, versions="1+", why=WHY, **CASE)
+@case(ShareFetchRequest, versions="1+", why=WHY, guards_data=True, **CASE)
 def test_groups_do_not_share(kafka: Kafka) -> None:
     """Each share group receives all records, independently of other groups."""
     topic = filled(kafka)
@@ -105,7 +105,7 @@ def test_released_records_come_again(kafka: Kafka) -> None:
     assert {count for *_, count in acquired(row)} == {2}
 
 
-@case(ShareAcknowledgeRequest, versions="1+", why=WHY, **CASE)
+@case(ShareAcknowledgeRequest, versions="1+", why=WHY, guards_data=True, **CASE)
 @pytest.mark.parametrize("kind", [ACCEPT, REJECT])
 def test_accepted_and_rejected_records_are_not_redelivered(kafka: Kafka, kind: int) -> None:
     """Accepted and rejected records are not redelivered, but a record released in the same request is."""

@@ -79,6 +79,7 @@ def test_a_length_below_any_batch(kafka: Kafka, length: int) -> None:
     versions="3+",
     feature=FEATURE,
     why="DefaultRecordBatch.ensureValid; UnifiedLog.analyzeAndValidateRecords",
+    guards_data=True,
 )
 def test_wrong_checksum(kafka: Kafka, at: int) -> None:
     """A CRC mismatch, from one flipped bit in the batch header or the records, returns CORRUPT_MESSAGE."""
@@ -298,7 +299,7 @@ def test_a_batch_larger_than_a_segment(kafka: Kafka) -> None:
     assert kafka.produce(topic, b"a" * ((1 << 20) - 200)).error_code == 0
 
 
-@case(ProduceRequest, versions="3+", feature=FEATURE, why="DefaultRecord; KIP-82")
+@case(ProduceRequest, versions="3+", feature=FEATURE, why="DefaultRecord; KIP-82", guards_data=True)
 def test_everything_in_a_record_is_kept(kafka: Kafka) -> None:
     """Fetch returns keys, values, timestamps and headers unchanged, including null and empty ones and duplicate headers."""
     records = [
@@ -314,7 +315,7 @@ def test_everything_in_a_record_is_kept(kafka: Kafka) -> None:
     assert [each._replace(headers=tuple(each.headers)) for each in found] == records
 
 
-@case(ProduceRequest, versions="latest", feature=FEATURE, why="DefaultRecordBatch")
+@case(ProduceRequest, versions="latest", feature=FEATURE, why="DefaultRecordBatch", guards_data=True)
 def test_a_batch_of_many_records(kafka: Kafka) -> None:
     """A batch of 5,000 records gets 5,000 consecutive offsets."""
     topic = kafka.topic()

@@ -100,7 +100,13 @@ def left(kafka: Kafka, topic: Topic) -> list[tuple[str, str | None]]:
 
 
 @case(
-    FetchRequest, versions="latest", feature=COMPACTION, why=BY_CLEANER, also=(ProduceRequest,), needs=CLEANER
+    FetchRequest,
+    versions="latest",
+    feature=COMPACTION,
+    why=BY_CLEANER,
+    also=(ProduceRequest,),
+    needs=CLEANER,
+    guards_data=True,
 )
 def test_the_last_value_stays(kafka: Kafka) -> None:
     """Compaction keeps the latest record of each key at its original offset."""

@@ -81,7 +81,7 @@ def test_at_the_end(kafka: Kafka) -> None:
 
 
 @pytest.mark.parametrize("offset", [3, 2**63 - 1, -1, -2])
-@rows(versions="4+", why="UnifiedLog.read; ReplicaManager.readFromLog", also=WRITES)
+@rows(versions="4+", why="UnifiedLog.read; ReplicaManager.readFromLog", also=WRITES, guards_data=True)
 def test_out_of_range(kafka: Kafka, offset: int) -> None:
     """A negative offset or one above the log end offset returns OFFSET_OUT_OF_RANGE, offsets of -1 and no records."""
     topic = topic_with(kafka, b"a", b"b")

@@ -7,7 +7,13 @@ from wire.messages.fetch import FetchRequest
 from wire.messages.produce import ProduceRequest
 
 
-@case(ProduceRequest, versions="3+", feature="produce", why="KIP-98; ReplicaManager.appendToLocalLog")
+@case(
+    ProduceRequest,
+    versions="3+",
+    feature="produce",
+    why="KIP-98; ReplicaManager.appendToLocalLog",
+    guards_data=True,
+)
 def test_offsets_are_consecutive(kafka: Kafka) -> None:
     """The first batch gets base offset 0, and the next batch gets the offset after the last record."""
     topic = kafka.topic()
@@ -41,6 +47,7 @@ def test_acks_0_gets_no_response(kafka: Kafka, version: int) -> None:
     feature="produce",
     why="UnifiedLog.append assigns offsets under the log's lock",
     also=(FetchRequest,),
+    guards_data=True,
 )
 def test_several_producers_at_once(kafka: Kafka) -> None:
     """Concurrent producers each get the base offset at which their own batch is stored."""
@@ -59,7 +66,14 @@ def test_several_producers_at_once(kafka: Kafka) -> None:
     assert [stored[offset].value for offset in offsets] == [b"%d-0" % n for n in range(8)]
 
 
-@case(FetchRequest, versions="4+", feature="fetch", why="ReplicaManager.readFromLog", also=(ProduceRequest,))
+@case(
+    FetchRequest,
+    versions="4+",
+    feature="fetch",
+    why="ReplicaManager.readFromLog",
+    also=(ProduceRequest,),
+    guards_data=True,
+)
 def test_whole_batches_are_read(kafka: Kafka) -> None:
     """A fetch at an offset inside a batch returns the entire batch and the high watermark."""
     topic = kafka.topic()

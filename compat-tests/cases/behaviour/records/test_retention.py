@@ -72,6 +72,7 @@ def test_by_time(kafka: Kafka) -> None:
     why="UnifiedLog.deleteRetentionMsBreachedSegments uses a segment's largest timestamp",
     also=(ProduceRequest,),
     needs=NEEDS,
+    guards_data=True,
 )
 def test_a_young_record_keeps_its_segment(kafka: Kafka) -> None:
     """A segment is not deleted while it contains a record that is newer than retention.ms."""
@@ -91,6 +92,7 @@ def test_a_young_record_keeps_its_segment(kafka: Kafka) -> None:
     why="retention.ms=-1",
     also=(ProduceRequest,),
     needs=NEEDS,
+    guards_data=True,
 )
 def test_unlimited_retention(kafka: Kafka) -> None:
     """With retention.ms=-1, old records are not deleted."""
@@ -108,6 +110,7 @@ def test_unlimited_retention(kafka: Kafka) -> None:
     why="LogManager.cleanupLogs applies only if cleanup.policy includes delete",
     also=(ProduceRequest,),
     needs=NEEDS,
+    guards_data=True,
 )
 def test_compacted_topics_keep_old_records(kafka: Kafka) -> None:
     """retention.ms applies to a topic with cleanup.policy=compact,delete, but not to one with cleanup.policy=compact."""

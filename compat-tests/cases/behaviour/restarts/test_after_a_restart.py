@@ -45,6 +45,7 @@ def restart(kafka: Kafka, broker: BrokerProcess, group: str) -> None:
     feature=FEATURE,
     why="KIP-98; ProducerStateManager's snapshots",
     also=(InitProducerIdRequest,),
+    guards_data=True,
 )
 def test_a_batch_of_many_again(kafka: Kafka, own_broker: BrokerProcess) -> None:
     """After a restart, a duplicate of a multi-record batch returns its original base offset and is not appended again."""
@@ -59,7 +60,11 @@ def test_a_batch_of_many_again(kafka: Kafka, own_broker: BrokerProcess) -> None:
 
 
 @case(
-    InitProducerIdRequest, versions="latest", feature=FEATURE, why="KIP-98; KIP-730; ProducerIdControlManager"
+    InitProducerIdRequest,
+    versions="latest",
+    feature=FEATURE,
+    why="KIP-98; KIP-730; ProducerIdControlManager",
+    guards_data=True,
 )
 def test_producer_ids_are_not_reused(kafka: Kafka, own_broker: BrokerProcess) -> None:
     """Producer IDs are not reused after a restart. A reused ID could make a new producer's batch look like a duplicate."""
@@ -75,6 +80,7 @@ def test_producer_ids_are_not_reused(kafka: Kafka, own_broker: BrokerProcess) ->
     feature=FEATURE,
     why="KIP-98; LogSegment.recover; TransactionStateManager.loadTransactionMetadata",
     also=(InitProducerIdRequest, EndTxnRequest, FetchRequest),
+    guards_data=True,
 )
 def test_transactions(kafka: Kafka, own_broker: BrokerProcess) -> None:
     """After a restart, an aborted transaction stays aborted, and an open transaction can continue and commit atomically."""
@@ -99,6 +105,7 @@ def test_transactions(kafka: Kafka, own_broker: BrokerProcess) -> None:
     feature=FEATURE,
     why="KIP-107; log-start-offset-checkpoint",
     also=(ProduceRequest, ListOffsetsRequest),
+    guards_data=True,
 )
 def test_deleted_records(kafka: Kafka, own_broker: BrokerProcess) -> None:
     """The log start offset that DeleteRecords set survives a restart, and so does the log end offset."""
@@ -117,6 +124,7 @@ def test_deleted_records(kafka: Kafka, own_broker: BrokerProcess) -> None:
     feature=FEATURE,
     why="KIP-229; GroupMetadataManager's tombstones",
     also=(OffsetCommitRequest, *ALSO),
+    guards_data=True,
 )
 def test_a_deleted_group(kafka: Kafka, own_broker: BrokerProcess) -> None:
     """The offsets of a deleted group do not reappear after a restart."""
@@ -150,6 +158,7 @@ def test_committed_offsets(kafka: Kafka, own_broker: BrokerProcess) -> None:
     feature=FEATURE,
     why="GroupMetadataManager; streamnative/kop#1501",
     also=ALSO,
+    guards_data=True,
 )
 def test_commit_replaces_a_loaded_offset(kafka: Kafka, own_broker: BrokerProcess) -> None:
     """The first commit after a restart replaces the offset that the coordinator has loaded."""

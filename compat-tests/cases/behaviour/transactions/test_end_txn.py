@@ -75,7 +75,14 @@ def test_the_same_end_again(kafka: Kafka, committed: bool) -> None:
     assert kafka.offset(topic) == 2
 
 
-@case(EndTxnRequest, versions="0-4", feature="transactions", why=COORDINATOR, also=TRANSACTION_APIS)
+@case(
+    EndTxnRequest,
+    versions="0-4",
+    feature="transactions",
+    why=COORDINATOR,
+    also=TRANSACTION_APIS,
+    guards_data=True,
+)
 @ends
 def test_the_other_end_afterwards(kafka: Kafka, committed: bool) -> None:
     """Up to v4, aborting a committed transaction or committing an aborted one returns INVALID_TXN_STATE."""

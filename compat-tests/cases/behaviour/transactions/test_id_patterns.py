@@ -38,7 +38,7 @@ PATTERNS = (
 )
 def test_pattern_syntax(kafka: Kafka) -> None:
     """transactional_id_pattern supports alternatives, repetitions, classes, flags and assertions."""
-    prefix = kafka.name("txn")
+    prefix = kafka.transactional_id()
     keys = [f"{prefix}-{suffix}" for suffix in ("a", "ab", "AB", "a.b", "a\nb", "7")]
     for key in keys:
         transactional(kafka, key)

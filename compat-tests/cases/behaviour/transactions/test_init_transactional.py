@@ -149,7 +149,9 @@ def fenced(version: int, first_own_code: int) -> int:
     return ErrorCode.PRODUCER_FENCED if version >= first_own_code else ErrorCode.INVALID_PRODUCER_EPOCH
 
 
-@case(AddPartitionsToTxnRequest, feature="transactions", why="KIP-588", also=TRANSACTION_APIS)
+@case(
+    AddPartitionsToTxnRequest, feature="transactions", why="KIP-588", also=TRANSACTION_APIS, guards_data=True
+)
 def test_a_fenced_producer_adds_no_partition(kafka: Kafka, version: int) -> None:
     """AddPartitionsToTxn with a fenced epoch returns PRODUCER_FENCED, or INVALID_PRODUCER_EPOCH before v2."""
     topic, old = kafka.topic(), transactional(kafka)
@@ -158,7 +160,7 @@ def test_a_fenced_producer_adds_no_partition(kafka: Kafka, version: int) -> None
     assert codes == {(topic.name, 0): fenced(version, 2)}
 
 
-@case(EndTxnRequest, feature="transactions", why="KIP-588", also=TRANSACTION_APIS)
+@case(EndTxnRequest, feature="transactions", why="KIP-588", also=TRANSACTION_APIS, guards_data=True)
 @pytest.mark.parametrize("committed", [True, False])
 def test_a_fenced_producer_ends_no_transaction(kafka: Kafka, version: int, committed: bool) -> None:
     """EndTxn with a fenced epoch returns PRODUCER_FENCED, or INVALID_PRODUCER_EPOCH before v2, and ends no transaction."""
@@ -183,6 +185,7 @@ def test_a_fenced_producer_adds_no_offsets(kafka: Kafka, version: int) -> None:
     feature="transactions",
     why="KIP-588; ProducerAppendInfo",
     also=TRANSACTION_APIS,
+    guards_data=True,
 )
 def test_a_fenced_producer_writes_nothing(kafka: Kafka) -> None:
     """Produce with a fenced epoch returns INVALID_PRODUCER_EPOCH, even before the new epoch has written to the partition."""
@@ -200,6 +203,7 @@ def test_a_fenced_producer_writes_nothing(kafka: Kafka) -> None:
     feature="transactions",
     why="KIP-98: the abort marker fences the old epoch",
     also=TRANSACTION_APIS,
+    guards_data=True,
 )
 def test_a_zombie_in_the_middle_of_its_transaction(kafka: Kafka) -> None:
     """A producer that is fenced during a transaction can neither produce nor commit, and its records are aborted."""

@@ -81,6 +81,7 @@ def test_a_marker_without_a_transaction(kafka: Kafka) -> None:
     feature="transactions",
     why=f"{APPEND}: checkCoordinatorEpoch",
     also=TRANSACTION_APIS,
+    guards_data=True,
 )
 def test_an_older_coordinator(kafka: Kafka) -> None:
     """A coordinator epoch below the last one seen returns TRANSACTION_COORDINATOR_FENCED, and no marker is appended."""

@@ -115,7 +115,7 @@ def test_adding_an_empty_group_id(kafka: Kafka) -> None:
 # --- TxnOffsetCommit
 
 
-@case(TxnOffsetCommitRequest, feature="transactions", why=COMMIT, also=ALSO)
+@case(TxnOffsetCommitRequest, feature="transactions", why=COMMIT, also=ALSO, guards_data=True)
 def test_offsets_show_after_the_commit(kafka: Kafka) -> None:
     """A transactional offset becomes visible only when the transaction commits."""
     topic, group, producer = kafka.topic(), kafka.group(), transactional(kafka)
@@ -126,7 +126,7 @@ def test_offsets_show_after_the_commit(kafka: Kafka) -> None:
     assert eventually(lambda: offset_of(kafka, group, topic) == 5)
 
 
-@case(TxnOffsetCommitRequest, feature="transactions", why=COMMIT, also=ALSO)
+@case(TxnOffsetCommitRequest, feature="transactions", why=COMMIT, also=ALSO, guards_data=True)
 def test_an_abort_drops_the_offsets(kafka: Kafka) -> None:
     """An abort discards the transactional offset and keeps the previously committed one."""
     topic, group, producer = kafka.topic(), kafka.group(), transactional(kafka)
@@ -137,7 +137,7 @@ def test_an_abort_drops_the_offsets(kafka: Kafka) -> None:
     assert eventually(lambda: stable_offset(kafka, group, topic) == (0, 3))
 
 
-@case(TxnOffsetCommitRequest, feature="transactions", why=COMMIT, also=ALSO)
+@case(TxnOffsetCommitRequest, feature="transactions", why=COMMIT, also=ALSO, guards_data=True)
 def test_records_and_offsets_together(kafka: Kafka) -> None:
     """The records and offsets of a transaction are aborted or committed atomically."""
     topic, group, producer = kafka.topic(partitions=2), kafka.group(), transactional(kafka)
@@ -262,6 +262,7 @@ def test_unknown_topics_and_partitions(kafka: Kafka, version: int) -> None:
 def test_an_empty_group_id(kafka: Kafka) -> None:
     """An empty group ID returns INVALID_GROUP_ID for each partition."""
     topic, producer = kafka.topic(), transactional(kafka)
+    kafka.wait_coordinator("")
     producer.add_offsets("")
     assert producer.commit_offset("", topic, 5) == ErrorCode.INVALID_GROUP_ID
 
@@ -291,7 +292,13 @@ def test_metadata_is_kept(kafka: Kafka) -> None:
     assert eventually(lambda: committed(kafka, group, topic).metadata == "note")
 
 
-@case(TxnOffsetCommitRequest, feature="transactions", why="KIP-98; ProducerAppendInfo", also=ALSO)
+@case(
+    TxnOffsetCommitRequest,
+    feature="transactions",
+    why="KIP-98; ProducerAppendInfo",
+    also=ALSO,
+    guards_data=True,
+)
 def test_a_fenced_producer_commits_no_offsets(kafka: Kafka) -> None:
     """TxnOffsetCommit with a fenced epoch returns INVALID_PRODUCER_EPOCH once the new epoch has committed an offset."""
     topic, group, old = kafka.topic(), kafka.group(), transactional(kafka)
@@ -427,7 +434,7 @@ def test_topic_deletion_discards_pending_offsets(kafka: Kafka) -> None:
 # --- OffsetFetch during a transaction
 
 
-@case(OffsetFetchRequest, versions="7+", feature="transactions", why=PENDING, also=ALSO)
+@case(OffsetFetchRequest, versions="7+", feature="transactions", why=PENDING, also=ALSO, guards_data=True)
 @ends
 def test_unstable_offsets(kafka: Kafka, commits: bool) -> None:
     """With require_stable, a partition with a pending offset returns UNSTABLE_OFFSET_COMMIT until the transaction ends."""

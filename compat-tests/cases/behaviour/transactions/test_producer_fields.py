@@ -127,7 +127,14 @@ def test_one_partition_refused_and_one_not(kafka: Kafka) -> None:
     assert rows == {0: ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, 1: 0}
 
 
-@case(ProduceRequest, versions="latest", feature="idempotence", why="KIP-98; ProducerAppendInfo", also=ALSO)
+@case(
+    ProduceRequest,
+    versions="latest",
+    feature="idempotence",
+    why="KIP-98; ProducerAppendInfo",
+    also=ALSO,
+    guards_data=True,
+)
 def test_pipelined_batches(kafka: Kafka) -> None:
     """Pipelined batches after a sequence gap return OUT_OF_ORDER_SEQUENCE_NUMBER, and the missing batch is then accepted."""
     topic, producer = kafka.topic(), idempotent(kafka)
@@ -139,7 +146,14 @@ def test_pipelined_batches(kafka: Kafka) -> None:
     assert codes == [0, 0, gap, gap, 0]
 
 
-@case(ProduceRequest, versions="latest", feature="idempotence", why="KIP-98; ProducerAppendInfo", also=ALSO)
+@case(
+    ProduceRequest,
+    versions="latest",
+    feature="idempotence",
+    why="KIP-98; ProducerAppendInfo",
+    also=ALSO,
+    guards_data=True,
+)
 def test_retry_of_an_acks_0_batch(kafka: Kafka) -> None:
     """A batch that is sent with acks=0 and retried with acks=all is appended once."""
     topic, producer = kafka.topic(), idempotent(kafka)
@@ -258,6 +272,7 @@ def test_one_batch_a_request(kafka: Kafka) -> None:
     feature="idempotence",
     why="KIP-98: producer state is per partition",
     also=ALSO,
+    guards_data=True,
 )
 def test_sequences_are_per_topic(kafka: Kafka) -> None:
     """A producer's sequence numbers in one topic are independent of those in another."""

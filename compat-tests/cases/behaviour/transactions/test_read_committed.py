@@ -75,7 +75,9 @@ def test_read_uncommitted_has_no_list(kafka: Kafka) -> None:
     assert kafka.fetch(topic).aborted_transactions is None
 
 
-@case(FetchRequest, versions="4+", feature="transactions", why=STABLE, also=TRANSACTION_APIS)
+@case(
+    FetchRequest, versions="4+", feature="transactions", why=STABLE, also=TRANSACTION_APIS, guards_data=True
+)
 def test_an_open_transaction(kafka: Kafka) -> None:
     """An open transaction holds the last stable offset at its first record, which only read_uncommitted returns."""
     topic, producer = kafka.topic(), transactional(kafka)
@@ -98,7 +100,9 @@ def test_read_uncommitted_sees_the_last_stable_offset(kafka: Kafka) -> None:
     assert (response.high_watermark, response.last_stable_offset) == (2, 0)
 
 
-@case(FetchRequest, versions="4+", feature="transactions", why=STABLE, also=TRANSACTION_APIS)
+@case(
+    FetchRequest, versions="4+", feature="transactions", why=STABLE, also=TRANSACTION_APIS, guards_data=True
+)
 def test_records_after_an_open_transaction_are_hidden(kafka: Kafka) -> None:
     """With read_committed, non-transactional records after the start of an open transaction are hidden until it ends."""
     topic, producer = kafka.topic(), transactional(kafka)
@@ -130,7 +134,9 @@ def test_the_end_moves_the_last_stable_offset(kafka: Kafka, committed: bool) -> 
     assert (response.high_watermark, response.last_stable_offset) == (3, 3)
 
 
-@case(FetchRequest, versions="4+", feature="transactions", why=STABLE, also=TRANSACTION_APIS)
+@case(
+    FetchRequest, versions="4+", feature="transactions", why=STABLE, also=TRANSACTION_APIS, guards_data=True
+)
 def test_two_open_transactions(kafka: Kafka) -> None:
     """The last stable offset is the first offset of the oldest open transaction, whatever the order of the commits."""
     topic, one, two, three = kafka.topic(), transactional(kafka), transactional(kafka), transactional(kafka)
@@ -143,7 +149,9 @@ def test_two_open_transactions(kafka: Kafka) -> None:
     assert stable == [0, 4, 9]
 
 
-@case(FetchRequest, versions="4+", feature="transactions", why=ABORTED, also=TRANSACTION_APIS)
+@case(
+    FetchRequest, versions="4+", feature="transactions", why=ABORTED, also=TRANSACTION_APIS, guards_data=True
+)
 def test_an_aborted_transaction(kafka: Kafka) -> None:
     """Fetch returns aborted records, and lists their producer ID and first offset in aborted_transactions."""
     topic, producer = kafka.topic(), transactional(kafka)
@@ -165,7 +173,9 @@ def test_a_committed_transaction_is_not_in_the_list(kafka: Kafka) -> None:
     assert aborted(kafka.fetch(topic, isolation_level=READ_COMMITTED)) == []
 
 
-@case(FetchRequest, versions="4+", feature="transactions", why=ABORTED, also=TRANSACTION_APIS)
+@case(
+    FetchRequest, versions="4+", feature="transactions", why=ABORTED, also=TRANSACTION_APIS, guards_data=True
+)
 def test_several_aborted_transactions(kafka: Kafka) -> None:
     """Each aborted transaction of a producer has its own entry in aborted_transactions, and committed ones have none."""
     topic, producer = kafka.topic(), transactional(kafka)
@@ -187,7 +197,9 @@ def test_the_list_is_in_the_order_of_the_markers(kafka: Kafka) -> None:
     assert aborted(kafka.fetch(topic, isolation_level=READ_COMMITTED)) == [(two.id, 1), (one.id, 0)]
 
 
-@case(FetchRequest, versions="4+", feature="transactions", why=ABORTED, also=TRANSACTION_APIS)
+@case(
+    FetchRequest, versions="4+", feature="transactions", why=ABORTED, also=TRANSACTION_APIS, guards_data=True
+)
 def test_interleaved_transactions(kafka: Kafka) -> None:
     """If a committed and an aborted transaction interleave, a read_committed consumer reads exactly the committed
     records.
@@ -312,6 +324,7 @@ def test_the_end_wakes_a_waiting_reader(kafka: Kafka, committed: bool) -> None:
     feature="transactions",
     why="KIP-98; Partition.fetchOffsetForTimestamp",
     also=TRANSACTION_APIS,
+    guards_data=True,
 )
 def test_the_latest_offset(kafka: Kafka) -> None:
     """With read_committed, the latest offset is the last stable offset, and the earliest offset is unaffected."""

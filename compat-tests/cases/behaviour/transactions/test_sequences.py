@@ -25,7 +25,7 @@ ALSO = (InitProducerIdRequest,)
 idempotence = partial(case, ProduceRequest, feature="idempotence", also=ALSO)
 
 
-@idempotence(versions="3+", why=STATE)
+@idempotence(versions="3+", why=STATE, guards_data=True)
 def test_consecutive_sequences(kafka: Kafka) -> None:
     """Batches with consecutive sequence numbers are appended in order."""
     topic, producer = kafka.topic(), idempotent(kafka)
@@ -33,7 +33,7 @@ def test_consecutive_sequences(kafka: Kafka) -> None:
     assert [(each.error_code, each.base_offset) for each in responses] == [(0, 0), (0, 2), (0, 3)]
 
 
-@idempotence(versions="3+", why=DUPLICATES)
+@idempotence(versions="3+", why=DUPLICATES, guards_data=True)
 def test_the_last_batch_again(kafka: Kafka) -> None:
     """A duplicate of the last batch succeeds with the original base offset and is not appended again."""
     topic, producer = kafka.topic(), idempotent(kafka)
@@ -44,7 +44,7 @@ def test_the_last_batch_again(kafka: Kafka) -> None:
     assert kafka.offset(topic) == 4
 
 
-@idempotence(versions="latest", why=DUPLICATES)
+@idempotence(versions="latest", why=DUPLICATES, guards_data=True)
 def test_the_last_batch_again_over_another_connection(kafka: Kafka) -> None:
     """A batch that is retried on a new connection is recognized as a duplicate and is not appended again."""
     topic, producer = kafka.topic(), idempotent(kafka)
@@ -55,7 +55,7 @@ def test_the_last_batch_again_over_another_connection(kafka: Kafka) -> None:
     assert (again.error_code, again.base_offset, kafka.offset(topic)) == (0, 2, 4)
 
 
-@idempotence(versions="3+", why=f"{DUPLICATES}: NUM_BATCHES_TO_RETAIN")
+@idempotence(versions="3+", why=f"{DUPLICATES}: NUM_BATCHES_TO_RETAIN", guards_data=True)
 def test_the_last_five_batches_again(kafka: Kafka) -> None:
     """A duplicate of any of the last five batches succeeds with its original base offset."""
     topic, producer = kafka.topic(), idempotent(kafka)
@@ -66,7 +66,7 @@ def test_the_last_five_batches_again(kafka: Kafka) -> None:
     assert kafka.offset(topic) == 14
 
 
-@idempotence(versions="3+", why=f"{DUPLICATES}: NUM_BATCHES_TO_RETAIN")
+@idempotence(versions="3+", why=f"{DUPLICATES}: NUM_BATCHES_TO_RETAIN", guards_data=True)
 def test_a_batch_before_the_last_five_again(kafka: Kafka) -> None:
     """A duplicate older than the last five batches returns OUT_OF_ORDER_SEQUENCE_NUMBER, not DUPLICATE_SEQUENCE_NUMBER."""
     topic, producer = kafka.topic(), idempotent(kafka)
@@ -76,7 +76,7 @@ def test_a_batch_before_the_last_five_again(kafka: Kafka) -> None:
     assert kafka.offset(topic) == 6
 
 
-@idempotence(versions="3+", why=STATE)
+@idempotence(versions="3+", why=STATE, guards_data=True)
 def test_a_gap(kafka: Kafka) -> None:
     """A batch that skips a sequence number returns OUT_OF_ORDER_SEQUENCE_NUMBER and is not appended."""
     topic, producer = kafka.topic(), idempotent(kafka)
@@ -96,7 +96,7 @@ def test_expected_sequence_is_accepted_after_a_gap(kafka: Kafka) -> None:
     assert producer.send(topic, b"c", sequence=2).base_offset == 2
 
 
-@idempotence(versions="3+", why=DUPLICATES)
+@idempotence(versions="3+", why=DUPLICATES, guards_data=True)
 @pytest.mark.parametrize("count", [1, 3])
 def test_the_same_sequence_with_another_number_of_records(kafka: Kafka, count: int) -> None:
     """A batch with the last batch's base sequence but a different record count returns OUT_OF_ORDER_SEQUENCE_NUMBER."""
@@ -106,7 +106,7 @@ def test_the_same_sequence_with_another_number_of_records(kafka: Kafka, count: i
     assert refused.error_code == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
 
 
-@idempotence(versions="latest", why=DUPLICATES)
+@idempotence(versions="latest", why=DUPLICATES, guards_data=True)
 def test_two_batches_as_one(kafka: Kafka) -> None:
     """A batch that spans the sequences of two appended batches returns OUT_OF_ORDER_SEQUENCE_NUMBER."""
     topic, producer = kafka.topic(), idempotent(kafka)
@@ -156,7 +156,7 @@ def test_a_batch_across_the_wrap(kafka: Kafka) -> None:
     assert producer.send(topic, b"d", sequence=2).error_code == 0
 
 
-@idempotence(versions="latest", why=DUPLICATES)
+@idempotence(versions="latest", why=DUPLICATES, guards_data=True)
 def test_a_batch_across_the_wrap_again(kafka: Kafka) -> None:
     """A duplicate of a batch whose sequence number wraps is recognized and not appended again."""
     topic, producer = kafka.topic(), idempotent(kafka)
@@ -167,7 +167,7 @@ def test_a_batch_across_the_wrap_again(kafka: Kafka) -> None:
     assert kafka.offset(topic) == 3
 
 
-@idempotence(versions="3+", why=STATE)
+@idempotence(versions="3+", why=STATE, guards_data=True)
 def test_sequences_are_per_partition(kafka: Kafka) -> None:
     """A producer has independent sequence numbers for each partition."""
     topic, producer = kafka.topic(partitions=2), idempotent(kafka)
@@ -178,7 +178,7 @@ def test_sequences_are_per_partition(kafka: Kafka) -> None:
     assert producer.send(topic, b"d", partition=0).base_offset == 2
 
 
-@idempotence(versions="3+", why=STATE)
+@idempotence(versions="3+", why=STATE, guards_data=True)
 def test_sequences_are_per_producer(kafka: Kafka) -> None:
     """Producers that write to the same partition have independent sequence numbers."""
     topic, one, two = kafka.topic(), idempotent(kafka), idempotent(kafka)
@@ -187,7 +187,7 @@ def test_sequences_are_per_producer(kafka: Kafka) -> None:
     assert two.send(topic, b"a", sequence=0).base_offset == 1
 
 
-@idempotence(versions="latest", why=STATE)
+@idempotence(versions="latest", why=STATE, guards_data=True)
 def test_plain_batches_between(kafka: Kafka) -> None:
     """Interleaved batches without a producer ID do not affect a producer's sequence checks or duplicate detection."""
     topic, producer = kafka.topic(), idempotent(kafka)
@@ -197,7 +197,7 @@ def test_plain_batches_between(kafka: Kafka) -> None:
     assert producer.send(topic, b"a", sequence=0).base_offset == 0
 
 
-@idempotence(versions="3+", why=f"{STATE}.checkProducerEpoch; KIP-588")
+@idempotence(versions="3+", why=f"{STATE}.checkProducerEpoch; KIP-588", guards_data=True)
 def test_an_older_epoch(kafka: Kafka) -> None:
     """An epoch below the last one that the partition has seen returns INVALID_PRODUCER_EPOCH for any sequence number."""
     topic, producer = kafka.topic(), idempotent(kafka)
@@ -208,7 +208,7 @@ def test_an_older_epoch(kafka: Kafka) -> None:
     assert kafka.offset(topic) == 1
 
 
-@idempotence(versions="3+", why=f"{STATE}.checkSequence")
+@idempotence(versions="3+", why=f"{STATE}.checkSequence", guards_data=True)
 def test_a_new_epoch_begins_at_0(kafka: Kafka) -> None:
     """A new epoch must start at sequence 0. Continuing the old epoch's sequence returns OUT_OF_ORDER_SEQUENCE_NUMBER."""
     topic, producer = kafka.topic(), idempotent(kafka)
@@ -239,7 +239,7 @@ def test_a_refused_epoch_is_not_remembered(kafka: Kafka) -> None:
     assert producer.send(topic, b"b").error_code == 0
 
 
-@idempotence(versions="latest", why=f"{DUPLICATES}: only within one epoch")
+@idempotence(versions="latest", why=f"{DUPLICATES}: only within one epoch", guards_data=True)
 def test_a_new_epoch_forgets_repetitions(kafka: Kafka) -> None:
     """A batch with a new epoch is not a duplicate of an old epoch's batch with the same sequence numbers."""
     topic, producer = kafka.topic(), idempotent(kafka)
@@ -256,7 +256,7 @@ def test_epochs_are_per_partition(kafka: Kafka) -> None:
     assert producer.send(topic, b"c", partition=1).error_code == 0
 
 
-@idempotence(versions="3+", why=DUPLICATES)
+@idempotence(versions="3+", why=DUPLICATES, guards_data=True)
 @pytest.mark.parametrize("acks", [1, -1])
 def test_acks_do_not_matter(kafka: Kafka, acks: int) -> None:
     """Sequence validation and duplicate detection apply with both acks=1 and acks=all."""
@@ -269,7 +269,7 @@ def test_acks_do_not_matter(kafka: Kafka, acks: int) -> None:
     assert kafka.offset(topic) == 1
 
 
-@idempotence(versions="latest", why=DUPLICATES)
+@idempotence(versions="latest", why=DUPLICATES, guards_data=True)
 @pytest.mark.parametrize("codec", [Codec.GZIP, Codec.SNAPPY, Codec.LZ4, Codec.ZSTD])
 def test_compressed_batches(kafka: Kafka, codec: Codec) -> None:
     """A compressed batch uses one sequence number per record, and its duplicate is recognized."""

@@ -12,6 +12,7 @@ from pykbroker_conformance.frame.polling import SHORT_TIMEOUT_MS
 from pykbroker_conformance.frame.transactions import (
     TRANSACTION_APIS,
     Producer,
+    added,
     committed_values,
     transactional,
 )
@@ -94,6 +95,14 @@ def test_a_batch_that_comes_too_late(kafka: Kafka) -> None:
     """Producing to a timed-out transaction returns INVALID_PRODUCER_EPOCH."""
     topic, producer = timed_out(kafka)
     assert producer.send(topic, b"b").error_code == ErrorCode.INVALID_PRODUCER_EPOCH
+
+
+@timely(guards_data=True)
+def test_no_second_half_after_the_timeout(kafka: Kafka) -> None:
+    """A producer whose transaction timed out cannot add a partition, so it cannot commit only the rest of its work."""
+    topic, producer = timed_out(kafka)
+    codes = added(kafka.request(producer.adding({topic.name: [0]})))
+    assert codes[topic.name, 0] != 0
 
 
 @timely()

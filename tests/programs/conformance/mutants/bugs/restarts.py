@@ -54,7 +54,8 @@ BUGS = (
             Edit(
                 "pykbroker/log/segments/index.py",
                 "self._entries = decode_aborted(self._files.read(self.path))",
-                "self._entries = []",
+                # The broker would rebuild an empty index.
+                "self._entries = [each._replace(producer_id=-1) for each in decode_aborted(self._files.read(self.path))]",
             ),
         ),
     ),
