@@ -73,7 +73,9 @@ async def clear(
     fenced = await contents.abort_transactions(server) if TRANSACTION_STATE_TOPIC in image.topics else []
     obsolete = [name for name in image.topics if name not in (TRANSACTION_STATE_TOPIC, *kept)]
     await delete_topics(server, obsolete)
-    server.controller.topics.first_leader_epochs.update(next_epochs)
+    # A single broker has no other leader, and many tests share it, so its topics keep starting at 0.
+    if server.metadata_store.is_shared:
+        server.controller.topics.first_leader_epochs.update(next_epochs)
     await restore_configs(server, setup.configs)
     await restore_acls(server, setup.acls)
     await _restore_topics(server, setup, kept)
