@@ -184,6 +184,10 @@ class FetchSession:
             return
         if self.idle is not None and cached not in self.active:
             self.idle.activate(cached)
+        if self.privileged and cached.current_leader_epoch != entry.current_leader_epoch:
+            # A follower drops a response that arrives after its leader epoch has changed.
+            cached.sent_high_watermark = -1
+            cached.sent_log_start_offset = -1
         cached.update_request_from(entry)
 
     def forget(self, key: SessionKey) -> None:

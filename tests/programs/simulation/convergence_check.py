@@ -25,6 +25,7 @@ async def check_convergence(cluster: Cluster) -> None:
     """Wait until the brokers agree with the metadata store, and the replicas with each other."""
     await until_empty(lambda: different_views(cluster), "the brokers' metadata differs from the store")
     await until_empty(lambda: differing_replicas(cluster), "these replicas differ")
+    await until_empty(lambda: uninformed_followers(cluster), "these followers lack their leader's offsets")
 
 
 async def until_empty(found: Callable[[], list[str]], message: str) -> None:
@@ -72,6 +73,24 @@ def views(cluster: Cluster, broker: Broker) -> Iterator[tuple[str, object, objec
             led = broker.replicas.partition(topic, index)
             epoch = version if led.followers is None else led.followers.partition_epoch
             yield f"{topic}-{index} (as leader)", (led.leader, led.leader_epoch, led.isr, epoch), stored
+
+
+def uninformed_followers(cluster: Cluster) -> list[str]:
+    """Return the followers whose high watermark or log start offset is below their leader's."""
+    leaders = {(each.topic_id, each.index): each for each in cluster.partitions() if each.is_leader}
+    found = []
+    for follower in cluster.partitions():
+        leader = leaders.get((follower.topic_id, follower.index), follower)
+        offsets = {
+            "high watermark": (follower.high_watermark, leader.high_watermark),
+            "log start offset": (follower.log_start_offset, leader.log.replicated_start_offset),
+        }
+        found += [
+            f"{follower} on broker {follower.broker_id} has the {name} {own}, and its leader {expected}"
+            for name, (own, expected) in offsets.items()
+            if own < expected
+        ]
+    return found
 
 
 def differing_replicas(cluster: Cluster) -> list[str]:

@@ -319,3 +319,19 @@ def test_partition_tracks_whether_its_request_was_reported() -> None:
         each.index: each.is_reported for each in broker.begin(Request(session, 3)).active_partitions()
     }
     assert reported == {0: True, 1: True, 2: False}
+
+
+@pytest.mark.parametrize("is_follower", [False, True])
+def test_new_leader_epoch_repeats_the_offsets_only_for_a_follower(is_follower: bool) -> None:
+    """A follower drops a response of the former epoch."""
+    cache = FetchSessionCache(10, lambda: 7)
+    counts = []
+    for session_epoch, leader_epoch in enumerate([3, 3, 4]):
+        request = Request(
+            7, session_epoch, [Topic("t", [FetchPartition(0, current_leader_epoch=leader_epoch)])]
+        )
+        plan = cache.begin(request, requested_partitions(request, False), False, is_follower, 0)
+        responses = [(each, PartitionResponse(high_watermark=5)) for each in plan.active_partitions()]
+        _, _, sent = cache.finish(plan, responses, False, 0)
+        counts.append(len(sent))
+    assert counts == [1, 0, int(is_follower)]
