@@ -6,6 +6,9 @@ Kafka, a log is therefore deleted only if the metadata store agrees, and otherwi
 FENCED_LEADER_EPOCH too. While the store is unavailable the request waits, and it fails when the session expires. The
 broker then registers again, and the controller resends the full state.
 
+A deletion that the disk fails to sync gets KAFKA_STORAGE_ERROR. It then stays pending, so that the broker deletes the log
+again if a power cut restores it.
+
 Versions: those that Kafka 3.9 sends, including with an old inter.broker.protocol.version. v3 adds leader epochs, and v4
 KRaft controllers (KIP-866).
 
@@ -14,14 +17,15 @@ Kafka counterpart: ReplicaManager.stopReplicas.
 
 from __future__ import annotations
 
-from contextlib import suppress
-
 from pykbroker.api.context import Context
 from pykbroker.api.controller_requests import check_controller_request, check_topic_names, logs_to_keep
 from pykbroker.core.replication.replica_commands import ReplicaCommands, StopReplica
 from pykbroker.errors import ApiError
+from pykbroker.program_log import get_logger
 from wire.errors import ErrorCode
 from wire.messages.stop_replica import StopReplicaPartitionError, StopReplicaRequest, StopReplicaResponse
+
+logger = get_logger(__name__)
 
 
 async def handle(ctx: Context, request: StopReplicaRequest) -> StopReplicaResponse:
@@ -50,9 +54,17 @@ async def handle(ctx: Context, request: StopReplicaRequest) -> StopReplicaRespon
             rows.append(StopReplicaPartitionError(topic_name=name, partition_index=index, error_code=code))
     replicas.apply_commands(ReplicaCommands(request.controller_epoch, {}, tuple(stop), ()))
     if to_delete:
-        with suppress(OSError):  # a failed disk must not block the topic's deletion
+        try:
             # Make the deletion durable first, because the controller forgets these replicas after the response.
             await replicas.sync_names()
+        except OSError as error:
+            logger.warning(
+                "Cannot sync the deletion of %d logs (KAFKA_STORAGE_ERROR): %s", len(to_delete), error
+            )
+            deleted = {(each.topic, each.index) for each in stop if each.deletes}
+            for row in rows:
+                if (row.topic_name, row.partition_index) in deleted:
+                    row.error_code = ErrorCode.KAFKA_STORAGE_ERROR
     return StopReplicaResponse(partition_errors=rows)
 
 

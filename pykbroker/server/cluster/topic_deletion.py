@@ -1,8 +1,8 @@
 """Topic deletion, which is complete when no broker has a log of the topic.
 
     marked     The name is in /admin/delete_topics. The topic is in no image, and live brokers delete their logs.
-    waiting    A broker with a replica is offline or has not responded. As in Kafka, the marker and the topic stay in
-               the store, so that any later controller tells the broker to delete its log.
+    waiting    A broker with a replica is offline, has not responded or cannot sync. As in Kafka, the marker and the
+               topic stay in the store, so that any later controller tells the broker to delete its log.
     complete   The topic's znodes are removed, and the marker last.
 
 Without the wait, the log would stay forever. It would also block a new topic of the same name on an Apache Kafka
@@ -102,6 +102,7 @@ class TopicDeletionManager:
 
     async def complete(self, names: Collection[str] = ()) -> None:
         """Remove the znodes of deleted topics that have no logs left. `names` are marked topics that are in no image."""
+        await self._confirm_local_deletions()
         image = self._writer.image
         completed: list[DeletedTopic] = []
         waiting: dict[bytes, DeletedTopic] = {}
@@ -109,7 +110,7 @@ class TopicDeletionManager:
             holders = {
                 broker_id: indexes
                 for broker_id, indexes in topic.holders.items()
-                if broker_id != image.controller_id and (broker_id, topic_id) not in self._done
+                if (broker_id, topic_id) not in self._done
             }
             if holders:
                 waiting[topic_id] = topic._replace(holders=holders)
@@ -119,21 +120,36 @@ class TopicDeletionManager:
             self._writer.publish(image._replace(deleted=waiting))
         if not (completed or names):
             return
-        if await self._remove_znodes(
-            [*names, *(each.name for each in completed if not each.is_replaced)], completed
-        ):
+        if await self._remove_znodes(names, completed):
             self._done = {(broker_id, each) for broker_id, each in self._done if each in waiting}
 
-    async def _remove_znodes(self, names: Collection[str], completed: Collection[DeletedTopic]) -> bool:
-        """Remove the znodes, and return whether that succeeded. After a failure, the next change tries again."""
+    async def _confirm_local_deletions(self) -> None:
+        """Sync the deletions of this broker's logs. If the disk fails, they wait like those of an offline broker."""
+        image = self._writer.image
+        local = [
+            topic_id for topic_id, topic in image.deleted.items() if image.controller_id in topic.holders
+        ]
+        if not local:
+            return
         try:
-            await self._logs.sync_names()  # A log that reappeared after a power failure would be a stray.
+            await self._logs.sync_names()
+        except OSError as error:
+            logger.warning("Cannot sync the deletion of the logs of %d topics: %s", len(local), error)
+        else:
+            self._done.update((image.controller_id, each) for each in local)
+
+    async def _remove_znodes(self, marked: Collection[str], completed: Collection[DeletedTopic]) -> bool:
+        """Remove the znodes, and return whether that succeeded. After a failure, the next change tries again."""
+        names = [*marked, *(each.name for each in completed if not each.is_replaced)]
+        try:
+            if marked:
+                await self._logs.sync_names()  # A log that reappeared after a power failure would be a stray.
             store = self._writer.store
             records = [znodes.deleted_logs_path(each.topic_id) for each in completed if each.is_replaced]
             existing = zip(records, await map_concurrently(records, store.exists), strict=True)
             await self._writer.write(
                 [
-                    *await image_loading.removal_steps(store, [*names]),
+                    *await image_loading.removal_steps(store, names),
                     *[[Delete(path)] for path, stat in existing if stat is not None],
                 ]
             )
@@ -143,7 +159,9 @@ class TopicDeletionManager:
             self._writer.is_stale = True
             self.unremoved = frozenset(names)
             logger.warning(
-                "Failed to remove %d deleted topics from the metadata store: %s", len(completed), error
+                "Failed to remove %d deleted topics from the metadata store: %s",
+                len(marked) + len(completed),
+                error,
             )
             return False
 

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import errno
 import random
 from collections.abc import Sequence
+from unittest.mock import Mock
 
 import pytest
 import trio
 
-from tests.support.world.cluster import Cluster
+from tests.support.world.admin import create_topic_on
+from tests.support.world.cluster import UNLIMITED_RETENTION, Cluster
 from tests.support.world.decorators import on_cluster
 from zk.errors import ConnectionLoss
 from zk.operations import Delete, Step
@@ -173,3 +176,32 @@ async def test_topic_can_be_recreated_after_a_lost_response_to_its_deletion(
     await cluster.delete_topic("t")
     await cluster.create_topic("t", replicas=1)
     assert await cluster.consume("t") == []
+
+
+@pytest.mark.parametrize("is_replicated", [False, True])
+@pytest.mark.parametrize("is_controller", [False, True])
+@on_cluster(UNLIMITED_RETENTION | {"file.delete.delay.ms": "1000"}, delay_s=0.001)
+async def test_deletion_waits_for_a_disk_that_cannot_sync_but_frees_the_name(
+    cluster: Cluster, is_controller: bool, is_replicated: bool
+) -> None:
+    healthy, other = cluster.others(cluster.controller)
+    broken = cluster.controller if is_controller else other
+    await create_topic_on(cluster, "t", broken, *[healthy] * is_replicated)
+    await cluster.produce("t", b"old")
+    broker = cluster.brokers[broken]
+    await broker.replicas.partition("t", 0).flush()
+    await broker.replicas.sync_names()
+    cluster.host(broken).disk.sync_directory = Mock(side_effect=OSError(errno.EIO, "broken"))
+    await cluster.delete_topic("t")
+    await trio.sleep(10)
+    assert (await topic_znodes(cluster))["/admin/delete_topics"] == ["t"]
+
+    await create_topic_on(cluster, "t", healthy)
+    await cluster.produce("t", b"new")
+    cluster.kill(broken, disk=cluster.host(broken).disk.after_crash())
+    assert log_names(cluster, broken) == ["t-0"]
+    await cluster.start(broken)
+    await trio.sleep(30)
+    assert log_names(cluster, broken) == []
+    assert (await topic_znodes(cluster))["/admin/deleted_logs"] == []
+    assert await cluster.consume("t") == [b"new"]
