@@ -218,6 +218,18 @@ def max_open_files() -> int:
     return resource.getrlimit(resource.RLIMIT_NOFILE)[0]
 
 
+def write_to_disk_cache(fds: Sequence[int], directories: Sequence[str]) -> None:
+    """On macOS, pass files and directories to their disk. The next `File.fsync` on that volume makes them durable."""
+    for fd in fds:
+        os.fsync(fd)
+    for directory in directories:
+        fd = os.open(directory, os.O_RDONLY)
+        try:
+            os.fsync(fd)
+        finally:
+            os.close(fd)
+
+
 def move_directory(files: Files, old: str, new: str) -> None:
     """Rename a directory, even across the layers of a container's file system.
 

@@ -26,7 +26,11 @@ from typing import Any
 from pykbroker.log.fencing import LogToken
 from pykbroker.log.segments.file_pool import FileHandle, FilePool
 from pykbroker.log.segments.index import TransactionIndex
-from pykbroker.machine.files import File, Files
+from pykbroker.machine import volume_sync
+from pykbroker.machine.files import File, Files, write_to_disk_cache
+
+# Writing back a volume also waits for the data of other programs, which pays off only for this many logs.
+MANY_JOBS = 128
 
 
 class FlushJob:
@@ -61,6 +65,10 @@ class FlushJob:
         self.done = False
         self.error: OSError | None = None
 
+    @property
+    def directories(self) -> tuple[str, ...]:
+        return self.parents if self.directory is None else (self.directory, *self.parents)
+
     def pin(self, handle: FileHandle) -> None:
         self.handles.append((handle, handle.pin()))
 
@@ -94,8 +102,7 @@ class FlushJob:
         """Sync the directory after all files, or raise the error of one of them."""
         if self.error is not None:
             raise self.error
-        directories = self.parents if self.directory is None else (self.directory, *self.parents)
-        for directory in directories:
+        for directory in self.directories:
             try:
                 self._files.sync_directory(directory)
             except OSError as error:
@@ -119,8 +126,32 @@ def run_sequentially(jobs: Sequence[FlushJob]) -> None:
 
 def run_in_parallel(for_each: ForEach, jobs: Sequence[FlushJob]) -> None:
     """Sync the files of all jobs in parallel, which takes a tenth of the time. With `for_each` bound, this is a `RunAll`."""
-    for_each(_sync_file, [(job, file) for job in jobs for _, file in job.handles])
+    files = [(job, file) for job in jobs for _, file in job.handles]
+    if len(jobs) >= MANY_JOBS and volume_sync.are_on_one_volume(file.fileno() for _, file in files):
+        _, any_file = files[0]
+        # The parents of a moved log may be on another volume.
+        if volume_sync.HAS_SEPARATE_CACHE_FLUSH and not any(job.parents for job in jobs):
+            _run_with_one_cache_flush(for_each, jobs, any_file)
+            return
+        volume_sync.write_back_volume(any_file.fileno())
+    for_each(_sync_file, files)
     for_each(_finish_job, jobs)
+
+
+def _run_with_one_cache_flush(for_each: ForEach, jobs: Sequence[FlushJob], any_file: File) -> None:
+    for_each(_write_to_disk_cache, jobs)
+    cache_flush = jobs[0]
+    cache_flush.sync(any_file)
+    for job in jobs:
+        job.error = job.error or cache_flush.error
+        job.done = job.error is None
+
+
+def _write_to_disk_cache(job: FlushJob) -> None:
+    try:
+        write_to_disk_cache([file.fileno() for _, file in job.handles], job.directories)
+    except OSError as error:
+        job.error = error
 
 
 def _sync_file(job_and_file: tuple[FlushJob, File]) -> None:
