@@ -59,6 +59,7 @@ class LeaderEpochCache:
 
     __slots__ = (
         "_files",
+        "_last_saved_start",
         "_path",
         "_trimmed",
         "deleted",
@@ -77,6 +78,7 @@ class LeaderEpochCache:
         self.latest = -1  # the last of `epochs`
         self.deleted = UNDEFINED  # the epoch of the last deleted record, and the offset after it
         self._trimmed: dict[int, int] = {}  # the start offsets that `truncate_start` has replaced, by epoch
+        self._last_saved_start = -1  # no version of the file has an epoch that starts later
         self.unsaved = False  # the file is out of date
         self.unsynced = False  # the file is not durable yet
 
@@ -89,6 +91,7 @@ class LeaderEpochCache:
             self.epochs = []
             self.starts = []
             self.latest = NO_EPOCH
+        self._last_saved_start = max(self.starts, default=-1)
 
     def relocate(self, directory: str) -> None:
         self._path = f"{directory}/{EPOCH_FILE}"
@@ -112,6 +115,18 @@ class LeaderEpochCache:
         """Like `assign`, but leave the write to `save`. The epoch has no records yet, and its batches will carry it."""
         if self._assign(epoch, start):
             self.unsaved = True
+
+    def forget_unused(self, log_end_offset: int) -> None:
+        """Undo `begin` for an epoch that has no records and was never saved. A restart would forget it too.
+
+        The only epoch of a log whose records are all deleted stays, because a follower needs one to detect a divergence.
+        """
+        is_unused = bool(self.starts) and self.starts[-1] == log_end_offset
+        is_needed = len(self.epochs) == 1 and log_end_offset > 0
+        if is_unused and not is_needed and self._last_saved_start < log_end_offset:
+            self.epochs.pop()
+            self.starts.pop()
+            self.latest = self.epochs[-1] if self.epochs else NO_EPOCH
 
     def assign_if_later(self, epoch: int, start: int) -> None:
         """Add the epoch of a recovered or replicated batch if it is later than all known ones. The caller calls `save`."""
@@ -205,6 +220,7 @@ class LeaderEpochCache:
     def save(self) -> None:
         """Write the checkpoint if it is out of date, without syncing it. After an OSError, the next call tries again."""
         if self.unsaved:
+            self._last_saved_start = max([self._last_saved_start, *self.starts[-1:]])
             self._files.atomic_write(self._path, self._encode(), durable=False)
             self.unsaved = False
             self.unsynced = True

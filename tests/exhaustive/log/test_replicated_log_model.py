@@ -325,6 +325,9 @@ class History:
 
     def truncate_follower(self) -> None:
         leader, log = self.leader.log, self.follower.log
+        latest = log.epochs.latest
+        log.epochs.forget_unused(log.log_end_offset)
+        self.events["forgotten epoch"] += log.epochs.latest != latest
         while log.epochs.latest >= 0:
             leader_end = leader.epochs.end_offset(log.epochs.latest, leader.log_end_offset)
             assert leader_end != UNDEFINED
@@ -424,5 +427,5 @@ def test_replicas_match_a_list_of_batches(monkeypatch: pytest.MonkeyPatch) -> No
         except Exception as error:
             error.add_note(f"seed {seed}")
             raise
-    assert len(events) == 11
+    assert len(events) == 12
     assert min(events.values()) >= 10, events
