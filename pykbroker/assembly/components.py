@@ -292,6 +292,7 @@ class BrokerComponents(ABC):
                 log_dirs=self.log_dirs.paths,
                 cordoned=tuple(self.config.listing(cordoned.SETTING)),
                 static_min_isr=self.config.with_dynamic({}, {}).integer("min.insync.replicas"),
+                accepts_shutdown_batches=True,
             ),
             metadata_store=self.metadata_store,
             metadata_recovery=self.metadata_recovery,

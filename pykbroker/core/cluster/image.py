@@ -47,6 +47,7 @@ class BrokerImage(NamedTuple):
         cordoned: The value of `cordoned.log.dirs` at its startup (cordoned.py).
         static_min_isr: The `min.insync.replicas` of its static configuration, or 0 if it reports none.
         damaged: The damaged offsets of its marked replicas (server/partitions/damaged_replicas.py).
+        accepts_shutdown_batches: As the controller, it understands server/peers/shutdown_batch_tag.py.
     """
 
     id: int
@@ -63,6 +64,7 @@ class BrokerImage(NamedTuple):
     cordoned: tuple[str, ...] = ()
     static_min_isr: int = 0
     damaged: Mapping[TopicPartition, range] = EMPTY_MAP
+    accepts_shutdown_batches: bool = False
 
     @property
     def waits_for_eligible(self) -> bool:

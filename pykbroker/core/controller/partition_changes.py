@@ -53,6 +53,25 @@ def without_departing_broker(
     return with_new_epoch(partition, leader, isr if leader in isr else (leader,), incarnations)
 
 
+def without_departed_follower(
+    partition: PartitionImage,
+    departing: int,
+    incarnations: Incarnations,
+    responsive: frozenset[int],
+    damaged: Collection[int] = NO_BROKERS,
+) -> PartitionImage:
+    """Like `without_departing_broker`, but also start a new leader epoch if the replica is outside the ISR.
+
+    It may have kept up until now, and the leader would then wait for it while it hands its other partitions over.
+    """
+    if departing in partition.isr:
+        return without_departing_broker(partition, departing, incarnations, responsive, damaged)
+    has_live_leader = partition.leader in intact_replicas(partition, incarnations) & responsive
+    if departing in partition.replicas and has_live_leader:
+        return with_new_epoch(partition, partition.leader, partition.isr, incarnations)
+    return partition
+
+
 def without_offline_replica(
     partition: PartitionImage,
     offline: int,
@@ -101,6 +120,14 @@ def elect_requested_leader(
     return with_new_epoch(partition, preferred, partition.isr, incarnations)
 
 
+def can_move_to_preferred(partition: PartitionImage) -> bool:
+    """Return whether the preferred replica is in the ISR, but another replica leads."""
+    if partition.leader == NO_LEADER:
+        return False
+    preferred = partition.replicas[0]
+    return partition.leader != preferred and preferred in partition.isr
+
+
 def imbalanced_partitions(image: ClusterImage, percentage: int) -> list[tuple[str, int]]:
     """Return the partitions that need a preferred leader election.
 
@@ -114,8 +141,7 @@ def imbalanced_partitions(image: ClusterImage, percentage: int) -> list[tuple[st
             preferred = partition.replicas[0]
             preferred_counts[preferred] = preferred_counts.get(preferred, 0) + 1
             if (
-                partition.leader not in (preferred, NO_LEADER)
-                and preferred in partition.isr
+                can_move_to_preferred(partition)
                 and not partition.adding
                 and not partition.removing
                 and preferred not in image.damaged_replicas(topic.name, partition.index)

@@ -15,7 +15,7 @@ Invariants:
 3. An ISR change within a leader epoch is sent only in UpdateMetadata.
 4. A broker in controlled shutdown gets StopReplica before it leaves the ISRs, and no later command to follow.
    Leaders wait for every follower that keeps up, so one more fetch in the new leader epoch would block writes with
-   `acks=all` for `replica.lag.time.max.ms`.
+   `acks=all` for `replica.lag.time.max.ms`. A broker that hands over a batch stops fetching it by itself.
 
 Kafka counterparts: ControllerChannelManager, ControllerBrokerRequestBatch, KafkaController.doControlledShutdown.
 """

@@ -9,7 +9,7 @@ Kafka counterpart: KafkaController.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from typing import TYPE_CHECKING
 
@@ -19,8 +19,10 @@ from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage, TopicImage
 from pykbroker.core.controller.assignment import Replicas
 from pykbroker.core.controller.config_rules import allows_unclean_election
+from pykbroker.core.controller.partition_changes import can_move_to_preferred, imbalanced_partitions
 from pykbroker.errors import ApiError
 from pykbroker.machine.clock import Clock
+from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import broker_registration
@@ -30,6 +32,7 @@ from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.cluster.registered_brokers import RegisteredBrokers
 from pykbroker.server.cluster.unreadable_znodes import UnreadableZnodes
 from pykbroker.server.controller.absent_brokers import AbsentBrokers
+from pykbroker.server.controller.batches import SLOW_BATCH_S, change_in_batches
 from pykbroker.server.controller.config_admin import CheckChange, ConfigAdmin
 from pykbroker.server.controller.direct_isr_updates import handle_isr_notifications
 from pykbroker.server.controller.isolation_check import IsolationCheck
@@ -114,6 +117,7 @@ class Controller:
         self._logs = logs
         self._active_epoch = 0  # The last controller epoch in which this broker has become active.
         self._channels: ControllerChannelManager | None = None  # This is None while the broker is alone.
+        self._has_channels = trio.Event()
         self._has_other_brokers = trio.Event()
         self._isolation_check: IsolationCheck | None = None
         metadata.subscribe(self._image_changed)
@@ -168,6 +172,7 @@ class Controller:
         )
         internal_replicas = InternalReplicas(self._metadata, self._writer, self.state_machine, self._config)
         self._channels = channels
+        self._has_channels.set()
         self._channels.publish(self._metadata.image)
         try:
             async with trio.open_nursery() as nursery:
@@ -180,6 +185,7 @@ class Controller:
                 await channels.run()
         finally:
             self._channels = None
+            self._has_channels = trio.Event()
 
     async def wait_until_isolated(self) -> None:
         """Wait until this controller reaches fewer than half of the brokers."""
@@ -232,8 +238,20 @@ class Controller:
             if not brokers.keys() <= self._metadata.image.brokers.keys():
                 await self.update_brokers(brokers)
 
-    async def controlled_shutdown(self, broker_id: int, broker_epoch: int) -> list[tuple[str, int]]:
-        """Run `PartitionStateMachine.controlled_shutdown`, and wait until the other brokers know the new leaders."""
+    async def controlled_shutdown(
+        self, broker_id: int, broker_epoch: int, batch: Collection[TopicPartition] | None = None
+    ) -> list[TopicPartition]:
+        """Take over a batch of a broker's partitions or all, and wait until the other brokers know the new leaders."""
+        if self.active and self._has_other_brokers.is_set():
+            # A controller that has just been elected could not tell the other brokers yet.
+            with trio.move_on_after(SLOW_BATCH_S):
+                await self._has_channels.wait()
+        if batch is not None:  # The broker has stopped fetching these by itself.
+            deadline = trio.current_time() + SLOW_BATCH_S
+            remaining = await self.state_machine.shut_down_batch(broker_id, broker_epoch, batch)
+            with trio.move_on_at(deadline):
+                await self._wait_propagated()
+            return remaining
         registered = self._metadata.image.brokers.get(broker_id)
         if self._channels is not None and registered is not None and broker_epoch >= registered.epoch:
             with trio.move_on_after(PROPAGATION_TIMEOUT_S):
@@ -251,7 +269,11 @@ class Controller:
         """
         image = self._metadata.image
         all_keys = ((name, each.index) for name, topic in image.topics.items() for each in topic.partitions)
-        outcome = await self.state_machine.elect(all_keys if keys is None else keys, unclean)
+        requested = all_keys if keys is None else keys
+        if unclean:
+            outcome = await self.state_machine.elect(requested, unclean=True)
+        else:
+            outcome = await self._elect_preferred(requested)
         if unclean and (needed := [key for key, error in outcome.items() if error is None]):
             outcome |= await self._log_comparison().elect_unclean(needed)
         await self._wait_propagated()
@@ -262,6 +284,30 @@ class Controller:
             for key, error in outcome.items()
             if error is None or error.code != ErrorCode.ELECTION_NOT_NEEDED
         }
+
+    async def _elect_preferred(self, keys: Iterable[TopicPartition]) -> dict[TopicPartition, ApiError | None]:
+        """Run preferred elections, in batches if many leaders move. Return an error or None for each partition."""
+        outcome: dict[TopicPartition, ApiError | None] = {}
+        moving = []
+        turns = TimeSlice(self._clock)
+        for key in keys:
+            await turns.yield_if_due()
+            outcome[key] = None
+            partition = self._metadata.image.partition(*key)
+            if partition is not None and can_move_to_preferred(partition):
+                moving.append(key)
+        decided: set[TopicPartition] = set()
+
+        async def elect_batch(batch: Sequence[TopicPartition]) -> bool:
+            outcome.update(await self.state_machine.elect(batch))
+            decided.update(batch)
+            with trio.move_on_after(SLOW_BATCH_S):
+                await self._wait_propagated()
+            return True
+
+        await change_in_batches(moving, elect_batch)
+        outcome.update(await self.state_machine.elect(key for key in outcome if key not in decided))
+        return outcome
 
     async def reassign(
         self, targets: Mapping[TopicPartition, Replicas | None], allow_resize: bool = True
@@ -309,13 +355,22 @@ class Controller:
             config = self._config()
             if config.boolean("auto.leader.rebalance.enable"):
                 try:
-                    await self.state_machine.elect_preferred_leaders(
-                        config.integer("leader.imbalance.per.broker.percentage"),
-                        () if self._channels is None else self._channels.unreached_brokers(),
-                    )
+                    await self._rebalance_leaders(config.integer("leader.imbalance.per.broker.percentage"))
                 except ApiError as error:
                     logger.warning("Cannot rebalance leaders: %s", error)
             await trio.sleep(config.integer("leader.imbalance.check.interval.seconds"))
+
+    async def _rebalance_leaders(self, percentage: int) -> None:
+        """Elect the preferred leaders of the brokers whose leader imbalance exceeds `percentage`."""
+        image = self._metadata.image
+        # While its name is stale, a broker can fetch and join ISRs, but cannot lead.
+        unreached = () if self._channels is None else self._channels.unreached_brokers()
+        reached = {each: broker for each, broker in image.brokers.items() if each not in unreached}
+        keys = imbalanced_partitions(image._replace(brokers=reached), percentage)
+        if keys:
+            outcome = await self._elect_preferred(keys)
+            count = sum(error is None for error in outcome.values())
+            logger.info("Elected the preferred leaders of %d partitions", count)
 
     def hold(self) -> AbstractAsyncContextManager[ClusterImage]:
         """See `ClusterWriter.hold`."""

@@ -31,6 +31,7 @@ from pykbroker.core.controller.assignment import Replicas
 from pykbroker.core.controller.eligible_leaders import has_unaware_leader, with_trimmed_eligible
 from pykbroker.core.controller.isr_changes import IsrChange, apply_isr_change
 from pykbroker.core.controller.leader_election import (
+    Incarnations,
     awaits_comparison,
     elect_leader,
     has_deferred_shrink,
@@ -44,9 +45,9 @@ from pykbroker.core.controller.log_choice import LogChoice
 from pykbroker.core.controller.partition_changes import (
     diff_partitions,
     elect_requested_leader,
-    imbalanced_partitions,
     map_partitions,
     with_newer_states,
+    without_departed_follower,
     without_departing_broker,
     without_offline_replica,
 )
@@ -71,6 +72,7 @@ DECISION_BATCH_SIZE = 100  # The number of partitions to decide before yielding 
 RETRY_S = 0.5
 EMPTY = ClusterImage()
 Restarted = Callable[[TopicPartition], Collection[int]]
+RemoveReplica = Callable[[PartitionImage, int, Incarnations, frozenset[int], Collection[int]], PartitionImage]
 
 
 def _none_restarted(_: TopicPartition) -> Collection[int]:
@@ -344,21 +346,15 @@ class PartitionStateMachine:
                 for each in changed
             ]
 
-    async def controlled_shutdown(self, broker_id: int, broker_epoch: int) -> list[tuple[str, int]]:
+    async def controlled_shutdown(self, broker_id: int, broker_epoch: int) -> list[TopicPartition]:
         """Move a broker's leaderships away and remove it from the ISRs (ControlledShutdown).
 
         Return the partitions that it still leads because no other replica is in sync. Partitions without other replicas
         are left out, because waiting would not help them.
         """
         async with self._writer.change() as image:
-            broker = image.brokers.get(broker_id)
-            if broker is None:
-                raise ApiError(ErrorCode.BROKER_ID_NOT_REGISTERED, f"broker {broker_id} is not registered")
-            if -1 < broker_epoch < broker.epoch:
-                raise ApiError(ErrorCode.STALE_BROKER_EPOCH)
-            # It may just have registered again.
-            self._shutting_down[broker_id] = max(broker_epoch, broker.epoch)
-            after = await self._remove_from_isrs(broker_id, image)
+            self._mark_shutting_down(image, broker_id, broker_epoch)
+            after = await self._remove_from_isrs(broker_id, image, without_departing_broker)
             return [
                 (topic.name, each.index)
                 for topic in after.topics.values()
@@ -366,30 +362,55 @@ class PartitionStateMachine:
                 if each.leader == broker_id and len(each.replicas) > 1
             ]
 
+    async def shut_down_batch(
+        self, broker_id: int, broker_epoch: int, keys: Collection[TopicPartition]
+    ) -> list[TopicPartition]:
+        """Like `controlled_shutdown`, for some partitions. Return those whose other ISR members wait for the broker."""
+        async with self._writer.change() as image:
+            self._mark_shutting_down(image, broker_id, broker_epoch)
+            after = await self._remove_from_isrs(broker_id, image, without_departed_follower, keys)
+        remaining = []
+        for key in sorted(keys):
+            partition = after.partition(*key)
+            if partition is not None and broker_id in partition.isr and len(partition.isr) > 1:
+                remaining.append(key)
+        return remaining
+
+    def _mark_shutting_down(self, image: ClusterImage, broker_id: int, broker_epoch: int) -> None:
+        broker = image.brokers.get(broker_id)
+        if broker is None:
+            raise ApiError(ErrorCode.BROKER_ID_NOT_REGISTERED, f"broker {broker_id} is not registered")
+        if -1 < broker_epoch < broker.epoch:
+            raise ApiError(ErrorCode.STALE_BROKER_EPOCH)
+        # It may just have registered again.
+        self._shutting_down[broker_id] = max(broker_epoch, broker.epoch)
+
     async def remove_offline_replicas(
         self, broker_id: int, keys: Collection[TopicPartition], reason: str = "its disk has failed or is full"
     ) -> None:
         """Remove a broker's offline replicas from their ISRs and leaderships, wherever another replica is in sync."""
         async with self._writer.change() as image:
-            after = await self._remove_from_isrs(broker_id, image, keys)
+            after = await self._remove_from_isrs(broker_id, image, without_offline_replica, keys)
         if after is not image:
             count = sum(map(len, diff_partitions(image, after).values()))
             logger.warning("Removed broker %d from the ISRs of %d partitions: %s", broker_id, count, reason)
 
     async def _remove_from_isrs(
-        self, broker_id: int, image: ClusterImage, keys: Collection[TopicPartition] | None = None
+        self,
+        broker_id: int,
+        image: ClusterImage,
+        remove: RemoveReplica,
+        keys: Collection[TopicPartition] | None = None,
     ) -> ClusterImage:
-        """Remove a broker from the ISRs of these offline replicas, or from all for None, and return the new image."""
+        """Remove a broker from the ISRs of these partitions, or from all for None, and return the new image."""
         incarnations = incarnations_of(image.brokers)
         responsive = await self._responsive_brokers(image)
 
         def change(topic: TopicImage, partition: PartitionImage) -> PartitionImage:
-            damaged = image.damaged_replicas(topic.name, partition.index)
-            if keys is None:
-                return without_departing_broker(partition, broker_id, incarnations, responsive, damaged)
-            if (topic.name, partition.index) not in keys:
+            if keys is not None and (topic.name, partition.index) not in keys:
                 return partition
-            return without_offline_replica(partition, broker_id, incarnations, responsive, damaged)
+            damaged = image.damaged_replicas(topic.name, partition.index)
+            return remove(partition, broker_id, incarnations, responsive, damaged)
 
         topics = None if keys is None else image.topics.keys() & {topic for topic, _ in keys}
         after = map_partitions(image, change, topics)
@@ -410,19 +431,6 @@ class PartitionStateMachine:
                 return elect_requested_leader(partition, incarnations, unclean, image.damaged_replicas(*key))
 
             return await self._decide_each(image, keys, decide)
-
-    async def elect_preferred_leaders(self, percentage: int, unreached: Collection[int] = ()) -> None:
-        """Elect the preferred leaders of the brokers whose leader imbalance exceeds `percentage`.
-
-        The `unreached` brokers are skipped. While its name is stale, a broker can fetch and join ISRs, but cannot lead.
-        """
-        image = self._writer.image
-        reached = {each: broker for each, broker in image.brokers.items() if each not in unreached}
-        keys = imbalanced_partitions(image._replace(brokers=reached), percentage)
-        if keys:
-            outcome = await self.elect(keys)
-            count = sum(error is None for error in outcome.values())
-            logger.info("Elected the preferred leaders of %d partitions", count)
 
     async def reassign(
         self, requested: Mapping[TopicPartition, Replicas | None], allow_resize: bool = True

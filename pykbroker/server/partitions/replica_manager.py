@@ -106,6 +106,7 @@ class ReplicaManager:
         self._new_partition = new_partition
         self._keeps_resigned = False
         self._keeps_suspended = False
+        self._suspended: set[Partition] = set()
         # The high watermarks of stopped replicas whose logs remain, as in a controlled shutdown.
         self._stopped: WeakKeyDictionary[Log, int] = WeakKeyDictionary()
         self._controller_epoch = 0  # The epoch of the latest commands.
@@ -321,16 +322,21 @@ class ReplicaManager:
         partition.apply_leader_and_isr(image)
         if self._keeps_resigned and partition.followers is not None:
             partition.resign()
-        elif self._keeps_suspended:
+        elif self._keeps_suspended or partition in self._suspended:
             self._suspend(partition)
         if len(image.replicas) > 1:
             self.has_replicated_log.set()
 
-    def suspend_all(self) -> None:
-        """Put every leader that an in-sync follower can replace into `Role.SUSPENDED`, until the broker has stopped."""
-        self._keeps_suspended = True
-        for partition in self:
+    def suspend(self, partitions: Iterable[Partition]) -> None:
+        """Keep these partitions in `Role.SUSPENDED` whenever they lead and an in-sync follower can replace them."""
+        for partition in partitions:
+            self._suspended.add(partition)
             self._suspend(partition)
+
+    def suspend_all(self) -> None:
+        """Apply `suspend` to all present and future partitions."""
+        self._keeps_suspended = True
+        self.suspend(self)
 
     @staticmethod
     def _suspend(partition: Partition) -> None:

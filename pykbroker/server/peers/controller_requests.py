@@ -11,9 +11,10 @@ from pykbroker.core.cluster.image import PartitionImage
 from pykbroker.core.controller.isr_changes import UNKNOWN, IsrChange
 from pykbroker.core.controller.topic_creation_rules import NewTopic
 from pykbroker.errors import ApiError
-from pykbroker.partition_ids import TopicIdPartition
+from pykbroker.partition_ids import TopicIdPartition, TopicPartition
 from pykbroker.server.peers.eligible_tag import with_tagged_eligible
 from pykbroker.server.peers.peer import Peer, PeerRequest
+from pykbroker.server.peers.shutdown_batch_tag import batch_tag
 from wire.errors import ErrorCode
 from wire.messages.alter_partition import (
     AlterPartitionRequest,
@@ -118,11 +119,16 @@ def _isr_result(row: ResponsePartitionData) -> PartitionImage | ErrorCode:
     return with_tagged_eligible(state, row.unknown_tags)
 
 
-async def controlled_shutdown(controller: Peer, broker_id: int, broker_epoch: int) -> None:
-    """Ask the controller to move this broker's leaderships before it shuts down. Raise ApiError if it refuses."""
-    request = ControlledShutdownRequest(broker_id=broker_id, broker_epoch=broker_epoch)
+async def controlled_shutdown(
+    controller: Peer, broker_id: int, broker_epoch: int, batch: Sequence[TopicPartition] | None
+) -> list[TopicPartition]:
+    """Ask the controller to take over these partitions or all, and return those that remain. It may raise ApiError."""
+    request = ControlledShutdownRequest(
+        broker_id=broker_id, broker_epoch=broker_epoch, unknown_tags=batch_tag(batch)
+    )
     response = await controller.request(CONTROLLED_SHUTDOWN, request)
     if response.error_code:
         raise ApiError(
             ErrorCode(response.error_code), "the controller rejected the ControlledShutdown request"
         )
+    return [(each.topic_name, each.partition_index) for each in response.remaining_partitions]

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 import trio
 
+from pykbroker.partition_ids import TopicIdPartition
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.replication.fetcher import ReplicaFetcher
 
@@ -22,15 +23,26 @@ class FetcherManager:
         self._nursery: trio.Nursery | None = None
         self._by_leader: dict[int, tuple[ReplicaFetcher, trio.CancelScope]] = {}
         self._leader_of: dict[Partition, int] = {}
+        # The partitions that a controlled shutdown has reached (handover.py).
+        self._draining: set[Partition] = set()
+        self._released: set[TopicIdPartition] = set()
 
     def start(self, nursery: trio.Nursery) -> None:
         self._nursery = nursery
 
-    def drain(self) -> None:
-        """Start no more fetchers, and call `ReplicaFetcher.drain` on the running ones."""
-        self._nursery = None
-        for fetcher, _ in self._by_leader.values():
-            fetcher.drain()
+    def drain(self, partitions: Iterable[Partition]) -> None:
+        """Call `ReplicaFetcher.drain` for these partitions, whichever leaders they follow from now on."""
+        for partition in partitions:
+            self._draining.add(partition)
+            running = self._by_leader.get(self._leader_of.get(partition, -1))
+            if running is not None:
+                running[0].drain(partition)
+
+    def release(self, partitions: Iterable[Partition]) -> None:
+        """Never fetch these partitions again."""
+        for partition in partitions:
+            self._released.add((partition.topic_id, partition.index))
+            self.update(partition)
 
     @property
     def is_drained(self) -> bool:
@@ -45,7 +57,8 @@ class FetcherManager:
 
     def update(self, partition: Partition) -> None:
         """Assign a partition to the right fetcher, or to none, after its leader, epoch or state has changed."""
-        needs_no_fetcher = partition.closed or partition.is_leader or partition.is_offline
+        is_released = (partition.topic_id, partition.index) in self._released
+        needs_no_fetcher = partition.closed or partition.is_leader or partition.is_offline or is_released
         leader = -1 if needs_no_fetcher else partition.leader
         previous = self._leader_of.pop(partition, None)
         if previous is not None and previous != leader:
@@ -56,6 +69,8 @@ class FetcherManager:
         running = self._by_leader.get(leader) or self._start_fetcher(leader)
         if running is not None:
             running[0].add_partition(partition)
+            if partition in self._draining:
+                running[0].drain(partition)
 
     def _start_fetcher(self, leader: int) -> tuple[ReplicaFetcher, trio.CancelScope] | None:
         if self._nursery is None:
@@ -78,7 +93,7 @@ class FetcherManager:
             return
         fetcher, scope = self._by_leader[leader]
         fetcher.remove_partition(partition)
-        if not fetcher.partitions:
+        if not fetcher.has_partitions:
             del self._by_leader[leader]
             scope.cancel()
 

@@ -1,45 +1,141 @@
-"""The exchange of high watermarks before a clean shutdown.
+"""Controlled shutdown: a stopping broker hands its partitions over, and serves each of them until then.
 
 A follower learns the high watermark one fetch later than consumers do. That suffices as long as a new leader has enough
 in-sync replicas to work out the rest. Below `min.insync.replicas` it cannot, and would hide records that consumers have
 already read. So a broker that stops makes sure that each replica which may lead next knows the final value:
 
-1. As a leader, it rejects clients, which freezes its high watermarks, and waits until its in-sync followers have them.
-2. As a follower, it takes no more records, and fetches until the leaders have committed those that it has.
+1. As a leader, it rejects clients, which freezes the high watermark, and waits until its in-sync followers have it.
+2. As a follower, it takes no more records, and fetches until the leader has committed those that it has.
+3. It stops fetching the partition, because a leader waits for every follower that keeps up, even outside the ISR. One more
+   fetch in the next leader epoch would block writes with `acks=all` for `replica.lag.time.max.ms`.
+4. It sends ControlledShutdown, and the controller removes it from the leadership and the ISR.
+
+Writes wait from the first step to the last. So a broker with many partitions takes these steps for one batch at a time
+(controller/batches.py), if the controller supports that. It ends with a request for all partitions, as in Kafka.
+
+Kafka counterpart: KafkaServer.controlledShutdown.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Awaitable, Callable, Sequence
 
 import trio
 
+from pykbroker.errors import ApiError
+from pykbroker.partition_ids import TopicPartition
+from pykbroker.program_log import get_logger
+from pykbroker.server.cluster.metadata_cache import MetadataCache
+from pykbroker.server.controller.batches import change_in_batches
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.replica_manager import ReplicaManager
 from pykbroker.server.replication.fetcher_manager import FetcherManager
 
-TIMEOUT_S = 0.5  # Writes wait for this exchange, and a peer may be down or stopping too.
+logger = get_logger(__name__)
+
+EXCHANGE_TIMEOUT_S = 0.5  # Writes wait for the high watermarks, and a peer may be down or stopping too.
 POLL_INTERVAL_S = 0.005
+SHUTDOWN_TIMEOUT_S = 10.0
+BATCH_TIMEOUT_S = 3.0
+MAX_RETRIES = 3
+RETRY_S = 0.5
+
+RequestShutdown = Callable[[Sequence[TopicPartition] | None], Awaitable[Sequence[TopicPartition]]]
+"""Sends ControlledShutdown for a batch or for all partitions, and returns those that remain."""
 
 
-async def exchange_high_watermarks(
-    replicas: ReplicaManager, fetchers: FetcherManager, live: Collection[int]
-) -> None:
-    """Perform both steps, and stop the fetchers. `live` has the registered brokers."""
-    replicas.suspend_all()
-    fetchers.drain()
-    led = [each for each in replicas if _has_uninformed_follower(each, live)]
-    with trio.move_on_after(TIMEOUT_S):
-        while led or not fetchers.is_drained:
-            await trio.sleep(POLL_INTERVAL_S)
-            led = [each for each in led if _has_uninformed_follower(each, live)]
-    fetchers.stop()
+class Handover:
+    """The controlled shutdown of one broker.
 
+    Args:
+        request: Calls the current controller. It may raise ApiError or OSError.
+        is_store_connected: Without the metadata store, no controller can be expected to succeed.
+    """
 
-def _has_uninformed_follower(partition: Partition, live: Collection[int]) -> bool:
-    state = partition.followers
-    return state is not None and any(
-        follower.high_watermark < partition.high_watermark
-        for broker_id, follower in state.followers.items()
-        if broker_id in state.maximal_isr and broker_id not in state.eligible and broker_id in live
-    )
+    def __init__(
+        self,
+        replicas: ReplicaManager,
+        fetchers: FetcherManager,
+        metadata: MetadataCache,
+        request: RequestShutdown,
+        is_store_connected: Callable[[], bool],
+    ) -> None:
+        self._replicas = replicas
+        self._fetchers = fetchers
+        self._metadata = metadata
+        self._request = request
+        self._is_store_connected = is_store_connected
+
+    async def run(self) -> None:
+        """Hand all partitions over, or raise the ApiError or OSError of the last attempt."""
+        deadline = trio.current_time() + SHUTDOWN_TIMEOUT_S
+        replicated = [each for each in self._replicas if len(each.replicas) > 1]
+        await change_in_batches(replicated, self._hand_over_batch)
+        await self.release_all()
+        with trio.move_on_at(max(deadline, trio.current_time() + SHUTDOWN_TIMEOUT_S / 2)):
+            await self._request_with_retries()
+            return
+        raise TimeoutError(f"the controller has not finished within {SHUTDOWN_TIMEOUT_S:g} s")
+
+    async def release_all(self) -> None:
+        """Take steps 1 to 3 for all partitions, including those that this broker gets from now on."""
+        self._replicas.suspend_all()
+        await self._release(list(self._replicas))
+        self._fetchers.stop()
+
+    async def _hand_over_batch(self, partitions: Sequence[Partition]) -> bool:
+        """Return False if further batches would only prolong the wait of these partitions, or repeat a timeout."""
+        image = self._metadata.image
+        controller = image.brokers.get(image.controller_id)
+        if controller is None or not controller.accepts_shutdown_batches:
+            return False
+        self._replicas.suspend(partitions)
+        if not await self._release(partitions):
+            return False
+        try:
+            with trio.move_on_after(BATCH_TIMEOUT_S):
+                remaining = await self._request([(each.topic, each.index) for each in partitions])
+                return not remaining
+        except (ApiError, OSError) as error:
+            logger.info("Cannot hand over %d partitions; handing over all: %s", len(partitions), error)
+        return False
+
+    async def _release(self, partitions: Sequence[Partition]) -> bool:
+        """Exchange the high watermarks of suspended partitions, and stop fetching them. Return False after a timeout."""
+        self._fetchers.drain(partitions)
+        led = [each for each in partitions if self._has_uninformed_follower(each)]
+        with trio.move_on_after(EXCHANGE_TIMEOUT_S) as scope:
+            while led or not self._fetchers.is_drained:
+                await trio.sleep(POLL_INTERVAL_S)
+                led = [each for each in led if self._has_uninformed_follower(each)]
+        self._fetchers.release(partitions)
+        return not scope.cancelled_caught
+
+    def _has_uninformed_follower(self, partition: Partition) -> bool:
+        state = partition.followers
+        live = self._metadata.image.brokers
+        return state is not None and any(
+            follower.high_watermark < partition.high_watermark
+            for broker_id, follower in state.followers.items()
+            if broker_id in state.maximal_isr and broker_id not in state.eligible and broker_id in live
+        )
+
+    async def _request_with_retries(self) -> None:
+        """Request the shutdown of all partitions, which is safe to repeat."""
+        retries = 0
+        while len(self._metadata.image.brokers) > 1:
+            controller_id = self._metadata.image.controller_id
+            try:
+                await self._request(None)
+                return
+            except (ApiError, OSError) as error:
+                if retries == MAX_RETRIES or not self._is_store_connected():
+                    raise
+                logger.info(
+                    "Controlled shutdown failed with controller %d; retrying: %s", controller_id, error
+                )
+            # The first retry is immediate, because a new connection may be all that it needs.
+            with trio.move_on_after(retries * RETRY_S):
+                while self._metadata.image.controller_id == controller_id:
+                    await self._metadata.wait_change()
+            retries += 1

@@ -6,7 +6,7 @@ single broker pays nothing for it.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 import trio
@@ -17,7 +17,9 @@ from pykbroker.core.controller.isr_changes import IsrChange
 from pykbroker.core.controller.partition_changes import with_newer_states
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.machine.poller import Poller
+from pykbroker.machine.transport import Transport
 from pykbroker.machine.world import World
+from pykbroker.partition_ids import TopicPartition
 from pykbroker.server.cluster.crash_detection import offer_crash_detection
 from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.controller.controller import Controller
@@ -40,14 +42,13 @@ from pykbroker.server.registration import Registration
 from pykbroker.server.replication.fetch_session import FetcherOptions
 from pykbroker.server.replication.fetcher import ReplicaFetcher
 from pykbroker.server.replication.fetcher_manager import FetcherManager
-from pykbroker.server.replication.handover import exchange_high_watermarks
+from pykbroker.server.replication.handover import Handover
 from pykbroker.server.replication.isr_manager import IsrChangeResult, IsrManager, PendingIsrChange
 from pykbroker.server.replication.leadership_monitor import LeadershipMonitor
 from pykbroker.server.replication.log_starts import FollowerLogStarts
-from wire.messages.fetch import FetchRequest, FetchResponse, ReplicaState
+from wire.messages.fetch import ReplicaState
+from zk.data import KeeperState
 from zk.store import Store
-
-CONTROLLED_SHUTDOWN_TIMEOUT_S = 10.0
 
 
 class ReplicatingBroker(Protocol):
@@ -78,15 +79,32 @@ class ReplicatingBroker(Protocol):
 
 
 class RemoteLeaderEndpoint:
-    """A `LeaderEndpoint` with its own connections. `broker_id` is the follower. Kafka counterpart: RemoteLeaderEndPoint."""
+    """A `LeaderEndpoint` with its own connections. `broker` is the follower. Kafka counterpart: RemoteLeaderEndPoint."""
 
-    def __init__(
-        self, broker_id: int, peer: Peer, fetches: RequestChain[FetchRequest, FetchResponse]
-    ) -> None:
-        self._broker_id = broker_id
+    def __init__(self, broker: ReplicatingBroker, leader: BrokerImage) -> None:
+        peer = broker.peers.new_peer(leader, "fetcher-0")
+        self._broker_id = broker.id
+        self._peers = broker.peers
         self._peer = peer
-        self.fetch = fetches.run
-        self._fetches = fetches
+        self._fetches = RequestChain(
+            self._connect,
+            broker.poller,
+            broker.world.clock,
+            peer.host,
+            peer.port,
+            peer.client_id,
+            FETCH,
+            peer.expected,
+        )
+        self.fetch = self._fetches.run
+        self.reconnect_s = 0.0
+
+    async def _connect(self, host: str, port: int) -> Transport:
+        began = trio.current_time()
+        transport = await self._peers.connect_transport(host, port)
+        # The identity check and the first request follow, which take about as long again.
+        self.reconnect_s = 2 * (trio.current_time() - began)
+        return transport
 
     async def fetch_offset_range(self, partition: Partition, /) -> tuple[int, int]:
         arguments = (self._peer, self._broker_id, partition.topic, partition.index, partition.leader_epoch)
@@ -178,24 +196,12 @@ class Replication:
         leader = broker.metadata.image.brokers.get(leader_id)
         if leader is None:
             return None
-        peer = broker.peers.new_peer(leader, "fetcher-0")
-        world = broker.world
-        fetches = RequestChain(
-            broker.peers.connect_transport,
-            broker.poller,
-            world.clock,
-            peer.host,
-            peer.port,
-            peer.client_id,
-            FETCH,
-            peer.expected,
-        )
         return ReplicaFetcher(
             leader_id,
-            RemoteLeaderEndpoint(broker.id, peer, fetches),
+            RemoteLeaderEndpoint(broker, leader),
             lambda: ReplicaState(replica_id=broker.id, replica_epoch=broker.registration.last_epoch),
             self._fetcher_options,
-            world.clock,
+            broker.world.clock,
             broker.log_dirs.checkpoint_truncation,
             broker.replicas.throttles.fetching,
             self._log_starts.sync_soon,
@@ -279,27 +285,32 @@ class Replication:
     # Shutdown.
 
     async def controlled_shutdown(self) -> None:
-        """Ask the controller to move this broker's leaderships away (`controlled.shutdown.enable`).
-
-        The fetchers stop first, because a leader waits for every follower that keeps up, even outside the ISR. One more
-        fetch after the controller has removed this broker would block writes with `acks=all` for
-        `replica.lag.time.max.ms`.
+        """Hand this broker's partitions over (`controlled.shutdown.enable`), and stop the fetchers.
 
         Raises:
             ApiError, OSError: The controller rejected the request or is unreachable.
         """
         broker = self._broker
-        await exchange_high_watermarks(broker.replicas, self.fetchers, broker.metadata.image.brokers)
-        registered = broker.registration.current
-        if registered is None or len(broker.metadata.image.brokers) < 2:
-            return
-        if not broker.config.boolean("controlled.shutdown.enable"):
-            return
-        with trio.move_on_after(CONTROLLED_SHUTDOWN_TIMEOUT_S):
-            if broker.controller.active:
-                await broker.controller.controlled_shutdown(broker.id, registered.epoch)
-            else:
-                await controller_requests.controlled_shutdown(self._controller(), broker.id, registered.epoch)
+        handover = Handover(
+            replicas=broker.replicas,
+            fetchers=self.fetchers,
+            metadata=broker.metadata,
+            request=self._request_shutdown,
+            is_store_connected=lambda: broker.store.state is KeeperState.SYNC_CONNECTED,
+        )
+        has_successors = broker.registration.current is not None and len(broker.metadata.image.brokers) > 1
+        if has_successors and broker.config.boolean("controlled.shutdown.enable"):
+            await handover.run()
+        else:
+            await handover.release_all()
+
+    async def _request_shutdown(self, batch: Sequence[TopicPartition] | None) -> list[TopicPartition]:
+        broker = self._broker
+        epoch = broker.registration.last_epoch
+        if broker.controller.active:
+            keys = None if batch is None else set(batch)
+            return await broker.controller.controlled_shutdown(broker.id, epoch, keys)
+        return await controller_requests.controlled_shutdown(self._controller(), broker.id, epoch, batch)
 
 
 def _connection_key(broker: BrokerImage | None) -> object:

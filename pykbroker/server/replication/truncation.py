@@ -12,16 +12,101 @@ Kafka counterpart: AbstractFetcherThread.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 
+import trio
+
+from pykbroker.errors import ApiError
 from pykbroker.log.log import Log
 from pykbroker.log.segments.quarantine import Quarantine
 from pykbroker.log.state.epochs import EpochEnd, common_end
 from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
+from wire.errors import ErrorCode
 from wire.records.batch import HEADER_SIZE, read_header
 
 logger = get_logger(__name__)
+
+MAX_CONCURRENT_TRUNCATIONS = 8  # Each needs a worker thread, and a part of it runs on the event loop.
+
+IsFollowed = Callable[[], bool]
+"""Returns whether the partition still follows the same leader in the same epoch. Any wait can change that."""
+
+
+class LogAligner:
+    """Truncates and flushes the logs of one fetcher, a few at a time.
+
+    Args:
+        fetch_offset_range: Returns the leader's log start and end offsets.
+        on_truncated: Is called with each log that was truncated.
+    """
+
+    def __init__(
+        self,
+        fetch_offset_range: Callable[[Partition], Awaitable[tuple[int, int]]],
+        on_truncated: Callable[[Log], object],
+    ) -> None:
+        self._fetch_offset_range = fetch_offset_range
+        self._on_truncated = on_truncated
+        self._permits = trio.Semaphore(MAX_CONCURRENT_TRUNCATIONS)
+
+    async def truncate_diverging(
+        self, partition: Partition, leader_end: EpochEnd, is_followed: IsFollowed
+    ) -> None:
+        """Truncate the log after the leader has reported a diverging epoch."""
+        async with self._permits:
+            await prepare_truncation(partition, last_shared_offset(partition, leader_end), is_followed)
+            if not is_followed():
+                return
+            offset = last_shared_offset(partition, leader_end)
+            if loses_committed(partition, offset):
+                await truncate_committed(partition, offset, is_followed)
+            else:
+                truncate_to_leader(partition, offset)
+            await self._finish(partition)
+
+    async def move_into_range(
+        self, partition: Partition, reported_start: int, is_followed: IsFollowed
+    ) -> None:
+        """Align the log with the leader's after OFFSET_OUT_OF_RANGE. This may also raise ApiError.
+
+        Only a damaged leader sends a log start offset with that error: `reported_start` is the one from before its loss.
+        """
+        async with self._permits:
+            if not is_followed():
+                return
+            start, end = await self._fetch_offset_range(partition)
+            await prepare_truncation(partition, end, is_followed)
+            if not is_followed():
+                return
+            log = partition.log
+            skips_lost_records = 0 <= reported_start < start and log.log_end_offset < start
+            if loses_committed(partition, end):
+                await truncate_committed(partition, end, is_followed)
+            elif skips_lost_records and reported_start < log.log_end_offset and log.size_bytes:
+                # This log may have their last copy, so it keeps them in quarantine.
+                await truncate_committed(partition, log.segments.first_offset, is_followed)
+            elif not truncate_to_range(partition, start, end):
+                raise ApiError(
+                    ErrorCode.OFFSET_OUT_OF_RANGE, "the leader rejected a fetch offset that is within its log"
+                )
+            elif skips_lost_records:
+                reason = f"its leader, broker {partition.leader}, has lost these records"
+                log.damage.add(range(reported_start, start), reason)
+                partition.options.damaged.report(partition)
+            await self._finish(partition)
+
+    async def _finish(self, partition: Partition) -> None:
+        self._on_truncated(partition.log)
+        await partition.flush()
+
+
+async def prepare_truncation(partition: Partition, offset: int, is_followed: IsFollowed) -> None:
+    """Read what a truncation needs, and let other tasks run in between."""
+    with suppress(OSError):  # The truncation reads the same data, and reports the error.
+        while is_followed() and partition.log.prepare_truncation(offset):
+            await trio.lowlevel.checkpoint()
 
 
 def last_shared_offset(partition: Partition, leader_end: EpochEnd) -> int:
@@ -61,7 +146,7 @@ def truncate_to_leader(partition: Partition, offset: int) -> None:
     partition.set_high_watermark(partition.high_watermark)
 
 
-async def truncate_committed(partition: Partition, offset: int, is_followed: Callable[[], bool]) -> None:
+async def truncate_committed(partition: Partition, offset: int, is_followed: IsFollowed) -> None:
     """Move the records from `offset` on into quarantine, and log an error if they were committed.
 
     Only the end of one segment is copied. If the partition changes meanwhile, this truncates nothing, and the next fetch

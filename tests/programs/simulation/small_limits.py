@@ -62,6 +62,7 @@ LIMITS: dict[str, tuple[int, tuple[str, ...]]] = {
     "PARTITIONS_PER_YIELD": (1, ("api.fetching.passes",)),
     "MAX_OPENED_AT_ONCE": (1, ("server.partitions.replica_manager",)),
     "MANY_PARTITIONS": (4, ("server.replication.fetcher",)),
+    "PARTITIONS_PER_BATCH": (2, ("server.controller.batches",)),
 }
 
 

@@ -82,7 +82,7 @@ async def test_replicating_a_record_does_not_visit_the_idle_partitions(
         monkeypatch.setattr(owner, name, counted)
 
     count(preparation, "record_follower_fetch", lambda *_: 1)
-    count(ReplicaFetcher, "_fetch_positions", lambda _, keys, now_ms: len(keys))
+    count(ReplicaFetcher, "_fetch_positions", lambda _, keys: len(keys))
     count(FetchWaiter, "add", lambda *_: 1)
     leader, began = await cluster.leader("t"), trio.current_time()
     for _ in range(200):

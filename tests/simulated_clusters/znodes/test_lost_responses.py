@@ -45,7 +45,7 @@ async def test_elected_leader_is_announced_despite_a_lost_response(
     monkeypatch.setattr(controller.store, "sync", sync)
     monkeypatch.setattr(controller.store, "multi", lose_response)
     with pytest.raises(ApiError):
-        await controller.controller.state_machine.elect_preferred_leaders(0)
+        await controller.controller._rebalance_leaders(0)
     await cluster.wait_until(lambda: cluster.partition("t", known_by=other).leader == preferred, 10)
 
 

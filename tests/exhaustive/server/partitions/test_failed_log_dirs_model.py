@@ -39,6 +39,10 @@ class FakeFetcher:
         self.add_partition, self.remove_partition = self.partitions.add, self.partitions.discard
         self.is_reachable = leader != 2
 
+    @property
+    def has_partitions(self) -> bool:
+        return bool(self.partitions)
+
     async def run(self) -> None:
         self.running.append(self)
         try:

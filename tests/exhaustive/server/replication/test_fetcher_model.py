@@ -71,6 +71,8 @@ def batches_in(log: Log, start: int, end: int) -> list[bytes]:
 class Leader:
     """A `LeaderEndpoint` with real logs. A request waits until the test calls `respond` or `disconnect`."""
 
+    reconnect_s = 0.0
+
     def __init__(self, rng: Random, follower: StorageBroker, events: Counter[str]) -> None:
         self.rng, self.follower, self.events = rng, follower, events
         disk, settings = MemoryDisk(), TopicSettings(segment_bytes=400)
