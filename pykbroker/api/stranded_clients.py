@@ -1,4 +1,4 @@
-"""Make clients leave a broker that may be cut off from its cluster.
+"""Make clients leave a broker that may be cut off from its cluster (docs/decisions/0018-dead-connections.md).
 
 Such a broker suspends its leaders (replication/leadership_monitor.py), but its metadata still names them. A client that
 asks only this broker would never learn of their successors. So the broker follows two rules:

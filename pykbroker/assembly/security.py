@@ -17,6 +17,7 @@ from pykbroker.core.cluster.image import EMPTY_MAP, ClusterImage
 from pykbroker.errors import ConfigError
 from pykbroker.machine.files import DiskFiles
 from pykbroker.server.cluster.controller_network import ControllerNetwork
+from pykbroker.server.peers.dead_connections import MonitoredNetwork
 from pykbroker.server.security.initial_users import create_initial_users, parse_users
 
 if TYPE_CHECKING:
@@ -107,15 +108,17 @@ class BrokerSecurity:
 
     def inter_broker_network(self, broker_id: int, poller: Callable[[], Poller]) -> PeerNetwork:
         """Return the network for inter-broker connections, with TLS and SASL if configured, or raise ConfigError."""
+        network = MonitoredNetwork(self._world.network)
         if self.inter_broker.protocol == "PLAINTEXT":
-            return self._world.network
+            return network
         from pykbroker.server.peers.secure_network import SecureNetwork, inter_broker_authenticator  # noqa: PLC0415
 
         tls = self.tls.get(self.inter_broker.listener)
         authenticate = inter_broker_authenticator(
             self._static_config, self.inter_broker, self._world, f"broker-{broker_id}"
         )
-        return SecureNetwork(self._world, None if tls is None else tls.client_context, authenticate, poller)
+        client_context = None if tls is None else tls.client_context
+        return SecureNetwork(self._world, client_context, authenticate, poller, network)
 
     # Startup.
 

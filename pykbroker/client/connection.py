@@ -15,6 +15,8 @@ from pykbroker.core.security.sasl_clients import CredentialsUnavailable, SaslCli
 from pykbroker.machine import system
 from pykbroker.machine.clock import SystemClock
 from pykbroker.machine.files import DiskFiles
+from pykbroker.machine.readiness import readiness
+from pykbroker.machine.tcp_options import detect_dead_peer
 from pykbroker.text.words import parse_list
 from wire.client_protocol import ClientProtocol, Response
 from wire.errors import FrameError, WireError
@@ -34,10 +36,17 @@ READ_BYTES = 256 * 1024  # Smaller and larger reads measured slower for a fetch.
 
 
 class ConnectionOptions(NamedTuple):
-    """The client ID and the response size limit. A larger response is not read, and makes the connection unusable."""
+    """The options of a connection.
+
+    Attributes:
+        max_response_bytes: A larger response is not read, and makes the connection unusable.
+        detects_dead_peer: The connection fails within seconds if the broker's host is unreachable. This suits a server,
+            which reconnects.
+    """
 
     client_id: str = "pykbroker-command"
     max_response_bytes: int = 128 * 1024 * 1024  # A fetch returns up to 8 MiB plus one batch.
+    detects_dead_peer: bool = False
 
 
 DEFAULT_OPTIONS = ConnectionOptions()
@@ -49,13 +58,16 @@ class BrokerConnection:
     def __init__(self, stream: socket.socket, options: ConnectionOptions) -> None:
         self._stream = stream
         self._side = ClientProtocol(options.client_id, options.max_response_bytes)
+        self._detects_dead_peer = options.detects_dead_peer
         self._clock = SystemClock()
         self._used_ms = self._clock.monotonic_ms()
 
     @property
     def is_stale(self) -> bool:
-        """Whether the connection has been idle for so long that the broker may be about to close it."""
-        return self._clock.monotonic_ms() - self._used_ms > MAX_IDLE_MS
+        """Whether the connection is known to have ended, or is idle for so long that the broker may be about to close it."""
+        if self._clock.monotonic_ms() - self._used_ms > MAX_IDLE_MS:
+            return True
+        return self._detects_dead_peer and readiness(self._stream.fileno()).has_ended
 
     def send(self, version: int, request: TypedRequest[Response], timeout_s: float = 30.0) -> Response:
         """Send a request and return the response. After an OSError, which includes a timeout, the connection is unusable."""
@@ -74,10 +86,12 @@ class BrokerConnection:
         raise NoResponse("the server closed the connection")
 
     def close(self) -> None:
+        self._detects_dead_peer = False
         self._stream.close()
 
     def abort(self) -> None:
         """Make a pending request fail. Another thread may call this."""
+        self._detects_dead_peer = False  # A request that is about to start must fail too, and not reconnect.
         with suppress(OSError):
             self._stream.shutdown(socket.SHUT_RDWR)
 
@@ -98,6 +112,8 @@ def make_connector(settings: ClientSettings, options: ConnectionOptions = DEFAUL
     def connect(host: str, port: int) -> BrokerConnection:
         stream = system.socket.create_connection((host, port), CONNECT_TIMEOUT_S)
         stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if options.detects_dead_peer:
+            detect_dead_peer(stream)
         try:
             if context is not None:
                 stream = context.wrap_socket(stream, server_hostname=host)

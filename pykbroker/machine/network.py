@@ -19,7 +19,7 @@ from typing import Protocol
 
 import trio
 
-from pykbroker.machine import system
+from pykbroker.machine import system, tcp_options
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.files import OUT_OF_DESCRIPTORS, max_open_files
 from pykbroker.machine.localhost import IPV4_LOOPBACK, IPV6_LOOPBACK, bind_localhost, is_localhost
@@ -100,7 +100,7 @@ class Network(Protocol):
         """Bind a port without blocking. Port 0 picks a free one, and the host "" or "0.0.0.0" means all IPv4 addresses.
 
         With `dual_stack`, it also means all IPv6 addresses, if the machine has IPv6. The buffer sizes apply to each
-        accepted connection; -1 keeps the system's default. The host "localhost" means both loopback addresses.
+        accepted connection; -1 lets the system tune them. The host "localhost" means both loopback addresses.
         """
 
     @property
@@ -118,6 +118,9 @@ class Network(Protocol):
 
     async def connect_transport(self, host: str, port: int) -> Transport:
         """Open a connection as a `Transport`, for use with a poller."""
+
+    def detect_dead_peer(self, stream: trio.abc.Stream) -> None:
+        """Make a stream of this network fail when the peer's host has been unreachable for `tcp_options.DEAD_PEER_S`."""
 
     def to_transport(self, stream: trio.abc.Stream) -> Transport:
         """Convert a stream of this network into a `Transport`, for use with a poller."""
@@ -158,8 +161,12 @@ class SocketNetwork:
                 sock.setsockopt(socket.SOL_SOCKET, REBIND_OPTION, 1)
                 if family == socket.AF_INET6:
                     sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, address != "::")
-                if send_buffer_bytes > 0:  # Accepted sockets inherit both sizes.
+                # Accepted sockets inherit the following options.
+                tcp_options.enable_keepalive(sock)
+                if send_buffer_bytes > 0:
                     sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, send_buffer_bytes)
+                else:
+                    tcp_options.limit_unsent_bytes(sock)
                 if receive_buffer_bytes > 0:
                     sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer_bytes)
                 sock.bind((address, port))
@@ -191,7 +198,8 @@ class SocketNetwork:
 
     async def connect_to(self, addresses: Sequence[str], port: int) -> trio.abc.Stream:
         stream = await first_connection([partial(self.open_stream, each, port) for each in addresses])
-        assert stream is not None
+        assert isinstance(stream, trio.SocketStream)
+        tcp_options.enable_keepalive(stream)
         return stream
 
     async def open_stream(self, address: str, port: int) -> trio.abc.Stream:
@@ -203,6 +211,10 @@ class SocketNetwork:
 
     async def connect_transport(self, host: str, port: int) -> Transport:
         return self.to_transport(await self.connect(host, port))
+
+    def detect_dead_peer(self, stream: trio.abc.Stream) -> None:
+        assert isinstance(stream, trio.SocketStream)
+        tcp_options.detect_dead_peer(stream)
 
     def to_transport(self, stream: trio.abc.Stream) -> Transport:
         assert isinstance(stream, trio.SocketStream)

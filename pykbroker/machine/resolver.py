@@ -4,6 +4,7 @@
 2. While a lookup is slow or fails for any reason, connections use the name's last addresses. An outage can look like a
    deleted name, because getaddrinfo reports only the result of the last source in nsswitch.conf.
 3. A pending attempt repeats the lookup, and starts again if the addresses have changed.
+4. An attempt fails after `DEAD_PEER_S`. TCP's own retries soon become so rare that it would miss the end of an outage.
 
 So a connection may reach the wrong host, as it may through any DNS cache, and its user must check the peer's identity. Code
 that cannot do so calls `lookup_in_time` instead, which remembers nothing.
@@ -22,6 +23,7 @@ from typing import NamedTuple, Protocol
 
 import trio
 
+from pykbroker.machine.tcp_options import DEAD_PEER_S
 from pykbroker.program_log import get_logger
 
 logger = get_logger(__name__)
@@ -80,7 +82,7 @@ class Resolver:
     async def connect(self, host: str, port: int) -> trio.abc.Stream:
         """Open a connection, or raise OSError. The caller sets the deadline."""
         if is_address(host):
-            return await self._network.connect_to([host], port)
+            return await self._connect_in_time([host], port)
         name = self._name(host)
         while True:
             addresses = await self._addresses(name)
@@ -142,7 +144,13 @@ class Resolver:
                 await trio.sleep(RECHECK_S)
                 await self._refresh(name).done.wait()
 
-        return await first_connection([lambda: self._network.connect_to(addresses, port)], wait_for_change)
+        return await first_connection([lambda: self._connect_in_time(addresses, port)], wait_for_change)
+
+    async def _connect_in_time(self, addresses: Sequence[str], port: int) -> trio.abc.Stream:
+        last_attempt_s = NEXT_ATTEMPT_S * (len(addresses) - 1)
+        with trio.move_on_after(last_attempt_s + DEAD_PEER_S):
+            return await self._network.connect_to(addresses, port)
+        raise TimeoutError(f"could not connect within {DEAD_PEER_S} s")
 
     def _refresh(self, name: Name) -> Lookup:
         """Return this loop's running lookup of a name, after starting one if necessary."""

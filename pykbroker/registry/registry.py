@@ -55,7 +55,7 @@ class ClusterAccess(NamedTuple):
         Raises:
             StartError: No bootstrap server accepted the connection.
         """
-        connection_options = ConnectionOptions(self.client_id)
+        connection_options = ConnectionOptions(self.client_id, detects_dead_peer=True)
         return Cluster.bootstrap(
             self.servers,
             self.client,

@@ -57,8 +57,8 @@ socket.request.max.bytes | int 104857600 | >=1 | read-only | used
     The maximum size of a request. A larger request closes the connection.
 socket.listen.backlog.size | int 4096 kafka=50 | >=1 | read-only | used
     The number of connections that can wait to be accepted.
-socket.send.buffer.bytes | int 102400 |  | read-only | used
-    The size of a socket's send buffer. -1 lets the operating system choose.
+socket.send.buffer.bytes | int -1 kafka=102400 |  | read-only | used
+    The size of a socket's send buffer. -1 lets the operating system tune it, so a distant client reads faster.
 socket.receive.buffer.bytes | int -1 kafka=102400 |  | read-only | used
     The size of a socket's receive buffer. -1 lets the operating system tune it, so a large batch needs fewer reads.
 socket.connection.setup.timeout.ms | long 10000 |  | read-only | ignored:fixed

@@ -212,6 +212,11 @@ class Connection:
         return self._responses.size
 
     @property
+    def incomplete_frame_bytes(self) -> int:
+        """How much has arrived of a frame that is still being received."""
+        return self._receiver.incomplete_bytes
+
+    @property
     def peer(self) -> str:
         """The peer's HOST:PORT, for log lines."""
         return f"{self.peer_host}:{self.peer_port}"

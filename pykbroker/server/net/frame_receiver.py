@@ -59,6 +59,10 @@ class FrameReceiver:
         return self.incomplete is not None and not self.is_readable
 
     @property
+    def incomplete_bytes(self) -> int:
+        return len(self._partial_head) if self.incomplete is None else self._frame_received
+
+    @property
     def uncharged_bytes(self) -> int:
         """The size of a read that has unprocessed requests. A frame in its own buffer is already charged."""
         if self.unprocessed is None:

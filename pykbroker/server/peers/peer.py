@@ -1,8 +1,11 @@
 """A client for another broker: one connection, opened on demand, with one request in flight.
 
-Any failure closes the connection, and the next request opens a new one. The caller cannot know whether the peer
-processed a failed request, so requests must be safe to retry. Responses are limited in size like client requests,
-because anything could be listening at the address by now. Kafka counterpart: BrokerBlockingSender.
+Any failure closes the connection, and the next request opens a new one. So does a request that finds the connection closed
+or long idle. A request is sent only once: the peer may have processed a failed one, and only the caller knows whether it
+is safe to retry.
+
+Responses are limited in size like client requests, because anything could be listening at the address by now.
+Kafka counterpart: BrokerBlockingSender.
 """
 
 from __future__ import annotations
@@ -11,12 +14,15 @@ from typing import Generic, NamedTuple, Protocol
 
 import trio
 
+from pykbroker.server.peers.dead_connections import has_ended
 from pykbroker.server.peers.identity_check import ExpectedBroker
 from pykbroker.server.peers.sasl_session import SessionStream
 from wire.client_protocol import ClientProtocol, Request, Response
 from wire.errors import WireError
 
 MAX_RESPONSE_BYTES = 128 * 1024 * 1024  # A Fetch response has up to 10 MiB plus one batch.
+# After this time, the peer may be about to close the connection, or a proxy may have lost its other half.
+MAX_IDLE_S = 60.0
 RECEIVE_BYTES = 256 * 1024  # per read; smaller and larger sizes measured slower for fetches
 
 
@@ -51,6 +57,7 @@ class Peer(trio.abc.AsyncResource):
         self.client_id = client_id
         self._stream: trio.abc.Stream | None = None
         self._protocol: ClientProtocol  # the state of the current connection
+        self._responded_at = 0.0
         self._lock = trio.Lock()
 
     async def request(
@@ -60,7 +67,7 @@ class Peer(trio.abc.AsyncResource):
         async with self._lock:
             try:
                 with trio.fail_after(timeout_s):
-                    if isinstance(self._stream, SessionStream) and self._stream.session.needs_renewal():
+                    if self._stream is not None and not self._is_reusable(self._stream):
                         await self.aclose()
                     if self._stream is None:
                         self._stream = await self._connect(self.host, self.port)
@@ -85,12 +92,19 @@ class Peer(trio.abc.AsyncResource):
                     await self.aclose()
                 raise
 
+    def _is_reusable(self, stream: trio.abc.Stream) -> bool:
+        if isinstance(stream, SessionStream) and stream.session.needs_renewal():
+            return False
+        idle_s = trio.current_time() - self._responded_at
+        return idle_s < MAX_IDLE_S and not has_ended(stream)
+
     async def _exchange(
         self, stream: trio.abc.Stream, api: PeerRequest[Request, Response], request: Request
     ) -> Response:
         await stream.send_all(self._protocol.encode_request(api.request, api.version, request))
         while data := await stream.receive_some(RECEIVE_BYTES):
             if (response := self._protocol.receive_response(data, api.response, api.version)) is not None:
+                self._responded_at = trio.current_time()
                 return response
         raise Unreachable("the connection was closed")
 

@@ -89,7 +89,7 @@ class RequestChain(Generic[Request, Response]):
                 else:
                     self._unsent = request
                     connection.reply([self._unverified.request(self._client_id)])
-                await self._wait_finished()
+                await self._wait_finished(connection)
         except OSError as error:
             self.close()
             raise Unreachable(f"{self._host}:{self._port}: {error}") from error
@@ -97,17 +97,21 @@ class RequestChain(Generic[Request, Response]):
             self.close()
             raise
 
-    async def _wait_finished(self) -> None:
+    async def _wait_finished(self, connection: Connection) -> None:
         """Wait until the loop ends. Raise Unreachable if it fails, or makes no progress for a whole timeout."""
-        last_sent = -1
-        while last_sent != self._protocol.last_correlation_id:
-            last_sent = self._protocol.last_correlation_id
+        last_progress = None
+        while last_progress != self._progress(connection):
+            last_progress = self._progress(connection)
             with trio.move_on_after(REQUEST_TIMEOUT_S):
                 await self._finished.wait()
                 if self._failure is not None:
                     raise Unreachable(self._failure)
                 return
         raise Unreachable(f"no response within {REQUEST_TIMEOUT_S:g} s")
+
+    def _progress(self, connection: Connection) -> tuple[int, int]:
+        """Return a value that changes with each request, and while a response arrives over a slow link."""
+        return self._protocol.last_correlation_id, connection.incomplete_frame_bytes
 
     async def _connect(self) -> Connection:
         with trio.move_on_after(REQUEST_TIMEOUT_S) as scope:

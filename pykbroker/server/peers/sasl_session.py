@@ -34,20 +34,20 @@ class SessionStream(trio.abc.Stream):
     """A stream and its session."""
 
     def __init__(self, stream: trio.abc.Stream, session: SaslSession) -> None:
-        self._stream = stream
+        self.transport_stream = stream
         self.session = session
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
-        await self._stream.send_all(data)
+        await self.transport_stream.send_all(data)
 
     async def wait_send_all_might_not_block(self) -> None:
-        await self._stream.wait_send_all_might_not_block()
+        await self.transport_stream.wait_send_all_might_not_block()
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes | bytearray:
-        return await self._stream.receive_some(max_bytes)
+        return await self.transport_stream.receive_some(max_bytes)
 
     async def aclose(self) -> None:
-        await self._stream.aclose()
+        await self.transport_stream.aclose()
 
 
 class SessionTransport:

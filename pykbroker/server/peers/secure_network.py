@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.config.inter_broker import InterBrokerListener
+    from pykbroker.server.peers.connections import PeerNetwork
 
 Authenticate = Callable[[trio.abc.Stream, str, int], "Awaitable[int]"]
 """Authenticates on (stream, host, port), or closes the stream and raises OSError.
@@ -46,6 +47,7 @@ class SecureNetwork:
         tls: Returns the current TLS context. None disables TLS.
         authenticate: None disables SASL.
         poller: Returns the poller for `connect_transport`.
+        network: Opens the TCP connections. The default is the world's network.
     """
 
     def __init__(
@@ -54,8 +56,9 @@ class SecureNetwork:
         tls: Callable[[], ssl.SSLContext] | None,
         authenticate: Authenticate | None,
         poller: Callable[[], Poller],
+        network: PeerNetwork | None = None,
     ) -> None:
-        self._network = world.network
+        self._network: PeerNetwork = network or world.network
         self._threads = world.threads
         self._clock = world.clock
         self._tls = tls

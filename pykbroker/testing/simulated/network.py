@@ -6,6 +6,7 @@ retransmits until it gets through. An `Alarm` delivers them when they are due; w
 A transport's unread and in-flight data is limited, so a slow receiver causes backpressure.
 
 As on a real host, a connection is reset if it is closed with unread data, or written to after the peer has closed it.
+After `detect_dead_peer`, it also fails when a partition has lasted for `DEAD_PEER_S`.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ import trio
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.poller import OnReady, PlainPoller, Poller, call_guarded
 from pykbroker.machine.resolver import Resolver
+from pykbroker.machine.tcp_options import DEAD_PEER_S
 from pykbroker.testing.simulated.alarm import Alarm
 from pykbroker.testing.simulated.sockets import (
     LOOPBACK,
@@ -34,6 +36,8 @@ from pykbroker.testing.simulated.sockets import (
 
 WILDCARD_ADDRESSES = ("", "0.0.0.0", "::")
 CONNECT_RETRY_S = 1.0
+MIN_RETRANSMISSION_S = 0.2  # Both limits are those of Linux.
+MAX_RETRANSMISSION_S = 120.0
 FIRST_PORT = 49152  # The first ephemeral port.
 
 
@@ -43,6 +47,7 @@ class MemoryNetwork:
     Attributes:
         delay: Returns the latency in seconds from one host to another. It is called for each event.
         tap: Called with all data before it is sent.
+        backs_off: After `heal`, an event waits for its next retransmission, whose interval has doubled with each attempt.
         lookup_s: How long each lookup takes on a host, by its name.
         lookup_errors: The `EAI_*` code with which each lookup fails on a host, by its name.
         stale_addresses: What the name server gives for a name in place of its host's address, until `heal`.
@@ -51,6 +56,7 @@ class MemoryNetwork:
     def __init__(self, delay: Callable[[str, str], float] | None = None) -> None:
         self.delay = delay
         self.tap: Callable[[MemoryTransport, bytes], object] | None = None
+        self.backs_off = False
         self.hosts: dict[str, MemoryHost] = {}
         self.sources: dict[int, WatchedSocket] = {}  # The open sockets by descriptor.
         self.lookup_s: dict[str, float] = {}
@@ -58,6 +64,7 @@ class MemoryNetwork:
         self.stale_addresses: dict[str, str] = {}
         self._addresses: dict[str, str] = {}  # A host that has not moved has its name as its address.
         self._moves = 0
+        self._heal_count = 0
         self._last_number = 2
         self._cuts: set[tuple[str, str]] = set()
         self._blocked: set[tuple[str, str]] = set()
@@ -88,10 +95,22 @@ class MemoryNetwork:
         return former
 
     def cut(self, one: str, other: str, *, one_way: bool = False) -> None:
-        """Partition the network between two hosts until `heal`, or only from `one` to `other`. Connections stay open."""
+        """Partition the network between two hosts until `heal`, or only from `one` to `other`."""
         self._cuts.add((one, other))
         if not one_way:
             self._cuts.add((other, one))
+        self.call_later(DEAD_PEER_S, partial(self._time_out_connections, one, other, self._heal_count))
+
+    def _time_out_connections(self, one: str, other: str, heal_count: int) -> None:
+        if heal_count == self._heal_count:
+            for transport in self.transports_between(one, other):
+                if transport.detects_dead_peer:
+                    transport.time_out()
+
+    def transports_between(self, one: str, other: str) -> list[MemoryTransport]:
+        """Return the open ends of all connections between two hosts."""
+        transports = [source for source in self.sources.values() if isinstance(source, MemoryTransport)]
+        return [each for each in transports if {each.owner.host_name, each.peer_host} == {one, other}]
 
     def block_connections(self, one: str, other: str) -> None:
         """Drop the attempts of `one` to connect to `other` until `heal`, as a firewall does. Other traffic passes."""
@@ -103,11 +122,8 @@ class MemoryNetwork:
     def reject_traffic(self, one: str, other: str) -> None:
         """Reset the connections between two hosts, and refuse new ones from `one` until `heal`, as a firewall does."""
         self._rejected.add((one, other))
-        for source in tuple(self.sources.values()):
-            if isinstance(source, MemoryTransport):
-                hosts = {source.owner.host_name, source.peer_host}
-                if hosts == {one, other}:
-                    source.reset()
+        for transport in self.transports_between(one, other):
+            transport.reset()
 
     def is_rejected(self, one: str, other: str) -> bool:
         return (one, other) in self._rejected
@@ -117,11 +133,14 @@ class MemoryNetwork:
         self.lookup_s.clear()
         self.lookup_errors.clear()
         self.stale_addresses.clear()
-        self._cuts.clear()
         self._blocked.clear()
         self._rejected.clear()
         for channel in self._channels:
+            if self.backs_off and (channel.start, channel.end) in self._cuts:
+                channel.wait_for_retransmission()
             self._schedule(channel)
+        self._cuts.clear()
+        self._heal_count += 1
 
     def add(self, source: WatchedSocket) -> int:
         """Register a socket and return its descriptor."""
@@ -131,12 +150,18 @@ class MemoryNetwork:
 
     def send(self, channel: Channel, event: Callable[[], None]) -> None:
         """Run `event` at the far end of `channel`, after the latency."""
+        if channel.is_forgotten:
+            return
         delay_s = self.delay(channel.start, channel.end) if self.delay is not None else 0.0
         must_wait = delay_s or channel.events or (channel.start, channel.end) in self._cuts
         if not must_wait:
             event()
         else:
             self.put(channel, delay_s, event)
+
+    def call_later(self, delay_s: float, event: Callable[[], None]) -> None:
+        """Run `event` after a delay that no fault affects."""
+        self.put(Channel("", ""), delay_s, event)
 
     def put(self, channel: Channel, delay_s: float, event: Callable[[], None]) -> None:
         """Queue `event` after all events that are in flight on `channel`."""
@@ -177,12 +202,23 @@ class MemoryNetwork:
 class Channel:
     """One direction of a connection, with its events in flight and their due times."""
 
-    __slots__ = ("end", "events", "start")
+    __slots__ = ("end", "events", "is_forgotten", "retransmission_s", "start")
 
     def __init__(self, start: str, end: str) -> None:
         self.start = start
         self.end = end
         self.events: deque[tuple[float, Callable[[], None]]] = deque()
+        self.is_forgotten = False
+        self.retransmission_s = MIN_RETRANSMISSION_S  # before the first retransmission
+
+    def wait_for_retransmission(self) -> None:
+        """Postpone the first event, which has been lost so far, until TCP sends it again."""
+        due, event = self.events[0]
+        interval_s = self.retransmission_s
+        while due < trio.current_time():
+            due += interval_s
+            interval_s = min(2 * interval_s, MAX_RETRANSMISSION_S)
+        self.events[0] = due, event
 
 
 class MemoryHost:
@@ -236,7 +272,7 @@ class MemoryHost:
         return MemoryStream(await self.connect_transport(host, port))
 
     async def connect_transport(self, host: str, port: int) -> MemoryTransport:
-        """Connect to a port. During a partition, this waits until it heals."""
+        """Connect to a port. During a partition, this waits until it heals or the attempt times out."""
         return self.to_transport(await self.resolver.connect(host, port))
 
     async def lookup(self, host: str) -> list[str]:
@@ -268,11 +304,13 @@ class MemoryHost:
         local_host = host if target is self else self.host_name
         local = (local_host, self._pick_port())
         outbound = Channel(self.host_name, target.host_name)
+        outbound.retransmission_s = CONNECT_RETRY_S
         inbound = Channel(target.host_name, self.host_name)
         near = MemoryTransport(self, outbound, local, (host, port))
         outcome: list[bool] = []
 
         def complete(accepted: bool) -> None:
+            outbound.retransmission_s = MIN_RETRANSMISSION_S
             outcome.append(accepted)
             near.notify()
 
@@ -303,6 +341,9 @@ class MemoryHost:
             near.crash()
             raise
         return near
+
+    def detect_dead_peer(self, stream: trio.abc.Stream) -> None:
+        self.to_transport(stream).detects_dead_peer = True
 
     def to_transport(self, stream: trio.abc.Stream) -> MemoryTransport:
         assert isinstance(stream, MemoryStream)

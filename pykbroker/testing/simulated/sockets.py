@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, TypeVar
 import trio
 
 from pykbroker.machine.network import ListeningSocket
+from pykbroker.machine.tcp_options import DEAD_PEER_S
 from pykbroker.machine.transport import Buffer, FileRegion
 
 if TYPE_CHECKING:
@@ -80,16 +81,22 @@ class MemoryTransport(WatchedSocket):
         self.local_host, self.local_port = local
         self.peer_host, self.peer_port = peer
         self.far: MemoryTransport | None = None  # The other end, once the connection has reached it.
+        self.detects_dead_peer = False
         self._channel = channel  # To the other end.
         self._arrived = bytearray()
         self._ended = False  # The other end sends no more.
         self._reset = False
+        self._has_timed_out = False
         self._window = WINDOW_BYTES  # How many bytes the other end accepts now.
         self._is_send_blocked = False  # A send did not fit, so this end is notified when the window opens.
 
     @property
     def is_open(self) -> bool:
         return self._number >= 0
+
+    @property
+    def has_ended(self) -> bool:
+        return self._ended
 
     @property
     def _far_end(self) -> MemoryTransport:
@@ -151,6 +158,18 @@ class MemoryTransport(WatchedSocket):
         """Delay all later data by `seconds` on this connection only, as repeated packet loss or one broken route would."""
         self._network.put(self._channel, seconds, lambda: None)
 
+    def forget(self) -> None:
+        """Drop all later packets of this connection, as a firewall does that has forgotten it. Neither end is notified."""
+        for end in (self, self._far_end):
+            end._channel.is_forgotten = True
+            if end.detects_dead_peer:
+                self._network.call_later(DEAD_PEER_S, end.time_out)
+
+    def time_out(self) -> None:
+        """Fail this end, as the kernel does when the peer is unreachable. The peer learns of it when it sends."""
+        self._has_timed_out = True
+        self.reset()
+
     def reset_far_end(self) -> None:
         """Reset the connection at the other end, which then receives no later data."""
         self._network.send(self._channel, self._far_end.reset)
@@ -172,7 +191,7 @@ class MemoryTransport(WatchedSocket):
     # The remaining methods are the events from the other end.
 
     def arrive(self, data: bytes) -> None:
-        if self.is_open:
+        if self.is_open and not self._has_timed_out:
             self._arrived += data
             self.notify(self._ended)
         else:
@@ -197,6 +216,10 @@ class MemoryStream(trio.abc.Stream):
         self.transport = transport
         self._sending = False
         self._receiving = False
+
+    @property
+    def has_ended(self) -> bool:
+        return self.transport.has_ended
 
     async def send_all(self, data: Buffer) -> None:
         if self._sending:

@@ -19,6 +19,7 @@ CHANGED_DEFAULTS = {
     "queued.max.request.bytes": "1073741824",
     "socket.listen.backlog.size": "4096",
     "socket.receive.buffer.bytes": "-1",
+    "socket.send.buffer.bytes": "-1",
     "max.decompressed.message.bytes": "104857600",
     "broker.id": "0",
     "node.id": "0",

@@ -65,7 +65,7 @@ async def test_next_connection_uses_a_changed_address(world):
     await connect(network)
 
 
-@pytest.mark.parametrize("lookup_s", [0, 5])
+@pytest.mark.parametrize("lookup_s", [0, 1])
 @in_world()
 async def test_pending_attempt_switches_to_a_corrected_address(world, lookup_s):
     network = with_server(world)
@@ -74,9 +74,20 @@ async def test_pending_attempt_switches_to_a_corrected_address(world, lookup_s):
     network.lookup_s["client"] = lookup_s
     async with trio.open_nursery() as nursery:
         nursery.start_soon(connect, network, 60)
-        await trio.sleep(30)
+        await trio.sleep(2)
         assert nursery.child_tasks
         network.stale_addresses.clear()
+
+
+@in_world()
+async def test_attempt_times_out_and_a_later_one_uses_its_slow_lookup(world):
+    network = with_server(world)
+    await connect(network)
+    network.move("server")
+    network.lookup_s["client"] = 7
+    with pytest.raises(TimeoutError, match="could not connect within 5 s"):
+        await connect(network, 60)
+    await connect(network, 4)
 
 
 @in_world()

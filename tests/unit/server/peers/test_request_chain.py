@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -183,5 +184,25 @@ def test_refused_connection_raises_unreachable() -> None:
         await listener.aclose()
         with pytest.raises(Unreachable):
             await chain.run(FIRST, until(1, []))
+
+    run_with_chain(main)
+
+
+@pytest.mark.parametrize("stops_half_way", [False, True])
+def test_request_times_out_only_when_its_bytes_stop_arriving(stops_half_way: bool) -> None:
+    async def respond_slowly(listener: trio.abc.Listener[trio.abc.Stream]) -> None:
+        stream = await listener.accept()
+        response = response_frame(1, 10)
+        for byte in response[:10] if stops_half_way else response:
+            await trio.sleep(REQUEST_TIMEOUT_S - 1)
+            await stream.send_all(bytes([byte]))
+
+    async def main(chain: RequestChain, listener: trio.abc.Listener[trio.abc.Stream]) -> None:
+        session_ids: list[int] = []
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(respond_slowly, listener)
+            with suppress(Unreachable):
+                await chain.run(FIRST, until(1, session_ids))
+        assert session_ids == ([] if stops_half_way else [10])
 
     run_with_chain(main)
