@@ -27,7 +27,7 @@ from zk.ensemble.quorum import has_member_majority, is_majority, is_quorum
 
 FINALIZE_S = 0.2
 MIN_RESEND_S = 0.2  # The interval between broadcasts of an unchanged vote doubles from here
-MAX_RESEND_S = 5.0  # up to here.
+MAX_RESEND_S = 1.0  # up to here. Only a broadcast notices that an outage has ended.
 
 
 class Vote(NamedTuple):
@@ -94,6 +94,10 @@ class Election:
             if each.state == PeerState.LOOKING and each.leader != self.vote.leader
         ]
         return is_quorum([self.server_id, *looking], self.voters, self.provisional)
+
+    def known_provisional(self) -> list[int]:
+        """Return the voters that are provisional in this election. A silent one may have been admitted since the last."""
+        return sorted(self.provisional & {self.server_id, *self._latest})
 
     def withdraw(self) -> None:
         """Neither vote nor reply until the next `start`."""

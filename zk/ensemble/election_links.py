@@ -3,11 +3,17 @@
 Each pair of servers has one connection, which the server with the higher ID opens. A server that is dialed by a lower ID
 closes that connection and dials back. Only the latest notification for a peer matters, so only that one is kept, and every
 new connection starts with it. The election itself resends what is lost (election.py).
+
+A connection is idle between elections, so it may have died unnoticed, and after an outage TCP may not retransmit for
+minutes. A server that is looking for a leader therefore dials a silent peer again. It keeps the old connection until the new
+one replaces it. The peer may only be slow, so each greeting doubles the pause before the next.
 """
 
 from __future__ import annotations
 
 import logging
+import math
+from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
 
@@ -15,6 +21,7 @@ import trio
 
 from zk.ensemble import packets
 from zk.ensemble.config import Connect, EnsembleConfig
+from zk.ensemble.election import MAX_RESEND_S
 from zk.ensemble.identity import IdentityMismatch, PeerVerifier
 from zk.ensemble.packets import Notification, PeerState, ProtocolError
 from zk.ensemble.peer_log import RateLimitedLog, describe
@@ -24,6 +31,9 @@ logger = logging.getLogger(__name__)
 
 CONNECT_TIMEOUT_S = 5.0
 GREETING_TIMEOUT_S = 5.0
+SILENCE_S = MAX_RESEND_S + 0.2  # A peer that is looking too need not respond, but repeats its own vote.
+MIN_REDIAL_S = 1.0
+MAX_REDIAL_S = 5.0
 MAX_LOGGED_ADDRESS = 300
 INTERNAL_ERROR = "Closing an election connection after an internal error"
 
@@ -35,6 +45,33 @@ class _Link:
         self.stream = stream
         self.scope = trio.CancelScope()
         self.has_news = trio.Event()
+
+
+class _Contact:
+    """Whether a peer responds in the current election, and when it may be dialed again."""
+
+    def __init__(self) -> None:
+        self._waiting_since = math.inf
+        self._next_dial_at = -math.inf
+        self._pause_s = MIN_REDIAL_S
+
+    @property
+    def is_silent(self) -> bool:
+        return trio.current_time() >= self._waiting_since + SILENCE_S
+
+    @property
+    def may_dial(self) -> bool:
+        return trio.current_time() >= self._next_dial_at
+
+    def expect_notification(self) -> None:
+        self._waiting_since = min(self._waiting_since, trio.current_time())
+
+    def record_notification(self) -> None:
+        self._waiting_since = math.inf
+
+    def record_greeting(self) -> None:
+        self._next_dial_at = trio.current_time() + self._pause_s
+        self._pause_s = min(2 * self._pause_s, MAX_REDIAL_S)
 
 
 class ElectionLinks:
@@ -59,6 +96,7 @@ class ElectionLinks:
         self._latest: dict[int, bytes] = {}
         self._links: dict[int, _Link] = {}
         self._dialing: set[int] = set()
+        self._contacts: defaultdict[int, _Contact] = defaultdict(_Contact)
         self._failures: dict[int, str] = {}  # why the latest connection to a server failed
         self._log = RateLimitedLog(logger)
         self._nursery: trio.Nursery
@@ -74,25 +112,32 @@ class ElectionLinks:
             await trio.serve_listeners(self._serve_accepted, [listener])
 
     def describe_unreachable(self) -> list[str]:
-        """Return the name, address and latest failure of each server that has no connection."""
+        """Return the name, address and latest failure of each server that has no connection or is silent."""
         return [
             f"{self._config.name_of(server_id)} at {address.host}:{address.election_port}"
             f" ({self._failures.get(server_id, 'no response')})"
             for server_id, address in sorted(self._config.servers.items())
-            if server_id != self._server_id and server_id not in self._links
+            if server_id != self._server_id and self._is_unreachable(server_id)
         ]
+
+    def _is_unreachable(self, server_id: int) -> bool:
+        return server_id not in self._links or self._contacts[server_id].is_silent
 
     def send(self, server_id: int, notification: Notification) -> None:
         self._latest[server_id] = packets.pack_notification(notification)
         link = self._links.get(server_id)
         if link is not None:
             link.has_news.set()
-        else:
+        contact = self._contacts[server_id]
+        if notification.state == PeerState.LOOKING:
+            contact.expect_notification()
+        if self._is_unreachable(server_id) and contact.may_dial:
             self._start_dialing(server_id)
 
     def discard_notifications(self) -> None:
-        """Keep new connections from starting with a notification that no longer holds."""
+        """Keep new connections from starting with a notification that no longer holds, and expect no response to it."""
         self._latest.clear()
+        self._contacts.clear()
 
     def _start_dialing(self, server_id: int) -> None:
         if server_id not in self._dialing and not self._nursery.cancel_scope.cancel_called:
@@ -112,6 +157,7 @@ class ElectionLinks:
                     await stream.send_all(packets.pack_greeting(self._server_id, address, identity))
             finally:
                 self._dialing.discard(server_id)
+            self._contacts[server_id].record_greeting()
             if server_id < self._server_id:
                 await self._run_link(server_id, stream)
             elif identity is not None:  # The peer sends its identity, closes the connection and dials back.
@@ -200,6 +246,8 @@ class ElectionLinks:
                 self._verifier.verify_dialed(server_id, identity)
                 continue
             notification = packets.parse_notification(frame)
+            self._contacts[server_id].record_notification()
+            self._failures.pop(server_id, None)
             # A server without a cluster ID can relay votes for a server of another cluster, which could never lead this one.
             # Such a vote counts as an abstention.
             if notification.leader in self._verifier.rejected and notification.leader not in self._links:

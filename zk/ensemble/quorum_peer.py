@@ -180,7 +180,7 @@ class QuorumPeer:
         while True:
             if unreachable := self._links.describe_unreachable():
                 requirement = "a majority of the voters must be up"
-                if provisional := sorted(self._election.provisional):
+                if provisional := self._election.known_provisional():
                     names = ", ".join(map(self.config.name_of, provisional))
                     requirement = (
                         f"voters that are new or have lost data ({names}) count only when all voters are up"
