@@ -338,6 +338,16 @@ class LeaderState:
         kept = self._in_sync_members(leader_end, now_ms)
         return tuple(kept) if self.min_isr <= len(kept) < len(self.isr) + len(self.eligible) else None
 
+    def ms_until_shrink(self, leader_end: int, now_ms: int) -> int:
+        """Return the time until the next ISR member is out of sync unless it catches up, but at most `lag_ms`."""
+        earliest_ms = self.lag_ms
+        for broker_id, follower in self.followers.items():
+            if follower.log_end_offset != leader_end and broker_id in self.isr:
+                remaining_ms = follower.caught_up_ms + self.lag_ms + 1 - now_ms
+                if remaining_ms > 0:
+                    earliest_ms = min(earliest_ms, remaining_ms)
+        return earliest_ms
+
     def is_isolated(self, leader_end: int, now_ms: int) -> bool:
         """Return whether this leader has too few followers left to commit anything, while another leader might have
         enough.

@@ -1,8 +1,8 @@
 """Shrinking and expanding the ISRs of the partitions that this broker leads.
 
-All partitions are checked twice per `replica.lag.time.max.ms`, and a partition is checked at once when a follower
-outside its ISR catches up or its eligible leader replicas delay a commit. core/replication/in_sync_replicas.py makes the
-proposals, and they go to the controller together in one AlterPartition request.
+All partitions are checked twice per `replica.lag.time.max.ms`, or earlier if a follower reaches that limit in between. A
+partition is checked at once when a follower outside its ISR catches up or its eligible leader replicas delay a commit.
+core/replication/in_sync_replicas.py makes the proposals, and they go to the controller in one AlterPartition request.
 
 Invariants:
 
@@ -12,7 +12,7 @@ Invariants:
 2. A partition with a pending proposal makes no other.
 
 An unreachable controller may stay silent for long, and writes with `acks=all` would wait for lost followers all that
-time. So after a quarter of `replica.lag.time.max.ms`, the leader writes smaller ISRs to ZooKeeper itself
+time. So when its requests have failed for a few seconds, the leader writes smaller ISRs to ZooKeeper itself
 (server/controller/direct_isr_updates.py). The proposal stays pending even then. It names the partition epoch that the
 controller may still know, so a controller that has missed the leader's write tries to apply it, gets a version
 conflict, and reads the state again.
@@ -31,6 +31,7 @@ import trio
 from pykbroker.core.cluster.image import PartitionImage
 from pykbroker.core.replication.in_sync_replicas import IsrProposal
 from pykbroker.errors import ApiError
+from pykbroker.machine.tcp_options import DEAD_PEER_S
 from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.follower_tracking import drop_isr_proposal, propose_isr
 from pykbroker.server.partitions.partition import Partition
@@ -41,6 +42,7 @@ logger = get_logger(__name__)
 
 RETRY_S = 0.2
 MIN_CONTROLLER_TIMEOUT_S = 2.0  # This applies however short replica.lag.time.max.ms is.
+MIN_CHECK_INTERVAL_S = 1.0  # Followers that reach their limits one after another share a check.
 REJECTED_BACKOFF_S = 1.0  # The wait before a rejected proposal is made again.
 # The controller will send the current state, and the proposal stays in force until then.
 STALE_ERRORS = (ErrorCode.INVALID_UPDATE_VERSION, ErrorCode.FENCED_LEADER_EPOCH)
@@ -68,7 +70,7 @@ class IsrManager:
         partitions: Returns the open partitions.
         live: Returns the brokers that may join an ISR.
         send: Sends proposals to the controller. It may raise ApiError or OSError.
-        shrink: Writes smaller ISRs without the controller, after `controller_timeout_s`. It may raise ZkError.
+        shrink: Writes smaller ISRs without the controller. It may raise ZkError.
     """
 
     def __init__(
@@ -85,6 +87,8 @@ class IsrManager:
         self._shrink = shrink
         self._lag_s = lag_ms / 1000
         self.controller_timeout_s = max(self._lag_s / 4, MIN_CONTROLLER_TIMEOUT_S)
+        # A request to an unreachable controller fails before its timeout.
+        self._max_silence_s = min(self.controller_timeout_s, DEAD_PEER_S)
         # When the controller fell silent, or the time of the last direct write.
         self._silent_since = math.inf
         self._scheduled: dict[Partition, None] = {}  # Ordered, so that a simulation is reproducible.
@@ -109,7 +113,7 @@ class IsrManager:
             pending = await self._submit(proposals) if proposals else []
             if pending:
                 self._silent_since = min(self._silent_since, began)
-                if trio.current_time() >= self._silent_since + self.controller_timeout_s:
+                if trio.current_time() >= self._silent_since + self._max_silence_s:
                     await self._shrink_directly([each.partition for each in pending])
                     self._silent_since = trio.current_time()
                 await trio.sleep(RETRY_S)
@@ -134,8 +138,18 @@ class IsrManager:
         scheduled, self._scheduled = self._scheduled, {}
         if not is_periodic:
             return scheduled
-        self._next_check = trio.current_time() + self._lag_s / 2
-        return list(self._partitions())
+        partitions = list(self._partitions())
+        self._next_check = trio.current_time() + self._check_interval_s(partitions)
+        return partitions
+
+    def _check_interval_s(self, partitions: Iterable[Partition]) -> float:
+        interval_s = self._lag_s / 2
+        for partition in partitions:
+            if partition.followers is not None and partition.high_watermark < partition.log_end_offset:
+                now_ms = partition.clock.monotonic_ms()
+                shrink_s = partition.followers.ms_until_shrink(partition.log_end_offset, now_ms) / 1000
+                interval_s = min(interval_s, max(shrink_s, MIN_CHECK_INTERVAL_S))
+        return interval_s
 
     def _collect_proposals(self, partitions: Iterable[Partition]) -> list[PendingIsrChange]:
         live = frozenset(self._live())

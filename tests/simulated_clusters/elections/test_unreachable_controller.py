@@ -194,3 +194,17 @@ async def test_fully_partitioned_cluster_does_not_keep_changing_controllers(
         cluster.heal()
         await cluster.create_topic("t", replicas=brokers)
         await cluster.produce("t", b"after")
+
+
+@pytest.mark.parametrize("phase_s", [1, 6, 11])
+@on_cluster(delay_s=0.001)
+async def test_writes_wait_only_for_the_lag_time_and_one_failed_request(
+    cluster: Cluster, phase_s: int
+) -> None:
+    """The wait does not depend on when the periodic check of the ISRs is due."""
+    topic, leader, controller, _ = await led_by_another(cluster)
+    await trio.sleep(phase_s)
+    await cluster.produce(topic, b"last")
+    cluster.block_link(leader, controller)
+    with trio.fail_after(36):
+        await cluster.produce(topic, b"during")
