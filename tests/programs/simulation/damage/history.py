@@ -13,14 +13,14 @@ from __future__ import annotations
 
 import random
 from contextlib import suppress
-from typing import NamedTuple
 
 import trio
 
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.programs.simulation.log_check import LogCheck
 from tests.programs.simulation.run_context import BROKERS, TOPIC
-from tests.programs.simulation.runs import FAILED, logging_to, reason
+from tests.programs.simulation.runs import logging_to, reason
+from tests.programs.simulation.seeded_histories import Outcome
 from tests.programs.simulation.timeline import Timeline
 from tests.programs.simulation.watchdog import watchdog
 from tests.support.batches import records_in
@@ -41,17 +41,6 @@ PAUSES_S = (0.001, 0.3, 3, 8)
 SETTLE_S = 3
 RECOVERY_S = 60
 MAX_HISTORY_S = 1200
-
-
-class Outcome(NamedTuple):
-    seed: int
-    summary: str
-    failure: str | None = None
-
-    def __str__(self):
-        if self.failure is not None:
-            return f"seed {self.seed} {FAILED}: {self.failure}"
-        return f"seed {self.seed}: {self.summary}"
 
 
 def outcome(seed, timeline=None):

@@ -1,0 +1,13 @@
+"""Run histories with dead connections: python -m tests.programs.simulation.network --seeds 1-1000. See simulation.md."""
+
+from __future__ import annotations
+
+import sys
+
+from tests.programs.simulation.network.history import outcome
+from tests.programs.simulation.runs import fix_hash_seed
+from tests.programs.simulation.seeded_histories import main
+
+if __name__ == "__main__":
+    fix_hash_seed()
+    sys.exit(main(__package__, __doc__, outcome))
