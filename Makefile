@@ -252,6 +252,10 @@ FAULT_COUNT ?= $(or $(TROUBLES),100)
 voter-faults: $(VENV)/.test ## Inject random faults into a cluster of three voters
 	@FAULT_COUNT=$(FAULT_COUNT) $(LONG) tests/processes/faults/test_random_voter_faults.py $(ARGS)
 
+# It needs root, iproute2, nftables, Java 17 and Maven.
+test-routed: $(VENV)/.test ## Test clusters behind a router with delay, outages and a firewall
+	@$(LONG) tests/deployment/routed.py $(ARGS)
+
 # The image needs root, buildah, debootstrap, kcat and Kerberos, and Keycloak needs Java 17 and Maven.
 test-deployment: T = tests/deployment/test_*.py tests/deployment/image.py tests/deployment/keycloak.py
 test-deployment: $(VENV)/.test ## Test the image, the Keycloak recipe, the alerts and a cluster on test hosts

@@ -64,6 +64,7 @@ DOWNLOADING_TESTS = (
     "compat-tests/clients/",
     "tests/apache/",
     "tests/deployment/image.py",
+    "tests/deployment/routed.py",
     "tests/processes/docker/other_clients.py",
 )
 """The tests that download packages. They keep the caller's proxy, except for loopback addresses."""
