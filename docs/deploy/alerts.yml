@@ -49,6 +49,10 @@ groups:
           summary: >-
             The replica of {{ $labels.topic }}-{{ $labels.partition }} on {{ $labels.instance }} is damaged within offsets
             {{ $labels.first_offset }} to {{ $labels.last_offset }}. See 'Repair a damaged replica' in `pykbroker manual operations`.
+      - alert: ReplicaRepaired
+        expr: max_over_time(pykbroker_log_repair_finished_timestamp_seconds[1d]) > time() - 86400
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} has repaired a damaged replica in the last day. Check its disk."}
       - alert: BrokerSaturated
         expr: kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent < 0.1
         for: 1m

@@ -83,6 +83,7 @@ if TYPE_CHECKING:
     from pykbroker.server.security.authorizer import Authorizer
     from pykbroker.server.security.tokens import DelegationTokenManager
     from pykbroker.server.sharing.services import ShareServices
+    from pykbroker.server.upkeep.repair.scanner import Scanner
 
 logger = get_logger(f"{__package__}.broker")
 
@@ -139,6 +140,7 @@ class BrokerComponents(ABC):
         # Many brokers never need these, so they are imported and built on demand.
         self.replication: Replication | None = None
         self._waiting_admins: WaitingAdminClients | None = None
+        self._scanner: Scanner | None = None
         self._replication_nursery: trio.Nursery | None = None
         self._groups: GroupCoordinator | None = None
         self._transactions: TransactionCoordinator | None = None
@@ -292,6 +294,7 @@ class BrokerComponents(ABC):
                 log_dirs=self.log_dirs.paths,
                 cordoned=tuple(self.config.listing(cordoned.SETTING)),
                 static_min_isr=self.config.with_dynamic({}, {}).integer("min.insync.replicas"),
+                is_repair_source=True,
                 accepts_shutdown_batches=True,
             ),
             metadata_store=self.metadata_store,
@@ -513,6 +516,40 @@ class BrokerComponents(ABC):
             self._waiting_admins = WaitingAdminClients(lambda: self.controller_id)
             self._replication_nursery.start_soon(self.replication.run)
             self._replication_nursery.start_soon(self._waiting_admins.run)
+            self._replication_nursery.start_soon(self._run_repairs)
+            self._update_scanner()
+
+    async def _run_repairs(self) -> None:
+        await self.replicas.damaged.wait_for_marker()
+        from pykbroker.server.upkeep.repair.repairs import Repairs  # noqa: PLC0415
+
+        await Repairs(
+            replicas=self.replicas,
+            log_dirs=self.log_dirs,
+            moves=self.upkeep.moves,
+            peers=self.peers,
+            config=self._current_config,
+            image=self._current_image,
+            threads=self.world.threads,
+        ).run()
+
+    def _update_scanner(self) -> None:
+        """Start the background scan once the broker replicates and its rate is above 0, or pass it the new settings."""
+        if self._scanner is not None:
+            self._scanner.reconfigure()
+        elif self.replication is not None and self.config.integer("pykbroker.log.scan.bytes.per.second") > 0:
+            from pykbroker.server.upkeep.repair.scanner import Scanner  # noqa: PLC0415
+
+            self._scanner = Scanner(
+                replicas=self.replicas,
+                log_dirs=self.log_dirs,
+                peers=self.peers,
+                config=self._current_config,
+                image=self._current_image,
+                world=self.world,
+            )
+            assert self._replication_nursery is not None
+            self._replication_nursery.start_soon(self._scanner.run)
 
     # Metadata changes.
 
@@ -536,6 +573,7 @@ class BrokerComponents(ABC):
             self.fetches.reconfigure(self.config)
             self.ports.reconfigure(self.config)
             self.security.settings_changed()
+            self._update_scanner()
             self._cordon()
         self.race_hooks.update_quotas(old, new)
         self.local_commands.image_changed(old, new)

@@ -40,6 +40,7 @@ PACKAGES = (
 )
 # The programs that print the manual and the stubs, and the Kerberos modules, whose library most brokers never need.
 UNUSED = re.compile(r"(_document|\.__main__|\.stubs|\.gssapi_\w+)$")
+ONLY_WITH_PEERS = "pykbroker.server.upkeep.repair."
 
 
 def modules() -> list[str]:
@@ -50,7 +51,7 @@ def modules() -> list[str]:
     return [*names, *(f"wire.messages.{api.module}" for api in APIS)]
 
 
-async def import_remaining(threads: Threads) -> None:
+async def import_remaining(threads: Threads, can_have_peers: bool = True) -> None:
     """Import the remaining modules. Failures are not fatal."""
     await trio.sleep(START_DELAY_S)
     await import_codecs(threads)
@@ -58,7 +59,8 @@ async def import_remaining(threads: Threads) -> None:
         await run_with_fd_retry(threads, crc32c, b"")
     with suppress(ImportError, OSError):
         for name in await run_with_fd_retry(threads, modules):
-            if name in sys.modules:
+            is_needed = can_have_peers or not name.startswith(ONLY_WITH_PEERS)
+            if name in sys.modules or not is_needed:
                 continue
             with suppress(ImportError, OSError):
                 await run_with_fd_retry(threads, import_module, name)

@@ -107,7 +107,7 @@ async def _serve(broker: Broker, ready: Callable[[], None]) -> int:
 
         def when_ready() -> None:
             ready()
-            nursery.start_soon(import_remaining, broker.world.threads)
+            nursery.start_soon(import_remaining, broker.world.threads, broker.metadata_store.is_shared)
             idle_fraction = IdleMeter(broker.clock).idle_fraction
             nursery.start_soon(warn_when_saturated, broker.dispatcher, broker.clock, idle_fraction)
 

@@ -227,6 +227,23 @@ def replica_metrics(survey: MetricsSnapshot, changes: PartitionChanges) -> Itera
     )
 
 
+def repair_metrics(broker: Services) -> Iterator[Family]:
+    damaged = broker.replicas.damaged
+    yield counter(
+        "pykbroker_log_repairs_total", "Damaged replicas that this broker has repaired.", damaged.repair_count
+    )
+    yield gauge(
+        "pykbroker_log_repair_finished_timestamp_seconds",
+        "When this broker last repaired a replica since its startup, or 0.",
+        damaged.last_repair_ms // 1000,
+    )
+    yield gauge(
+        "pykbroker_log_scan_finished_timestamp_seconds",
+        "When the background scan last finished a pass over this broker's replicated logs, or 0.",
+        damaged.last_scan_ms // 1000,
+    )
+
+
 def topic_metrics(traffic: Traffic) -> Iterator[Family]:
     """Yield the traffic counters. Each has an unlabelled total, followed by one sample per topic."""
     topics = list(traffic.topics.values())

@@ -71,11 +71,14 @@ def damage_problems(broker: Services) -> list[str]:
     problems = []
     for broker_id, damaged in sorted(by_broker.items()):
         if damaged:
-            topic, index = min(damaged)
+            # Only a replica's own broker knows why its repair fails.
+            obstacles = broker.replicas.damaged.obstacles() if broker_id == broker.id else {}
+            topic, index = min(obstacles or damaged)
             example = f"{topic}-{index} within {describe_offsets(damaged[topic, index])}"
-            problems.append(
-                f"damaged replicas on broker {broker_id}: {len(damaged)}, such as {example}; {REPAIR}"
-            )
+            problem = f"damaged replicas on broker {broker_id}: {len(damaged)}, such as {example}; {REPAIR}"
+            if obstacles:
+                problem += f". The broker cannot repair it: {obstacles[topic, index]}"
+            problems.append(problem)
     return problems
 
 

@@ -94,6 +94,7 @@ class Metrics(MetricsEndpoint):
         yield from families.group_metrics(snapshot)
         yield from families.controller_metrics(broker, snapshot, self._changes)
         yield from families.replica_metrics(snapshot, self._changes)
+        yield from families.repair_metrics(broker)
         yield from families.topic_metrics(self.traffic)
         yield from families.request_metrics(self.traffic)
         yield from families.connection_metrics(broker.ports.listeners)

@@ -71,6 +71,7 @@ TEST_DEFAULTS = {
     "max.incremental.fetch.session.cache.slots": "0",
     # Skipping compressed records is faster, but would hide a producer's bugs that Kafka rejects.
     "pykbroker.validate.all.records": "true",
+    "pykbroker.log.scan.bytes.per.second": "0",
 }
 
 MAX_RACE_HITS = 1000

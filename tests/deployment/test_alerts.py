@@ -60,7 +60,7 @@ CASES = {
 
 WARNINGS = (
     "NodeDown VoterOutOfSync UnderReplicatedPartitions ReplicaDamaged DiskAlmostFull CertificateExpiresSoon"
-    " BrokerSaturated"
+    " BrokerSaturated ReplicaRepaired"
 )
 
 
@@ -102,7 +102,16 @@ def promtool(tmp_path):
 def test_every_rule_fires_in_a_case():
     (group,) = yaml.safe_load(RULES.read_text())["groups"]
     tested = {name for _, alerts in CASES.values() for name in alerts.split()}
-    assert {rule["alert"] for rule in group["rules"]} == tested
+    assert {rule["alert"] for rule in group["rules"]} == tested | {"ReplicaRepaired"}
+
+
+def test_repair_alert_fires_for_a_day_even_after_a_restart(promtool):
+    def nodes(repaired_s):
+        return (LEADER | {"pykbroker_log_repair_finished_timestamp_seconds": repaired_s, EXPIRY: 20 * DAY_S},)
+
+    minutes = [nodes(0)] * 1500 + [nodes(1500 * 60)] * 5 + [nodes(0)] * 1440
+    expected = {1499: "", 1501: "ReplicaRepaired", 2939: "ReplicaRepaired", 2941: ""}
+    promtool(minutes, [firing(minute, alerts) for minute, alerts in expected.items()])
 
 
 @pytest.mark.parametrize(("nodes", "alerts"), CASES.values(), ids=CASES)

@@ -85,7 +85,9 @@ def test_cluster_is_upgraded_operated_and_rolled_back(tmp_path: Path) -> None:
     if lookup.returncode:
         pytest.skip(f"needs the Git history with the commit {PREVIOUS}")
     with closing(Installations(tmp_path)) as machines:
-        start_cluster(machines, cluster_settings() + "offsets.topic.num.partitions=4\n", probe="ready")
+        # The delay keeps the scan from repairing the replica before the manual procedure does.
+        settings = "offsets.topic.num.partitions=4\nlog.initial.task.delay.ms=86400000\n"
+        start_cluster(machines, cluster_settings() + settings, probe="ready")
         assert (machines.home("c") / "lib/log.zk").is_dir()
         machines.roll("Rolling upgrade of three nodes")
         assert machines.on_previous == set()

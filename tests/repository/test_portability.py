@@ -23,6 +23,7 @@ GUARDED = {  # files in which such a line is reached on Linux alone
     "pykbroker/machine/cpus.py": "usable_cpus checks the platform",
     "pykbroker/machine/linux_calls.py": "memfd_create checks the platform",
     "pykbroker/machine/page_cache.py": "_start_reading checks the platform",
+    "pykbroker/machine/uncached_reads.py": "read_uncached checks the platform",
 }
 
 

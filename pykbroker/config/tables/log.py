@@ -57,7 +57,7 @@ log.flush.offset.checkpoint.interval.ms | int 60000 | >=0 | read-only | used
 log.flush.start.offset.checkpoint.interval.ms | int 60000 | >=0 | read-only | ignored:combined
     How often the log start offsets are written to disk.
 log.initial.task.delay.ms | long 30000 | >=0 | read-only* | used
-    The delay between startup and the first retention check.
+    The delay between startup and the first retention check, or the start of the background scan.
 log.segment.delete.delay.ms | long 60000 | >=0 | cluster-wide | used
     How long a deleted segment's files stay on disk, under a new name, before they are removed.
 log.message.timestamp.type | string CreateTime | one of CreateTime, LogAppendTime | cluster-wide | used
@@ -92,6 +92,12 @@ num.replica.alter.log.dirs.threads | int null |  | read-only | ignored:runtime
 # Record validation
 pykbroker.validate.all.records | boolean false |  | cluster-wide | used
     Whether every batch is validated as in Kafka, with compressed records and the maximum timestamp. True in test brokers.
+pykbroker.log.scan.bytes.per.second | long 4194304 | >=0 | cluster-wide | used
+    The read rate of the background scan for damage in replicated logs. 0 stops it, and is the default in test brokers.
+pykbroker.log.scan.interval.ms | long 604800000 | >=0 | cluster-wide | used
+    The time between the starts of two passes of the background scan.
+pykbroker.log.repair.enable | boolean true |  | cluster-wide | used
+    Whether the broker replaces a replica that is marked as damaged with a copy from all replicas.
 
 # Retention and compaction
 log.cleanup.policy | list delete | any of compact, delete | cluster-wide | used

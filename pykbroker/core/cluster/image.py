@@ -48,6 +48,8 @@ class BrokerImage(NamedTuple):
         static_min_isr: The `min.insync.replicas` of its static configuration, or 0 if it reports none.
         damaged: The damaged offsets of its marked replicas (server/partitions/damaged_replicas.py).
         accepts_shutdown_batches: As the controller, it understands server/peers/shutdown_batch_tag.py.
+        is_repair_source: A compacted log can be repaired from it. It returns empty batches to replica ID -2, and keeps its
+            tombstones while another replica is marked. Apache Kafka and pykbroker up to 1.6.0 do not report that.
     """
 
     id: int
@@ -65,6 +67,7 @@ class BrokerImage(NamedTuple):
     static_min_isr: int = 0
     damaged: Mapping[TopicPartition, range] = EMPTY_MAP
     accepts_shutdown_batches: bool = False
+    is_repair_source: bool = False
 
     @property
     def waits_for_eligible(self) -> bool:

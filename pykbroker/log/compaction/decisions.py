@@ -17,7 +17,8 @@ Invariants:
    pass after that time removes it. So a consumer that reads the whole log within delete.retention.ms sees every
    deletion.
 3. Tombstones and transaction markers outlive their horizon while any replica is out of sync. A replica can be offline
-   for any length of time, and would otherwise keep a deleted value and serve it once it becomes the leader.
+   for any length of time, and would otherwise keep a deleted value and serve it once it becomes the leader. The same
+   applies while another replica is marked as damaged, because its repair copies this log.
 4. A batch keeps its base and last offsets. A batch with no records left is removed, except in the next two cases, where
    its header stays.
 5. The last batch of each known producer stays, so that its sequence number and epoch survive a replay of the log.

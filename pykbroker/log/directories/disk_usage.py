@@ -46,7 +46,8 @@ class LogDirUsage(NamedTuple):
 
 def snapshot_log_dirs(dirs: LogManager) -> list[LogDirSnapshot]:
     deferred = dict(dirs.deferred)
-    moves = dict(dirs.moves)
+    # Clients expect only one entry for a partition in each directory.
+    moves = {key: move for key, move in dirs.moves.items() if not move.is_repair}
     return [LogDirSnapshot(directory, dict(directory.logs), deferred, moves) for directory in dirs.dirs]
 
 

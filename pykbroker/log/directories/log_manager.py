@@ -9,6 +9,7 @@
     cleaner-offset-checkpoint         the offset up to which each log is compacted
     pykbroker.reserve                 space that is set aside for freeing a full disk (server/upkeep/full_disks.py)
     pykbroker.run                     the last run that used the directory (pykbroker only; log_incarnation.py)
+    pykbroker.scan                    the position of the background scan (server/upkeep/repair/scan_progress.py)
     <topic>-<partition>/              a log; log_names.py lists the other subdirectories
 
 The layout is that of Kafka 3.9 in ZooKeeper mode, and either broker can start from the other's files. The lifecycle is
@@ -287,9 +288,9 @@ class LogManager(BrokerLogs):
             if log.log_start_offset > log.segments.first_offset
         }
         arriving = {
-            key: move.log.log_start_offset
+            key: move.log_start_offset
             for key, move in self.moves.items()
-            if move.destination is directory and move.log.log_start_offset and self.logs.get(key) is move.log
+            if move.destination is directory and move.log_start_offset and self.logs.get(key) is move.log
         }
         return self._entries_for(directory.checkpoints.log_starts, closed) | starts | arriving
 

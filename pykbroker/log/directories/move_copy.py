@@ -32,6 +32,9 @@ class LogMove:
         large_batch: The next batch, if it is too large to copy on the event loop.
         renamed_path: The current log's temporary path while it has given up its name to the future log
             (move_switch.py).
+        is_repair: The log stays in its directory, and server/upkeep/repair fills the future log instead of `step`.
+        keeps_old_segments: The repaired log may lack records of the old one.
+        stray_path: Where the switch of a repair has put the old log, if that has files to keep.
     """
 
     def __init__(self, log: Log, destination: LogDir, future_log: Log) -> None:
@@ -39,6 +42,9 @@ class LogMove:
         self.destination = destination
         self.future_log = future_log
         self.renamed_path: str | None = None
+        self.is_repair = False
+        self.keeps_old_segments = False
+        self.stray_path: str | None = None
         self._token: LogToken | None = None  # of the records that were copied so far
         self.large_batch: FileSlice | None = None
         self._written: tuple[bytes, BatchFile | None] = b"", None
@@ -56,6 +62,11 @@ class LogMove:
     def is_current(self) -> bool:
         """Whether the records that were copied so far are still those of the log."""
         return self._token is not None and self._token.is_current
+
+    @property
+    def log_start_offset(self) -> int:
+        """The log start offset after the switch. A repair restores lost first segments."""
+        return self.log.replicated_start_offset if self.is_repair else self.log.log_start_offset
 
     @property
     def lag(self) -> int:
@@ -105,6 +116,8 @@ class LogMove:
 
     def uncopied_quarantine(self) -> list[QuarantineFile]:
         """Return the quarantine files that the future log still lacks."""
+        if self.is_repair:
+            return []  # They are renamed after the switch, which needs no space and no readable blocks.
         present = list_quarantine(self.log.files, self.log.path)
         return [file for file in present if file not in self._copied_quarantine]
 

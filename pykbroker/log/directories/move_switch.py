@@ -7,6 +7,9 @@ log takes its name. So startup always finds one of three states:
     only the future log          the current log was already renamed, so the future log is complete and replaces it
     only the current log         the move has finished, or never started
 
+A repair is a move within one directory, which only the damage marker starts again. If its old log has files to keep, that
+is renamed to -stray instead, until those files are in the new log's quarantine. A crash in between leaves them there.
+
 If a long name was shortened, partition.metadata identifies the topic. Kafka counterpart:
 LogManager.replaceCurrentWithFutureLog.
 """
@@ -21,9 +24,10 @@ from contextlib import ExitStack
 from pykbroker.log.checkpoints import read_topic_id
 from pykbroker.log.directories.log_dir import LogDir, log_path, start_errors
 from pykbroker.log.directories.log_manager import LogManager
-from pykbroker.log.directories.log_names import DELETE, FUTURE, NAME_MAX, marked_path
+from pykbroker.log.directories.log_names import DELETE, FUTURE, NAME_MAX, STRAY, marked_path
 from pykbroker.log.directories.move_copy import LogMove
 from pykbroker.log.log import Log
+from pykbroker.log.segments.quarantine import Quarantine, list_quarantine
 from pykbroker.machine.files import move_directory, wait_for_busy_files
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
@@ -53,6 +57,13 @@ def begin(dirs: LogManager, log: Log, destination: LogDir, unique: bytes, now_ms
         on_failure.pop_all()
     move = LogMove(log, destination, future_log)
     dirs.moves[log.topic, log.partition] = move
+    return move
+
+
+def begin_repair(dirs: LogManager, log: Log, unique: bytes, now_ms: int) -> LogMove:
+    directory = next(each for each in dirs.dirs if (log.topic, log.partition) in each.logs)
+    move = begin(dirs, log, directory, unique, now_ms)
+    move.is_repair = True
     return move
 
 
@@ -89,11 +100,16 @@ def replace(dirs: LogManager, move: LogMove, unique: bytes) -> Log:
     future_log = move.future_log
     to = move.destination
     key = old.topic, old.partition
-    future_log.increment_log_start_offset(old.log_start_offset)
-    future_log.damage.add(old.damage.offsets, old.damage.reason)  # The copy has the same gaps.
+    future_log.increment_log_start_offset(move.log_start_offset)
+    if move.is_repair:
+        to.checkpoints.log_starts.cap(key, move.log_start_offset)
+        to.checkpoints.cleaned_upto.cap(key, 0)  # The sources may be less compacted.
+    else:
+        future_log.damage.add(old.damage.offsets, old.damage.reason)  # The copy has the same gaps.
+    has_files_to_keep = move.is_repair and (move.keeps_old_segments or list_quarantine(old.files, old.path))
     dirs.cap_checkpoints(key, future_log.recovery_point, keeps_log_start=True)
     path = log_path(to, key)
-    renamed_path = marked_path(old.path, unique, DELETE)
+    renamed_path = marked_path(old.path, unique, STRAY if has_files_to_keep else DELETE)
     move_directory(dirs.files, old.path, renamed_path)
     with ExitStack() as undo:
         move.renamed_path = renamed_path
@@ -107,7 +123,7 @@ def replace(dirs: LogManager, move: LogMove, unique: bytes) -> Log:
     new.update_settings(old.settings)  # They may have changed during the move.
     new.protected_end = old.protected_end
     # Both log directories have this offset in their checkpoints.
-    new.flush_state.durable_log_start = old.flush_state.durable_log_start
+    new.flush_state.durable_log_start = min(old.flush_state.durable_log_start, new.log_start_offset)
     new.truncations = old.truncations  # for requests that wait for its records, it is the same log
     # Until the renames are synced, a crash can bring the old log back, and with it only what that had flushed.
     new.flush_state.recovery_point = min(new.recovery_point, old.recovery_point)
@@ -116,9 +132,32 @@ def replace(dirs: LogManager, move: LogMove, unique: bytes) -> Log:
     old.abandon()
     for directory in dirs.dirs:
         directory.logs.pop(key, None)
-    dirs.pending_deletion.append(renamed_path)
+    if has_files_to_keep:
+        move.stray_path = renamed_path
+    else:
+        dirs.pending_deletion.append(renamed_path)
     to.logs[key] = dirs.logs[key] = new
     return new
+
+
+def quarantine_old_files(dirs: LogManager, move: LogMove, unique: bytes) -> None:
+    """Move the files that a repair keeps into the new log, and have the rest deleted. This runs in a worker thread."""
+    new = move.future_log
+    stray_path = move.stray_path
+    assert stray_path is not None
+    for file in list_quarantine(dirs.files, stray_path):
+        new.files.rename(f"{stray_path}/{file.name}", f"{new.path}/{file.name}")
+    if move.keeps_old_segments:
+        quarantine = Quarantine(new.files, new.path, move.log.log_end_offset)
+        # The newest segment goes first, so that a metadata recovery never prefers what a crash leaves here.
+        for segment in move.log.segments[::-1]:
+            _, _, name = segment.handle.path.rpartition("/")
+            if segment.size and dirs.files.exists(f"{stray_path}/{name}"):
+                quarantine.take_foreign_file(f"{stray_path}/{name}", segment.base_offset)
+    new.files.sync_directory(new.path)
+    deleted_path = marked_path(new.path, unique, DELETE)
+    dirs.files.rename(stray_path, deleted_path)
+    dirs.pending_deletion.append(deleted_path)
 
 
 def roll_back(dirs: LogManager, move: LogMove) -> None:
@@ -172,7 +211,9 @@ def resume(dirs: LogManager, name_of: Callable[[bytes], str | None]) -> dict[Top
             key = topic, int(match["partition"])
             if key in dirs.deferred:
                 _discard(dirs, path)
-                unfinished[key] = to
+                was_repair = to in dirs.deferred[key]
+                if not was_repair:
+                    unfinished[key] = to
                 continue
             # Startup must fail if this does, or the partition would get a new, empty log.
             with start_errors(to.path), wait_for_busy_files():

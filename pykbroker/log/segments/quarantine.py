@@ -5,6 +5,7 @@ Only the operator can judge their value, so they are kept and reported. A tail o
 space, or the file system's filler for writes that never reached the disk. log_recovery.py reports that case.
 
 A follower also keeps the records that it has to truncate, if they may be committed (server/replication/truncation.py).
+The repair of a compacted log keeps the old segments (server/upkeep/repair/log_repair.py).
 
 A file is named `<first offset>-<end offset>.log.cut`, and retention deletes it when it would have deleted its records
 (retention/decisions.py). The names that versions up to 1.2.0 wrote have no end offset, and those files stay.
@@ -135,6 +136,10 @@ class Quarantine:
             path = self._free_path(segment.base_offset)
             self._files.rename(segment.handle.path, path)
             self._add(path.rpartition("/")[2], segment.size)
+
+    def take_foreign_file(self, path: str, base_offset: int) -> None:
+        """Move a segment file here from another directory of the same file system."""
+        self._files.rename(path, self._free_path(base_offset))
 
     def describe_files(self) -> str:
         return ", ".join(self._kept[:5]) + (f" and {len(self._kept) - 5} more" if self._kept[5:] else "")

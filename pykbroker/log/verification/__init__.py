@@ -1,1 +1,1 @@
-"""The read-only verification of logs, for `pykbroker verify-logs`."""
+"""The read-only verification of logs, for `pykbroker verify-logs` and the background scan."""

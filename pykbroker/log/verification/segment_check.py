@@ -17,6 +17,7 @@ from pykbroker.machine.files import File, Files
 from wire.records.batch import ATTRIBUTES_OFFSET, crc32c
 
 MAX_UNVERIFIED_BYTES = 8 * SCAN_CHUNK_BYTES
+BATCHES_PER_PACE = 200  # Checking them takes about 1 ms.
 
 Kind = Literal["corrupt", "missing", "gap", "index", "marker"]
 
@@ -87,9 +88,9 @@ class SegmentCheck:
         with closing(self._files.open(path, write=False)) as opened:
             size = opened.size()
             file = cast(File, PacedReader(opened, pace))
-            is_ordered = self._scan(file, size)
+            is_ordered = self._scan(file, size, pace)
             while self._position < size and self._skip_deleted(file, size):
-                is_ordered = self._scan(file, size)
+                is_ordered = self._scan(file, size, pace)
             if not is_ordered or self._has_raised_last_offset():
                 # The checksum does not cover the offset, so the previous batch may be the damaged one.
                 first_offset = self._last_gap.start if self._last_gap else self.next_offset
@@ -102,10 +103,13 @@ class SegmentCheck:
                     reason = f"{self._name}{suffix} does not match the segment"
                     self._add("index", header.base_offset, header.next_offset, reason)
 
-    def _scan(self, file: File, size: int) -> bool:
+    def _scan(self, file: File, size: int, pace: Callable[[int], None]) -> bool:
         """Advance past the valid batches. Return False if that ends at one whose offsets are out of order."""
         log = self._log
-        for position, header, batch in scan_batches(file, self._position, size, verify=True):
+        batches = scan_batches(file, self._position, size, verify=True)
+        for number, (position, header, batch) in enumerate(batches, 1):
+            if number % BATCHES_PER_PACE == 0:
+                pace(0)
             if not is_failed_marker(header):
                 end_offset = header.next_offset
                 if header.base_offset < self.next_offset or end_offset > self._max_end_offset:

@@ -14,7 +14,7 @@ from __future__ import annotations
 import errno
 import os
 from bisect import bisect_right
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
 from pykbroker.errors import StartError
@@ -41,7 +41,7 @@ class LogVerifier:
     """Verifies one log after another.
 
     Args:
-        pace: Called with the size of each read of a segment. It may sleep.
+        pace: Called with the size of each read of a segment, and with 0 after many small batches. It may sleep.
         pause: Called before a repeated read, to let a running broker finish its change.
     """
 
@@ -56,7 +56,8 @@ class LogVerifier:
         report = LogReport(path)
         try:
             report.error = self._checkpoints_of(path).error
-            self._verify_segments(report)
+            for _ in self.verify_in_steps(report):
+                pass
         except (OSError, StartError) as error:
             is_gone = isinstance(error, FileNotFoundError) and not self._files.exists(path)
             if is_gone and self._files.exists(os.path.dirname(path)):
@@ -76,7 +77,12 @@ class LogVerifier:
         self._checkpoints = None
         return LogListing(self._files, path, self._checkpoints_of(path))
 
-    def _verify_segments(self, report: LogReport) -> None:
+    def verify_in_steps(self, report: LogReport, first_offset: int = 0) -> Iterator[int]:
+        """Fill `report` from the segment with `first_offset` on, and yield the base offset of each further segment.
+
+        Raises:
+            OSError, StartError: A file cannot be read, or has an unsupported message format.
+        """
         log = LogListing(self._files, report.path, self._checkpoints_of(report.path))
         if _missing_start(log) or not log.bases:
             earlier = _missing_start(log)
@@ -90,7 +96,7 @@ class LogVerifier:
         if not log.bases and not log.is_swapping:
             report.error = "it has no segment"
             return
-        offset: int | None = max([log.start_offset, *log.bases[:1]])
+        offset: int | None = max([first_offset, log.start_offset, *log.bases[:1]])
         report.start_offset = offset
         transactions = Transactions()
         while offset is not None:
@@ -103,6 +109,8 @@ class LogVerifier:
             transactions = Transactions() if check.findings else check.transactions
             report.end_offset = None if is_corrupt else check.next_offset
             offset = check.next_base
+            if offset is not None:
+                yield offset
 
     def _check_segment(
         self, log: LogListing, offset: int, transactions: Transactions

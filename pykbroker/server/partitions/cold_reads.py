@@ -143,7 +143,7 @@ class ColdDataLoader:
             watchdog.cancel_scope.cancel()
         return not timeout.cancelled_caught
 
-    async def _load_records(self, partition: Partition, offset: int, max_bytes: int) -> None:
+    async def load_records(self, partition: Partition, offset: int, max_bytes: int) -> None:
         """Prepare one read. This does not yield if its data is cached."""
         for _ in range(LOAD_ROUNDS):
             loads = partition.log.loads_for_read(offset, max_bytes)
@@ -168,7 +168,7 @@ class ColdDataLoader:
             timestamp = newest.max_timestamp
         if newest.max_timestamp >= timestamp and await self._load_indexes(partition, newest):
             offset = newest.base_offset + newest.time_index.lookup(timestamp)
-            await self._load_records(partition, max(offset, log.log_start_offset), SEARCH_BYTES)
+            await self.load_records(partition, max(offset, log.log_start_offset), SEARCH_BYTES)
 
     async def _load_indexes(self, partition: Partition, segment: LogSegment) -> bool:
         """Return whether the segment has its indexes afterwards."""

@@ -2,6 +2,7 @@
 
 The broker lists them in its registration, and the controller then moves their leaderships to unmarked replicas
 (core/controller/leader_election.py). A marked replica keeps fetching and stays in the ISR, so a marker stops no writes.
+server/upkeep/repair scans for further damage, and repairs the marked replicas.
 
 The handover takes a moment, in which a consumer could read wrong records or skip missing ones. So a marked replica rejects
 reads up to the end of the damage. It does so only for `HANDOVER_TIMEOUT_MS` in each leader epoch, because the other
@@ -10,10 +11,12 @@ replicas may be out of sync, or the controller may be an earlier version.
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
+from weakref import WeakKeyDictionary
 
 import trio
 
@@ -47,10 +50,17 @@ class MarkedReplica:
     synced: range = NO_DAMAGE
     leader_epoch: int | None = None
     handover_deadline_ms: int = 0
+    obstacle: str = ""  # why the last attempt to repair it failed
 
 
 class DamagedReplicas:
-    """Marks, reports and publishes the damaged replicas. `fetch_bytes` is replica.fetch.max.bytes."""
+    """Marks, reports and publishes the damaged replicas. `fetch_bytes` is replica.fetch.max.bytes.
+
+    Attributes:
+        repair_count: The repairs that this run has completed.
+        last_repair_ms: When the last of them ended, or 0.
+        last_scan_ms: When the last complete pass of the scan ended, or 0.
+    """
 
     def __init__(self, image: Callable[[], ClusterImage], threads: Threads, fetch_bytes: int) -> None:
         self._image = image
@@ -60,13 +70,23 @@ class DamagedReplicas:
         self._changed = trio.Event()
         self._stalled: dict[tuple[Partition, int], int] = {}  # the fetch offsets of stalled followers
         self._has_stalled = trio.Event()
+        self._has_marker = trio.Event()
+        # The offsets of reads that have met EIO. Nothing removes them on a broker without the scan.
+        self._unreadable: WeakKeyDictionary[Partition, int] = WeakKeyDictionary()
+        self._has_unreadable = trio.Event()
+        self.repair_count = 0
+        self.last_repair_ms = 0
+        self.last_scan_ms = 0
+
+    def partitions(self) -> list[Partition]:
+        """Return the marked replicas."""
+        return [each for each in self._marked if each.log.damage.offsets and not each.closed]
 
     def offsets(self) -> dict[TopicPartition, range]:
         """Return the damaged offsets of each marked replica."""
         return {
             (partition.topic, partition.index): partition.log.damage.offsets
-            for partition in self._marked
-            if partition.log.damage.offsets and not partition.closed
+            for partition in self.partitions()
         }
 
     # Detection.
@@ -113,10 +133,17 @@ class DamagedReplicas:
         self._marked.setdefault(partition, MarkedReplica())
         partition.log.invalidate_reads()
         self._changed.set()
+        self._has_marker.set()
 
     def on_read_failure(self, partition: Partition, error: OSError, offset: int) -> None:
-        """Mark the replica if a read from `offset` has found a corrupt or removed segment file."""
+        """Mark the replica if a read from `offset` has found a corrupt or removed segment file.
+
+        After EIO, the scan finds out whether the segment or the whole disk has failed.
+        """
         log = partition.log
+        if error.errno == errno.EIO and error.filename is None:
+            self._unreadable[partition] = offset
+            self._has_unreadable.set()
         is_corrupt = isinstance(error, CorruptSegmentError) and not isinstance(error, UnreadableRecordsError)
         is_removed = isinstance(error, FileNotFoundError) and log.files.exists(log.path)
         if not (is_corrupt or is_removed):
@@ -125,6 +152,13 @@ class DamagedReplicas:
             # A segment with a suffix is being renamed (segment_swap.py).
             if segment.handle.path == error.filename and not segment.suffix:
                 self.mark(partition, max(offset, segment.base_offset), f"{error.filename}: {error.strerror}")
+
+    async def next_unreadable(self) -> tuple[Partition, int]:
+        """Wait for a read that meets EIO, and return its partition and offset."""
+        while (partition := next(iter(self._unreadable), None)) is None:
+            self._has_unreadable = trio.Event()
+            await self._has_unreadable.wait()
+        return partition, self._unreadable.pop(partition)
 
     def on_follower_stalled(self, partition: Partition, broker_id: int, offset: int) -> None:
         """Verify the records that a follower keeps requesting. A Fetch request cannot say that it has rejected them."""
@@ -151,6 +185,37 @@ class DamagedReplicas:
         damaged = await self._threads.run(lambda: first_damaged_offset(bytes(records), offset))
         if damaged is not None and token.is_current:
             self.mark(partition, damaged, f"broker {broker_id} cannot copy a corrupt batch")
+
+    # The repair.
+
+    async def wait_for_marker(self) -> None:
+        """Wait until a replica is marked. Only one task may wait."""
+        while not self.partitions():
+            self._has_marker = trio.Event()
+            await self._has_marker.wait()
+
+    def on_repair_failed(self, partition: Partition, obstacle: str) -> None:
+        """Record why a marker stays, and log that if the reason has changed."""
+        marked = self._marked.get(partition)
+        if marked is None or partition.closed or not partition.log.damage.offsets:
+            return
+        if marked.obstacle != obstacle:
+            marked.obstacle = obstacle
+            logger.error(
+                "Cannot repair the replica of %s: %s. If that persists, %s", partition, obstacle, REPAIR
+            )
+
+    def obstacles(self) -> dict[TopicPartition, str]:
+        """Return why the last repair failed, for each marked replica that has had one."""
+        failed = (each for each in self.partitions() if self._marked[each].obstacle)
+        return {(each.topic, each.index): self._marked[each].obstacle for each in failed}
+
+    def on_repaired(self, partition: Partition) -> None:
+        self.repair_count += 1
+        self.last_repair_ms = partition.clock.now_ms()
+        if not partition.log.damage.offsets:
+            self._marked.pop(partition, None)
+        self._changed.set()
 
     # The handover.
 
@@ -194,6 +259,8 @@ class DamagedReplicas:
         while True:
             for partition, marked in list(self._marked.items()):
                 await trio.lowlevel.checkpoint()
+                if self._marked.get(partition) is not marked:
+                    continue  # It was repaired meanwhile.
                 if partition.closed:
                     del self._marked[partition]
                 else:

@@ -19,7 +19,7 @@ class DiskFaults:
     """Logs a partition's disk failures and reports them to `on_failure`.
 
     Attributes:
-        on_bad_file: Is called with the error and the offset of a read that failed because of one file.
+        on_bad_file: Is called with the error and the offset of each failed read, which may have met damage.
         write_failed: A write or flush has failed, and no append has succeeded since.
         unreadable_from: The offset of a read that the disk failed, until that read succeeds.
     """
@@ -73,7 +73,7 @@ class DiskFaults:
         if error.filename is None:
             self.unreadable_from = offset
             self._report(error)
-        elif self.on_bad_file is not None:
+        if self.on_bad_file is not None:
             self.on_bad_file(error, offset)
 
     def _report(self, error: OSError) -> None:

@@ -30,6 +30,7 @@ from pykbroker.log.compaction.decisions import CompactionPlan, UncleanableError
 from pykbroker.log.compaction.planning import plan_for_log, prepare_pass
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.fencing import LogToken
+from pykbroker.log.log import Log
 from pykbroker.log.segments.segment_swap import CleanedSegment
 from pykbroker.machine.clock import Clock, ClockJumpDetector
 from pykbroker.machine.threads import Threads
@@ -85,7 +86,7 @@ class LogCleaner:
         self._threads = threads
         # Keyed by name and index, so that a recreated topic waits until the old one's pass has ended.
         self._busy: set[tuple[str, int]] = set()
-        self._uncleanable: set[Partition] = set()  # never retried
+        self._uncleanable: set[Log] = set()  # never retried, but a repair replaces the log
         self._failing: set[Partition] = set()  # their last attempt failed
         self._pass_succeeded = trio.Event()  # a pass has succeeded, so another may be due
         self._pass_ended = trio.Event()  # a pass has ended, successfully or not
@@ -120,7 +121,7 @@ class LogCleaner:
 
     async def _dirtiest_first(self) -> list[Partition]:
         """Return the partitions that are due, the dirtiest first. One scan serves all their passes, and yields regularly."""
-        self._uncleanable = {partition for partition in self._uncleanable if not partition.closed}
+        self._uncleanable = {log for log in self._uncleanable if log.token.is_current}
         self._failing = {partition for partition in self._failing if not partition.closed}
         candidates: list[tuple[float, Partition]] = []
         for number, partition in enumerate(self._partitions(), 1):
@@ -140,7 +141,7 @@ class LogCleaner:
         if not settings.is_compacted or not (len(log.segments) > 1 or needs_roll) or log.failure is not None:
             return None
         is_busy = (partition.topic, partition.index) in self._busy
-        if is_busy or partition in self._uncleanable or not self._may_clean(partition, log.token):
+        if is_busy or log in self._uncleanable or not self._may_clean(partition, log.token):
             return None
         now_ms = self._now_ms()
         try:
@@ -164,7 +165,7 @@ class LogCleaner:
             raise CleaningAborted
 
     def _mark_uncleanable(self, partition: Partition, error: Exception) -> None:
-        self._uncleanable.add(partition)
+        self._uncleanable.add(partition.log)
         logger.error("Marking %s as uncleanable, so it is no longer compacted: %s", partition, error)
 
     def _log_failure(self, partition: Partition, error: OSError) -> None:
@@ -194,7 +195,7 @@ class LogCleaner:
             if isinstance(error, DamagedSegmentError):
                 partition.options.damaged.mark(partition, error.offset, f"compaction failed: {error}")
         else:
-            self._uncleanable.add(partition)
+            self._uncleanable.add(partition.log)
             logger.error("Marking %s as uncleanable because of a bug", partition, exc_info=error)
 
     async def _clean(
@@ -275,12 +276,15 @@ class LogCleaner:
         threads = max(1, config.integer("log.cleaner.threads"))
         bytes_per_second = config.number("log.cleaner.io.max.bytes.per.second") / threads
         state = self._image().partition(partition.topic, partition.index)
+        is_isr_complete = state is None or len(state.isr) == len(state.replicas)
+        # The repair of another replica could copy a record, and then miss the tombstone or marker that this pass removes.
+        marked = self._image().damaged_replicas(partition.topic, partition.index) - {partition.broker_id}
         task = prepare_pass(
             log,
             plan,
             budget=config.integer("log.cleaner.dedupe.buffer.size") // threads,
             now_ms=self._now_ms(),
             unique=self._clock.random_bytes(8),
-            all_in_sync=state is None or len(state.isr) == len(state.replicas),
+            all_in_sync=is_isr_complete and not marked,
         )
         return RunningPass(task, bytes_per_second, partial(self._check_aborted, partition, token), swap_in)

@@ -56,6 +56,7 @@ class LogMoves:
         self._clock = clock
         self._threads = threads
         self._requested: dict[TopicPartition, LogDir] = {}  # includes the move in progress
+        self.lock = trio.Lock()  # held during a move or a repair
         self._has_request = trio.Event()
 
     def request_move(self, topic: str, index: int, path: str) -> None:
@@ -93,7 +94,8 @@ class LogMoves:
             while self._requested:
                 key, to = next(iter(self._requested.items()))
                 try:
-                    await self._move(self._replicas.partition(*key), to)
+                    async with self.lock:
+                        await self._move(self._replicas.partition(*key), to)
                 except (ApiError, OSError) as error:
                     logger.error("Failed to move %s-%d to log directory %s: %s", *key, to.path, error)
                 if self._requested.get(key) is to:
@@ -127,7 +129,7 @@ class LogMoves:
                     move_switch.roll_back(dirs, move)
             raise
         except trio.Cancelled:
-            if move in dirs.moves.values():
+            if move in dirs.moves.values() and not move.is_repair:
                 move_switch.interrupt(dirs, move)
             raise
         finally:

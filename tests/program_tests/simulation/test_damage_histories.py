@@ -6,12 +6,19 @@ import pytest
 
 from pykbroker.core.cluster.image import ClusterImage
 from tests.programs.simulation.damage.history import outcome
+from tests.programs.simulation.damage.repair_history import RepairHistory
 
 
 @pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("seed", range(1, 14))
 def test_history_passes(seed):
     assert outcome(seed).failure is None
+
+
+@pytest.mark.slower(keep=1)
+@pytest.mark.parametrize("seed", range(1, 14))
+def test_history_with_automatic_repair_passes(seed):
+    assert outcome(seed, history=RepairHistory).failure is None
 
 
 def test_history_detects_a_controller_that_ignores_markers(monkeypatch):

@@ -24,6 +24,7 @@ SETTINGS: dict[str, dict[str, str]] = {
         "transaction.state.log.segment.bytes": "1000",
         "log.cleaner.backoff.ms": "1000",
         "log.cleaner.min.cleanable.ratio": "0.01",
+        "pykbroker.log.scan.interval.ms": "10000",
     },
     "flush every record": {"log.flush.interval.messages": "1"},
     "short retention": {"log.retention.ms": "1800000"},

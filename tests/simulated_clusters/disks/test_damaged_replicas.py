@@ -11,39 +11,14 @@ from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.scraping import get, scrape
 from tests.support.world import damage
 from tests.support.world.admin import TOPIC, alter_config, delete_records, elect_leader
-from tests.support.world.client import consume, fetch
-from tests.support.world.cluster import UNLIMITED_RETENTION
+from tests.support.world.client import fetch
+from tests.support.world.damaged_topic import SETTINGS, VALUES, fill, read_all, segment
 from tests.support.world.decorators import on_cluster
 from wire.errors import ErrorCode
 from wire.messages.offset_commit import OffsetCommitRequestPartition, OffsetCommitRequestTopic
 from wire.records.record import Record, build_batch
 
-SETTINGS = UNLIMITED_RETENTION | {
-    "offsets.topic.num.partitions": "1",
-    "log.retention.check.interval.ms": "1000",
-    "log.flush.offset.checkpoint.interval.ms": "1000",
-    "log.initial.task.delay.ms": "1000",
-    "log.cleaner.backoff.ms": "1000",
-    "pykbroker.metrics.listen": "b{id}:9308",
-}
-VALUES = [b"%027d" % number for number in range(15)]  # four in each segment
-on_three_brokers = on_cluster(SETTINGS, within_s=300)
-
-
-async def fill(cluster):
-    """Create the topic `t` with `VALUES`, all with one key, and return its preferred leader."""
-    settings = {"segment.bytes": "400", "flush.messages": "1", "min.insync.replicas": "2"}
-    await cluster.create_topic("t", replicas=len(cluster.brokers), settings=settings)
-    leader = await cluster.leader("t")
-    for value in VALUES:
-        batch = build_batch([Record(0, 0, b"k", value)])
-        assert (await cluster.send_batch(leader, "t", batch)).error_code == 0
-    await trio.sleep(3)
-    return leader
-
-
-def segment(cluster, node, number, topic="t"):
-    return cluster.host(node).disk, damage.segment_files(cluster, node, topic)[number]
+on_three_brokers = on_cluster(SETTINGS | damage.MARKERS_ONLY, within_s=300)
 
 
 async def restart_without_segment(cluster, node, number, with_indexes=False):
@@ -51,11 +26,6 @@ async def restart_without_segment(cluster, node, number, with_indexes=False):
     damage.remove_segment(*segment(cluster, node, number), with_indexes)
     await cluster.start(node)
     await cluster.wait_until_in_sync("t")
-
-
-async def read_all(cluster):
-    async with await cluster.connect(await cluster.leader("t")) as client:
-        return await consume(client, "t")
 
 
 async def assert_handed_over(cluster, node):

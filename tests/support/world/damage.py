@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+from unittest.mock import patch
+
 from pykbroker.log.state.damage_marker import MARKER_NAME
+from pykbroker.log.verification.segment_check import SegmentCheck
 from wire.messages.elect_leaders import TopicPartitions
 from wire.records.batch import HEADER_SIZE
+
+MARKERS_ONLY = {"pykbroker.log.scan.bytes.per.second": "0", "pykbroker.log.repair.enable": "false"}
 
 
 def log_path(cluster, topic):
@@ -51,6 +56,15 @@ def remove_segment(disk, path, with_indexes=False):
         for suffix in (".index", ".timeindex", ".snapshot"):
             disk.unlink(path.removesuffix(".log") + suffix)
     disk.sync_directory(path.rpartition("/")[0])
+
+
+def false_findings():
+    """Return a context manager in which the scan reports damage in every segment."""
+
+    def report(check):
+        check._add_corrupt(check._base_offset, "is said to be corrupt")
+
+    return patch.object(SegmentCheck, "_check_end", report)
 
 
 async def elect_preferred(cluster, topic):

@@ -202,7 +202,7 @@ def recovery(scene):
 def cold_read(scene):
     scene.broker.restart()
     partition = scene.broker.partition()
-    return lambda: partition.options.cold_data._load_records(partition, 6, 1000)
+    return lambda: partition.options.cold_data.load_records(partition, 6, 1000)
 
 
 def index_rebuild(scene):

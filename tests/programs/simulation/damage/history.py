@@ -1,4 +1,4 @@
-"""One history in which a replica loses or changes flushed data, and other faults follow.
+"""One history in which a replica loses or changes flushed data, and other faults follow. An operator repairs it.
 
 The other simulations require identical replicas, which damage rules out. This one checks, whenever all nodes run:
 
@@ -43,26 +43,33 @@ RECOVERY_S = 60
 MAX_HISTORY_S = 1200
 
 
-def outcome(seed, timeline=None):
-    """Run the seed's history, and record its events in `timeline` if there is one."""
+def outcome(seed, timeline=None, history=None):
+    """Run the seed's history, and record its events in `timeline` if there is one. `history` replaces `History`."""
     latencies = random.Random(seed)
     world = MemoryWorld(seed, lambda _start, _end: latencies.uniform(0.0001, 0.005))
     with logging_to(timeline):
         try:
             with watchdog():
-                return Outcome(seed, world.run(run, world, random.Random(seed), timeline or Timeline()))
+                return Outcome(
+                    seed,
+                    world.run(run, world, random.Random(seed), timeline or Timeline(), history or History),
+                )
         except Exception as error:
             return Outcome(seed, "", reason(error))
 
 
-async def run(world, rng, timeline):
-    async with rng.choice((Cluster, Cluster, VotingCluster)).running(world, **SETTINGS) as cluster:
+async def run(world, rng, timeline, history):
+    async with rng.choice((Cluster, Cluster, VotingCluster)).running(
+        world, **SETTINGS | history.settings
+    ) as cluster:
         cluster.restart_on_failure = True
         with trio.fail_after(MAX_HISTORY_S), LogCheck(cluster, False, allows_markers=True):
-            return await History(cluster, rng, timeline).run()
+            return await history(cluster, rng, timeline).run()
 
 
 class History:
+    settings = damage.MARKERS_ONLY
+
     def __init__(self, cluster, rng, timeline):
         self.cluster = cluster
         self.rng = rng
@@ -74,7 +81,8 @@ class History:
     def log(self, text):
         self.timeline.add(trio.current_time(), f"--- {text}")
 
-    async def run(self):
+    async def fill(self):
+        """Create and fill the topic, and choose the victim."""
         cluster, rng = self.cluster, self.rng
         settings = {"segment.bytes": "400", "flush.messages": "1", "min.insync.replicas": rng.choice("12")}
         await cluster.create_topic(TOPIC, settings=settings)
@@ -82,6 +90,11 @@ class History:
             await self.write()
         await trio.sleep(SETTLE_S)  # A checkpoint now has the recovery point.
         self.victim = cluster.partition(TOPIC).replicas[rng.choice((0, 0, 0, 1))]
+
+    async def run(self):
+        cluster = self.cluster
+        rng = self.rng
+        await self.fill()
         was_clean = await self.take_down(self.victim)
         kind = rng.choice(KINDS)
         self.apply_damage(kind, was_clean)

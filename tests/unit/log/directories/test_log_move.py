@@ -288,3 +288,37 @@ def test_cancelled_copy_does_not_replace_the_log_after_a_crash_in_a_later_switch
     restarted, _ = restart(disk.after_kill())
 
     assert key_values(restarted.logs["t", 0]) == expected
+
+
+@pytest.mark.parametrize("topic", ["t", LONG_NAME], ids=["short name", "long name"])
+def test_crash_at_any_step_of_a_repairs_switch_keeps_the_log_and_its_old_files(
+    disk: MemoryDisk, topic: str
+) -> None:
+    manager, cancelled = begin_move(disk, topic)
+    move_switch.cancel(manager, cancelled)
+    log = cancelled.log
+    expected = key_values(log)
+    move = move_switch.begin_repair(manager, log, UNIQUE, 1000)
+    move.sync_topic_id()
+    catch_up(move)
+    move.keeps_old_segments = True
+    log.damage.add(range(2), "a test says so")
+    disk.atomic_write(f"{log.path}/{0:020}.log.cut", b"the last copy")
+    old_segment = disk.inode(log.segments[0].handle.path).number
+    rng = seeded_random(0)
+    crashed: list[MemoryDisk] = []
+    disk.before = lambda kind: crashed.extend((disk.after_kill(), disk.after_crash(rng)))
+
+    move_switch.replace(manager, move, UNIQUE)
+    move_switch.quarantine_old_files(manager, move, UNIQUE)
+    manager.purge()
+
+    for each in crashed:
+        each.before = lambda kind: None
+        restarted, unfinished = restart(each, topic)
+        log = restarted.logs[topic, 0]
+        assert (key_values(log), unfinished) == (expected, [])
+        is_old_log = each.inode(log.segments[0].handle.path).number == old_segment
+        assert bool(log.damage.offsets) == is_old_log
+        assert old_segment in [inode.number for inode in each.names.values()]
+        assert b"the last copy" in each.contents().values()

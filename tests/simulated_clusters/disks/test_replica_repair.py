@@ -1,0 +1,334 @@
+"""A broker repairs a marked replica from all replicas, and never destroys what may be a last copy."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+import trustme
+
+from pykbroker.log.batches.validate import AppendOrigin
+from pykbroker.server.cluster import broker_registration
+from pykbroker.server.upkeep.repair import batch_reader, log_repair
+from tests.support.batches import records_in
+from tests.support.scraping import get, scrape
+from tests.support.world import damage
+from tests.support.world.admin import BROKER, TOPIC, alter_config, delete_records, elect_leader
+from tests.support.world.client import batch_of
+from tests.support.world.damaged_topic import SETTINGS, VALUES, content, fill, read_all, replica, segment
+from tests.support.world.decorators import on_cluster
+from wire.messages import alter_client_quotas
+from wire.records.record import Record, build_batch
+
+NO_SCAN = SETTINGS | {"pykbroker.log.scan.bytes.per.second": "0"}
+COPY_RATE = "replica.alter.log.dirs.io.max.bytes.per.second"
+BATCH_BYTES = 96
+on_three_brokers = on_cluster(NO_SCAN, within_s=600)
+with_slow_copies = on_cluster(NO_SCAN | {COPY_RATE: "100"}, within_s=600)
+
+
+def mark(cluster, node, offset):
+    cluster.brokers[node].replicas.damaged.mark(replica(cluster, node), offset, "a test says so")
+
+
+def flip(cluster, node, offset, byte=80, mask=1):
+    """Flip a bit in the batch with this offset."""
+    damage.flip_bit(*segment(cluster, node, offset // 4), offset % 4 * BATCH_BYTES + byte, mask)
+
+
+async def wait_for_repairs(cluster):
+    await cluster.wait_until(
+        lambda: not any(damage.markers(cluster, each, "t") for each in cluster.brokers), 200
+    )
+    await trio.sleep(1)
+
+
+async def wait_for_copy(cluster, node, offset=1):
+    moves = cluster.brokers[node].log_dirs.moves
+    await cluster.wait_until(lambda: moves and moves["t", 0].future_log.log_end_offset >= offset)
+
+
+async def health(cluster, node):
+    return (await get(cluster.network, f"b{node}", "/health")).text
+
+
+def log_names(cluster, node):
+    return [name for name, _ in cluster.host(node).disk.listdir("/data/log") if name.startswith("t-0")]
+
+
+def quarantined(cluster, node):
+    paths = [path for path in damage.log_files(cluster, node, "t") if path.endswith(".cut")]
+    return b"".join(map(cluster.host(node).disk.read, paths))
+
+
+async def assert_flipped_bit_is_repaired(cluster):
+    node = await fill(cluster)
+    original = content(cluster, node)
+    flip(cluster, node, 5)
+    mark(cluster, node, 5)
+    await wait_for_repairs(cluster)
+    assert content(cluster, node) == original
+    return node
+
+
+@on_three_brokers
+async def test_repair_is_reported_and_the_replica_leads_again(cluster, caplog):
+    node = await assert_flipped_bit_is_repaired(cluster)
+
+    assert caplog.text.count("Repairing the replica of t-0") == 1
+    assert caplog.text.count("Repaired the replica of t-0") == 1
+    assert "Cannot repair" not in caplog.text
+    metrics = await scrape(cluster.network, f"b{node}")
+    assert metrics.value("pykbroker_log_repairs_total") == 1
+    finished_s = metrics.value("pykbroker_log_repair_finished_timestamp_seconds")
+    assert finished_s == pytest.approx(cluster.world.clock.now_ms() / 1000, abs=5)
+    assert "is healthy" in await health(cluster, node)
+    assert log_names(cluster, node) == ["t-0"]
+    assert not quarantined(cluster, node)
+    assert await elect_leader(cluster, "t") == 0
+    await trio.sleep(1)
+    assert await read_all(cluster) == VALUES
+
+
+@on_three_brokers
+async def test_large_batches_are_repaired(cluster, monkeypatch):
+    for module in batch_reader, log_repair:
+        monkeypatch.setattr(module, "LARGE_BATCH_BYTES", BATCH_BYTES)
+    await assert_flipped_bit_is_repaired(cluster)
+
+
+@on_three_brokers
+async def test_batches_that_are_each_left_on_one_disk_are_combined(cluster):
+    await fill(cluster)
+    original = content(cluster, 0)
+    for node, offsets in enumerate([(4, 5), (5, 6), (4, 6)]):
+        for offset in offsets:
+            flip(cluster, node, offset)
+        mark(cluster, node, 4)
+    await wait_for_repairs(cluster)
+    assert [content(cluster, node) for node in range(3)] == [original] * 3
+
+
+@pytest.mark.parametrize(("offset", "byte"), [(4, 7), (5, 15)], ids=["raised offset", "wrong epoch"])
+@on_three_brokers
+async def test_damage_outside_the_checksum_is_not_copied_from_a_peer(cluster, offset, byte):
+    leader = await fill(cluster)
+    node = cluster.others(leader)[0]
+    original = content(cluster, node)
+    flip(cluster, leader, offset, byte)
+    flip(cluster, node, 5)
+    mark(cluster, node, 5)
+    await wait_for_repairs(cluster)
+    assert content(cluster, node) == original
+
+
+@on_three_brokers
+async def test_marker_stays_and_says_why_while_no_replica_has_a_batch(cluster, caplog):
+    leader = await fill(cluster)
+    node = cluster.others(leader)[0]
+    original = content(cluster, node)
+    for each in range(3):
+        flip(cluster, each, 5)
+        mark(cluster, each, 5)
+    damaged = content(cluster, node)
+    await trio.sleep(30)
+
+    node = cluster.others(await cluster.leader("t"))[0]
+    reason = "no replica can provide offset 5 (broker 0: the batch is corrupt;"
+    assert reason in await health(cluster, node)
+    assert "it is the leader" in await health(cluster, await cluster.leader("t"))
+    assert caplog.text.count(reason) == 2
+    assert "Repairing" not in caplog.text
+    assert [content(cluster, each) for each in range(3)] == [damaged] * 3
+
+    flip(cluster, leader, 5)
+    await wait_for_repairs(cluster)
+    assert [content(cluster, each) for each in range(3)] == [original] * 3
+
+
+@on_three_brokers
+async def test_hopeless_repair_copies_the_log_only_once(cluster, caplog):
+    node = await fill(cluster)
+    for each in range(3):
+        flip(cluster, each, 9)
+    mark(cluster, node, 0)
+    await trio.sleep(30)
+    assert caplog.text.count("Repairing") == 1
+    assert log_names(cluster, node) == ["t-0"]
+
+
+@on_cluster(NO_SCAN | {"pykbroker.log.repair.enable": "false"}, within_s=600)
+async def test_repair_waits_for_its_setting_and_for_free_space(cluster):
+    node = await fill(cluster)
+    mark(cluster, node, 5)
+    await trio.sleep(10)
+    assert "pykbroker.log.repair.enable is false" in await health(cluster, node)
+
+    disk = cluster.host(node).disk
+    disk.capacity = int(disk.used_bytes * 1.1)
+    assert await alter_config(cluster, node, BROKER, str(node), "pykbroker.log.repair.enable", "true") == 0
+    await trio.sleep(3)
+    assert "a second copy of /data/log/t-0 would leave less than" in await health(cluster, node)
+
+    disk.capacity = None
+    await wait_for_repairs(cluster)
+
+
+@on_three_brokers
+async def test_restored_start_and_quarantine_survive_a_power_cut(cluster):
+    node = await fill(cluster)
+    assert await delete_records(cluster, "t", 2) == 0
+    await cluster.stop(node)
+    damage.remove_segment(*segment(cluster, node, 0))
+    cluster.host(node).disk.atomic_write(f"/data/log/t-0/{0:020}.log.cut", b"the last copy")
+    await cluster.start(node)
+    await trio.sleep(1)
+    await wait_for_repairs(cluster)
+    cluster.kill(node, disk=cluster.host(node).disk.after_crash())
+    await cluster.start(node)
+    await cluster.wait_until_in_sync("t")
+
+    assert replica(cluster, node).log_start_offset == 2
+    assert [record.value for record in records_in(content(cluster, node))] == VALUES[2:]
+    assert quarantined(cluster, node) == b"the last copy"
+    assert log_names(cluster, node) == ["t-0"]
+
+
+@with_slow_copies
+async def test_truncation_during_a_repair_leaves_no_diverging_record(cluster, caplog):
+    leader = await fill(cluster)
+    node = cluster.others(leader)[0]
+    mark(cluster, node, 5)
+    await wait_for_copy(cluster, node, 12)
+    cluster.block_link(node, leader)
+    partition = replica(cluster, node)
+    partition.log.append(batch_of(b"uncommitted" * 20), partition.leader_epoch, 0, AppendOrigin.CLIENT)
+    await wait_for_copy(cluster, node, 16)
+    cluster.kill(leader)
+    await cluster.produce("t", b"new")
+    await wait_for_repairs(cluster)
+
+    assert "truncated or closed during the repair" in caplog.text
+    assert [record.value for record in records_in(content(cluster, node))] == [*VALUES, b"new"]
+
+
+@with_slow_copies
+async def test_records_that_are_deleted_during_a_repair_stay_deleted(cluster):
+    node = await fill(cluster)
+    mark(cluster, node, 13)
+    await wait_for_copy(cluster, node)
+    (usage,) = (await cluster.request(node, "DescribeLogDirs", topics=None)).results
+    assert [row.is_future_key for each in usage.topics for row in each.partitions] == [False]
+    assert await delete_records(cluster, "t", 10) == 0
+    await wait_for_repairs(cluster)
+    assert replica(cluster, node).log_start_offset == 10
+
+
+@with_slow_copies
+async def test_deletion_of_the_topic_ends_its_repair(cluster):
+    node = await fill(cluster)
+    mark(cluster, node, 5)
+    await wait_for_copy(cluster, node)
+    await cluster.delete_topic("t")
+    await cluster.wait_until(lambda: not log_names(cluster, node))
+
+
+async def compact(cluster, node):
+    for name, value in {
+        "delete.retention.ms": "1",
+        "min.cleanable.dirty.ratio": "0",
+        "cleanup.policy": "compact",
+    }.items():
+        assert await alter_config(cluster, node, TOPIC, "t", name, value) == 0
+
+
+async def put(cluster, key, value):
+    batch = build_batch([Record(0, 0, key, value)])
+    assert (await cluster.send_batch(await cluster.leader("t"), "t", batch)).error_code == 0
+
+
+@on_three_brokers
+async def test_compacted_log_keeps_its_old_segments_and_is_compacted_again(cluster):
+    node = await fill(cluster)
+    flip(cluster, node, 1)
+    damaged = content(cluster, node)
+    await compact(cluster, node)
+    await cluster.wait_until(lambda: damage.markers(cluster, node, "t"))
+    await wait_for_repairs(cluster)
+
+    assert quarantined(cluster, node) == damaged
+    assert records_in(content(cluster, node)) == records_in(content(cluster, cluster.others(node)[0]))
+    assert log_names(cluster, node) == ["t-0"]
+    await put(cluster, b"k", b"x" * 300)
+    await cluster.wait_until(lambda: VALUES[11] not in content(cluster, node))
+
+
+@with_slow_copies
+async def test_key_that_is_deleted_during_a_repair_stays_deleted(cluster):
+    leader = await fill(cluster)
+    node = cluster.others(leader)[0]
+    await put(cluster, b"k", None)
+    await put(cluster, b"other", b"x" * 300)
+    assert await alter_config(cluster, leader, TOPIC, "t", "min.compaction.lag.ms", str(2**60)) == 0
+    await compact(cluster, leader)
+    mark(cluster, node, 0)
+    await wait_for_copy(cluster, node)
+    assert await alter_config(cluster, node, BROKER, str(node), COPY_RATE, "1") == 0
+    assert await alter_config(cluster, leader, TOPIC, "t", "min.compaction.lag.ms", "0") == 0
+    for _ in range(3):
+        await trio.sleep(3)
+        await put(cluster, b"other", b"x" * 300)
+    assert await alter_config(cluster, node, BROKER, str(node), COPY_RATE, "100000") == 0
+    await wait_for_repairs(cluster)
+
+    table = {record.key: record.value for record in records_in(content(cluster, node))}
+    assert table.get(b"k") is None
+
+
+@on_three_brokers
+async def test_compacted_log_is_not_taken_from_an_earlier_version(cluster):
+    leader = await fill(cluster)
+    node = cluster.others(leader)[0]
+    await compact(cluster, leader)
+    broker = cluster.brokers[leader]
+    earlier = broker.registration.current._replace(is_repair_source=False)
+    await broker_registration.update_registration(broker.store, earlier, 0)
+    await trio.sleep(5)
+    mark(cluster, node, 0)
+    await trio.sleep(10)
+    assert "records are missing or compacted" in await health(cluster, node)
+
+    await cluster.stop(leader)
+    await wait_for_repairs(cluster)
+
+
+def secure_settings():
+    authority = trustme.CA(key_type=trustme.KeyType.ECDSA)
+    certificate = authority.issue_cert("b0", "b1", "b2", key_type=trustme.KeyType.ECDSA)
+    login = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="b" password="s" user_b="s";'
+    return {
+        "listeners": "PLAINTEXT://b{id}:9092,SASL_SSL://b{id}:9093",
+        "security.inter.broker.protocol": "SASL_SSL",
+        "sasl.enabled.mechanisms": "PLAIN",
+        "sasl.mechanism.inter.broker.protocol": "PLAIN",
+        "listener.name.sasl_ssl.plain.sasl.jaas.config": login,
+        "ssl.keystore.key": certificate.private_key_and_cert_chain_pem.bytes().decode(),
+        "ssl.truststore.certificates": authority.cert_pem.bytes().decode(),
+        "authorizer.class.name": "kafka.security.authorizer.AclAuthorizer",
+        "super.users": "User:b;User:ANONYMOUS",
+    }
+
+
+@on_cluster(NO_SCAN | secure_settings(), within_s=600)
+async def test_repair_works_with_tls_sasl_and_acls(cluster):
+    await assert_flipped_bit_is_repaired(cluster)
+
+
+@on_three_brokers
+async def test_default_consumer_quota_only_slows_a_repair(cluster, caplog):
+    entry = alter_client_quotas.RequestEntryData(
+        entity=[alter_client_quotas.EntityData(entity_type="client-id", entity_name=None)],
+        ops=[alter_client_quotas.OpData(key="consumer_byte_rate", value=20)],
+    )
+    assert (await cluster.request_controller("AlterClientQuotas", entries=[entry])).entries[0].error_code == 0
+    await assert_flipped_bit_is_repaired(cluster)
+    assert "Cannot repair" not in caplog.text
