@@ -31,7 +31,8 @@ logger = logging.getLogger(__name__)
 
 CONNECT_TIMEOUT_S = 5.0
 GREETING_TIMEOUT_S = 5.0
-SILENCE_S = MAX_RESEND_S + 0.2  # A peer that is looking too need not respond, but repeats its own vote.
+FIRST_SILENCE_S = 0.5  # A peer responds to the first vote of an election, or sends its own.
+SILENCE_S = MAX_RESEND_S + 0.2  # After that, a peer that is looking too may only repeat its vote.
 MIN_REDIAL_S = 1.0
 MAX_REDIAL_S = 5.0
 MAX_LOGGED_ADDRESS = 300
@@ -52,12 +53,13 @@ class _Contact:
 
     def __init__(self) -> None:
         self._waiting_since = math.inf
+        self._silence_s = FIRST_SILENCE_S
         self._next_dial_at = -math.inf
         self._pause_s = MIN_REDIAL_S
 
     @property
     def is_silent(self) -> bool:
-        return trio.current_time() >= self._waiting_since + SILENCE_S
+        return trio.current_time() >= self._waiting_since + self._silence_s
 
     @property
     def may_dial(self) -> bool:
@@ -68,6 +70,7 @@ class _Contact:
 
     def record_notification(self) -> None:
         self._waiting_since = math.inf
+        self._silence_s = SILENCE_S
 
     def record_greeting(self) -> None:
         self._next_dial_at = trio.current_time() + self._pause_s
@@ -200,9 +203,6 @@ class ElectionLinks:
             await self._run_link(server_id, stream)
             return
         await trio.aclose_forcefully(stream)
-        link = self._links.pop(server_id, None)
-        if link is not None:
-            link.scope.cancel()
         self._start_dialing(server_id)
 
     async def _read_greeting(self, stream: trio.abc.Stream) -> int:

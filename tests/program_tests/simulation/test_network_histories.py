@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import math
-
 import pytest
 
 from pykbroker.server.peers.peer import Peer
@@ -21,7 +19,7 @@ def test_history_passes(seed):
 def test_history_detects_voters_that_never_dial_again(monkeypatch):
     steps = ["forget_idle", "kill_quorum_leader"]
     assert outcome(1, steps=steps).failure is None
-    monkeypatch.setattr(election_links, "SILENCE_S", math.inf)
+    monkeypatch.setattr(election_links._Contact, "is_silent", False)
     assert "writes did not resume" in outcome(1, steps=steps).failure
 
 
