@@ -105,9 +105,8 @@ def test_partition_blocks_data_and_connections_until_it_heals() -> None:
         with trio.move_on_after(3600) as waited:
             await far.receive_some()
         assert waited.cancelled_caught
-        with trio.move_on_after(3600) as waited:
+        with pytest.raises(TimeoutError, match="could not connect"):
             await pair(network.host("a"), network.host("b"))
-        assert waited.cancelled_caught
         third, _ = await pair(network.host("a"), network.host("c"))
         await third.send_all(b"others are not cut off")
         network.heal()
