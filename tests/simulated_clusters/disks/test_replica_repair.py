@@ -6,7 +6,6 @@ import pytest
 import trio
 import trustme
 
-from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.cluster import broker_registration
 from pykbroker.server.upkeep.repair import batch_reader, log_repair
 from tests.support.batches import records_in
@@ -199,9 +198,9 @@ async def test_truncation_during_a_repair_leaves_no_diverging_record(cluster, ca
     node = cluster.others(leader)[0]
     mark(cluster, node, 5)
     await wait_for_copy(cluster, node, 12)
-    cluster.block_link(node, leader)
-    partition = replica(cluster, node)
-    partition.log.append(batch_of(b"uncommitted" * 20), partition.leader_epoch, 0, AppendOrigin.CLIENT)
+    next_leader = cluster.others(leader)[1]
+    cluster.block_link(next_leader, leader)
+    assert (await cluster.send_batch(leader, "t", batch_of(b"uncommitted" * 25), acks=1)).error_code == 0
     await wait_for_copy(cluster, node, 16)
     cluster.kill(leader)
     await cluster.produce("t", b"new")
