@@ -1,7 +1,7 @@
 """Reuse the encoded partitions of a consumer's Fetch without a session, which is what librdkafka sends.
 
 Such a request lists all of the consumer's partitions each time, in a rotating order, and so does its response. This module
-looks up the bytes of each entry in the `FetchCache`. Only an entry without a row is decoded, read by reading.py and
+looks up the bytes of each entry in the `FetchCache`. Only an entry without a row is decoded, read by rows.py and
 encoded. So no Python code runs for an idle partition, and consumers at the same offset share one read.
 
 The response is byte for byte that of handlers/fetch.py, which gets every request with anything unusual: an error, a rack, a
@@ -20,27 +20,20 @@ import trio
 
 from pykbroker.api.bound_apis import BoundApi, Cache, Encoded, ResponseBody
 from pykbroker.api.context import Context
-from pykbroker.api.fetching.delayed import WaitingFetch
-from pykbroker.api.fetching.reading import (
-    FIRST_WITH_TOPIC_IDS,
-    FIRST_WITH_ZSTD,
-    read_authorizer,
-    read_partition,
-    row_of,
-    wants_empty_batches,
-)
+from pykbroker.api.fetching.delayed import WaitingFetch, read_rest_and_respond
+from pykbroker.api.fetching.reading import FetchPass
+from pykbroker.api.fetching.request import FIRST_WITH_TOPIC_IDS, FIRST_WITH_ZSTD, Fetch
 from pykbroker.api.fetching.responses import response_of, topic_of
-from pykbroker.api.handlers import fetch
-from pykbroker.api.long_requests import maybe_await
-from pykbroker.api.operations import is_from_follower
+from pykbroker.api.fetching.rows import read_authorizer, read_partition, row_of
 from pykbroker.api.partitions import PARTITION_ERRORS
 from pykbroker.api.recovering_logs import is_unopened
 from pykbroker.core.fetch_sessions import FINAL_EPOCH, NO_SESSION, requested_partitions
+from pykbroker.errors import ApiError
 from pykbroker.server.net.response_queue import SEND_ABOVE
 from pykbroker.server.partitions.fetch_cache import Row, TableKey
 from pykbroker.server.partitions.partition import Partition
-from pykbroker.server.partitions.partition_reads import ISOLATION_LEVELS
 from pykbroker.server.partitions.waiters import FetchWaiter
+from pykbroker.server.peers.log_requests import DEBUGGING_REPLICA_ID
 from wire.encoded_elements import element_of, with_encoded
 from wire.errors import ErrorCode, WireError
 from wire.messages.fetch import FetchPartition, FetchRequest, FetchResponse, PartitionData
@@ -74,8 +67,8 @@ class CachedFetches(Cache):
             return None
         try:
             operation = CachedFetch(self, ctx, body)
-            response = operation.read(must_respond=operation.request.max_wait_ms <= 0)
-        except (NeedsHandler, WireError):
+            response = operation.read(must_respond=operation.fetch.request.max_wait_ms <= 0)
+        except (NeedsHandler, ApiError, WireError):
             self._uncached_left = UNCACHED_FETCHES
             return None
         if self.bound.cache_observers:
@@ -97,20 +90,18 @@ class CachedFetch(WaitingFetch[ResponseBody]):
             request.session_id != NO_SESSION
             or request.session_epoch != FINAL_EPOCH
             or request.min_bytes != 1
-            or request.isolation_level not in ISOLATION_LEVELS
             or request.rack_id
             or not 0 < len(request.topics) <= MAX_TOPICS
-            or is_from_follower(ctx, request, "")
-            or wants_empty_batches(request)
         ):
             raise NeedsHandler
-        if ctx.quota_usage is not None:
-            request = ctx.quota_usage.begin_fetch(request, False)
+        fetch = Fetch(ctx, request)
+        if fetch.replica_id >= 0 or fetch.replica_id == DEBUGGING_REPLICA_ID:
+            raise NeedsHandler
+        self.fetch = fetch
         self.cache = cache
         self.ctx = ctx
         self.body = body
-        self.request = request
-        self.max_bytes = min(request.max_bytes, ctx.broker.fetches.max_bytes, SEND_ABOVE)
+        self.max_bytes = min(fetch.max_bytes, SEND_ABOVE)
         self.partitions: set[Partition] | None = None
         self.topics: list[tuple[str, TableKey, bytes, Sequence[bytes]]] = []
         last_key = None
@@ -129,7 +120,7 @@ class CachedFetch(WaitingFetch[ResponseBody]):
         if ctx.connection.memory.budget.responses.is_crowded:
             raise NeedsHandler
         tables = ctx.broker.fetches.cache.tables
-        may_read = read_authorizer(ctx, self.request.isolation_level)
+        may_read = read_authorizer(ctx)
         total = 0
         reads = 0
         topics = []
@@ -187,7 +178,7 @@ class CachedFetch(WaitingFetch[ResponseBody]):
             )
             if partition.log.loads_for_read(requested.fetch_offset, min(limit, self.max_bytes)):
                 raise NeedsHandler
-            read = read_partition(ctx, partition, requested, limit, isolation, 0)
+            read = read_partition(self.fetch, partition, requested, limit, 0)
         except PARTITION_ERRORS:
             raise NeedsHandler from None
         records, high_watermark, stable_offset, _, diverging, _ = read
@@ -203,10 +194,10 @@ class CachedFetch(WaitingFetch[ResponseBody]):
         return row
 
     def watch(self, on_resume: Callable[[], None] | None) -> None:
-        self.deadline = trio.current_time() + self.request.max_wait_ms / 1000
+        self.deadline = trio.current_time() + self.fetch.request.max_wait_ms / 1000
         assert self.partitions is not None
         # The connection keeps its waiter, because the next fetch usually has the same partitions.
-        isolation = self.request.isolation_level
+        isolation = self.fetch.isolation
         waiter = self.ctx.fetch_waiter
         if waiter is None or not waiter.reuse(self.partitions, isolation, on_resume):
             waiter = FetchWaiter(
@@ -247,4 +238,6 @@ class CachedFetch(WaitingFetch[ResponseBody]):
         names = {topic_id: name for name, _, topic_id, _ in self.topics}
         for each in requested.values():  # The error for a deleted topic depends on whether its name is known.
             each.topic = each.topic or names[each.topic_id]
-        return await maybe_await(fetch.fetch(self.ctx, request, requested))
+        fetch = Fetch(self.ctx, request)
+        fetch.open_session(requested)
+        return await read_rest_and_respond(FetchPass(fetch, skips_cold=True))

@@ -1,64 +1,106 @@
-"""A Fetch that waits for more bytes. Kafka counterpart: DelayedFetch."""
+"""Decide when a Fetch responds, and wait until then. Kafka counterpart: DelayedFetch."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import trio
 
-from pykbroker.api.context import Context
+from pykbroker.api.context import MaybeAwaitable
 from pykbroker.api.delayed_operations import DelayedOperation
-from pykbroker.api.fetching.passes import can_complete, read_at_once, read_in_chunks
-from pykbroker.api.fetching.preparation import idle_partitions_of
-from pykbroker.api.fetching.reading import (
-    FetchPass,
-)
-from pykbroker.api.fetching.responses import respond, respond_offloaded
-from pykbroker.core.fetch_sessions import (
-    FetchPlan,
-)
-from pykbroker.server.partitions.partition_reads import READ_ALL
+from pykbroker.api.fetching.reading import FetchPass, Findings
+from pykbroker.api.fetching.request import Fetch
+from pykbroker.api.fetching.responses import respond
+from pykbroker.api.long_requests import maybe_await
+from pykbroker.server.partitions.cold_reads import LOAD_ROUNDS
 from pykbroker.server.partitions.waiters import FetchWaiter
-from wire.messages.fetch import (
-    FetchRequest,
-    FetchResponse,
-)
+from wire.messages.fetch import FetchResponse
 
 T = TypeVar("T")
+
+
+def must_respond(fetch: Fetch, found: Findings, waiting: WaitingFetch[Any] | None = None) -> bool:
+    """Return whether a fetch responds with what it has just read. `waiting` is None at its first read."""
+    has_reason = (
+        # There are min_bytes, counting the batches that did not fit into the response.
+        found.available_bytes >= fetch.min_bytes
+        # The request does not want to wait.
+        or fetch.request.max_wait_ms <= 0
+        # No partition exists that could get more records.
+        or not found.has_partitions
+        # A partition has failed. For a consumer, an unknown partition and `FlushPending` do not count.
+        or found.has_error
+        # The fetcher must truncate its log (KIP-595).
+        or found.has_diverged
+        # The consumer should read from a replica in its rack (KIP-392).
+        or found.has_redirect
+        # Records come from before the active segment. A read stops at the end of a segment, so waiting would add nothing.
+        or found.has_older_segment
+        # A follower needs a new high watermark or log start offset (`are_offsets_urgent`).
+        or found.has_urgent_offsets
+    )
+    if has_reason or waiting is None:
+        return has_reason
+    return (
+        # The wait has timed out, or the connection has cut it short.
+        waiting.is_expired
+        # The client has closed its side of the connection.
+        or fetch.ctx.connection.ended
+        # A replica was closed, and one that replaces it would not wake this fetch.
+        or waiting.waiter.has_closed_partition()
+    )
+
+
+def respond_or_wait(first_pass: FetchPass) -> MaybeAwaitable[FetchResponse]:
+    if must_respond(first_pass.fetch, first_pass):
+        return respond(first_pass)
+    return DelayedFetch(first_pass)
+
+
+async def read_rest_and_respond(fetch_pass: FetchPass) -> FetchResponse:
+    """Complete the first pass of a fetch, and respond or wait. A pass that skips cold data is repeated after the load."""
+    fetch = fetch_pass.fetch
+    if not fetch_pass.cold:
+        fetch_pass = FetchPass(fetch, skips_cold=True)
+    await fetch_pass.read_rest()
+    rounds_left = LOAD_ROUNDS
+    while fetch_pass.cold:
+        fetch_pass.responses.clear()  # They would keep memory and files during the wait.
+        is_loaded = await fetch.ctx.broker.replicas.options.cold_data.load(fetch_pass.cold)
+        rounds_left -= 1
+        fetch_pass = FetchPass(fetch, skips_cold=is_loaded and rounds_left > 0)
+        await fetch_pass.read_rest()
+    return await maybe_await(respond_or_wait(fetch_pass))
 
 
 class WaitingFetch(DelayedOperation[T]):
     """A request that can respond at any time."""
 
-    ctx: Context
+    fetch: Fetch
 
     def watch_connection(self) -> None:
         """Wake up when the connection ends or expires the request. Call this last, because `rearm` would undo a wakeup."""
         # Wake up through the queue, because thousands of clients may disconnect at once.
-        self.ctx.connection.when_ended(self.waiter.wake)
-        self.ctx.connection.when_evicted(self.expire)
+        self.fetch.ctx.connection.when_ended(self.waiter.wake)
+        self.fetch.ctx.connection.when_evicted(self.expire)
 
 
 class DelayedFetch(WaitingFetch[FetchResponse]):
-    """A fetch that responds when there are enough bytes, when max_wait_ms has passed, or when the client closes its side."""
+    """A fetch that reads again whenever it is woken, until it `must_respond`."""
 
-    def __init__(
-        self, ctx: Context, request: FetchRequest, plan: FetchPlan, fetch_pass: FetchPass, isolation: int
-    ) -> None:
-        self.ctx = ctx
-        self.request = request
-        self.plan = plan
-        self.isolation = isolation
-        self._first_pass = fetch_pass
-        self._min_bytes = min(request.min_bytes, ctx.broker.fetches.max_bytes, request.max_bytes)
+    def __init__(self, first_pass: FetchPass) -> None:
+        self.fetch = first_pass.fetch
+        self._first_pass = first_pass
 
     def watch(self, on_resume: Callable[[], None] | None) -> None:
         fetch_pass = self._first_pass
         del self._first_pass
-        self._last_deadline = trio.current_time() + self.request.max_wait_ms / 1000
+        self._last_deadline = trio.current_time() + self.fetch.request.max_wait_ms / 1000
         self.deadline = self._last_deadline
-        self.waiter = FetchWaiter((), 1, self.ctx.broker.fetches.wakeup_queue, self.isolation, on_resume)
+        self.waiter = FetchWaiter(
+            (), 1, self.fetch.ctx.broker.fetches.wakeup_queue, self.fetch.isolation, on_resume
+        )
         self._wait_again(fetch_pass)
         self.watch_connection()
 
@@ -68,42 +110,36 @@ class DelayedFetch(WaitingFetch[FetchResponse]):
         for partition, version in fetch_pass.watched:
             self.waiter.add(partition)
             has_changed |= partition.log.version != version
-        idle = idle_partitions_of(self.plan)
+        idle = self.fetch.idle_partitions()
         if fetch_pass.idle_count:
             if idle is None:  # The session was evicted or taken over.
                 has_changed = True
             else:
                 idle.waiter = self.waiter
                 has_changed |= idle.activations != fetch_pass.activations
-        self.waiter.rearm(self._min_bytes - fetch_pass.available_bytes)
+        self.waiter.rearm(self.fetch.min_bytes - fetch_pass.available_bytes)
         is_quiet = idle is not None and not (fetch_pass.responses or idle.in_doubt)
-        normal_wait_ms = self.ctx.broker.fetches.follower_wait_ms
-        if self.isolation == READ_ALL and not is_quiet and self.request.max_wait_ms > normal_wait_ms:
+        normal_wait_ms = self.fetch.ctx.broker.fetches.follower_wait_ms
+        if self.fetch.is_follower and not is_quiet and self.fetch.request.max_wait_ms > normal_wait_ms:
             # An idle follower requests a long wait, which applies only while none of its partitions changes.
             self.deadline = min(self._last_deadline, trio.current_time() + normal_wait_ms / 1000)
         if has_changed:
             self.waiter.wake()
 
     def try_complete(self) -> FetchResponse | Coroutine[object, None, FetchResponse | None] | None:
-        fetch_pass = read_at_once(self.ctx, self.request, self.plan, self.isolation)
-        if fetch_pass is None:
-            return self._try_in_chunks()
-        return respond(self.ctx, self.plan, fetch_pass) if self._ends_with(fetch_pass) else None
-
-    async def _try_in_chunks(self) -> FetchResponse | None:
-        fetch_pass = await read_in_chunks(self.ctx, self.request, self.plan, self.isolation)
-        if not self._ends_with(fetch_pass):
-            return None
-        self.waiter.close()
-        return await respond_offloaded(self.ctx, self.plan, fetch_pass)
-
-    def _ends_with(self, fetch_pass: FetchPass) -> bool:
-        if (
-            self.is_expired
-            or self.ctx.connection.ended
-            or can_complete(self.ctx, self.request, fetch_pass)
-            or self.waiter.has_closed_partition()
-        ):
-            return True
+        fetch_pass = FetchPass(self.fetch)
+        if not fetch_pass.read_inline():
+            return self._try_in_task()
+        if must_respond(self.fetch, fetch_pass, self):
+            return respond(fetch_pass)
         self._wait_again(fetch_pass)
-        return False
+        return None
+
+    async def _try_in_task(self) -> FetchResponse | None:
+        fetch_pass = FetchPass(self.fetch)
+        await fetch_pass.read_rest()
+        if must_respond(self.fetch, fetch_pass, self):
+            self.waiter.close()  # The next woken fetch must not wait for a worker thread.
+            return await maybe_await(respond(fetch_pass))
+        self._wait_again(fetch_pass)
+        return None

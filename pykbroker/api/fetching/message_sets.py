@@ -14,56 +14,18 @@ Kafka counterpart: LazyDownConversionRecords.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from functools import partial
 
 from pykbroker.api.context import Context
-from pykbroker.api.fetching.reading import FetchPass, error_row, read_partitions
-from pykbroker.api.partitions import PARTITION_ERRORS
-from pykbroker.core.fetch_sessions import SessionPartition
 from pykbroker.errors import DecompressionLimitError
 from pykbroker.log.batches.old_message_formats import convert_down
-from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import READ_UNCOMMITTED, PartitionRead
 from wire.errors import ErrorCode
-from wire.messages.fetch import FetchRequest
 
 FIRST_WITH_FORMAT_V1 = 2
 FIRST_WITH_SOFT_LIMIT = 3
 MAX_CONVERTED_BYTES = 1 << 20  # per partition; converted records stay in memory until they are sent
-
-
-async def read_message_sets(
-    ctx: Context, request: FetchRequest, partitions: Sequence[SessionPartition]
-) -> FetchPass:
-    """Read the partitions with `read_partitions`, which returns no records for these versions, and add the message sets."""
-    fetch_pass = FetchPass()
-    turns = TimeSlice(ctx.broker.clock)
-    max_bytes = min(request.max_bytes, ctx.broker.fetches.max_bytes)
-    for requested in partitions:
-        await turns.yield_if_due()
-        read_partitions(ctx, request, [requested], READ_UNCOMMITTED, fetch_pass)
-        _, row = fetch_pass.responses[-1]
-        if row.error_code:
-            continue
-        partition, _ = fetch_pass.watched[-1]
-        limit = min(requested.max_bytes, max(0, max_bytes - fetch_pass.byte_count))
-        try:
-            result = await read_message_set(
-                ctx, partition, requested.fetch_offset, limit, not fetch_pass.byte_count
-            )
-        except PARTITION_ERRORS as error:
-            fetch_pass.responses[-1] = (requested, error_row(ctx, requested, error))
-            fetch_pass.respond_now = True
-            continue
-        row.records = result.records
-        row.high_watermark = result.high_watermark
-        fetch_pass.byte_count += len(result.records)
-        fetch_pass.available_bytes = max(fetch_pass.available_bytes, fetch_pass.byte_count)
-        if result.records and requested.fetch_offset < partition.log.segments.active.base_offset:
-            fetch_pass.respond_now = True  # a read stops at the end of a segment
-    return fetch_pass
 
 
 async def read_message_set(

@@ -2,27 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Coroutine
+
 from pykbroker.api.context import Context
-from pykbroker.api.fetching.reading import (
-    FIRST_WITH_CURRENT_LEADER,
-    FIRST_WITH_TOPIC_IDS,
-    FetchPass,
-    reject_stranded_consumer,
-)
+from pykbroker.api.fetching.reading import FetchPass
+from pykbroker.api.fetching.request import FIRST_WITH_CURRENT_LEADER, FIRST_WITH_TOPIC_IDS
+from pykbroker.api.fetching.rows import error_row
 from pykbroker.api.partitions import LEADER_ERRORS, node_endpoints
-from pykbroker.core.fetch_sessions import (
-    NO_SESSION,
-    FetchPlan,
-    PartitionResponses,
-    record_sent,
-)
+from pykbroker.core.fetch_sessions import NO_SESSION, PartitionResponses, record_sent
+from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
-from wire.messages.fetch import (
-    FetchableTopicResponse,
-    FetchResponse,
-    NodeEndpoint,
-    PartitionData,
-)
+from wire.messages.fetch import FetchableTopicResponse, FetchResponse, NodeEndpoint, PartitionData
 
 MAX_INLINE_PARTITIONS = 1000  # a larger response is built in a worker thread
 
@@ -30,22 +20,18 @@ new_topic = FetchableTopicResponse.cls
 new_response = FetchResponse.cls
 
 
-def respond(ctx: Context, plan: FetchPlan, fetch_pass: FetchPass) -> FetchResponse:
-    error, session_id, responses = finish_session(ctx, plan, fetch_pass)
-    return build_response(ctx, fetch_pass.respond_now, error, session_id, responses)
-
-
-async def respond_offloaded(ctx: Context, plan: FetchPlan, fetch_pass: FetchPass) -> FetchResponse:
-    error, session_id, responses = finish_session(ctx, plan, fetch_pass)
+def respond(fetch_pass: FetchPass) -> FetchResponse | Coroutine[object, None, FetchResponse]:
+    ctx = fetch_pass.fetch.ctx
+    error, session_id, responses = finish_session(fetch_pass)
     if len(responses) > MAX_INLINE_PARTITIONS:
-        ctx.is_large = True
-    return await ctx.maybe_offload(build_response, ctx, fetch_pass.respond_now, error, session_id, responses)
+        return ctx.run_in_thread(build_response, ctx, fetch_pass.has_error, error, session_id, responses)
+    return build_response(ctx, fetch_pass.has_error, error, session_id, responses)
 
 
-def finish_session(
-    ctx: Context, plan: FetchPlan, fetch_pass: FetchPass
-) -> tuple[ErrorCode, int, PartitionResponses]:
+def finish_session(fetch_pass: FetchPass) -> tuple[ErrorCode, int, PartitionResponses]:
     """Update the fetch session and return what to send. A client over its quota gets no records."""
+    ctx = fetch_pass.fetch.ctx
+    plan = fetch_pass.fetch.plan
     broker = ctx.broker
     if ctx.quota_usage is not None and ctx.quota_usage.throttle_fetch(fetch_pass.byte_count):
         return broker.fetches.sessions.finish_throttled(plan)
@@ -63,11 +49,22 @@ def finish_session(
     return error, session_id, responses
 
 
+def reject_stranded_consumer(ctx: Context, fetch_pass: FetchPass) -> None:
+    """Apply rule 2 of stranded_clients.py to the last pass of a Fetch."""
+    has_nothing = bool(fetch_pass.cut_off) and not fetch_pass.byte_count
+    if has_nothing and ctx.has_fetched_nothing:
+        error = ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        for position in fetch_pass.cut_off:
+            requested, _ = fetch_pass.responses[position]
+            fetch_pass.responses[position] = requested, error_row(ctx, requested, error)
+    ctx.has_fetched_nothing = has_nothing
+
+
 def build_response(
-    ctx: Context, respond_now: bool, error: ErrorCode, session_id: int, responses: PartitionResponses
+    ctx: Context, has_error: bool, error: ErrorCode, session_id: int, responses: PartitionResponses
 ) -> FetchResponse:
     response = response_of(error, session_id, by_topic(responses))
-    if ctx.version >= FIRST_WITH_CURRENT_LEADER and respond_now:
+    if ctx.version >= FIRST_WITH_CURRENT_LEADER and has_error:
         leaders = {row.current_leader.leader_id for _, row in responses if row.error_code in LEADER_ERRORS}
         response.node_endpoints = node_endpoints(ctx, leaders, NodeEndpoint)
     return response

@@ -1,8 +1,8 @@
 """Fetch (key 1): read record batches for consumers and followers, waiting until there are enough.
 
-api/fetching has the steps. If fewer than min_bytes are available, the fetch waits for appends, at most for
-max_wait_ms, and reads again. An error or a diverging epoch is returned at once. The exception is an unknown partition,
-which a consumer would otherwise retry in a tight loop. In a fetch session, the response omits unchanged partitions.
+The handler opens the session, records a follower's progress, reads the partitions, and responds or waits. api/fetching has
+these steps, and `must_respond` in its delayed.py lists the reasons to respond. Most requests need no task, so a coroutine
+takes over only at the first step that does. In a fetch session, the response omits unchanged partitions.
 
 A follower reads up to the log end offset, and its fetch offset advances the high watermark. A fetch that has a replica ID,
 but not that broker's epoch, is rejected. Replica ID -2 reads as a consumer does, but no empty batch is skipped for it.
@@ -25,44 +25,19 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from pykbroker.api.context import Context, MaybeAwaitable
-from pykbroker.api.fetching.delayed import DelayedFetch
-from pykbroker.api.fetching.passes import can_complete, read_at_once, read_in_chunks
-from pykbroker.api.fetching.preparation import (
-    FIRST_WITH_BROKER_EPOCH,
-    PREPARED_PER_YIELD,
-    begin_request,
-    has_valid_broker_epoch,
-    prepare,
-    prepare_in_chunks,
-)
-from pykbroker.api.fetching.reading import (
-    FIRST_WITH_TOPIC_IDS,
-    UNKNOWN_TOPIC_ERRORS,
-    FetchPass,
-    error_row,
-    find_partition,
-)
-from pykbroker.api.fetching.responses import respond, respond_offloaded
+from pykbroker.api.fetching.delayed import read_rest_and_respond, respond_or_wait
+from pykbroker.api.fetching.preparation import prepare_inline, prepare_rest
+from pykbroker.api.fetching.reading import FetchPass
+from pykbroker.api.fetching.request import FIRST_WITH_TOPIC_IDS, Fetch
+from pykbroker.api.fetching.responses import respond
+from pykbroker.api.fetching.rows import UNKNOWN_TOPIC_ERRORS, error_row, find_partition
 from pykbroker.api.long_requests import maybe_await
 from pykbroker.api.partitions import LEADER_ERRORS, PARTITION_ERRORS
-from pykbroker.core.fetch_sessions import (
-    FetchPlan,
-    SessionKey,
-    SessionPartition,
-    requested_partitions,
-    restore_sent,
-)
+from pykbroker.core.fetch_sessions import SessionKey, SessionPartition, requested_partitions
 from pykbroker.errors import ApiError
 from pykbroker.machine.time_slice import TimeSlice
-from pykbroker.server.partitions.cold_reads import LOAD_ROUNDS
-from pykbroker.server.partitions.partition_reads import ISOLATION_LEVELS, READ_ALL
 from wire.errors import ErrorCode
-from wire.messages.fetch import (
-    FetchableTopicResponse,
-    FetchRequest,
-    FetchResponse,
-    PartitionData,
-)
+from wire.messages.fetch import FetchableTopicResponse, FetchRequest, FetchResponse, PartitionData
 
 PER_PARTITION_ERRORS = (*UNKNOWN_TOPIC_ERRORS, *LEADER_ERRORS, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
@@ -70,88 +45,38 @@ PER_PARTITION_ERRORS = (*UNKNOWN_TOPIC_ERRORS, *LEADER_ERRORS, ErrorCode.TOPIC_A
 def handle(ctx: Context, request: FetchRequest) -> MaybeAwaitable[FetchResponse]:
     if ctx.is_large:
         return handle_large(ctx, request)
-    return fetch(
-        ctx,
-        request,
-        requested_partitions(request, ctx.version >= FIRST_WITH_TOPIC_IDS) if request.topics else {},
-    )
+    requested = requested_partitions(request, ctx.version >= FIRST_WITH_TOPIC_IDS)
+    return serve(Fetch(ctx, request), requested)
 
 
 async def handle_large(ctx: Context, request: FetchRequest) -> FetchResponse:
-    requested_by_key = await ctx.run_in_thread(
-        requested_partitions, request, ctx.version >= FIRST_WITH_TOPIC_IDS
-    )
-    return await maybe_await(fetch(ctx, request, requested_by_key))
+    requested = await ctx.run_in_thread(requested_partitions, request, ctx.version >= FIRST_WITH_TOPIC_IDS)
+    return await maybe_await(serve(Fetch(ctx, request), requested))
 
 
-def fetch(
-    ctx: Context, request: FetchRequest, requested_by_key: Mapping[SessionKey, SessionPartition]
-) -> MaybeAwaitable[FetchResponse]:
-    broker = ctx.broker
-    version = ctx.version
-    if request.isolation_level not in ISOLATION_LEVELS:
-        raise ApiError(
-            ErrorCode.INVALID_REQUEST, f"Unknown isolation level {request.isolation_level}; expected 0 or 1."
-        )
-    replica_id = request.replica_id if version < FIRST_WITH_BROKER_EPOCH else request.replica_state.replica_id
-    is_follower = replica_id >= 0 and has_valid_broker_epoch(ctx, request)
-    if ctx.quota_usage is not None:
-        request = ctx.quota_usage.begin_fetch(request, is_follower)
-    plan = broker.fetches.sessions.begin(
-        request, requested_by_key, version >= FIRST_WITH_TOPIC_IDS, is_follower, broker.clock.monotonic_ms()
-    )
-    if plan.error:
-        return FetchResponse(error_code=int(plan.error))
-    isolation = request.isolation_level
-    if replica_id >= 0:
-        if not is_follower:
-            return reject_follower(ctx, plan, replica_id)
-        isolation = READ_ALL
-        if ctx.follower_progress:
-            restore_sent(plan.active_partitions(), ctx.follower_progress)
-            ctx.follower_progress = None
-    if is_follower or plan.session is not None:
-        begin_request(ctx, request, plan, isolation)
-        partitions = plan.active_partitions()
-        if len(partitions) > PREPARED_PER_YIELD:
-            return fetch_in_chunks(ctx, request, plan, isolation, unprepared=partitions)
-        prepare(ctx, request, plan, isolation, partitions)
-    fetch_pass = read_at_once(ctx, request, plan, isolation, skips_cold=True)
-    if fetch_pass is None:
-        return fetch_in_chunks(ctx, request, plan, isolation)
-    if fetch_pass.cold:
-        return load_and_fetch(ctx, request, plan, isolation, fetch_pass)
-    if can_complete(ctx, request, fetch_pass):
-        return respond(ctx, plan, fetch_pass)
-    return DelayedFetch(ctx, request, plan, fetch_pass, isolation)
+def serve(fetch: Fetch, requested: Mapping[SessionKey, SessionPartition]) -> MaybeAwaitable[FetchResponse]:
+    fetch.open_session(requested)
+    if fetch.plan.error:
+        return FetchResponse(error_code=int(fetch.plan.error))
+    if fetch.replica_id >= 0 and not fetch.is_follower:
+        return reject_follower(fetch)
+
+    # Record a follower's progress, and set aside the partitions that need no read.
+    unprepared = prepare_inline(fetch)
+    if unprepared:
+        return prepare_rest_and_respond(fetch, unprepared)
+
+    fetch_pass = FetchPass(fetch, skips_cold=True)
+    is_done = fetch_pass.read_inline()
+    if not is_done:
+        return read_rest_and_respond(fetch_pass)
+
+    return respond_or_wait(fetch_pass)
 
 
-async def fetch_in_chunks(
-    ctx: Context,
-    request: FetchRequest,
-    plan: FetchPlan,
-    isolation: int,
-    unprepared: Sequence[SessionPartition] = (),
-) -> FetchResponse:
-    await prepare_in_chunks(ctx, request, plan, isolation, unprepared)
-    fetch_pass = await read_in_chunks(ctx, request, plan, isolation, skips_cold=True)
-    return await load_and_fetch(ctx, request, plan, isolation, fetch_pass)
-
-
-async def load_and_fetch(
-    ctx: Context, request: FetchRequest, plan: FetchPlan, isolation: int, fetch_pass: FetchPass
-) -> FetchResponse:
-    """Load the cold data that `fetch_pass` has skipped, and read again. Then respond, or wait for more records."""
-    rounds_left = LOAD_ROUNDS
-    while fetch_pass.cold:
-        fetch_pass.responses.clear()  # They would keep memory and files during the wait.
-        is_loaded = await ctx.broker.replicas.options.cold_data.load(fetch_pass.cold)
-        rounds_left -= 1
-        skips_cold = is_loaded and rounds_left > 0
-        fetch_pass = await read_in_chunks(ctx, request, plan, isolation, skips_cold)
-    if can_complete(ctx, request, fetch_pass):
-        return await respond_offloaded(ctx, plan, fetch_pass)
-    return await DelayedFetch(ctx, request, plan, fetch_pass, isolation)
+async def prepare_rest_and_respond(fetch: Fetch, unprepared: Sequence[SessionPartition]) -> FetchResponse:
+    await prepare_rest(fetch, unprepared)
+    return await read_rest_and_respond(FetchPass(fetch, skips_cold=True))
 
 
 def error_response(ctx: Context, request: FetchRequest, error: ApiError) -> FetchResponse:
@@ -182,20 +107,23 @@ def error_response(ctx: Context, request: FetchRequest, error: ApiError) -> Fetc
     return FetchResponse(error_code=0 if per_partition else code, responses=topics)
 
 
-async def reject_follower(ctx: Context, plan: FetchPlan, replica_id: int) -> FetchResponse:
+async def reject_follower(fetch: Fetch) -> FetchResponse:
     """Fail every partition of a fetch whose replica ID lacks the right broker epoch."""
-    fetch_pass = FetchPass()
-    fetch_pass.respond_now = True
+    ctx = fetch.ctx
+    plan = fetch.plan
     turns = TimeSlice(ctx.broker.clock)
     if plan.session is not None:
         plan.session.activate_all()
+    fetch_pass = FetchPass(fetch)
+    fetch_pass.has_error = True
     for requested in plan.active_partitions():
         await turns.yield_if_due()
         try:
             find_partition(ctx, requested)
             raise ApiError(
-                ErrorCode.NOT_LEADER_OR_FOLLOWER, f"Broker {replica_id} is not a follower of this partition."
+                ErrorCode.NOT_LEADER_OR_FOLLOWER,
+                f"Broker {fetch.replica_id} is not a follower of this partition.",
             )
         except PARTITION_ERRORS as error:
             fetch_pass.responses.append((requested, error_row(ctx, requested, error)))
-    return await respond_offloaded(ctx, plan, fetch_pass)
+    return await maybe_await(respond(fetch_pass))

@@ -13,7 +13,7 @@ import trio
 import trio.testing
 
 from pykbroker.api.dispatch import Dispatcher
-from pykbroker.api.fetching import passes
+from pykbroker.api.fetching.reading import FetchPass
 from pykbroker.errors import ApiError
 from pykbroker.log.directories import move_switch
 from pykbroker.server.partitions.follower_tracking import drop_isr_proposal, forget_dead_follower, propose_isr
@@ -248,13 +248,13 @@ def run(test, seed=0, skips=True):
 def read(monkeypatch):
     """The partitions that were read."""
     partitions = []
-    read_partitions = passes.read_partitions
+    read_partitions = FetchPass.read_partitions
 
-    def record(ctx, request, requested, *arguments):
+    def record(fetch_pass, requested):
         partitions.extend(requested)
-        return read_partitions(ctx, request, requested, *arguments)
+        return read_partitions(fetch_pass, requested)
 
-    monkeypatch.setattr(passes, "read_partitions", record)
+    monkeypatch.setattr(FetchPass, "read_partitions", record)
     return partitions
 
 

@@ -8,8 +8,8 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 import trio
 
-from pykbroker.api.fetching import passes, preparation
-from pykbroker.api.handlers import fetch
+from pykbroker.api.fetching import preparation
+from pykbroker.api.fetching.reading import FetchPass
 from pykbroker.server.partitions import local_commands, replica_manager
 from pykbroker.server.partitions.follower_tracking import record_follower_fetch
 from pykbroker.server.partitions.partition import Partition
@@ -30,13 +30,13 @@ async def test_idle_followers_fetch_at_most_every_five_seconds(
     await cluster.create_topic("t", 10)
     await trio.sleep(20)
     fetches = []
-    prepare = fetch.prepare
+    prepare = preparation.prepare
 
-    def count_fetch(ctx, request, *arguments):
-        fetches.append(request)
-        prepare(ctx, request, *arguments)
+    def count_fetch(fetch, partitions):
+        fetches.append(fetch)
+        prepare(fetch, partitions)
 
-    monkeypatch.setattr(fetch, "prepare", count_fetch)
+    monkeypatch.setattr(preparation, "prepare", count_fetch)
     await trio.sleep(60)
     assert 0 < len(fetches) <= 3 * 2 * 13  # Three leaders, two followers each, one fetch every 5 s.
 
@@ -118,18 +118,18 @@ async def test_fetch_reads_again_only_when_enough_bytes_are_committed(
     await cluster.create_topic("t", 1, replicas, settings)
     await cluster.produce("t", b"first")
     leader, batch = await cluster.leader("t"), build_batch([Record(0, 0, None, b"x")])
-    reads, read_partitions = Counter[int](), passes.read_partitions
+    reads, read_partitions = Counter[int](), FetchPass.read_partitions
 
-    def count_read(ctx, request, *arguments):
-        reads[request.min_bytes] += 1
-        return read_partitions(ctx, request, *arguments)
+    def count_read(fetch_pass, partitions):
+        reads[fetch_pass.fetch.min_bytes] += 1
+        return read_partitions(fetch_pass, partitions)
 
     async def produce():
         for _ in range(50):
             await trio.sleep(0.01)
             await cluster.send_batch(leader, "t", batch)
 
-    monkeypatch.setattr(passes, "read_partitions", count_read)
+    monkeypatch.setattr(FetchPass, "read_partitions", count_read)
     wanted = [FetchPartition(partition=0, fetch_offset=1, partition_max_bytes=100_000)]
     with trio.fail_after(30):
         async with trio.open_nursery() as nursery:

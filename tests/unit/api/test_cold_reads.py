@@ -11,7 +11,7 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.api.fetching.passes import PARTITIONS_PER_YIELD
+from pykbroker.api.fetching.reading import PARTITIONS_PER_YIELD
 from pykbroker.log.segments.segment import LogSegment
 from pykbroker.machine import page_cache
 from pykbroker.machine.files import DiskFile, DiskFiles

@@ -9,7 +9,7 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.api.fetching.passes import PARTITIONS_PER_YIELD
+from pykbroker.api.fetching.reading import PARTITIONS_PER_YIELD
 from pykbroker.api.long_requests import maybe_await
 from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.partitions.partition import Partition

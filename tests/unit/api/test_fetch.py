@@ -10,7 +10,7 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.api.fetching.passes import PARTITIONS_PER_YIELD
+from pykbroker.api.fetching.reading import PARTITIONS_PER_YIELD
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.partitions.record_deletion import delete_records
@@ -252,7 +252,7 @@ async def test_client_that_claims_a_replica_id_is_not_a_follower(broker: Storage
 def test_follower_learns_a_former_log_start_only_after_its_loss(
     broker, damaged, reported, monkeypatch
 ) -> None:
-    monkeypatch.setattr("pykbroker.api.handlers.fetch.has_valid_broker_epoch", lambda ctx, request: True)
+    monkeypatch.setattr("pykbroker.api.fetching.request.has_valid_broker_epoch", lambda ctx, request: True)
     broker.set_topics(topic("r", replicas=(0, 1)))
     partition = broker.partition("r")
     for _ in range(3):
@@ -359,7 +359,7 @@ def test_fetch_cut_short_by_the_open_file_limit_does_not_wait(
     broker.set_topics(topic("t"), topic("u"))
     append_values(broker, b"v")
     append_values(broker, b"v", name="u")
-    monkeypatch.setattr("pykbroker.api.fetching.reading.MAX_IN_MEMORY_BYTES", BATCH_SIZE + 1)
+    monkeypatch.setattr("pykbroker.api.fetching.rows.MAX_IN_MEMORY_BYTES", BATCH_SIZE + 1)
     broker.log_dirs.pool.limit = 0
     response = fetch(broker, fetch_topic("t"), fetch_topic("u"), min_bytes=2 * BATCH_SIZE, max_wait_ms=60_000)
     assert not isinstance(response, Coroutine)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.programs.mutants import Bug, Edit
 
-FETCH = "pykbroker/api/handlers/fetch.py"
+DELAYED = "pykbroker/api/fetching/delayed.py"
 READING = "pykbroker/api/fetching/reading.py"
 SESSIONS = "pykbroker/core/fetch_sessions.py"
 WAITERS = "pykbroker/server/partitions/waiters.py"
@@ -16,7 +16,7 @@ BUGS = (
         symptom="A consumer is stuck at a batch larger than max_bytes, unless it is in the first requested partition.",
         similar_issue="redpanda-data/redpanda#1532",
         blind=True,
-        edits=(Edit(READING, "isolation, fetch_pass.byte_count", "isolation, len(responses)"),),
+        edits=(Edit(READING, "limit, self.byte_count)", "limit, len(self.responses))"),),
     ),
     Bug(
         "only-the-first-partition-wakes",
@@ -48,9 +48,9 @@ BUGS = (
         blind=True,
         edits=(
             Edit(
-                FETCH,
-                "isolation, fetch_pass)\n    if can_complete(ctx, request, fetch_pass)",
-                "isolation, fetch_pass)\n    if plan.session or can_complete(ctx, request, fetch_pass)",
+                DELAYED,
+                "if must_respond(first_pass.fetch, first_pass)",
+                "if first_pass.fetch.plan.session or must_respond(first_pass.fetch, first_pass)",
             ),
         ),
     ),
@@ -110,8 +110,8 @@ BUGS = (
         edits=(
             Edit(
                 "pykbroker/api/fetching/responses.py",
-                ">= FIRST_WITH_CURRENT_LEADER and respond_now:",
-                "> FIRST_WITH_CURRENT_LEADER and respond_now:",
+                ">= FIRST_WITH_CURRENT_LEADER and has_error:",
+                "> FIRST_WITH_CURRENT_LEADER and has_error:",
             ),
         ),
     ),
