@@ -61,8 +61,6 @@ def respond_or_wait(first_pass: FetchPass) -> MaybeAwaitable[FetchResponse]:
 async def read_rest_and_respond(fetch_pass: FetchPass) -> FetchResponse:
     """Complete the first pass of a fetch, and respond or wait. A pass that skips cold data is repeated after the load."""
     fetch = fetch_pass.fetch
-    if not fetch_pass.cold:
-        fetch_pass = FetchPass(fetch, skips_cold=True)
     await fetch_pass.read_rest()
     rounds_left = LOAD_ROUNDS
     while fetch_pass.cold:
@@ -129,14 +127,13 @@ class DelayedFetch(WaitingFetch[FetchResponse]):
     def try_complete(self) -> FetchResponse | Coroutine[object, None, FetchResponse | None] | None:
         fetch_pass = FetchPass(self.fetch)
         if not fetch_pass.read_inline():
-            return self._try_in_task()
+            return self._try_in_task(fetch_pass)
         if must_respond(self.fetch, fetch_pass, self):
             return respond(fetch_pass)
         self._wait_again(fetch_pass)
         return None
 
-    async def _try_in_task(self) -> FetchResponse | None:
-        fetch_pass = FetchPass(self.fetch)
+    async def _try_in_task(self, fetch_pass: FetchPass) -> FetchResponse | None:
         await fetch_pass.read_rest()
         if must_respond(self.fetch, fetch_pass, self):
             self.waiter.close()  # The next woken fetch must not wait for a worker thread.

@@ -10,8 +10,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-import trio
-
 from pykbroker.api.fetching.message_sets import read_message_set
 from pykbroker.api.fetching.request import FIRST_WITH_BATCHES, Fetch
 from pykbroker.api.fetching.rows import (
@@ -38,7 +36,7 @@ from pykbroker.server.partitions.roles import Role
 from wire.errors import ErrorCode
 from wire.messages.fetch import EpochEndOffset
 
-PARTITIONS_PER_YIELD = 50  # reading 1,000 partitions takes 10 ms
+PARTITIONS_PER_STEP = 50  # reading 1,000 partitions takes 10 ms
 
 
 class Findings:
@@ -92,29 +90,30 @@ class FetchPass(Findings):
             self.idle_count = len(idle.partitions)
             self.activations = idle.activations
         self.has_partitions = self.idle_count > 0
-        self._unread = fetch.plan.active_partitions()
+        self._partitions = fetch.plan.active_partitions()
+        self._position = 0
 
     def read_inline(self) -> bool:
-        """Read the partitions unless that would keep the event loop too long. Return whether the pass is complete."""
-        if self._converts or len(self._unread) > PARTITIONS_PER_YIELD:
-            return False
-        if self._unread:
-            self.read_partitions(self._unread)
-            self._unread = []
-        return not self.cold
+        """Read as many partitions as may be read without a task. Return whether the pass is complete."""
+        if self._partitions and not self._converts:
+            self._read_step()
+        return self._position >= len(self._partitions) and not self.cold
 
     async def read_rest(self) -> None:
-        """Read the partitions that `read_inline` has left, letting other tasks run in between."""
+        """Continue at the first unread partition, letting other tasks run after each time slice."""
         turns = TimeSlice(self.fetch.ctx.broker.clock)
-        if self._converts:
-            for requested in self._unread:
-                await turns.yield_if_due()
-                await self._read_for_old_consumer(requested)
-        else:
-            for at in range(0, len(self._unread), PARTITIONS_PER_YIELD):
-                if at:
-                    await trio.lowlevel.checkpoint()
-                self.read_partitions(self._unread[at : at + PARTITIONS_PER_YIELD])
+        while self._position < len(self._partitions):
+            await turns.yield_if_due()
+            if self._converts:
+                await self._read_for_old_consumer(self._partitions[self._position])
+                self._position += 1
+            else:
+                self._read_step()
+
+    def _read_step(self) -> None:
+        end = self._position + PARTITIONS_PER_STEP
+        self.read_partitions(self._partitions[self._position : end])
+        self._position = end
 
     def read_partitions(self, partitions: Sequence[SessionPartition]) -> None:
         fetch = self.fetch

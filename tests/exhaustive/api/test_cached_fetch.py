@@ -475,3 +475,17 @@ def test_fetch_of_many_partitions_does_not_wait_if_the_connection_has_already_en
         assert client.response
 
     run(test, partitions=60)
+
+
+def test_fetch_notices_an_append_between_its_inline_read_and_its_task() -> None:
+    async def test(h: History) -> None:
+        for index in range(60):
+            h.broker.partition("t", index)
+        client = Client(h.slow, h.nursery)
+        assert client.send(encode_request(16, request_of(range(60), max_wait_ms=30_000))) is None
+        append_batch(h.broker.partition("t", 0))
+        await trio.testing.wait_all_tasks_blocked()
+        rows = partitions_of(decode_response(APIS_BY_NAME["Fetch"], 16, [client.response]))
+        assert [bool(row.records) for row in rows] == [True] + [False] * 59
+
+    run(test, partitions=60)

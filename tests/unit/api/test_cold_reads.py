@@ -11,7 +11,7 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.api.fetching.reading import PARTITIONS_PER_YIELD
+from pykbroker.api.fetching.reading import PARTITIONS_PER_STEP
 from pykbroker.log.segments.segment import LogSegment
 from pykbroker.machine import page_cache
 from pykbroker.machine.files import DiskFile, DiskFiles
@@ -112,7 +112,7 @@ async def test_failed_loads_change_no_result(broker, monkeypatch):
 
 async def test_partitions_are_loaded_concurrently(broker, monkeypatch):
     threads = cold_reads.THREADS_PER_DIRECTORY
-    count = threads * (PARTITIONS_PER_YIELD // threads + 1)
+    count = threads * (PARTITIONS_PER_STEP // threads + 1)
     broker.set_topics(topic("wide", count))
     for index in range(count):
         append_batch(broker.partition("wide", index), b"v")

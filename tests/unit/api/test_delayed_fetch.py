@@ -9,7 +9,7 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.api.fetching.reading import PARTITIONS_PER_YIELD
+from pykbroker.api.fetching.reading import PARTITIONS_PER_STEP
 from pykbroker.api.long_requests import maybe_await
 from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.partitions.partition import Partition
@@ -164,7 +164,7 @@ async def test_bytes_above_partition_max_bytes_do_not_count_toward_min_bytes(
         (1, {"version": 13, "isolation_level": 1}),
         (1, {"session_epoch": 0}),
         (3, {}),
-        (PARTITIONS_PER_YIELD + 1, {}),
+        (PARTITIONS_PER_STEP + 1, {}),
     ],
     ids=["message sets", "batches", "read_committed", "session", "several partitions", "in chunks"],
 )
@@ -340,7 +340,7 @@ async def test_append_while_many_partitions_are_reread_is_not_missed(
     broker: StorageBroker, delay_iterations: int, autojump_clock: Any
 ) -> None:
     """The append arrives some loop iterations after the wakeup, possibly when its partition has already been read."""
-    count = 4 * PARTITIONS_PER_YIELD
+    count = 4 * PARTITIONS_PER_STEP
     broker.set_topics(topic("t", partitions=count))
     async with trio.open_nursery() as nursery:
 

@@ -10,10 +10,11 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.api.fetching.reading import PARTITIONS_PER_YIELD
+from pykbroker.api.fetching.reading import PARTITIONS_PER_STEP
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.partitions.record_deletion import delete_records
+from tests.support.clocks import BusyClock
 from tests.support.handlers.fetch_requests import (
     BATCH_SIZE,
     append_values,
@@ -329,10 +330,11 @@ def test_read_committed_stops_at_open_transactions_and_lists_aborted_ones(broker
 
 async def test_fetch_of_many_partitions_yields_to_other_tasks(broker: StorageBroker) -> None:
     """max_bytes still applies to the whole response."""
-    count = 4 * PARTITIONS_PER_YIELD
+    count = 4 * PARTITIONS_PER_STEP
     broker.set_topics(topic("t", partitions=count))
     for index in range(count):
         append_values(broker, b"v", index=index)
+    broker.clock = BusyClock()
     waiting = fetch(
         broker, *[fetch_topic("t", index) for index in range(count)], max_bytes=BATCH_SIZE * (count - 10)
     )
