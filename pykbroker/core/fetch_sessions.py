@@ -12,9 +12,10 @@ The session epoch of a request selects its type:
 data are passed in. A fetch may wait long between the two calls. If another connection uses the session meanwhile, the
 epoch advances and the waiting fetch gets an error.
 
-The cache is bounded. A new session evicts the least recently used one if that is stale. Otherwise it evicts the
-smallest session that is old enough, if that is smaller than the new one. Followers have priority over consumers. If
-nothing can be evicted, the fetcher continues with full fetches.
+The cache is bounded. A new or growing session evicts the least recently used one if that is stale. Otherwise it evicts
+the smallest session that is old enough, if that is smaller than the new one. Followers have priority over consumers. If
+nothing can be evicted, the fetcher continues with full fetches. So the session of a killed consumer stays until its space
+is needed, and a request that adds no partition never ends its own session.
 
 Kafka counterpart: FetchSession.scala.
 """
@@ -329,7 +330,7 @@ class FetchSessionCache:
         now_ms: int,
     ) -> FetchPlan:
         partitions = session.partitions
-        if requested and self.partition_count + len(requested) > MAX_CACHED_PARTITIONS:
+        if len(requested) > MAX_CACHED_PARTITIONS:
             self._remove(session.id)
             return FetchPlan([], error=ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
         count_before = len(partitions)
@@ -345,6 +346,12 @@ class FetchSessionCache:
             return FetchPlan(list(requested.values()))
         session.last_used_ms = now_ms
         self._by_use[session.id] = self._by_use.pop(session.id)
+        while self.partition_count > MAX_CACHED_PARTITIONS:
+            # The session has grown, and competes for the space as a new one would. It can be the victim itself.
+            if not self._evict_for(session.priority, session.privileged, now_ms):
+                self._remove(session.id)
+            if session.id not in self._sessions:
+                return FetchPlan([], error=ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
         session.epoch = next_epoch(session.epoch)
         session.active = dict(session.active)  # Iteration is slow in a dict that once was large.
         return FetchPlan([], session=session, privileged=privileged)

@@ -306,6 +306,35 @@ def test_total_cached_partitions_are_bounded(monkeypatch: pytest.MonkeyPatch) ->
     assert broker.open(*range(6)) == 0
 
 
+def test_update_of_its_own_partitions_keeps_a_session_in_a_full_cache(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("pykbroker.core.fetch_sessions.MAX_CACHED_PARTITIONS", 4)
+    broker = Broker()
+    sessions = [broker.open(0, 1), broker.open(0, 1)]
+    for session in sessions:
+        assert broker.fetch(full(0, 1, session_id=session, epoch=1)) == (ErrorCode.NONE, session, [])
+
+
+@pytest.mark.parametrize(
+    ("is_other_alive", "is_follower", "survives"),
+    [(False, False, True), (True, True, True), (True, False, False)],
+)
+def test_growing_session_evicts_like_a_new_one(
+    monkeypatch: pytest.MonkeyPatch, is_other_alive: bool, is_follower: bool, survives: bool
+) -> None:
+    monkeypatch.setattr("pykbroker.core.fetch_sessions.MAX_CACHED_PARTITIONS", 4)
+    broker = Broker()
+    growing = broker.open(0, privileged=is_follower)
+    other = broker.open(0, 1, 2)
+    broker.now_ms += EVICTION_MS + 1
+    if is_other_alive:
+        broker.fetch(Request(other, 1))
+    error, _, _ = broker.fetch(full(1, session_id=growing, epoch=1), privileged=is_follower)
+    assert error == (ErrorCode.NONE if survives else ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
+    assert broker.sessions.partition_count == (2 if survives else 3)
+
+
 def test_partition_tracks_whether_its_request_was_reported() -> None:
     """A reported partition is left out of responses until it changes."""
     broker = Broker()
