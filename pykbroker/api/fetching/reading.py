@@ -153,7 +153,7 @@ class FetchPass(Findings):
 
     def _read_for_consumer(self, requested: SessionPartition, partition: Partition, limit: int) -> None:
         """Add the records up to the high watermark or the last stable offset, or a redirect to the consumer's rack."""
-        if partition.options.allows_follower_reads:
+        if self.fetch.nearer_brokers:
             redirect = preferred_replica_row(self.fetch, partition, requested)
             if redirect is not None:
                 self.has_redirect = True

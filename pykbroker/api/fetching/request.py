@@ -37,10 +37,21 @@ class Fetch:
         is_follower: The sender has proved that claim.
         isolation: How far the sender may read. A follower reads up to the log end offset.
         min_bytes, max_bytes: Those of the request, limited by `fetch.max.bytes` and the client's quota.
+        nearer_brokers: Those to which a consumer may be redirected (KIP-392).
         plan: The session and the partitions to read. `open_session` sets it.
     """
 
-    __slots__ = ("ctx", "is_follower", "isolation", "max_bytes", "min_bytes", "plan", "replica_id", "request")
+    __slots__ = (
+        "ctx",
+        "is_follower",
+        "isolation",
+        "max_bytes",
+        "min_bytes",
+        "nearer_brokers",
+        "plan",
+        "replica_id",
+        "request",
+    )
     plan: FetchPlan
 
     def __init__(self, ctx: Context, request: FetchRequest) -> None:
@@ -61,6 +72,9 @@ class Fetch:
         self.isolation = READ_ALL if self.is_follower else request.isolation_level
         self.max_bytes = min(request.max_bytes, ctx.broker.fetches.max_bytes)
         self.min_bytes = min(request.min_bytes, self.max_bytes)
+        self.nearer_brokers: tuple[int, ...] = ()
+        if request.rack_id and not self.is_follower and ctx.broker.replicas.options.allows_follower_reads:
+            self.nearer_brokers = nearer_brokers(ctx, request.rack_id)
 
     def open_session(self, requested: Mapping[SessionKey, SessionPartition]) -> None:
         """Apply the requested partitions to the request's session, if it has one, and set `plan`."""
@@ -92,7 +106,13 @@ class Fetch:
             roles = ROLES_FOR_FOLLOWERS
         elif ctx.version < FIRST_WITH_FOLLOWER_READS:
             roles = ROLES_FOR_OLD_CONSUMERS
-        reader = Reader(self.isolation, roles, self.replica_id, self.request.replica_state.replica_epoch)
+        reader = Reader(
+            self.isolation,
+            roles,
+            self.replica_id,
+            self.request.replica_state.replica_epoch,
+            self.nearer_brokers,
+        )
         now_ms = ctx.broker.clock.monotonic_ms()
         idle = self.idle_partitions()
         if idle is None:
@@ -115,3 +135,9 @@ def has_valid_broker_epoch(ctx: Context, request: FetchRequest) -> bool:
     state = request.replica_state
     broker = ctx.broker.metadata.image.brokers.get(state.replica_id)
     return broker is not None and broker.epoch == state.replica_epoch
+
+
+def nearer_brokers(ctx: Context, rack: str) -> tuple[int, ...]:
+    """Return the live brokers in a consumer's rack, or none if this broker is one of them."""
+    in_rack = tuple(broker.id for broker in ctx.broker.metadata.image.brokers.values() if broker.rack == rack)
+    return () if ctx.broker.id in in_rack else in_rack

@@ -130,7 +130,7 @@ def preferred_replica_row(
     fetch: Fetch, partition: Partition, requested: SessionPartition
 ) -> PartitionData | None:
     """Return an entry that redirects the consumer to a replica in its rack (KIP-392), or None if it should read here."""
-    if partition.followers is None or not fetch.request.rack_id:
+    if partition.followers is None:
         return None
     image = fetch.ctx.broker.metadata.image
     damaged = image.damaged_replicas(partition.topic, partition.index)

@@ -7,7 +7,7 @@ Kafka counterparts: ReplicaManager.findPreferredReadReplica, RackAwareReplicaSel
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from pykbroker.core.replication.in_sync_replicas import LeaderState
 
@@ -31,3 +31,8 @@ def preferred_read_replica(
         and each.log_start_offset <= offset <= each.log_end_offset
     ]
     return max(candidates)[2] if candidates else None
+
+
+def has_follower_among(leader: LeaderState | None, broker_ids: Iterable[int]) -> bool:
+    """Return whether a replica has a follower on one of these brokers, which may qualify at any time."""
+    return leader is not None and any(broker_id in leader.followers for broker_id in broker_ids)

@@ -21,6 +21,7 @@ from typing import NamedTuple
 
 from pykbroker.core.fetch_sessions import FetchSession, SessionPartition
 from pykbroker.core.replication.in_sync_replicas import FollowerState
+from pykbroker.core.replication.nearest_replica import has_follower_among
 from pykbroker.log.state.epochs import NO_EPOCH
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.roles import Role
@@ -33,12 +34,14 @@ class Reader(NamedTuple):
 
     Attributes:
         roles: Those in which a replica serves this reader.
+        nearer_brokers: Those to which this reader may be redirected.
     """
 
     isolation: int
     roles: tuple[Role, ...]
     replica_id: int
     broker_epoch: int
+    nearer_brokers: tuple[int, ...]
 
 
 class IdlePartition:
@@ -114,6 +117,10 @@ class IdlePartitions:
         """Return whether a read would add nothing to the partition's last response."""
         if requested.current_leader_epoch == NO_EPOCH and requested.last_fetched_epoch >= 0:
             # No new leader epoch fences this reader, so only a read detects that it has diverged.
+            return False
+        nearer_brokers = self._reader.nearer_brokers
+        if nearer_brokers and has_follower_among(partition.followers, nearer_brokers):
+            # The log reports no change when that follower catches up, and a read would then redirect the consumer.
             return False
         return (
             requested.is_reported

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
+import pytest
 import trio
 
 from pykbroker.core.replication.nearest_replica import RACK_AWARE
@@ -77,3 +79,35 @@ async def test_follower_returns_offset_not_available_beyond_its_log_end(cluster:
     assert old.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER, (
         "before KIP-392, only the leader serves consumers"
     )
+
+
+@pytest.mark.parametrize("event", ["reassignment", "restart"])
+@on_cluster(SETTINGS, delay_s=0.001)
+async def test_idle_session_is_redirected_once_its_rack_has_an_in_sync_replica(
+    cluster: Cluster, event: str
+) -> None:
+    await cluster.create_topic("t", 1, 2 if event == "reassignment" else 3)
+    await cluster.produce("t", b"one")
+    leader = await cluster.leader("t")
+    replicas = cluster.partition("t").replicas
+    if event == "reassignment":
+        (nearest,) = {0, 1, 2} - set(replicas)
+    else:
+        nearest = (leader + 1) % 3
+        await cluster.stop(nearest)
+        await cluster.wait_until(lambda: nearest not in cluster.brokers[leader].metadata.image.brokers)
+    send = partial(cluster.request, leader, "Fetch", 11, rack_id=f"rack{nearest}")
+    requested = FetchPartition(partition=0, fetch_offset=1, partition_max_bytes=1000)
+    opened = await send(session_epoch=0, topics=[FetchTopic(topic="t", partitions=[requested])])
+    session_id = opened.session_id
+    assert not (await send(session_id=session_id, session_epoch=1)).responses
+    assert not cluster.brokers[leader].fetches.sessions._sessions[session_id].active
+
+    if event == "reassignment":
+        await cluster.reassign("t", *replicas, nearest)
+    else:
+        await cluster.start(nearest)
+    await cluster.wait_until(lambda: nearest in cluster.isr("t"))
+    await trio.sleep(10)
+    (topic,) = (await send(session_id=session_id, session_epoch=2)).responses
+    assert topic.partitions[0].preferred_read_replica == nearest
