@@ -4,9 +4,9 @@ Such a request lists all of the consumer's partitions each time, in a rotating o
 looks up the bytes of each entry in the `FetchCache`. Only an entry without a row is decoded, read by rows.py and
 encoded. So no Python code runs for an idle partition, and consumers at the same offset share one read.
 
-The response is byte for byte that of handlers/fetch.py, which gets every request with anything unusual: an error, a rack, a
-`min_bytes` other than 1, records that are not in the page cache, or more than fit into memory. ACLs and topic IDs are
-checked at every read.
+The response is byte for byte that of handlers/fetch.py, and `must_respond` decides for both when it is sent. The handler's
+steps take over if anything is unusual: an error, a partition that may redirect the consumer, an oversized batch, records
+that are not in the page cache, or more than fit into memory. ACLs and topic IDs are checked at every read.
 """
 
 from __future__ import annotations
@@ -20,18 +20,20 @@ import trio
 
 from pykbroker.api.bound_apis import BoundApi, Cache, Encoded, ResponseBody
 from pykbroker.api.context import Context
-from pykbroker.api.fetching.delayed import WaitingFetch, read_rest_and_respond
-from pykbroker.api.fetching.reading import FetchPass
+from pykbroker.api.fetching.delayed import WaitingFetch, must_respond, read_rest_and_respond
+from pykbroker.api.fetching.reading import FetchPass, Findings
 from pykbroker.api.fetching.request import FIRST_WITH_TOPIC_IDS, FIRST_WITH_ZSTD, Fetch
 from pykbroker.api.fetching.responses import response_of, topic_of
 from pykbroker.api.fetching.rows import read_authorizer, read_partition, row_of
 from pykbroker.api.partitions import PARTITION_ERRORS
 from pykbroker.api.recovering_logs import is_unopened
 from pykbroker.core.fetch_sessions import FINAL_EPOCH, NO_SESSION, requested_partitions
+from pykbroker.core.replication.nearest_replica import has_follower_among
 from pykbroker.errors import ApiError
 from pykbroker.server.net.response_queue import SEND_ABOVE
 from pykbroker.server.partitions.fetch_cache import Row, TableKey
 from pykbroker.server.partitions.partition import Partition
+from pykbroker.server.partitions.roles import Role
 from pykbroker.server.partitions.waiters import FetchWaiter
 from pykbroker.server.peers.log_requests import DEBUGGING_REPLICA_ID
 from wire.encoded_elements import element_of, with_encoded
@@ -39,10 +41,12 @@ from wire.errors import ErrorCode, WireError
 from wire.messages.fetch import FetchPartition, FetchRequest, FetchResponse, PartitionData
 
 UNCACHED_FETCHES = 8  # After a Fetch that needed the handler, so many more go there directly.
-MAX_TOPICS = 126  # With `max_request_bytes`, these bound the time for which one request keeps the event loop.
-MAX_READS = 200
+MAX_READS = 200  # With `max_request_bytes`, this bounds the time for which one request keeps the event loop.
 NO_ROWS: dict[bytes, Row] = {}
 encoded_of, partition_of, size_of = map(itemgetter, range(3))  # the fields of a `Row`
+
+Topic = tuple[str, TableKey, bytes, Sequence[bytes]]  # Its name, key in the cache, ID and entries.
+TopicRows = tuple[Topic, list[Row], int]  # A topic, the row of each entry, and the size of their records.
 
 
 class NeedsHandler(Exception):
@@ -53,7 +57,7 @@ class CachedFetches(Cache):
     def __init__(self, bound: BoundApi) -> None:
         super().__init__(bound)
         version = bound.version
-        self._uncached_left = 0
+        self.uncached_left = 0
         # Whether an older version may read a partition depends on the topic's settings.
         self.max_request_bytes = 64 * 1024 if version >= FIRST_WITH_ZSTD else 0
         self.parse_request = with_encoded(FetchRequest, FetchPartition).parser(version)
@@ -62,14 +66,14 @@ class CachedFetches(Cache):
         self.build_response = with_encoded(FetchResponse, PartitionData).builder(version)
 
     def respond(self, ctx: Context, body: bytes) -> ResponseBody | CachedFetch:
-        if self._uncached_left:
-            self._uncached_left -= 1
+        if self.uncached_left:
+            self.uncached_left -= 1
             return None
         try:
             operation = CachedFetch(self, ctx, body)
-            response = operation.read(must_respond=operation.fetch.request.max_wait_ms <= 0)
+            response = operation.read()
         except (NeedsHandler, ApiError, WireError):
-            self._uncached_left = UNCACHED_FETCHES
+            self.uncached_left = UNCACHED_FETCHES
             return None
         if self.bound.cache_observers:
             self.bound.on_cached(ctx, body)
@@ -80,19 +84,13 @@ class CachedFetch(WaitingFetch[ResponseBody]):
     """One request, whose partition entries are still encoded.
 
     Attributes:
-        topics: The name of each topic, its key in the cache, its ID and its entries.
         partitions: The requested partitions, once they have been read.
+        missing_bytes: By how much the last read fell short of min_bytes.
     """
 
     def __init__(self, cache: CachedFetches, ctx: Context, body: bytes) -> None:
         request, _ = cache.parse_request(body)
-        if (
-            request.session_id != NO_SESSION
-            or request.session_epoch != FINAL_EPOCH
-            or request.min_bytes != 1
-            or request.rack_id
-            or not 0 < len(request.topics) <= MAX_TOPICS
-        ):
+        if request.session_id != NO_SESSION or request.session_epoch != FINAL_EPOCH or not request.topics:
             raise NeedsHandler
         fetch = Fetch(ctx, request)
         if fetch.replica_id >= 0 or fetch.replica_id == DEBUGGING_REPLICA_ID:
@@ -102,20 +100,35 @@ class CachedFetch(WaitingFetch[ResponseBody]):
         self.ctx = ctx
         self.body = body
         self.max_bytes = min(fetch.max_bytes, SEND_ABOVE)
+        self.missing_bytes = fetch.min_bytes
         self.partitions: set[Partition] | None = None
-        self.topics: list[tuple[str, TableKey, bytes, Sequence[bytes]]] = []
+        self.topics: list[Topic] = []
         last_key = None
         for topic in request.topics:
             name = topic.topic or ctx.broker.metadata.image.topic_names.get(topic.topic_id)
-            key = topic.topic or topic.topic_id, request.isolation_level, ctx.version
+            key = topic.topic or topic.topic_id, fetch.isolation, ctx.version, fetch.nearer_brokers
             # The handler merges consecutive entries of one topic.
             if not name or not topic.partitions or key == last_key:
                 raise NeedsHandler
             self.topics.append((name, key, topic.topic_id, topic.partitions))
             last_key = key
 
-    def read(self, must_respond: bool) -> ResponseBody:
-        """Return the response, or None if there are no records and the fetch may wait. Raise NeedsHandler."""
+    def read(self, is_waiting: bool = False) -> ResponseBody:
+        """Return the response, or None if the fetch must wait for `missing_bytes`. Raise NeedsHandler."""
+        fetch = self.fetch
+        topic_rows, byte_count = self._find_rows()
+        found = Findings()
+        found.has_partitions = True
+        found.available_bytes = byte_count
+        if 0 < byte_count < fetch.min_bytes:
+            self._count_unread(topic_rows, found)
+        if must_respond(fetch, found, self if is_waiting else None):
+            return self._build_response(topic_rows, byte_count)
+        self.missing_bytes = fetch.min_bytes - found.available_bytes
+        return None
+
+    def _find_rows(self) -> tuple[list[TopicRows], int]:
+        """Return the rows of all topics, reading those that are not cached, and the size of their records."""
         ctx = self.ctx
         if ctx.connection.memory.budget.responses.is_crowded:
             raise NeedsHandler
@@ -123,47 +136,67 @@ class CachedFetch(WaitingFetch[ResponseBody]):
         may_read = read_authorizer(ctx)
         total = 0
         reads = 0
-        topics = []
-        fetched = []
-        rows: list[Row] = []
-        for name, key, topic_id, entries in self.topics:
+        topic_rows = []
+        all_rows: list[Row] = []
+        for topic in self.topics:
+            name, key, _, entries = topic
             if may_read is not None and not may_read(name):
                 raise NeedsHandler
             # `map` keeps the loops over a topic's partitions out of the interpreter. A row that is not cached is None.
             cached_rows = tables.get(key, NO_ROWS)
-            found: list[Any] = [*map(cached_rows.get, entries)]
+            rows: list[Any] = [*map(cached_rows.get, entries)]
             read_bytes = total
-            missing_positions = compress(count(), map(not_, found))
+            missing_positions = compress(count(), map(not_, rows))
             for position in missing_positions:
                 reads += 1
                 if reads > MAX_READS or read_bytes >= self.max_bytes:
                     raise NeedsHandler
                 row = self._read_row(key, entries[position])
-                found[position] = row
+                rows[position] = row
                 read_bytes += size_of(row)
-            size = sum(map(size_of, found))
+            size = sum(map(size_of, rows))
             total += size
             if total >= self.max_bytes:
                 raise NeedsHandler
-            rows += found
-            topics.append(topic_of(name, topic_id, [*map(encoded_of, found)]))
-            fetched.append((key[0], len(found), size))
+            all_rows += rows
+            topic_rows.append((topic, rows, size))
         if self.partitions is None:
-            self.partitions = set(map(partition_of, rows))
+            self.partitions = set(map(partition_of, all_rows))
             # The handler keeps only the last entry of a partition.
-            if len(self.partitions) < len(rows):
+            if len(self.partitions) < len(all_rows):
                 raise NeedsHandler
-        if not total and not must_respond:
-            return None
-        if ctx.quota_usage is not None and ctx.quota_usage.throttle_fetch(total):
+        return topic_rows, total
+
+    def _count_unread(self, topic_rows: list[TopicRows], found: Findings) -> None:
+        """Record what follows each row's records. That is not cached, because a new segment invalidates no row."""
+        for (_, _, _, entries), rows, _ in topic_rows:
+            for entry, (_, partition, size) in zip(entries, rows, strict=True):
+                if not size:
+                    continue
+                requested, _ = self.cache.parse_entry(entry)
+                try:
+                    found.count_unread(
+                        self.fetch, partition, requested.fetch_offset, requested.partition_max_bytes, size
+                    )
+                except PARTITION_ERRORS:
+                    raise NeedsHandler from None
+
+    def _build_response(self, topic_rows: list[TopicRows], byte_count: int) -> ResponseBody:
+        quota_usage = self.ctx.quota_usage
+        if quota_usage is not None and quota_usage.throttle_fetch(byte_count):
             return response_of(ErrorCode.NONE, NO_SESSION, [])
+        topics = []
+        fetched = []
+        for (name, key, topic_id, _), rows, size in topic_rows:
+            topics.append(topic_of(name, topic_id, [*map(encoded_of, rows)]))
+            fetched.append((key[0], len(rows), size))
         response = response_of(ErrorCode.NONE, NO_SESSION, topics)
         return Encoded(self.cache.build_response(response), (), fetched)
 
     def _read_row(self, key: TableKey, entry: bytes) -> Row:
         """Read a partition, and cache its row. The row must not depend on the other partitions of the request."""
         ctx = self.ctx
-        topic, isolation, _ = key
+        topic, isolation, _, nearer_brokers = key
         requested, _ = self.cache.parse_entry(entry)
         index = requested.partition
         limit = requested.partition_max_bytes
@@ -176,18 +209,22 @@ class CachedFetch(WaitingFetch[ResponseBody]):
                 if isinstance(topic, str)
                 else replicas.partition_by_id(topic, index)
             )
+            if nearer_brokers and has_follower_among(partition.followers, nearer_brokers):
+                raise NeedsHandler
             if partition.log.loads_for_read(requested.fetch_offset, min(limit, self.max_bytes)):
                 raise NeedsHandler
             read = read_partition(self.fetch, partition, requested, limit, 0)
         except PARTITION_ERRORS:
             raise NeedsHandler from None
-        records, high_watermark, stable_offset, _, diverging, _ = read
+        records, high_watermark, _, _, diverging, _ = read
         size = len(records)
-        is_settled_leader = partition.is_leader and high_watermark >= partition.epoch_start_offset
+        is_serving = partition.is_leader or partition.role is Role.FOLLOWER
+        is_settled = is_serving and high_watermark >= partition.epoch_start_offset
+        is_withheld = not size and requested.fetch_offset < partition.readable_end_offset(isolation)
         # Whether an oversized first batch is returned depends on the other partitions of the request.
-        has_oversized_batch = size > limit or (not size and requested.fetch_offset < stable_offset)
+        has_oversized_batch = size > limit or is_withheld
         is_in_memory = type(records) is bytes
-        if not is_settled_leader or diverging or has_oversized_batch or not is_in_memory:
+        if not is_settled or diverging or has_oversized_batch or not is_in_memory:
             raise NeedsHandler
         row = b"".join(self.cache.build_row(row_of(index, read, isolation))), partition, size
         ctx.broker.fetches.cache.add(partition.log, key, entry, row)
@@ -199,9 +236,13 @@ class CachedFetch(WaitingFetch[ResponseBody]):
         # The connection keeps its waiter, because the next fetch usually has the same partitions.
         isolation = self.fetch.isolation
         waiter = self.ctx.fetch_waiter
-        if waiter is None or not waiter.reuse(self.partitions, isolation, on_resume):
+        if waiter is None or not waiter.reuse(self.partitions, self.missing_bytes, isolation, on_resume):
             waiter = FetchWaiter(
-                self.partitions, 1, self.ctx.broker.fetches.wakeup_queue, isolation, on_resume
+                self.partitions,
+                self.missing_bytes,
+                self.ctx.broker.fetches.wakeup_queue,
+                isolation,
+                on_resume,
             )
             self.ctx.fetch_waiter = waiter
         self.waiter = waiter
@@ -220,17 +261,19 @@ class CachedFetch(WaitingFetch[ResponseBody]):
 
     def try_complete(self) -> ResponseBody | Coroutine[object, None, FetchResponse]:
         try:
-            response = self.read(self.is_expired or self.ctx.connection.ended)
-            if response is None and self.waiter.has_closed_partition():
-                response = self.read(must_respond=True)
+            response = self.read(is_waiting=True)
         except NeedsHandler:
+            if self.fetch.min_bytes >= self.max_bytes:
+                # No response with min_bytes fits into the cache, so a busy consumer's records would always be read twice.
+                self.cache.uncached_left = UNCACHED_FETCHES
             return self._pass_to_handler()
         if response is None:
-            self.waiter.rearm(1)
+            self.waiter.rearm(self.missing_bytes)
         return response
 
     async def _pass_to_handler(self) -> FetchResponse:
-        wait_s = 0 if self.waiter.has_closed_partition() else self.deadline - trio.current_time()
+        is_wait_over = self.is_expired or self.waiter.has_closed_partition()
+        wait_s = 0 if is_wait_over else self.deadline - trio.current_time()
         self.waiter.close()
         request = self.cache.bound.decode(self.body, 0, len(self.body))
         request.max_wait_ms = round(wait_s * 1000)

@@ -96,29 +96,29 @@ class DelayedFetch(WaitingFetch[FetchResponse]):
         del self._first_pass
         self._last_deadline = trio.current_time() + self.fetch.request.max_wait_ms / 1000
         self.deadline = self._last_deadline
-        self.waiter = FetchWaiter(
-            (), 1, self.fetch.ctx.broker.fetches.wakeup_queue, self.fetch.isolation, on_resume
-        )
+        wakeup_queue = self.fetch.ctx.broker.fetches.wakeup_queue
+        self.waiter = FetchWaiter((), 1, wakeup_queue, self.fetch.isolation, on_resume)
         self._wait_again(fetch_pass)
         self.watch_connection()
 
     def _wait_again(self, fetch_pass: FetchPass) -> None:
+        fetch = self.fetch
         # Other connections may have run since the read began.
         has_changed = False
         for partition, version in fetch_pass.watched:
             self.waiter.add(partition)
             has_changed |= partition.log.version != version
-        idle = self.fetch.idle_partitions()
+        idle = fetch.idle_partitions()
         if fetch_pass.idle_count:
             if idle is None:  # The session was evicted or taken over.
                 has_changed = True
             else:
                 idle.waiter = self.waiter
                 has_changed |= idle.activations != fetch_pass.activations
-        self.waiter.rearm(self.fetch.min_bytes - fetch_pass.available_bytes)
+        self.waiter.rearm(fetch.min_bytes - fetch_pass.available_bytes)
         is_quiet = idle is not None and not (fetch_pass.responses or idle.in_doubt)
-        normal_wait_ms = self.fetch.ctx.broker.fetches.follower_wait_ms
-        if self.fetch.is_follower and not is_quiet and self.fetch.request.max_wait_ms > normal_wait_ms:
+        normal_wait_ms = fetch.ctx.broker.fetches.follower_wait_ms
+        if fetch.is_follower and not is_quiet and fetch.request.max_wait_ms > normal_wait_ms:
             # An idle follower requests a long wait, which applies only while none of its partitions changes.
             self.deadline = min(self._last_deadline, trio.current_time() + normal_wait_ms / 1000)
         if has_changed:

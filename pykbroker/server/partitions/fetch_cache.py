@@ -16,9 +16,10 @@ if TYPE_CHECKING:
 MAX_CACHE_BYTES = 8 * 1024 * 1024
 MAX_ROW_BYTES = 32 * 1024  # Reading a larger row costs little compared with sending it.
 MAX_ROWS_PER_LOG = 32
-OVERHEAD_BYTES = 800  # The most that the objects around a row take.
+OVERHEAD_BYTES = 900  # The most that the objects around a row take.
 
-TableKey = tuple[bytes | str, int, int]  # The topic's ID or name, the isolation level and the version.
+# The topic's ID or name, the isolation level, the version, and the brokers to which the consumer may be redirected.
+TableKey = tuple[bytes | str, int, int, tuple[int, ...]]
 Row = tuple[bytes, "Partition", int]  # The encoded row, its partition and the size of its records.
 
 

@@ -203,14 +203,18 @@ class FetchWaiter:
         self._spare_wakeups = len(self._partitions)
 
     def reuse(
-        self, partitions: Collection[HasWaiters], isolation: int, on_resume: Callable[[], None] | None
+        self,
+        partitions: Collection[HasWaiters],
+        missing_bytes: int,
+        isolation: int,
+        on_resume: Callable[[], None] | None,
     ) -> bool:
-        """Wait for any new byte if this waiter is suspended on these partitions. Otherwise close it and return False."""
+        """Wait again if this waiter is suspended on these partitions. Otherwise close it and return False."""
         if self._state != SUSPENDED or isolation != self._isolation or partitions != self._partitions:
             self.close_if_suspended()
             return False
         self._state = WAITING
-        self._missing_bytes = 1
+        self._missing_bytes = missing_bytes
         self.on_resume = on_resume
         return True
 

@@ -42,6 +42,7 @@ from wire.records.markers import EndMarker
 
 REPLICAS = {"t": (0,), "replicated": (0, 1)}
 PARTITIONS = 3
+RACKS = ("", "rack0", "rack1", "elsewhere")  # The broker is in rack0, and its follower in rack1.
 
 
 class Client(DispatcherClient):
@@ -77,6 +78,12 @@ class History:
         self.frames, self.waiting, self.idle, self.sessions = [], [], [], None
         self.waiting_frame = None
 
+    def enable_rack_selector(self) -> None:
+        replicas = self.broker.replicas
+        replicas.options = replicas.options._replace(allows_follower_reads=True)
+        for partition in replicas:
+            partition.options = replicas.options
+
     def partition(self) -> Partition:
         return self.broker.partition(self.rng.choice([*REPLICAS]), self.rng.randrange(PARTITIONS))
 
@@ -97,6 +104,9 @@ class History:
         for partition in self.broker.replicas:
             if partition.followers is not None:
                 record_follower_fetch(partition, 1, partition.log_end_offset, 0, 1)
+            elif not partition.is_leader and partition.high_watermark < partition.log_end_offset:
+                partition.set_high_watermark(partition.log_end_offset)
+                partition.wake_committed()
 
     def delete_records(self) -> None:
         partition = self.partition()
@@ -131,7 +141,7 @@ class History:
                 current_leader_epoch=self.mostly(self.rng.choice((epoch, -1)), epoch - 1, epoch + 1, -2),
                 fetch_offset=self.mostly(offset, 0, end + 1),
                 last_fetched_epoch=self.mostly(-1, 0, epoch, -2),
-                partition_max_bytes=self.mostly(100_000, 0, -1, 100, 300),
+                partition_max_bytes=self.mostly(self.rng.choice((100_000, 100_000, 20_100)), 0, -1, 100, 300),
                 high_watermark=self.mostly(2**63 - 1, 0),
             )
 
@@ -149,7 +159,8 @@ class History:
     def frame(self, max_wait_ms: int) -> bytes:
         request = FetchRequest(
             max_wait_ms=max_wait_ms,
-            min_bytes=self.mostly(1, 0, 500),
+            min_bytes=self.mostly(self.rng.choice((1, 1, 100, 500, 30_000)), 0, -1, 10**7),
+            rack_id=self.rng.choice(RACKS),
             max_bytes=self.mostly(10**6, 0, 100, 300),
             isolation_level=self.mostly(self.rng.randrange(2), 2),
             topics=self.topics(),
@@ -194,6 +205,7 @@ class History:
                 each.is_reported = False
             sessions[1].activate_all()
             fields = {"topics": self.mostly([], self.topics()), "isolation_level": self.mostly(1, 0)}
+            fields["rack_id"] = self.mostly("rack1", *RACKS)
             skipping, reading = (
                 self.broker.client.send(
                     13, FetchRequest(session_id=each.id, session_epoch=each.epoch, **fields)
@@ -220,6 +232,8 @@ def run(test: Any, seed: int = 0, partitions: int = PARTITIONS) -> None:
 @pytest.mark.parametrize("seed", range(6))
 def test_generated_history_matches_the_uncached_responses(seed: int) -> None:
     async def test(h: History) -> None:
+        if seed % 2:
+            h.enable_rack_selector()
         weights = {h.append: 8, h.change_request: 6, h.wait: 6, h.replicate: 4, h.begin_or_end_transaction: 3}
         rare = h.delete_records, h.roll, h.elect, h.recreate, h.change_acls, h.pass_time, h.create_sessions
         sizes = set()
@@ -250,9 +264,9 @@ def test_idle_session_without_a_current_leader_epoch_learns_of_a_divergence() ->
     run(test)
 
 
-def request_of(indexes: Any, max_bytes: int = 1000, **fields: Any) -> FetchRequest:
+def request_of(indexes: Any, max_bytes: int = 1000, min_bytes: int = 1, **fields: Any) -> FetchRequest:
     entries = [FetchPartition(partition=index, partition_max_bytes=max_bytes) for index in indexes]
-    return FetchRequest(min_bytes=1, topics=[FetchTopic("t", topic_id("t"), entries)], **fields)
+    return FetchRequest(min_bytes=min_bytes, topics=[FetchTopic("t", topic_id("t"), entries)], **fields)
 
 
 def count_calls(monkeypatch: pytest.MonkeyPatch, owner: Any, name: str) -> list[Any]:
@@ -285,6 +299,79 @@ def test_consumers_share_one_read_of_the_changed_partition_in_any_order(
         assert (len(rows), reads) == (1, [h.broker.partition("t", 7)])
 
     run(test, partitions=cached_fetch.MAX_READS + 50)
+
+
+@pytest.mark.parametrize(
+    ("has_selector", "leader", "topic_count", "fields"),
+    [
+        pytest.param(False, 0, 1, {"min_bytes": 1024}, id="min_bytes"),
+        pytest.param(False, 0, 1, {"rack_id": "rack1"}, id="rack without a selector"),
+        pytest.param(True, 0, 1, {"rack_id": "rack0"}, id="leader in the rack"),
+        pytest.param(True, 1, 1, {"rack_id": "rack0"}, id="follower in the rack"),
+        pytest.param(True, 0, 1, {"rack_id": "elsewhere"}, id="no replica in the rack"),
+        pytest.param(False, 0, 150, {}, id="many topics"),
+    ],
+)
+def test_ordinary_consumer_reads_no_unchanged_partition(
+    monkeypatch, has_selector, leader, topic_count, fields
+) -> None:
+    async def test(h: History) -> None:
+        if has_selector:
+            h.enable_rack_selector()
+        names = [f"topic{number}" for number in range(topic_count)]
+        h.broker.set_topics(*(topic(name, replicas=(0, 1)) for name in names))
+        h.broker.update_partitions(names[0], leader=leader, leader_epoch=1)
+        topics = [
+            FetchTopic(name, topic_id(name), [FetchPartition(partition_max_bytes=1000)]) for name in names
+        ]
+        frame = encode_request(16, FetchRequest(topics=topics, **({"min_bytes": 1} | fields)))
+        fast, slow = h.send_to_both(frame)
+        await trio.testing.wait_all_tasks_blocked()
+        reads = count_calls(monkeypatch, Partition, "read")
+        assert fast.send(frame) == slow.response
+        assert reads == []
+
+    run(test)
+
+
+@pytest.mark.parametrize("reason", ["enough bytes", "cut-off batch", "end of a segment"])
+def test_cached_fetch_waits_for_min_bytes_only_while_more_can_be_returned(monkeypatch, reason: str) -> None:
+    async def test(h: History) -> None:
+        handovers = count_calls(monkeypatch, cached_fetch.CachedFetch, "_pass_to_handler")
+        partition = h.broker.partition("t")
+        append_batch(partition)
+        frame = encode_request(16, request_of([0], max_bytes=1000, min_bytes=500, max_wait_ms=30_000))
+        fast, slow = h.send_to_both(frame)
+        await trio.testing.wait_all_tasks_blocked()
+        assert (fast.response, slow.response) == (None, None)
+        assert fast.context.fetch_waiter is not None
+        if reason == "end of a segment":
+            partition.log.roll_segment(partition.log_end_offset, NOW_MS)
+            fast, slow = h.send_to_both(frame)  # It finds the row from before the new segment.
+        else:
+            append_batch(partition, b"v" * (500 if reason == "enough bytes" else 2000))
+        await trio.testing.wait_all_tasks_blocked()
+        assert fast.response is not None
+        assert fast.response == slow.response
+        assert handovers == []
+
+    run(test)
+
+
+def test_consumer_that_gets_its_large_min_bytes_skips_the_cache(monkeypatch) -> None:
+    async def test(h: History) -> None:
+        handovers = count_calls(monkeypatch, cached_fetch.CachedFetch, "_pass_to_handler")
+        client = Client(h.fast, h.nursery)
+        for index in range(PARTITIONS):
+            partition = h.broker.partition("t", index)
+            request = request_of([index], max_bytes=10**6, min_bytes=300_000, max_wait_ms=500)
+            assert client.send(encode_request(16, request)) is None
+            append_batch(partition, b"v" * 300_000)
+            await trio.testing.wait_all_tasks_blocked()
+            assert len(client.response) > 300_000
+        assert len(handovers) == 1
+
+    run(test)
 
 
 def test_session_looks_only_at_the_changed_partition(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -8,8 +8,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 import trio
 
-from pykbroker.api.fetching import preparation
-from pykbroker.api.fetching.reading import FetchPass
+from pykbroker.api.fetching import cached, preparation, reading, rows
 from pykbroker.server.partitions import local_commands, replica_manager
 from pykbroker.server.partitions.follower_tracking import record_follower_fetch
 from pykbroker.server.partitions.partition import Partition
@@ -109,27 +108,33 @@ async def test_busy_follower_is_not_silent_in_idle_partitions(cluster: Cluster) 
         assert not partition.followers.has_silent_follower(partition.clock.monotonic_ms() - 300)
 
 
+@pytest.mark.parametrize("is_cached", [False, True])
 @pytest.mark.parametrize("isolation", [0, 1])
 @pytest.mark.parametrize(("replicas", "settings"), [(3, {}), (1, {"flush.messages": "1"})])
 @on_cluster()
 async def test_fetch_reads_again_only_when_enough_bytes_are_committed(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, isolation: int, replicas: int, settings: dict[str, str]
+    cluster: Cluster,
+    monkeypatch: pytest.MonkeyPatch,
+    is_cached: bool,
+    isolation: int,
+    replicas: int,
+    settings: dict[str, str],
 ) -> None:
     await cluster.create_topic("t", 1, replicas, settings)
     await cluster.produce("t", b"first")
     leader, batch = await cluster.leader("t"), build_batch([Record(0, 0, None, b"x")])
-    reads, read_partitions = Counter[int](), FetchPass.read_partitions
+    reads = Counter[int]()
 
-    def count_read(fetch_pass, partitions):
-        reads[fetch_pass.fetch.min_bytes] += 1
-        return read_partitions(fetch_pass, partitions)
+    def count_read(fetch, *arguments):
+        reads[fetch.min_bytes] += 1
+        return rows.read_partition(fetch, *arguments)
 
     async def produce():
         for _ in range(50):
             await trio.sleep(0.01)
             await cluster.send_batch(leader, "t", batch)
 
-    monkeypatch.setattr(FetchPass, "read_partitions", count_read)
+    monkeypatch.setattr(cached if is_cached else reading, "read_partition", count_read)
     wanted = [FetchPartition(partition=0, fetch_offset=1, partition_max_bytes=100_000)]
     with trio.fail_after(30):
         async with trio.open_nursery() as nursery:
@@ -139,6 +144,7 @@ async def test_fetch_reads_again_only_when_enough_bytes_are_committed(
                 "Fetch",
                 12,
                 topics=[FetchTopic(topic="t", partitions=wanted)],
+                session_epoch=-1 if is_cached else 0,
                 isolation_level=isolation,
                 min_bytes=50 * len(batch),
                 max_wait_ms=60_000,
