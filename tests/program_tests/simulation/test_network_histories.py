@@ -24,6 +24,7 @@ def test_history_detects_voters_that_never_dial_again(monkeypatch):
 
 
 @pytest.mark.slower(keep=1)
+@pytest.mark.timeout(1200)  # A simulated hour takes 30 s of CPU time.
 @pytest.mark.parametrize("situation", ["forget_idle", "quiet_hour"])
 def test_history_detects_a_shutdown_over_an_old_connection(monkeypatch, situation):
     steps = [situation, "rolling_restart"]

@@ -34,7 +34,7 @@ from tests.support.world.cluster import UNLIMITED_RETENTION, host_name
 from tests.support.world.voters import VotingCluster
 
 SETTINGS = UNLIMITED_RETENTION | {"min.insync.replicas": "2"}
-# An hour is rare, because it takes more CPU time than ten other histories.
+# An hour is rare, because it takes about 30 s of CPU time.
 SITUATION_WEIGHTS = {"quiet_hour": 1, "forget_idle": 10, "forget_all": 10, "outage": 20, "isolation": 10}
 EVENTS = ("kill_quorum_leader", "kill_controller", "rolling_restart")
 RESUME_S = 5
