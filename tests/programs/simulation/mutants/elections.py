@@ -67,8 +67,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/server/cluster/topic_deletion.py",
-                "if broker_id != image.controller_id and (broker_id, topic_id) not in self._done",
-                "if broker_id in image.brokers.keys() - {image.controller_id} and (broker_id, topic_id) not in self._done",
+                "if (broker_id, topic_id) not in self._done",
+                "if broker_id in image.brokers and (broker_id, topic_id) not in self._done",
             ),
         ),
     ),
