@@ -68,8 +68,9 @@ UNSETTLED_WAIT_MS = 20
 MANY_PARTITIONS = 100  # A new session for fewer takes only a few milliseconds.
 SETTLE_MS = 1_000
 SHORT_WAIT_MS = 5
-# The next request waits this long for new disk work, which then costs its partition no further round trip.
-DISK_WORK_WAIT_S = 0.02
+# The limits of the next request's wait for new disk work.
+MIN_DISK_WORK_WAIT_S = 0.02
+MAX_DISK_WORK_WAIT_S = 0.2
 # Appending this much takes a millisecond. The fetcher's task appends the rest.
 MAX_INLINE_BYTES = 1024 * 1024
 FOREVER = float("inf")
@@ -470,7 +471,9 @@ class ReplicaFetcher:
         self._disk_progress_ms = self._clock.monotonic_ms()
         for followed, epoch, work in started:
             nursery.start_soon(self._run_disk_work, followed, epoch, work)
-        with trio.move_on_after(DISK_WORK_WAIT_S):
+        # A partition that misses the request loses two round trips, which is about as long as reconnecting takes.
+        wait_s = min(max(MIN_DISK_WORK_WAIT_S, self._leader.reconnect_s), MAX_DISK_WORK_WAIT_S)
+        with trio.move_on_after(wait_s):
             for followed, _, _ in started:
                 while followed.state is FetchState.BUSY:
                     self._wakeup = trio.Event()

@@ -51,6 +51,23 @@ async def test_hanging_disk_work_delays_only_its_partition(cluster, work):
     assert not (await cluster.send_batch(0, "slow", BATCH, timeout_ms=400)).error_code
 
 
+@on_cluster(SETTINGS, delay=lambda start, end: 0 if "client" in (start, end) else 0.05)
+async def test_slow_flush_costs_a_distant_follower_no_further_round_trip(cluster):
+    for topic in ("flushed", "idle"):
+        await create_topic_on(cluster, topic, 0, 1)
+    assert await alter_config(cluster, 1, TOPIC, "flushed", "flush.messages", "1") == 0
+    await trio.sleep(2)
+
+    async def run_slowly(job):
+        await trio.sleep(0.03)
+        job()
+
+    cluster.brokers[1].replicas.partition("flushed", 0).flusher._threads = Mock(run=run_slowly)
+    await cluster.produce("flushed", b"first")
+    for _ in range(3):
+        assert not (await cluster.send_batch(0, "flushed", BATCH, timeout_ms=150)).error_code
+
+
 @on_cluster(SETTINGS, delay_s=0.001)
 async def test_former_leader_of_a_quiet_partition_does_not_diverge(cluster, monkeypatch):
     await create_topic_on(cluster, "t", 0, 1)

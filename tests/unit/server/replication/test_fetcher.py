@@ -89,6 +89,7 @@ async def test_response_from_a_former_leader_epoch_is_dropped(
         receive(responses.pop())
 
     leader = Mock(fetch=fetch, fetch_offset_range=AsyncMock(return_value=(0, 3)), aclose=AsyncMock())
+    leader.reconnect_s = 0
     fetcher = ReplicaFetcher(
         1, leader, ReplicaState, FetcherOptions(), SteppingClock(), Mock(), ReplicationThrottle(), Mock()
     )

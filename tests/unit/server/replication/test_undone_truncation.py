@@ -70,6 +70,7 @@ async def run_fetcher(broker, *rows):
         on_response(FetchResponse(responses=[response]))
 
     leader = Mock(fetch=fetch, fetch_offset_range=AsyncMock(return_value=(0, 1)), aclose=AsyncMock())
+    leader.reconnect_s = 0
     fetcher = ReplicaFetcher(
         1, leader, ReplicaState, FetcherOptions(), broker.clock, Mock(), ReplicationThrottle(), Mock()
     )
