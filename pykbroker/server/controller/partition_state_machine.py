@@ -79,6 +79,18 @@ def _none_restarted(_: TopicPartition) -> Collection[int]:
     return NO_BROKERS
 
 
+def _pending_handovers(
+    image: ClusterImage, broker_id: int, handed_over: Collection[TopicPartition]
+) -> set[TopicPartition]:
+    """Return the partitions that were in no batch of a stopping broker, or still have it in their ISR."""
+    return {
+        (topic.name, each.index)
+        for topic in image.topics.values()
+        for each in topic.partitions
+        if broker_id in each.isr or (topic.name, each.index) not in handed_over
+    }
+
+
 class PartitionStateMachine:
     def __init__(
         self,
@@ -95,6 +107,8 @@ class PartitionStateMachine:
         self.allows_unclean = unclean
         self._voters = voters
         self._shutting_down: dict[int, int] = {}  # The brokers in controlled shutdown, with their epochs.
+        # The partitions that each of them has handed over in batches.
+        self._handed_over: dict[int, set[TopicPartition]] = {}
         self._handled_brokers: Mapping[
             int, BrokerImage
         ] = {}  # The set of brokers for which all elections are done.
@@ -151,6 +165,7 @@ class PartitionStateMachine:
         """
         # If the metadata was lost since the last term, broker epochs have restarted lower.
         self._shutting_down.clear()
+        self._handed_over.clear()
         async with self._writer.change() as image:
             self._handled_brokers = image.brokers
             await self._complete_reassignments(image.topics)
@@ -354,7 +369,13 @@ class PartitionStateMachine:
         """
         async with self._writer.change() as image:
             self._mark_shutting_down(image, broker_id, broker_epoch)
-            after = await self._remove_from_isrs(broker_id, image, without_departing_broker)
+            if broker_id in self._handed_over:
+                # It has fetched the rest during the batches, and may have caught up without being allowed into the ISR.
+                rest = _pending_handovers(image, broker_id, self._handed_over[broker_id])
+                after = await self._remove_from_isrs(broker_id, image, without_departed_follower, rest)
+                self._handed_over.pop(broker_id, None)
+            else:
+                after = await self._remove_from_isrs(broker_id, image, without_departing_broker)
             return [
                 (topic.name, each.index)
                 for topic in after.topics.values()
@@ -369,6 +390,8 @@ class PartitionStateMachine:
         async with self._writer.change() as image:
             self._mark_shutting_down(image, broker_id, broker_epoch)
             after = await self._remove_from_isrs(broker_id, image, without_departed_follower, keys)
+            existing = (key for key in keys if after.partition(*key) is not None)
+            self._handed_over.setdefault(broker_id, set()).update(existing)
         remaining = []
         for key in sorted(keys):
             partition = after.partition(*key)
@@ -382,6 +405,8 @@ class PartitionStateMachine:
             raise ApiError(ErrorCode.BROKER_ID_NOT_REGISTERED, f"broker {broker_id} is not registered")
         if -1 < broker_epoch < broker.epoch:
             raise ApiError(ErrorCode.STALE_BROKER_EPOCH)
+        if broker_id in self._active_brokers(image):
+            self._handed_over.pop(broker_id, None)  # An earlier shutdown may not have finished.
         # It may just have registered again.
         self._shutting_down[broker_id] = max(broker_epoch, broker.epoch)
 

@@ -122,6 +122,26 @@ async def test_leader_does_not_wait_for_a_departed_follower_outside_the_isr(clus
 
 
 @on_cluster(SETTINGS, delay_s=0.001)
+async def test_leader_does_not_wait_for_a_follower_that_caught_up_during_the_batches(
+    cluster, requests, monkeypatch
+):
+    await cluster.create_topic("t", 9)
+    controller = cluster.controller
+    stopping = cluster.others(controller)[0]
+    epoch = cluster.brokers[stopping].registration.last_epoch
+    await cluster.brokers[controller].controller.state_machine.controlled_shutdown(stopping, epoch)
+    await trio.sleep(2)
+    next_epochs = [each.leader_epoch + 1 for each in states(cluster, controller)]
+    monkeypatch.setattr(batches, "MAX_BATCHING_S", 0)
+    await cluster.brokers[stopping].replication.controlled_shutdown()
+    assert requests.sizes == [3, None]
+    for state in states(cluster, controller):
+        row = await cluster.send_batch(state.leader, "t", BATCH, state.index, timeout_ms=500)
+        assert not row.error_code
+    assert [each.leader_epoch for each in states(cluster, controller)] == next_epochs
+
+
+@on_cluster(SETTINGS, delay_s=0.001)
 async def test_controller_of_an_earlier_version_gets_no_batch(cluster, requests):
     await cluster.create_topic("t", 9)
     controller = cluster.controller
