@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import errno
+
 import pytest
 import trio
 import trustme
 
+from pykbroker.log.directories import move_switch
 from pykbroker.server.cluster import broker_registration
 from pykbroker.server.upkeep.repair import batch_reader, log_repair
 from tests.support.batches import records_in
@@ -173,6 +176,42 @@ async def test_repair_waits_for_its_setting_and_for_free_space(cluster):
 
 
 @on_three_brokers
+async def test_copy_does_not_start_while_the_removed_segments_do_not_fit(cluster, caplog):
+    node = await fill(cluster)
+    for _ in range(20):
+        await put(cluster, b"k", b"x" * 300)
+    await cluster.stop(node)
+    for _ in range(20):
+        damage.remove_segment(*segment(cluster, node, 0))
+    disk = cluster.host(node).disk
+    disk.capacity = int((disk.used_bytes + 5000) / 0.9)
+    await cluster.start(node)
+    await trio.sleep(30)
+    assert "a second copy of /data/log/t-0 would leave less than" in await health(cluster, node)
+    assert "Repairing" not in caplog.text
+
+    disk.capacity = None
+    await wait_for_repairs(cluster)
+
+
+@on_three_brokers
+async def test_repair_is_reported_if_the_sync_after_its_switch_fails(cluster, monkeypatch, caplog):
+    def fail():
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    node = await fill(cluster)
+    cluster.host(node).disk.atomic_write(f"/data/log/t-0/{0:020}.log.cut", b"the last copy")
+    with monkeypatch.context() as patch:
+        patch.setattr(cluster.brokers[node].log_dirs, "sync_names", fail)
+        mark(cluster, node, 5)
+        await wait_for_repairs(cluster)
+
+    (stray,) = set(log_names(cluster, node)) - {"t-0"}
+    assert f"Files of the old log remain in /data/log/{stray}" in caplog.text
+    assert cluster.brokers[node].replicas.damaged.repair_count == 1
+
+
+@on_three_brokers
 async def test_restored_start_and_quarantine_survive_a_power_cut(cluster):
     node = await fill(cluster)
     assert await delete_records(cluster, "t", 2) == 0
@@ -259,6 +298,32 @@ async def test_compacted_log_keeps_its_old_segments_and_is_compacted_again(clust
     assert log_names(cluster, node) == ["t-0"]
     await put(cluster, b"k", b"x" * 300)
     await cluster.wait_until(lambda: VALUES[11] not in content(cluster, node))
+
+
+@on_three_brokers
+async def test_disk_that_damages_each_copy_is_not_filled_with_old_segments(cluster, monkeypatch):
+    replace = move_switch.replace
+
+    def replace_and_damage(*arguments):
+        log = replace(*arguments)
+        flip(cluster, node, 0)
+        return log
+
+    node = await fill(cluster)
+    flip(cluster, node, 1)
+    for key in b"a", b"b":
+        await put(cluster, key, b"x" * 300)
+    with monkeypatch.context() as patch:
+        patch.setattr(move_switch, "replace", replace_and_damage)
+        await compact(cluster, node)
+        await trio.sleep(30)
+    assert cluster.brokers[node].replicas.damaged.repair_count == 3
+    assert "move the .cut files out of /data/log/t-0" in await health(cluster, node)
+
+    for path in damage.log_files(cluster, node, "t"):
+        if path.endswith(".cut"):
+            cluster.host(node).disk.unlink(path)
+    await wait_for_repairs(cluster)
 
 
 @with_slow_copies

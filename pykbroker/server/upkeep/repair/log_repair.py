@@ -47,8 +47,10 @@ class LogRepair:
     def _new_reader(self, offset: int) -> BatchReader:
         return BatchReader(self._sources, offset, allows_compaction=self._log.settings.is_compacted)
 
-    async def run(self, failed_offset: int | None) -> None:
-        """Replace the log with an intact copy. `failed_offset` is one that an earlier attempt could not obtain.
+    async def run(self, failed_offset: int | None) -> bool:
+        """Replace the log with an intact copy, and return whether the old segments were kept.
+
+        `failed_offset` is one that an earlier attempt could not obtain.
 
         Raises:
             RepairBlocked, UnobtainableBatch, OSError: The attempt has failed.
@@ -71,8 +73,17 @@ class LogRepair:
         move = move_switch.begin_repair(
             self._log_dirs, log, partition.clock.random_bytes(16), partition.clock.now_ms()
         )
-        await self._moves.copy_and_switch(partition, move, lambda: self._step(move))
-        remark = await self._quarantine_old_files(move)
+        try:
+            await self._moves.copy_and_switch(partition, move, lambda: self._step(move))
+        except OSError as error:
+            if partition.log is log:
+                raise
+            # A power cut can still undo the switch, so the old log keeps its files.
+            remark = f". Syncing that directory failed: {error}"
+            if move.stray_path is not None:
+                remark += f". Files of the old log remain in {move.stray_path}"
+        else:
+            remark = await self._quarantine_old_files(move)
         partition.options.damaged.on_repaired(partition)
         logger.warning(
             "Repaired the replica of %s, which was damaged within %s. Check the disk of %s%s",
@@ -81,6 +92,7 @@ class LogRepair:
             move.destination.path,
             remark,
         )
+        return move.keeps_old_segments
 
     def _check_state(self) -> None:
         partition = self._partition
@@ -111,8 +123,12 @@ class LogRepair:
     async def _check_obtainable(self, offsets: range) -> None:
         """Read these offsets without writing, so that a hopeless repair does not copy the log again and again."""
         reader = self._new_reader(max(offsets.start, self._start_offset))
+        lost_bytes = 0  # of removed first segments, by which the copy is larger than the log
         while reader.offset < offsets.stop:
             records = await reader.read()
+            if reader.offset <= self._log.segments.first_offset:
+                lost_bytes += len(records)
+                self._check_space(self._log.size_bytes + lost_bytes)
             await self._moves.throttle(len(records))
             self._check_state()
 

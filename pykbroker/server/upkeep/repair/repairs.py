@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from weakref import WeakKeyDictionary
 
 import trio
 
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.log.directories.log_manager import LogManager
+from pykbroker.log.segments.quarantine import list_quarantine
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
@@ -25,6 +27,8 @@ logger = get_logger(__name__)
 CHECK_INTERVAL_S = 1.0  # while a marker exists
 MIN_BACKOFF_S = 2.0
 MAX_BACKOFF_S = 3600.0
+# A disk that damages each new copy of a compacted log would otherwise fill up with the old ones.
+MAX_KEPT_COPIES = 3
 
 
 @dataclass(slots=True)
@@ -57,6 +61,7 @@ class Repairs:
         self._config = config
         self._image = image
         self._threads = threads
+        self._kept_copies: WeakKeyDictionary[Partition, int] = WeakKeyDictionary()
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -86,14 +91,27 @@ class Repairs:
         marked = image.damaged_replicas(partition.topic, partition.index) - {partition.broker_id}
         return self._is_enabled(), partition.log, partition.leader, running, marked
 
+    def _check_kept_copies(self, partition: Partition) -> None:
+        """Raise RepairBlocked if this run has put too many copies of the log into quarantine."""
+        log = partition.log
+        if not list_quarantine(log.files, log.path):
+            self._kept_copies.pop(partition, None)
+        if self._kept_copies.get(partition, 0) >= MAX_KEPT_COPIES:
+            raise RepairBlocked(
+                f"{MAX_KEPT_COPIES} earlier repairs have each kept a copy of the log."
+                f" Check the disk, and move the .cut files out of {log.path}"
+            )
+
     async def _attempt(self, partition: Partition, backoff: Backoff) -> None:
         damaged = self._replicas.damaged
         sources = ReplicaSources(partition, self._peers, self._image, self._threads)
         try:
             async with self._moves.lock, sources:
-                await LogRepair(sources, self._log_dirs, self._moves, self._is_enabled).run(
-                    backoff.failed_offset
-                )
+                self._check_kept_copies(partition)
+                repair = LogRepair(sources, self._log_dirs, self._moves, self._is_enabled)
+                has_kept_copy = await repair.run(backoff.failed_offset)
+                if has_kept_copy:
+                    self._kept_copies[partition] = self._kept_copies.get(partition, 0) + 1
         except UnobtainableBatch as error:
             backoff.failed_offset = error.offset
             damaged.on_repair_failed(partition, str(error))
