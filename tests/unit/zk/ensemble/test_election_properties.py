@@ -135,7 +135,7 @@ def test_unanswered_vote_is_repeated_with_exponential_backoff() -> None:
         network.start(1, (1, 1))
         network.run(30)
         times = [at for at, _, recipient in network.sent if recipient == 2]
-        expected = [min(MIN_RESEND_S * 2**retry, MAX_RESEND_S) for retry in range(9)]
+        expected = [min(MIN_RESEND_S * 2**retry, MAX_RESEND_S) for retry in range(31)]
         assert [later - earlier for earlier, later in pairwise(times)] == pytest.approx(expected)
 
 
