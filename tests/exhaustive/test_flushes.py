@@ -14,7 +14,7 @@ import pytest
 
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.log.batches.validate import AppendOrigin
-from pykbroker.log.directories import log_incarnation, metadata_copy
+from pykbroker.log.directories import log_incarnation, metadata_copy, move_switch
 from pykbroker.log.directories.log_dir import format_log_dir
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.log import Log
@@ -111,6 +111,27 @@ def truncated_records_are_quarantined_and_do_not_return(disk: FlushOmittingDisk)
     assert_durable(disk, ".cut")
     log.truncate_to(3)
     assert sum(path.endswith(".log") for path in disk.after_crash().names) == 1
+
+
+@scenario
+def move_copies_the_quarantine_durably(disk: FlushOmittingDisk) -> None:
+    manager, log = filled_log(disk)
+    Quarantine(log.files, log.path).prepare_copy(log.segments[0], 3)()
+    move = move_switch.begin(manager, log, manager.dirs[0], bytes(16), 1000)
+    [file] = move.uncopied_quarantine()
+    list(move.copy_quarantine(file))
+    assert_durable(disk, f"{move.future_log.path}/{file.name}")
+
+
+@scenario
+def repair_keeps_the_old_segments_durably(disk: FlushOmittingDisk) -> None:
+    manager, log = filled_log(disk)
+    move = move_switch.begin_repair(manager, log, bytes(16), 1000)
+    move.keeps_old_segments = True
+    fill(move.future_log)
+    move_switch.replace(manager, move, bytes(16))
+    move_switch.quarantine_old_files(manager, move, bytes(16))
+    assert_durable(disk, ".cut")
 
 
 @scenario
