@@ -169,10 +169,14 @@ class CachedFetch(WaitingFetch[ResponseBody]):
 
     def _count_unread(self, topic_rows: list[TopicRows], found: Findings) -> None:
         """Record what follows each row's records. That is not cached, because a new segment invalidates no row."""
+        lookups = 0
         for (_, _, _, entries), rows, _ in topic_rows:
             for entry, (_, partition, size) in zip(entries, rows, strict=True):
                 if not size:
                     continue
+                lookups += 1
+                if lookups > MAX_READS:  # Each may read batch headers from the segment.
+                    raise NeedsHandler
                 requested, _ = self.cache.parse_entry(entry)
                 try:
                     found.count_unread(

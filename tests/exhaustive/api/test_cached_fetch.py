@@ -358,6 +358,20 @@ def test_cached_fetch_waits_for_min_bytes_only_while_more_can_be_returned(monkey
     run(test)
 
 
+def test_cache_leaves_the_unread_bytes_of_many_partitions_to_the_handler(monkeypatch) -> None:
+    async def test(h: History) -> None:
+        for index in range(PARTITIONS):
+            append_batch(h.broker.partition("t", index))
+        frame = encode_request(16, request_of(range(PARTITIONS), min_bytes=10_000))
+        cached_response = Client(h.fast, h.nursery).send(frame)
+        monkeypatch.setattr(cached_fetch, "MAX_READS", PARTITIONS - 1)
+        handler_reads = count_calls(monkeypatch, cached_fetch.FetchPass, "read_partitions")
+        assert Client(h.fast, h.nursery).send(frame) == cached_response
+        assert len(handler_reads) == 1
+
+    run(test)
+
+
 def test_consumer_that_gets_its_large_min_bytes_skips_the_cache(monkeypatch) -> None:
     async def test(h: History) -> None:
         handovers = count_calls(monkeypatch, cached_fetch.CachedFetch, "_pass_to_handler")
