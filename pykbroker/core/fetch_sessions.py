@@ -348,7 +348,8 @@ class FetchSessionCache:
         self._by_use[session.id] = self._by_use.pop(session.id)
         while self.partition_count > MAX_CACHED_PARTITIONS:
             # The session has grown, and competes for the space as a new one would. It can be the victim itself.
-            if not self._evict_for(session.priority, session.privileged, now_ms):
+            can_fit = len(partitions) <= MAX_CACHED_PARTITIONS
+            if not can_fit or not self._evict_for(session.priority, session.privileged, now_ms):
                 self._remove(session.id)
             if session.id not in self._sessions:
                 return FetchPlan([], error=ErrorCode.FETCH_SESSION_ID_NOT_FOUND)

@@ -335,6 +335,18 @@ def test_growing_session_evicts_like_a_new_one(
     assert broker.sessions.partition_count == (2 if survives else 3)
 
 
+def test_session_that_outgrows_the_whole_cache_evicts_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pykbroker.core.fetch_sessions.MAX_CACHED_PARTITIONS", 4)
+    broker = Broker()
+    growing = broker.open(0, 1)
+    other = broker.open(0)
+    broker.now_ms += EVICTION_MS + 1
+    broker.fetch(Request(other, 1))
+    error, _, _ = broker.fetch(full(2, 3, 4, session_id=growing, epoch=1))
+    assert error == ErrorCode.FETCH_SESSION_ID_NOT_FOUND
+    assert broker.fetch(Request(other, 2)) == (ErrorCode.NONE, other, [])
+
+
 def test_partition_tracks_whether_its_request_was_reported() -> None:
     """A reported partition is left out of responses until it changes."""
     broker = Broker()
