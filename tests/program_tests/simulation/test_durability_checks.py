@@ -8,7 +8,9 @@ from dataclasses import replace
 
 import pytest
 import trio
+import trio.testing
 
+from pykbroker.api.fetching import preparation, reading
 from pykbroker.log.recovery import segment_reader
 from pykbroker.testing.simulated.disk import Inode, MemoryDisk
 from pykbroker.testing.simulated.world import MemoryWorld
@@ -19,6 +21,7 @@ from tests.programs.simulation.run_context import InvariantViolation
 from tests.programs.simulation.runs import outcome
 from tests.programs.simulation.small_limits import LIMITS, small_limits
 from tests.programs.simulation.store_durability import StoreDurabilityCheck
+from tests.support.clocks import CountingClock
 from tests.support.world.cluster import UNLIMITED_RETENTION, Cluster
 
 
@@ -78,3 +81,11 @@ def test_small_limits_name_existing_constants() -> None:
     with small_limits(LIMITS):
         assert usual > segment_reader.SCAN_CHUNK_BYTES
     assert usual == segment_reader.SCAN_CHUNK_BYTES
+
+
+@pytest.mark.parametrize(
+    ("name", "module"), [("PREPARED_PER_STEP", preparation), ("PARTITIONS_PER_STEP", reading)]
+)
+async def test_small_fetch_steps_yield_although_no_time_passes(name, module) -> None:
+    with small_limits([name]), trio.testing.assert_checkpoints():
+        await module.TimeSlice(CountingClock()).yield_if_due()

@@ -12,6 +12,10 @@ from contextlib import ExitStack, contextmanager
 from importlib import import_module
 from unittest.mock import patch
 
+import trio
+
+from pykbroker.machine.time_slice import TimeSlice
+
 # The value of each constant, and the modules in `pykbroker` that define or import it.
 LIMITS: dict[str, tuple[int, tuple[str, ...]]] = {
     "LARGE_BATCH_BYTES": (400, ("log.log", "log.directories.move_copy", "server.replication.fetcher")),
@@ -64,6 +68,15 @@ LIMITS: dict[str, tuple[int, tuple[str, ...]]] = {
     "MANY_PARTITIONS": (4, ("server.replication.fetcher",)),
     "PARTITIONS_PER_BATCH": (2, ("server.controller.batches",)),
 }
+# These steps yield only at the end of a time slice, and virtual time does not pass during a computation.
+TIME_SLICED_STEPS = ("PREPARED_PER_STEP", "PARTITIONS_PER_STEP")
+
+
+class ExpiredTimeSlice(TimeSlice):
+    """A time slice that lets other tasks run before every step."""
+
+    async def yield_if_due(self) -> None:
+        await trio.lowlevel.checkpoint()
 
 
 @contextmanager
@@ -74,6 +87,8 @@ def small_limits(names: Collection[str]) -> Iterator[None]:
     with ExitStack() as stack:
         for module, name in targets:
             stack.enter_context(patch.object(module, name, LIMITS[name][0]))
+            if name in TIME_SLICED_STEPS:
+                stack.enter_context(patch.object(module, "TimeSlice", ExpiredTimeSlice))
         if "LARGE_BATCH_BYTES" in names and gc.isenabled():
             # A `BatchFile` deletes its file when it is collected, and the time of a collection depends on earlier runs.
             gc.disable()

@@ -14,6 +14,7 @@ from pykbroker.api.long_requests import maybe_await
 from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.waiters import MAX_RUNNING_FETCHES
+from tests.support.clocks import BusyClock
 from tests.support.handlers.fetch_requests import (
     BATCH_SIZE,
     append_values,
@@ -342,6 +343,7 @@ async def test_append_while_many_partitions_are_reread_is_not_missed(
     """The append arrives some loop iterations after the wakeup, possibly when its partition has already been read."""
     count = 4 * PARTITIONS_PER_STEP
     broker.set_topics(topic("t", partitions=count))
+    broker.clock = BusyClock()
     async with trio.open_nursery() as nursery:
 
         @nursery.start_soon
