@@ -28,7 +28,12 @@ LIMITS: dict[str, tuple[int, tuple[str, ...]]] = {
     "CHECKPOINT_SNAPSHOT_BYTES": (300, ("log.log", "log.directories.recovery_job")),
     "SCAN_CHUNK_BYTES": (
         150,
-        ("log.segments.batch_scan", "log.recovery.segment_reader", "log.recovery.failed_markers"),
+        (
+            "log.segments.batch_scan",
+            "log.recovery.segment_reader",
+            "log.recovery.failed_markers",
+            "log.verification.segment_check",
+        ),
     ),
     "FEW_PRODUCERS": (0, ("log.state.producers",)),
     "MAX_SEGMENTS_PER_FLUSH": (2, ("log.flushing.flush_state",)),
