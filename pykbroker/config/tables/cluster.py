@@ -102,7 +102,7 @@ inter.broker.protocol.version | string 3.9-IV0 |  | read-only | ignored:format
 controlled.shutdown.enable | boolean true |  | read-only | used
     Whether a broker that is stopping first moves its partition leaderships to other brokers.
 controlled.shutdown.max.retries | int 3 |  | read-only | ignored:fixed
-    How often a failed controlled shutdown is retried. pykbroker retries three times, within about 10 seconds.
+    How often a failed controlled shutdown is retried. pykbroker retries three times, within 10 seconds.
 controlled.shutdown.retry.backoff.ms | long 5000 |  | read-only | ignored:fixed
     The delay between attempts at a controlled shutdown.
 controller.socket.timeout.ms | int 30000 |  | read-only | ignored:fixed

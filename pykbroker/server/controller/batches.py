@@ -17,7 +17,10 @@ T = TypeVar("T")
 PARTITIONS_PER_BATCH = 100
 # A batch that takes this long has met a hung or distant broker, and each further one would too.
 SLOW_BATCH_S = 1.0
-MAX_BATCHING_S = 5.0  # Docker allows ten seconds for a whole shutdown.
+# The time for all batches. It grows only for thousands of partitions, since Docker kills a stopping container after 10 s.
+MIN_BATCHING_S = 5.0
+MAX_BATCHING_S = 10.0
+BATCHING_S_PER_PARTITION = 0.002
 
 
 async def change_in_batches(
@@ -29,7 +32,8 @@ async def change_in_batches(
     """
     if len(partitions) <= PARTITIONS_PER_BATCH:
         return
-    deadline = trio.current_time() + MAX_BATCHING_S
+    allowed_s = max(MIN_BATCHING_S, BATCHING_S_PER_PARTITION * len(partitions))
+    deadline = trio.current_time() + min(allowed_s, MAX_BATCHING_S)
     for at in range(0, len(partitions), PARTITIONS_PER_BATCH):
         batch_deadline = min(deadline, trio.current_time() + SLOW_BATCH_S)
         may_continue = await change(partitions[at : at + PARTITIONS_PER_BATCH])
