@@ -17,7 +17,7 @@ from pykbroker.machine.files import File, Files
 from wire.records.batch import ATTRIBUTES_OFFSET, crc32c
 
 MAX_UNVERIFIED_BYTES = 8 * SCAN_CHUNK_BYTES
-BATCHES_PER_PACE = 200  # Checking them takes about 1 ms.
+BATCHES_PER_PACE = 100  # Checking them takes up to 1 ms.
 
 Kind = Literal["corrupt", "missing", "gap", "index", "marker"]
 
