@@ -8,11 +8,12 @@ import pytest
 import trio
 
 from pykbroker.server.upkeep.repair.log_scan import MIN_CHARGE_BYTES
+from pykbroker.server.upkeep.repair.scan_files import ScannedSegment
 from pykbroker.server.upkeep.repair.scan_progress import ScanProgress, read_progress, write_progress
 from pykbroker.testing.simulated.disk import MemoryFile, failure
 from tests.support.scraping import scrape
 from tests.support.world import damage
-from tests.support.world.admin import BROKER, alter_config
+from tests.support.world.admin import BROKER, alter_config, delete_records
 from tests.support.world.client import fetch
 from tests.support.world.damaged_topic import SETTINGS, content, fill, segment
 from tests.support.world.decorators import on_cluster
@@ -63,6 +64,27 @@ async def test_gap_that_all_replicas_have_is_not_marked(cluster):
     await cluster.start(0, 1, 2)
     await trio.sleep(10)
     assert not any(damage.markers(cluster, each, "t") for each in range(3))
+
+
+@with_stopped_scan
+async def test_pass_ends_although_each_segment_is_deleted_before_its_scan_ends(cluster, monkeypatch):
+    def find_deleted(file, length, position):
+        raise failure(errno.ENOENT)
+
+    async def write_and_delete():
+        while True:
+            offset = await cluster.produce("t", b"x")
+            assert await delete_records(cluster, "t", offset) == 0
+            await trio.sleep(0.1)
+
+    node = await fill(cluster)
+    monkeypatch.setattr(ScannedSegment, "pread", find_deleted)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(write_and_delete)
+        await start_scan(cluster, node)
+        nursery.cancel_scope.cancel()
+    assert read_progress(cluster.host(node).disk, "/data/log").finished_ms > 0
+    assert not damage.markers(cluster, node, "t")
 
 
 @with_stopped_scan

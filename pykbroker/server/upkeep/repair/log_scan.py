@@ -70,6 +70,9 @@ class LogScan:
         self._has_marked = False
         failed_offsets: list[int] = []
         while partition.log is log and not partition.closed and log.failure is None:
+            # Retention can delete each segment before its scan ends. The attempts would then follow it forever.
+            if log.log_start_offset >= offsets.stop:
+                break
             self._token = log.token
             try:
                 await self._scan(partition, offsets.stop, on_progress)
