@@ -8,6 +8,7 @@ import pytest
 import trio
 import trustme
 
+from pykbroker.core.cluster import broker_znodes
 from pykbroker.log.directories import move_switch
 from pykbroker.server.cluster import broker_registration
 from pykbroker.server.upkeep.repair import batch_reader, log_repair
@@ -270,6 +271,56 @@ async def test_deletion_of_the_topic_ends_its_repair(cluster):
     await cluster.wait_until(lambda: not log_names(cluster, node))
 
 
+@with_slow_copies
+async def test_repair_leaves_a_recreated_topic_alone(cluster):
+    node = await fill(cluster)
+    mark(cluster, node, 5)
+    await wait_for_copy(cluster, node, 4)
+    assert await alter_config(cluster, node, BROKER, str(node), COPY_RATE, "1") == 0
+    await trio.sleep(1)
+    await cluster.delete_topic("t")
+    await cluster.create_topic("t")
+    await cluster.produce("t", b"new")
+    assert await alter_config(cluster, node, BROKER, str(node), COPY_RATE, "100000") == 0
+    await cluster.wait_until(lambda: log_names(cluster, node) == ["t-0"])
+
+    assert [record.value for record in records_in(content(cluster, node))] == [b"new"]
+    assert cluster.brokers[node].replicas.damaged.repair_count == 0
+
+
+@with_slow_copies
+async def test_disk_that_fills_up_during_a_repair_discards_only_the_copy(cluster):
+    node = await fill(cluster)
+    original = content(cluster, node)
+    mark(cluster, node, 5)
+    await wait_for_copy(cluster, node)
+    disk = cluster.host(node).disk
+    disk.capacity = disk.used_bytes
+    await cluster.wait_until(lambda: log_names(cluster, node) == ["t-0"])
+    assert "a second copy of /data/log/t-0 would leave less than" in await health(cluster, node)
+    assert content(cluster, node) == original
+
+    disk.capacity = None
+    await wait_for_repairs(cluster)
+
+
+@with_slow_copies
+async def test_replica_that_becomes_the_leader_during_its_repair_keeps_its_log(cluster):
+    node = await fill(cluster)
+    log = replica(cluster, node).log
+    mark(cluster, node, 5)
+    await wait_for_copy(cluster, node)
+    for other in cluster.others(node):
+        mark(cluster, other, 5)
+    await trio.sleep(0.5)
+    assert await elect_leader(cluster, "t") == 0
+    await cluster.wait_until(lambda: not cluster.brokers[node].log_dirs.moves)
+
+    assert "it is the leader" in await health(cluster, node)
+    assert replica(cluster, node).log is log
+    await wait_for_repairs(cluster)
+
+
 async def compact(cluster, node):
     for name, value in {
         "delete.retention.ms": "1",
@@ -346,6 +397,22 @@ async def test_key_that_is_deleted_during_a_repair_stays_deleted(cluster):
 
     table = {record.key: record.value for record in records_in(content(cluster, node))}
     assert table.get(b"k") is None
+
+
+@on_three_brokers
+async def test_compacted_log_is_not_copied_before_its_leader_can_know_of_the_marker(cluster, monkeypatch):
+    leader = await fill(cluster)
+    node = cluster.others(leader)[0]
+    await compact(cluster, leader)
+    with monkeypatch.context() as patch:
+        patch.setattr(broker_znodes, "MAX_DAMAGE_BYTES", 0)
+        mark(cluster, node, 0)
+        await trio.sleep(10)
+    assert "its marker is not in the cluster metadata" in await health(cluster, node)
+
+    await cluster.stop(node)
+    await cluster.start(node)
+    await wait_for_repairs(cluster)
 
 
 @on_three_brokers

@@ -109,6 +109,9 @@ class LogRepair:
             raise RepairBlocked(f"the log is offline: {self._log.failure}")
         if not self._log.damage.offsets:
             raise RepairBlocked("its marker has ended")
+        # The leader keeps its tombstones only for a marker that it can see.
+        if self._log.settings.is_compacted and not self._sources.is_marked(partition.broker_id):
+            raise RepairBlocked("its marker is not in the cluster metadata yet")
         if not self._start_offset <= self._log.replicated_start_offset <= self._reader.offset:
             raise RepairBlocked("the log start offset changed during the repair")
 
