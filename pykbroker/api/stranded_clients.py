@@ -4,7 +4,8 @@ Such a broker suspends its leaders (replication/leadership_monitor.py), but its 
 asks only this broker would never learn of their successors. So the broker follows two rules:
 
 1. After a suspended leader has rejected a request, the next Metadata request on that connection closes it. The client
-   then asks another broker.
+   then asks another broker. This does not apply while the broker still leads a partition with in-sync followers: it is
+   not alone, and reconnecting would interrupt the clients of that partition.
 2. A suspended leader rejects a consumer's Fetch if it is the second in a row without any records.
 
 The broker may as well be the only survivor. So its Metadata responses do not change, and a consumer can still read its
@@ -35,7 +36,15 @@ def disconnect_if_stranded(ctx: Context) -> None:
     """Apply rule 1 to a Metadata request, by raising Disconnect."""
     partition = ctx.rejected_by
     ctx.rejected_by = None
-    if partition is not None and is_cut_off(partition):
+    if partition is None or not is_cut_off(partition):
+        return
+    if not any(map(_leads_in_sync_followers, ctx.broker.replicas)):
         raise Disconnect(
             "this broker may have been replaced as a leader, so the client must ask another for metadata"
         )
+
+
+def _leads_in_sync_followers(partition: Partition) -> bool:
+    """Return whether a leader has in-sync followers. If one had stopped fetching, the leader would be suspended."""
+    followers = partition.followers
+    return partition.is_leader and followers is not None and len(followers.isr) > 1

@@ -17,8 +17,12 @@ SUSPENSION_S = 15
 
 
 async def cut_off_leader(cluster):
-    """Isolate the leader of t-0, which has one record. That broker also leads t-3, which is empty."""
+    """Isolate the leader of t-0, which has one record. That broker also leads t-3, which is empty.
+
+    It continues to lead a partition that has no other replica.
+    """
     await cluster.create_topic("t", partitions=4)
+    await cluster.create_topic("unreplicated", partitions=3, replicas=1)
     await cluster.produce("t", b"backlog")
     leader = await cluster.leader("t")
     assert await cluster.leader("t", 3) == leader
@@ -95,3 +99,24 @@ async def test_outage_of_the_metadata_store_rejects_no_consumer(cluster):
     async with await cluster.connect(leader) as client:
         assert (await fetch_twice_at_the_end(client)).error_code == ErrorCode.NONE
         assert await reported_leader(client) == leader
+
+
+@pytest.mark.parametrize("send", [produce, fetch_twice_at_the_end, list_offsets])
+@on_cluster(UNLIMITED_RETENTION, delay_s=0.001)
+async def test_rejected_client_stays_connected_while_another_partition_is_replicated(cluster, send):
+    await cluster.create_topic("t")
+    await cluster.produce("t", b"backlog")
+    leader = await cluster.leader("t")
+    survivor, victim = cluster.others(leader)
+    await cluster.create_topic("healthy")
+    await cluster.reassign("healthy", leader)
+    await cluster.wait_until(lambda: cluster.partition("healthy").replicas == (leader,))
+    await cluster.reassign("healthy", leader, survivor)
+    await cluster.wait_until(lambda: cluster.isr("healthy") == {leader, survivor})
+    cluster.isolate_store()
+    cluster.kill(victim)
+    await trio.sleep(SUSPENSION_S)
+    async with await cluster.connect(leader) as client:
+        assert (await send(client)).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+        assert await reported_leader(client) == leader
+        assert (await send_batch(client, "healthy", batch_of(b"value"))).error_code == ErrorCode.NONE
