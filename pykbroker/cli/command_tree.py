@@ -114,7 +114,8 @@ class Command(WithExamples):
         except click.NoSuchOption as error:
             arguments = [each.human_readable_name for each in self.params if isinstance(each, click.Argument)]
             message = error.message
-            hint = suggestions.option_hint(error.option_name, option_names, arguments)
+            parent = "" if ctx.parent is None else ctx.parent.command.name or ""
+            hint = suggestions.option_hint(error.option_name, option_names, arguments, parent)
             if not hint:
                 raise
         except click.UsageError as error:

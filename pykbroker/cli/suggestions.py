@@ -68,12 +68,19 @@ def restore_hyphens(word: str, known: Collection[str] | None = None) -> str:
     return option if is_option else word
 
 
-def option_hint(name: str, known: Collection[str], arguments: Collection[str] = ()) -> str:
-    """Return a hint for an unknown option, or "". `arguments` has the metavars of the command's arguments."""
+def option_hint(name: str, known: Collection[str], arguments: Collection[str] = (), parent: str = "") -> str:
+    """Return a hint for an unknown option, or "".
+
+    Args:
+        arguments: The metavars of the command's arguments.
+        parent: The name of the command's group. In `topic create NAME`, it says what NAME is.
+    """
     equivalent = EQUIVALENT_OPTIONS.get(name, "")
     if equivalent.partition(" ")[0] in known:
         return f"Did you mean '{equivalent}'?"
     metavar = (equivalent or name).lstrip("-").upper()
+    if metavar == parent.upper():
+        metavar = "NAME"
     if metavar in (argument.strip("[].") for argument in arguments):
         return f"Give {metavar} as an argument, without '{name}'."
     takes_pairs = any(PAIR_METAVAR in argument for argument in arguments)

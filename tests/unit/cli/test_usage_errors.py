@@ -34,6 +34,8 @@ COMMAND_LINE_ERRORS = {
     "zookeeper zoo.cfg": "Did you mean '--config zoo.cfg'?",
     "consume --topic orders": "Give TOPIC as an argument, without '--topic'.",
     "produce -t orders": "Give TOPIC as an argument, without '-t'.",
+    "topic create --topic orders": "Give NAME as an argument, without '--topic'.",
+    "group describe --group billing": "Give NAME as an argument, without '--group'.",
     "consume orders --offset 3": "Did you mean '--from'?",
     "consume orders --from-beginning": "Did you mean '--from beginning'?",
     "consume orders -n 5": "Did you mean '--max-messages'?",
