@@ -4,6 +4,9 @@ A log belongs to a topic by its topic ID, and not by its name alone. A log that 
 log. It is renamed and never deleted: a crash during a topic deletion leaves such a log, but so does metadata that was
 lost or restored from a backup. A log is deleted only if the controller says so or if it was never written to.
 
+If the disk fails during a deletion that the controller has requested, the log is *undeleted*. Its deletion is retried, and
+must succeed before a new log gets its name, because a log that has lost its topic ID would pass for the new topic's.
+
 Only `open` and `create` raise an error for a disk failure, because their callers need the log.
 
 Kafka counterpart: LogManager.
@@ -39,6 +42,7 @@ class ReplicaLogs:
     Attributes:
         unfinished_moves: The log directory moves that the last run did not finish.
         unopened: The logs that were found on disk and are not open yet. Some of them may need recovery.
+        undeleted: The last error of each undeleted log.
         has_deleted: Set when there are files to remove. Upkeep waits for this event and then replaces it.
         has_queued_recovery: Likewise, for a log that needs recovery.
         has_suspect_log: Set when the log of a replicated partition may have lost records.
@@ -50,6 +54,7 @@ class ReplicaLogs:
         self._clock = clock
         self.unfinished_moves: dict[TopicPartition, LogDir] = {}
         self.unopened: Collection[TopicPartition] = log_dirs.deferred.keys()
+        self.undeleted: dict[TopicPartition, OSError] = {}
         self._recovery_ended = trio.Event()
         self.has_deleted = trio.Event()
         self.has_queued_recovery = trio.Event()
@@ -93,7 +98,7 @@ class ReplicaLogs:
                     self._mark_stray(name, index, "it may belong to an earlier topic of that name")
                     return True
                 if matches_topic_id(stored_id, topic.topic_id):
-                    self.delete(name, index)
+                    self.delete_replica(name, index)
                     return True
         return False
 
@@ -122,6 +127,7 @@ class ReplicaLogs:
         dirs = self._log_dirs
         key = (command.topic, command.partition.index)
         now_ms = self._clock.now_ms()
+        self._finish_deletion(key)
         log = dirs.get(*key)
         if key in dirs.deferred:
             log = dirs.open_deferred(key, settings, now_ms)
@@ -177,6 +183,7 @@ class ReplicaLogs:
         """Create the logs for partitions that are about to be created, or raise KAFKA_STORAGE_ERROR."""
         for index in indexes:
             try:
+                self._finish_deletion((topic, index))
                 self._log_dirs.create(topic, index, topic_id, settings, self._clock.now_ms())
             except RecoveryNeeded:
                 # A log with this name exists, and the replica will adopt it.
@@ -203,8 +210,33 @@ class ReplicaLogs:
             )
 
     def delete(self, name: str, index: int) -> None:
+        """Try once to delete a log that no replica has used."""
         try:
-            self._log_dirs.delete(name, index, self._clock.random_bytes(16))
+            self._delete(name, index)
         except OSError as error:
             logger.error("Cannot delete the log of %s-%d: %s", name, index, error)
+
+    def delete_replica(self, name: str, index: int) -> None:
+        """Delete a log at the controller's request, or record it as undeleted."""
+        try:
+            self._delete(name, index)
+        except OSError as error:
+            logger.error("Cannot delete the log of %s-%d; retrying: %s", name, index, error)
+            self.undeleted[name, index] = error
+
+    def retry_deletions(self) -> None:
+        for key in list(self.undeleted):
+            try:
+                self._finish_deletion(key)
+            except OSError as error:
+                self.undeleted[key] = error
+
+    def _finish_deletion(self, key: TopicPartition) -> None:
+        if key in self.undeleted:
+            self._delete(*key)
+            del self.undeleted[key]
+            logger.info("Deleted the log of %s-%d after an earlier failure", *key)
+
+    def _delete(self, name: str, index: int) -> None:
+        self._log_dirs.delete(name, index, self._clock.random_bytes(16))
         self.has_deleted.set()

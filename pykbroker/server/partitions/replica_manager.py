@@ -190,6 +190,9 @@ class ReplicaManager:
     def end_recovery(self, job: RecoveryJob) -> None:
         """Apply the result of a job from `LogManager.queued`, and execute the command that has waited for it."""
         self._log_dirs.end_recovery(job)
+        has_failed_deletion = job.deletion is not None and job.key in self._log_dirs.offline
+        if has_failed_deletion:
+            self.logs.delete_replica(*job.key)
         if self._log_dirs.has_deleted:
             self.logs.has_deleted.set()
         command = None if job.key in self._log_dirs.deferred else self._pop_deferred(*job.key)
@@ -509,14 +512,18 @@ class ReplicaManager:
 
     async def sync_names(self) -> None:
         """Make the deletion of logs durable across a power cut, or raise OSError."""
+        self.logs.retry_deletions()  # This also forgets the logs that were removed by hand.
+        if self.logs.undeleted:
+            raise next(iter(self.logs.undeleted.values()))
         await self._threads.run(self._log_dirs.sync_names)
 
     def retry_failed(self) -> bool:
-        """Try again to open the failed logs, and return whether all of them are open now."""
+        """Try again to delete the undeleted logs and to open the failed ones. Return whether none is left."""
+        self.logs.retry_deletions()
         for key, (command, _) in list(self._failed.items()):
             if key not in self._log_dirs.recovering:
                 self._open(self._pop_deferred(*key) or command)
-        return not self._failed
+        return not self._failed and not self.logs.undeleted
 
     def reopen(self, partition: Partition) -> None:
         """Recover the log of a follower whose truncation failed halfway, as a startup would."""
@@ -551,7 +558,7 @@ class ReplicaManager:
         stopped = self._log_dirs.get(command.topic, command.index)
         is_known = any(state is not None for state in (partition, failed, deferred, stopped))
         if command.deletes and is_known:
-            self.logs.delete(command.topic, command.index)
+            self.logs.delete_replica(command.topic, command.index)
         is_hosted = command.topic in self._topics or command.topic in self._deferred
         if not is_hosted and not any(topic == command.topic for topic, _ in self._failed):
             self.settings.forget(command.topic)

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import errno
 import random
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from unittest.mock import Mock
 
 import pytest
 import trio
 
+from pykbroker.testing.simulated.world import MemoryWorld
 from tests.support.world.admin import create_topic_on
 from tests.support.world.cluster import UNLIMITED_RETENTION, Cluster
-from tests.support.world.decorators import on_cluster
+from tests.support.world.decorators import in_world, on_cluster
 from zk.errors import ConnectionLoss
 from zk.operations import Delete, Step
 
@@ -205,3 +207,80 @@ async def test_deletion_waits_for_a_disk_that_cannot_sync_but_frees_the_name(
     assert log_names(cluster, broken) == []
     assert (await topic_znodes(cluster))["/admin/deleted_logs"] == []
     assert await cluster.consume("t") == [b"new"]
+
+
+async def delete_topic_while_rename_fails(cluster: Cluster, broken: int) -> Callable[[], None]:
+    """Delete a topic `t` that has a flushed record and cannot be renamed. Return a function that ends the fault."""
+    await create_topic_on(cluster, "t", broken)
+    await cluster.produce("t", b"old")
+    await cluster.brokers[broken].replicas.partition("t", 0).flush()
+    disk = cluster.host(broken).disk
+    rename = disk.rename
+
+    def rename_others(old: str, new: str) -> None:
+        if old == "/data/log/t-0":
+            raise OSError(errno.EIO, "broken")
+        rename(old, new)
+
+    disk.rename = rename_others
+    await cluster.delete_topic("t")
+    await trio.sleep(10)
+    assert log_names(cluster, broken) == ["t-0"]
+    return partial(delattr, disk, "rename")
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("is_controller", [False, True])
+@on_cluster(UNLIMITED_RETENTION, delay_s=0.001)
+async def test_failed_deletion_of_a_log_is_retried(
+    cluster: Cluster, is_controller: bool, restarts: bool
+) -> None:
+    broken = cluster.controller if is_controller else cluster.others(cluster.controller)[0]
+    end_fault = await delete_topic_while_rename_fails(cluster, broken)
+    if restarts:
+        cluster.kill(broken)
+    end_fault()
+    if restarts:
+        await cluster.start(broken)
+    await cluster.wait_until(lambda: log_names(cluster, broken) == [])
+
+
+@pytest.mark.parametrize("is_controller", [False, True])
+@on_cluster(UNLIMITED_RETENTION, delay_s=0.001)
+async def test_recreated_topic_does_not_adopt_an_undeleted_log_without_a_topic_id(
+    cluster: Cluster, is_controller: bool
+) -> None:
+    broken = cluster.controller if is_controller else cluster.others(cluster.controller)[0]
+    end_fault = await delete_topic_while_rename_fails(cluster, broken)
+    end_fault()
+    cluster.host(broken).disk.atomic_write("/data/log/t-0/partition.metadata", b"")
+    await create_topic_on(cluster, "t", broken)
+    await cluster.produce("t", b"new")
+    await trio.sleep(60)
+    assert await cluster.consume("t") == [b"new"]
+
+
+@pytest.mark.parametrize("broker_count", [1, 2])
+@in_world()
+async def test_undeleted_log_does_not_block_the_names_of_other_topics(
+    world: MemoryWorld, broker_count: int
+) -> None:
+    async with Cluster.running(world, broker_count, **UNLIMITED_RETENTION) as cluster:
+        broken = [cluster.controller, *cluster.others(cluster.controller)][-1]
+        await delete_topic_while_rename_fails(cluster, broken)
+        for value in (b"first", b"second"):
+            await create_topic_on(cluster, "other", broken)
+            await cluster.produce("other", value)
+            assert await cluster.consume("other") == [value]
+            await cluster.delete_topic("other")
+
+
+@on_cluster(delay_s=0.001)
+async def test_deletion_completes_if_the_log_was_moved_away_by_hand(cluster: Cluster) -> None:
+    holder = cluster.others(cluster.controller)[0]
+    await create_topic_on(cluster, "t", holder)
+    await cluster.produce("t", b"old")
+    cluster.host(holder).disk.rename("/data/log/t-0", "/data/t-0")
+    await cluster.delete_topic("t")
+    await trio.sleep(10)
+    assert await topic_znodes(cluster) == {"/admin/delete_topics": [], "/brokers/topics": []}

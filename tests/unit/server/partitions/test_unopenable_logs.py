@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import errno
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -104,3 +106,18 @@ def test_log_with_a_long_name_can_be_renamed_to_stray(
     (stray,) = [path for path in (tmp_path / "log0").iterdir() if path.is_dir()]
     assert stray.name.endswith("-stray")
     broker.restart()
+
+
+def test_failed_deletion_after_a_recovery_is_retried(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    broker = StorageBroker(tmp_path, recovers=False)
+    broker.set_topics(topic("t"))
+    append(broker, "t", b"1")
+    broker.restart(crash=True)
+    broker.delete_topics("t")
+    with monkeypatch.context() as patch:
+        patch.setattr(broker.log_dirs.files, "rename", Mock(side_effect=OSError(errno.EIO, "broken")))
+        broker.recover_logs()
+        assert not broker.replicas.retry_failed()
+    assert broker.replicas.retry_failed()
+    assert broker.log_dirs.purge() == 1
+    broker.log_dirs.abandon()
