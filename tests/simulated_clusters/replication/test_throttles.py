@@ -74,3 +74,31 @@ async def test_removing_a_throttle_takes_effect_at_once(cluster: Cluster) -> Non
     # Remove the throttle.
     assert await alter_config(cluster, leader, TOPIC, "t", "leader.replication.throttled.replicas", "") == 0
     assert await seconds_until_in_sync(cluster, "t", destination) < 3
+
+
+@on_cluster(UNLIMITED_RETENTION)
+async def test_throttle_delays_no_write_to_a_partition_that_has_moved(cluster: Cluster) -> None:
+    await create_filled_topic(cluster, "large")
+    await cluster.create_topic("small", replicas=1)
+    leader = await cluster.leader("large")
+    destination = (leader + 1) % 3
+    await cluster.reassign("small", leader)
+    await cluster.wait_until(lambda: list(cluster.isr("small")) == [leader])
+    rate = "follower.replication.throttled.rate"
+    replicas = "follower.replication.throttled.replicas"
+    assert await alter_config(cluster, destination, BROKER, str(destination), rate, str(RATE)) == 0
+    for topic in ("large", "small"):
+        assert await alter_config(cluster, leader, TOPIC, topic, replicas, f"0:{destination}") == 0
+    await trio.sleep(1)
+
+    await cluster.reassign("large", leader, destination)
+    await cluster.reassign("small", leader, destination)
+    await seconds_until_in_sync(cluster, "small", destination)
+    waits = []
+    while destination not in cluster.isr("large"):
+        started_at = trio.current_time()
+        await cluster.produce("small", b"v")
+        waits.append(trio.current_time() - started_at)
+        await trio.sleep(0.5)
+    assert max(waits) < 1
+    assert len(waits) > 1, "the large topic was not throttled"
