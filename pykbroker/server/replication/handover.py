@@ -89,6 +89,10 @@ class Handover:
         controller = image.brokers.get(image.controller_id)
         if controller is None or not controller.accepts_shutdown_batches:
             return False
+        # The only ISR member usually stays in the ISR, so it must fetch if another replica joins and is elected.
+        partitions = [each for each in partitions if each.isr != (each.broker_id,)]
+        if not partitions:
+            return True
         self._replicas.suspend(partitions)
         if not await self._release(partitions):
             return False

@@ -12,7 +12,7 @@ from pykbroker.server.controller import batches
 from pykbroker.server.controller.controller import Controller
 from pykbroker.server.peers.shutdown_batch_tag import MAX_BYTES, TAG
 from pykbroker.server.replication.handover import MAX_RETRIES
-from tests.support.world.admin import create_topic_on
+from tests.support.world.admin import create_topic_on, elect_leader
 from tests.support.world.cluster import UNLIMITED_RETENTION
 from tests.support.world.decorators import on_cluster
 from wire.errors import ErrorCode
@@ -139,6 +139,32 @@ async def test_leader_does_not_wait_for_a_follower_that_caught_up_during_the_bat
         row = await cluster.send_batch(state.leader, "t", BATCH, state.index, timeout_ms=500)
         assert not row.error_code
     assert [each.leader_epoch for each in states(cluster, controller)] == next_epochs
+
+
+@pytest.mark.parametrize("alone_count", [1, 3])
+@on_cluster(SETTINGS | {"min.insync.replicas": "1"}, delay_s=0.001)
+async def test_sole_isr_member_fetches_if_it_becomes_a_follower_during_the_batches(
+    cluster, requests, alone_count
+):
+    controller = cluster.controller
+    stopping, returning = cluster.others(controller)
+    for number in range(alone_count):
+        await create_topic_on(cluster, f"alone{number}", returning, stopping)
+    for number in range(18):
+        await create_topic_on(cluster, f"t{number}", controller, stopping)
+    await cluster.stop(returning)
+    await cluster.wait_until(lambda: cluster.isr("alone0") == {stopping})
+    requests.sizes.clear()
+    requests.before = partial(trio.sleep, 0.8)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(cluster.stop, stopping)
+        await cluster.wait_until(lambda: len(requests.sizes) == 2)
+        await cluster.start(returning)
+        await cluster.wait_until(lambda: cluster.isr("alone0") == {stopping, returning})
+        assert await elect_leader(cluster, "alone0") == 0
+        row = await cluster.send_batch(returning, "alone0", BATCH, timeout_ms=500)
+        assert not row.error_code
+        assert None not in requests.sizes
 
 
 @on_cluster(SETTINGS, delay_s=0.001)
