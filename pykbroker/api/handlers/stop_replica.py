@@ -6,8 +6,8 @@ Kafka, a log is therefore deleted only if the metadata store agrees, and otherwi
 FENCED_LEADER_EPOCH too. While the store is unavailable the request waits, and it fails when the session expires. The
 broker then registers again, and the controller resends the full state.
 
-A deletion that the disk fails to sync gets KAFKA_STORAGE_ERROR. It then stays pending, so that the broker deletes the log
-again if a power cut restores it.
+A log that the disk fails to rename, or whose deletion it fails to sync, gets KAFKA_STORAGE_ERROR. The deletion then stays
+pending, so that the broker deletes the log if it is still there after a restart or a power cut.
 
 Versions: those that Kafka 3.9 sends, including with an old inter.broker.protocol.version. v3 adds leader epochs, and v4
 KRaft controllers (KIP-866).
@@ -56,15 +56,16 @@ async def handle(ctx: Context, request: StopReplicaRequest) -> StopReplicaRespon
     if to_delete:
         try:
             # Make the deletion durable first, because the controller forgets these replicas after the response.
-            await replicas.sync_names()
+            failed = await replicas.sync_names()
         except OSError as error:
             logger.warning(
                 "Cannot sync the deletion of %d logs (KAFKA_STORAGE_ERROR): %s", len(to_delete), error
             )
-            deleted = {(each.topic, each.index) for each in stop if each.deletes}
-            for row in rows:
-                if (row.topic_name, row.partition_index) in deleted:
-                    row.error_code = ErrorCode.KAFKA_STORAGE_ERROR
+            failed = to_delete
+        pending = {(each.topic, each.index) for each in stop if each.deletes}.intersection(failed)
+        for row in rows:
+            if (row.topic_name, row.partition_index) in pending:
+                row.error_code = ErrorCode.KAFKA_STORAGE_ERROR
     return StopReplicaResponse(partition_errors=rows)
 
 

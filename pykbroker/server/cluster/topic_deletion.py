@@ -1,8 +1,8 @@
 """Topic deletion, which is complete when no broker has a log of the topic.
 
     marked     The name is in /admin/delete_topics. The topic is in no image, and live brokers delete their logs.
-    waiting    A broker with a replica is offline, has not responded or cannot sync. As in Kafka, the marker and the
-               topic stay in the store, so that any later controller tells the broker to delete its log.
+    waiting    A broker with a replica is offline, has not responded or has a disk error. As in Kafka, the marker and
+               the topic stay in the store, so that any later controller tells the broker to delete its log.
     complete   The topic's znodes are removed, and the marker last.
 
 Without the wait, the log would stay forever. It would also block a new topic of the same name on an Apache Kafka
@@ -22,6 +22,7 @@ import trio
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import ClusterImage, DeletedTopic
 from pykbroker.errors import ApiError
+from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import image_loading
 from pykbroker.server.cluster.pipelined import map_concurrently
@@ -42,8 +43,8 @@ class DeletedLogs(Protocol):
     async def delete_logs(self, topic: str, indexes: Sequence[int]) -> None:
         """Delete the local logs of a topic that is marked for deletion."""
 
-    async def sync_names(self) -> None:
-        """Wait until the deletions would survive a power failure, or raise OSError."""
+    async def sync_names(self) -> Collection[TopicPartition]:
+        """Wait until the deletions would survive a power failure, or raise OSError. Return the undeleted logs."""
 
 
 class TopicDeletionManager:
@@ -126,24 +127,31 @@ class TopicDeletionManager:
     async def _confirm_local_deletions(self) -> None:
         """Sync the deletions of this broker's logs. If the disk fails, they wait like those of an offline broker."""
         image = self._writer.image
-        local = [
-            topic_id for topic_id, topic in image.deleted.items() if image.controller_id in topic.holders
-        ]
+        local = [topic for topic in image.deleted.values() if image.controller_id in topic.holders]
         if not local:
             return
         try:
-            await self._logs.sync_names()
+            undeleted = await self._sync_deletions()
         except OSError as error:
             logger.warning("Cannot sync the deletion of the logs of %d topics: %s", len(local), error)
         else:
-            self._done.update((image.controller_id, each) for each in local)
+            self._done.update(
+                (image.controller_id, each.topic_id) for each in local if each.name not in undeleted
+            )
+
+    async def _sync_deletions(self) -> set[str]:
+        """Sync this broker's deletions, or raise OSError. Return the names of the topics that have undeleted logs."""
+        return {name for name, _ in await self._logs.sync_names()}
 
     async def _remove_znodes(self, marked: Collection[str], completed: Collection[DeletedTopic]) -> bool:
         """Remove the znodes, and return whether that succeeded. After a failure, the next change tries again."""
         names = [*marked, *(each.name for each in completed if not each.is_replaced)]
         try:
             if marked:
-                await self._logs.sync_names()  # A log that reappeared after a power failure would be a stray.
+                # A log that remained, or reappeared after a power failure, would be a stray.
+                undeleted = await self._sync_deletions()
+                if not undeleted.isdisjoint(marked):
+                    raise OSError("this broker cannot delete all of their logs yet")
             store = self._writer.store
             records = [znodes.deleted_logs_path(each.topic_id) for each in completed if each.is_replaced]
             existing = zip(records, await map_concurrently(records, store.exists), strict=True)

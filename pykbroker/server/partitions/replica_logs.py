@@ -15,6 +15,7 @@ Kafka counterpart: LogManager.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
+from contextlib import suppress
 
 import trio
 
@@ -42,7 +43,7 @@ class ReplicaLogs:
     Attributes:
         unfinished_moves: The log directory moves that the last run did not finish.
         unopened: The logs that were found on disk and are not open yet. Some of them may need recovery.
-        undeleted: The last error of each undeleted log.
+        undeleted: The logs whose deletion is retried.
         has_deleted: Set when there are files to remove. Upkeep waits for this event and then replaces it.
         has_queued_recovery: Likewise, for a log that needs recovery.
         has_suspect_log: Set when the log of a replicated partition may have lost records.
@@ -54,7 +55,7 @@ class ReplicaLogs:
         self._clock = clock
         self.unfinished_moves: dict[TopicPartition, LogDir] = {}
         self.unopened: Collection[TopicPartition] = log_dirs.deferred.keys()
-        self.undeleted: dict[TopicPartition, OSError] = {}
+        self.undeleted: set[TopicPartition] = set()
         self._recovery_ended = trio.Event()
         self.has_deleted = trio.Event()
         self.has_queued_recovery = trio.Event()
@@ -222,19 +223,17 @@ class ReplicaLogs:
             self._delete(name, index)
         except OSError as error:
             logger.error("Cannot delete the log of %s-%d; retrying: %s", name, index, error)
-            self.undeleted[name, index] = error
+            self.undeleted.add((name, index))
 
     def retry_deletions(self) -> None:
-        for key in list(self.undeleted):
-            try:
+        for key in sorted(self.undeleted):
+            with suppress(OSError):  # The first failure was logged, and the log stays undeleted.
                 self._finish_deletion(key)
-            except OSError as error:
-                self.undeleted[key] = error
 
     def _finish_deletion(self, key: TopicPartition) -> None:
         if key in self.undeleted:
             self._delete(*key)
-            del self.undeleted[key]
+            self.undeleted.remove(key)
             logger.info("Deleted the log of %s-%d after an earlier failure", *key)
 
     def _delete(self, name: str, index: int) -> None:

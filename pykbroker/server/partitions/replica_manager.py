@@ -19,7 +19,7 @@ Kafka counterpart: ReplicaManager.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import chain
@@ -510,12 +510,13 @@ class ReplicaManager:
                 await trio.lowlevel.checkpoint()
             self._stop(StopReplica(topic, index, EPOCH_DURING_DELETE, deletes=True))
 
-    async def sync_names(self) -> None:
-        """Make the deletion of logs durable across a power cut, or raise OSError."""
+    async def sync_names(self) -> Collection[TopicPartition]:
+        """Make the deletion of logs durable across a power cut, or raise OSError. Return the undeleted logs."""
         self.logs.retry_deletions()  # This also forgets the logs that were removed by hand.
-        if self.logs.undeleted:
-            raise next(iter(self.logs.undeleted.values()))
+        # A retry that succeeds during the sync may not be durable.
+        undeleted = set(self.logs.undeleted)
         await self._threads.run(self._log_dirs.sync_names)
+        return undeleted
 
     def retry_failed(self) -> bool:
         """Try again to delete the undeleted logs and to open the failed ones. Return whether none is left."""

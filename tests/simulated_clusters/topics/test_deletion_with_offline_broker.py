@@ -284,3 +284,15 @@ async def test_deletion_completes_if_the_log_was_moved_away_by_hand(cluster: Clu
     await cluster.delete_topic("t")
     await trio.sleep(10)
     assert await topic_znodes(cluster) == {"/admin/delete_topics": [], "/brokers/topics": []}
+
+
+@pytest.mark.parametrize("is_controller", [False, True])
+@on_cluster(UNLIMITED_RETENTION, delay_s=0.001)
+async def test_undeleted_log_keeps_only_its_own_topic_pending(cluster: Cluster, is_controller: bool) -> None:
+    broken = cluster.controller if is_controller else cluster.others(cluster.controller)[0]
+    await delete_topic_while_rename_fails(cluster, broken)
+    await create_topic_on(cluster, "other", broken)
+    await cluster.produce("other", b"value")
+    await cluster.delete_topic("other")
+    await trio.sleep(10)
+    assert await topic_znodes(cluster) == {"/admin/delete_topics": ["t"], "/brokers/topics": ["t"]}

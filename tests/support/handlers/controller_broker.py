@@ -44,8 +44,8 @@ class NoLogs:
     async def delete_logs(self, topic: str, indexes: object) -> None:
         return None
 
-    async def sync_names(self) -> None:
-        return None
+    async def sync_names(self) -> list[tuple[str, int]]:
+        return []
 
     def log_ends(self, partitions: object) -> dict[tuple[str, int], tuple[int, int]]:
         return {}
