@@ -5,7 +5,8 @@ log. It is renamed and never deleted: a crash during a topic deletion leaves suc
 lost or restored from a backup. A log is deleted only if the controller says so or if it was never written to.
 
 If the disk fails during a deletion that the controller has requested, the log is *undeleted*. Its deletion is retried, and
-must succeed before a new log gets its name, because a log that has lost its topic ID would pass for the new topic's.
+its records must be gone before a new log gets its name, because a log that has lost its topic ID would pass for the new
+topic's.
 
 Only `open` and `create` raise an error for a disk failure, because their callers need the log.
 
@@ -231,10 +232,16 @@ class ReplicaLogs:
                 self._finish_deletion(key)
 
     def _finish_deletion(self, key: TopicPartition) -> None:
-        if key in self.undeleted:
+        if key not in self.undeleted:
+            return
+        try:
             self._delete(*key)
-            self.undeleted.remove(key)
             logger.info("Deleted the log of %s-%d after an earlier failure", *key)
+        except OSError:
+            # Windows keeps an emptied directory that is in use. A new log can use it, and otherwise startup removes it.
+            if not self._log_dirs.is_unused(key):
+                raise
+        self.undeleted.remove(key)
 
     def _delete(self, name: str, index: int) -> None:
         self._log_dirs.delete(name, index, self._clock.random_bytes(16))

@@ -296,3 +296,25 @@ async def test_undeleted_log_keeps_only_its_own_topic_pending(cluster: Cluster, 
     await cluster.delete_topic("other")
     await trio.sleep(10)
     assert await topic_znodes(cluster) == {"/admin/delete_topics": ["t"], "/brokers/topics": ["t"]}
+
+
+@on_cluster(UNLIMITED_RETENTION, delay_s=0.001)
+async def test_emptied_directory_that_cannot_be_removed_does_not_block_its_name(cluster: Cluster) -> None:
+    """On Windows, this happens while the log's directory is the working directory of another program."""
+    holder = cluster.controller
+    await create_topic_on(cluster, "t", holder)
+    await cluster.produce("t", b"old")
+    disk = cluster.host(holder).disk
+
+    def fail_for_directory(operation: Callable[..., None], code: int, path: str, *arguments: str) -> None:
+        if path == "/data/log/t-0":
+            raise OSError(code, "in use")
+        operation(path, *arguments)
+
+    disk.rename = partial(fail_for_directory, disk.rename, errno.EXDEV)
+    disk.rmdir = partial(fail_for_directory, disk.rmdir, errno.EACCES)
+    await cluster.delete_topic("t")
+    await create_topic_on(cluster, "t", holder)
+    await cluster.produce("t", b"new")
+    await trio.sleep(60)
+    assert await cluster.consume("t") == [b"new"]
