@@ -261,8 +261,8 @@ test-deployment: T = tests/deployment/test_*.py tests/deployment/image.py tests/
 test-deployment: $(VENV)/.test ## Test the image, the Keycloak recipe, the alerts and a cluster on test hosts
 	@PYKBROKER_CHECK_SKIPS=1 $(LONG) $(T) $(ARGS)
 
-# This needs root, Debian 12, cgroups v1, micromamba, debootstrap and buildah. The cluster is upgraded from 1.5.0 to HEAD.
-UPGRADE_FROM ?= c289fc66
+# This needs root, Debian 12, cgroups v1, micromamba, debootstrap and buildah. The cluster is upgraded from 1.6.0 to HEAD.
+UPGRADE_FROM ?= f675be97
 test-kubernetes: $(VENV)/.test ## Run the commands of docs/cluster/kubernetes.md in a Kubernetes cluster of its own
 	tests/deployment/kubernetes/prepare.sh build/kubernetes $(UPGRADE_FROM)
 	@tests/deployment/kubernetes/cluster.sh build/kubernetes $(LONG) --exitfirst tests/deployment/kubernetes/page.py $(ARGS)
