@@ -23,6 +23,10 @@ MAX_BATCHING_S = 10.0
 BATCHING_S_PER_PARTITION = 0.002
 
 
+def needs_batches(partitions: Sequence[object]) -> bool:
+    return len(partitions) > PARTITIONS_PER_BATCH
+
+
 async def change_in_batches(
     partitions: Sequence[T], change: Callable[[Sequence[T]], Awaitable[bool]]
 ) -> None:
@@ -30,7 +34,7 @@ async def change_in_batches(
 
     The caller then changes the rest at once. That includes a list that fits into one batch.
     """
-    if len(partitions) <= PARTITIONS_PER_BATCH:
+    if not needs_batches(partitions):
         return
     allowed_s = max(MIN_BATCHING_S, BATCHING_S_PER_PARTITION * len(partitions))
     deadline = trio.current_time() + min(allowed_s, MAX_BATCHING_S)

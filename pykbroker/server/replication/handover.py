@@ -26,7 +26,7 @@ from pykbroker.errors import ApiError
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.metadata_cache import MetadataCache
-from pykbroker.server.controller.batches import change_in_batches
+from pykbroker.server.controller.batches import change_in_batches, needs_batches
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.replica_manager import ReplicaManager
 from pykbroker.server.replication.fetcher_manager import FetcherManager
@@ -70,6 +70,8 @@ class Handover:
         """Hand all partitions over, or raise the ApiError or OSError of the last attempt."""
         deadline = trio.current_time() + SHUTDOWN_TIMEOUT_S
         replicated = [each for each in self._replicas if len(each.replicas) > 1]
+        if needs_batches(replicated):
+            logger.info("Shutting down: handing over %d partitions", len(replicated))
         await change_in_batches(replicated, self._hand_over_batch)
         await self.release_all()
         with trio.move_on_at(max(deadline, trio.current_time() + SHUTDOWN_TIMEOUT_S / 2)):

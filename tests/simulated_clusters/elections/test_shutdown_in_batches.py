@@ -1,5 +1,6 @@
 """A broker with many partitions hands them over in batches, with the guarantees of a single handover."""
 
+import logging
 from contextlib import suppress
 from functools import partial
 from unittest.mock import Mock
@@ -57,7 +58,8 @@ def states(cluster, broker_id):
 
 @pytest.mark.parametrize("is_controller", [False, True])
 @on_cluster(SETTINGS, delay_s=0.001)
-async def test_only_the_current_batch_rejects_writes(cluster, requests, is_controller):
+async def test_only_the_current_batch_rejects_writes(cluster, requests, is_controller, caplog):
+    caplog.set_level(logging.INFO)
     await cluster.create_topic("t", 9)
     await trio.sleep(1)
     other = cluster.others(cluster.controller)[0]
@@ -74,6 +76,7 @@ async def test_only_the_current_batch_rejects_writes(cluster, requests, is_contr
     requests.before = write_all
     await cluster.stop(stopping)
     assert unwritable == [[0, 1, 2], [3, 4, 5], [6, 7, 8], []]
+    assert "Shutting down: handing over 9 partitions" in caplog.text
 
 
 @pytest.mark.parametrize("returning", [0, 1])
