@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any
 
 import click
@@ -11,7 +12,7 @@ from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import Options, argument, flag, option, options
 from pykbroker.cli.tables import print_line, print_rows
 from pykbroker.client.config_requests import BROKER, RESOURCE_TYPES, alter_configs, describe_configs
-from pykbroker.client.errors import CommandError
+from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.quota_requests import ENTITY_TYPES, Entity, alter_quotas, quota_rows
 
 SETTING_KINDS = ("topic", "broker", "group", "client-metrics")
@@ -52,6 +53,8 @@ class ConfigTarget(Options):
         name, rest = (None, words) if self.is_default else (words[0], words[1:])
         if not rest:
             example = f"pykbroker config set {self.kind} NAME SETTING=VALUE"
+            if self.kind == "broker":
+                example += ". --default in place of NAME changes all brokers"
             raise CommandError(f"give the name of the {self.kind}, followed by the settings: {example}", 2)
         return name, rest
 
@@ -123,7 +126,10 @@ def set_config(
     KIND is topic, broker, group, client-metrics, user, client or ip.
     """
     name, rest = target.split_name(words)
-    change_settings(cluster, target, name, dict(parse_pairs("SETTING=VALUE", rest)), dry_run)
+    changes = dict(parse_pairs("SETTING=VALUE", rest))
+    change_settings(cluster, target, name, changes, dry_run)
+    if target.kind == "broker":
+        warn_of_misspelled_settings(changes)
 
 
 @config.command(
@@ -157,3 +163,14 @@ def change_settings(
         alter_configs(cluster, RESOURCE_TYPES[target.kind], name or "", changes, dry_run)
     subject = f"{target.kind} {name or '(default)'}"
     print_line(f"The change to {subject} is valid." if dry_run else f"Updated {subject}.")
+
+
+def warn_of_misspelled_settings(names: Iterable[str]) -> None:
+    """Report unknown `pykbroker.` names. A broker stores any name, as in Kafka, where it may belong to a plug-in."""
+    from pykbroker.config.tables import BROKER as BROKER_SETTINGS  # noqa: PLC0415
+
+    for name in names:
+        if name.startswith("pykbroker.") and name not in BROKER_SETTINGS:
+            nearest = BROKER_SETTINGS.closest_name(name)
+            hint = f"; nearest: {nearest}" if nearest else ""
+            print_notice(f"Warning: {name} is not a setting of this version, and has no effect on it{hint}")

@@ -158,7 +158,7 @@ async def test_broker_waiting_for_its_store_can_be_stopped(world: MemoryWorld) -
 async def test_failed_start_leaks_nothing(world: MemoryWorld) -> None:
     host = world.host("a")
     async with running_broker(host):
-        with pytest.raises(StartError, match=r"port 9092 is in use.* with `serve --listen"):
+        with pytest.raises(StartError, match=r"port 9092 is in use.* with `--listen"):
             create_broker(host)
         with pytest.raises(StartError, match="another broker"):
             create_broker(host, {"listeners": "PLAINTEXT://a:9093"})

@@ -42,7 +42,7 @@ def bind(
     except OSError as error:
         reason = explain_bind_error(error, address.port)
         if error.errno in (errno.EADDRINUSE, errno.EACCES):
-            reason += " with `serve --listen HOST:PORT`, `dev --port PORT` or the setting `listeners`"
+            reason += " with `--listen HOST:PORT`, `dev --port PORT` or the setting `listeners`"
         raise StartError(f"listeners={address}: {reason}", ExitCode.UNAVAILABLE) from error
 
 

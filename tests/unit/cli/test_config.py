@@ -35,6 +35,12 @@ def test_broker_configs_are_set_per_broker_and_as_defaults(run: Run, broker: Bro
     assert run("config", "describe", "broker", "0", "--output", "json").json == [own]
 
 
+def test_misspelled_pykbroker_setting_gets_a_warning(run: Run, broker: Broker) -> None:
+    misspelled = run("config", "set", "broker", "--default", "pykbroker.log.repair.enabled=false")
+    assert misspelled.err.endswith("; nearest: pykbroker.log.repair.enable\n")
+    assert not run("config", "set", "broker", "--default", "pykbroker.log.repair.enable=false").err
+
+
 def test_client_metrics_subscription_is_set_and_described(run: Run, broker: Broker) -> None:
     run("config", "set", "client-metrics", "all", "metrics=*", "match=client_id=shop")
     assert run("config", "describe", "client-metrics", "all", "--output", "json").json == [
@@ -68,6 +74,7 @@ def test_usage_errors_name_the_cause(run: Run, broker: Broker) -> None:
         "config set topic orders retention.m=1": "nearest: retention.ms",
         "config set topic orders": "give the name of the topic, followed by the settings",
         "config set topic orders retention.ms": "SETTING=VALUE retention.ms: expected NAME=VALUE",
+        "config set broker log.retention.ms=1": "--default in place of NAME changes all brokers",
         "config describe topic": "give the name of the topic: pykbroker config describe topic NAME",
         "config describe broker 7": "broker 7 is not available; the live brokers are 0",
         "config describe broker first": "a broker ID is a number",
