@@ -227,6 +227,8 @@ class ReplicaLogs:
             self.undeleted.add((name, index))
 
     def retry_deletions(self) -> None:
+        if not all(map(self._log_dirs.is_present, self._log_dirs.dirs)):
+            return  # A log in a directory that will return would pass for deleted.
         for key in sorted(self.undeleted):
             with suppress(OSError):  # The first failure was logged, and the log stays undeleted.
                 self._finish_deletion(key)
@@ -239,7 +241,8 @@ class ReplicaLogs:
             logger.info("Deleted the log of %s-%d after an earlier failure", *key)
         except OSError:
             # Windows keeps an emptied directory that is in use. A new log can use it, and otherwise startup removes it.
-            if not self._log_dirs.is_unused(key):
+            is_emptied = self._log_dirs.is_unused(key) and self._log_dirs.topic_id(key) is None
+            if not is_emptied:
                 raise
         self.undeleted.remove(key)
 

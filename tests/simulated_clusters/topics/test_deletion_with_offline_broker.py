@@ -318,3 +318,29 @@ async def test_emptied_directory_that_cannot_be_removed_does_not_block_its_name(
     await cluster.produce("t", b"new")
     await trio.sleep(60)
     assert await cluster.consume("t") == [b"new"]
+
+
+@on_cluster(UNLIMITED_RETENTION, delay_s=0.001)
+async def test_failed_deletion_of_an_empty_log_is_retried(cluster: Cluster) -> None:
+    broken = cluster.others(cluster.controller)[0]
+    await create_topic_on(cluster, "t", broken)
+    await trio.sleep(1)
+    disk = cluster.host(broken).disk
+    disk.rename = Mock(side_effect=OSError(errno.EIO, "broken"))
+    await cluster.delete_topic("t")
+    await trio.sleep(10)
+    assert log_names(cluster, broken) == ["t-0"]
+    del disk.rename
+    await cluster.wait_until(lambda: log_names(cluster, broken) == [])
+
+
+@on_cluster(UNLIMITED_RETENTION, delay_s=0.001)
+async def test_undeleted_log_is_remembered_while_its_log_directory_is_absent(cluster: Cluster) -> None:
+    broken = cluster.others(cluster.controller)[0]
+    end_fault = await delete_topic_while_rename_fails(cluster, broken)
+    end_fault()
+    disk = cluster.host(broken).disk
+    disk.rename("/data/log", "/data/away")
+    cluster.brokers[broken].replicas.retry_failed()
+    disk.rename("/data/away", "/data/log")
+    await cluster.wait_until(lambda: log_names(cluster, broken) == [])
