@@ -92,7 +92,7 @@ class Handover:
         if controller is None or not controller.accepts_shutdown_batches:
             return False
         # The only ISR member usually stays in the ISR, so it must fetch if another replica joins and is elected.
-        partitions = [each for each in partitions if each.isr != (each.broker_id,)]
+        partitions = [each for each in partitions if not _is_only_isr_member(each)]
         if not partitions:
             return True
         self._replicas.suspend(partitions)
@@ -101,7 +101,8 @@ class Handover:
         try:
             with trio.move_on_after(BATCH_TIMEOUT_S):
                 remaining = await self._request([(each.topic, each.index) for each in partitions])
-                return not remaining
+                # An ISR may have shrunk since the check above.
+                return not remaining and not any(map(_is_only_isr_member, partitions))
         except (ApiError, OSError) as error:
             logger.info("Cannot hand over %d partitions; handing over all: %s", len(partitions), error)
         return False
@@ -145,3 +146,7 @@ class Handover:
                 while self._metadata.image.controller_id == controller_id:
                     await self._metadata.wait_change()
             retries += 1
+
+
+def _is_only_isr_member(partition: Partition) -> bool:
+    return partition.isr == (partition.broker_id,)

@@ -170,6 +170,23 @@ async def test_sole_isr_member_fetches_if_it_becomes_a_follower_during_the_batch
         assert None not in requests.sizes
 
 
+@on_cluster(SETTINGS | {"min.insync.replicas": "1"}, delay_s=0.001)
+async def test_batches_end_if_an_isr_shrinks_to_the_stopping_broker_during_its_batch(cluster, requests):
+    stopping, other = cluster.others(cluster.controller)
+    await create_topic_on(cluster, "alone", other, stopping)
+    for number in range(8):
+        await create_topic_on(cluster, f"t{number}", cluster.controller, stopping)
+    await trio.sleep(1)
+
+    async def stop_other():
+        requests.before = trio.lowlevel.checkpoint
+        await cluster.stop(other)
+
+    requests.before = stop_other
+    await cluster.stop(stopping)
+    assert requests.sizes == [3, None, None]  # The second request is the other broker's.
+
+
 @on_cluster(SETTINGS, delay_s=0.001)
 async def test_controller_of_an_earlier_version_gets_no_batch(cluster, requests):
     await cluster.create_topic("t", 9)
