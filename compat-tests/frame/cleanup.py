@@ -2,6 +2,9 @@
 
 Each process removes its own resources. Error codes are ignored, and a step ends at the first request without a valid
 response, because the cases have already reported such a broker.
+
+A controller may handle one change at a time, and the other processes may still be running cases or cleaning up. Topics are
+therefore deleted in batches, and a change may take longer than a case would wait.
 """
 
 from __future__ import annotations
@@ -10,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import closing, suppress
 from typing import Any
 
-from pykbroker_conformance.frame.admin import CLIENT_METRICS, GROUP_CONFIG, replace
+from pykbroker_conformance.frame.admin import CLIENT_METRICS, GROUP_CONFIG
 from pykbroker_conformance.frame.broker_info import BrokerInfo
 from pykbroker_conformance.frame.cases import NotObservable
 from pykbroker_conformance.frame.foreign_changes import is_foreign
@@ -25,6 +28,7 @@ from pykbroker_conformance.frame.names import is_own
 from pykbroker_conformance.frame.polling import eventually
 from pykbroker_conformance.frame.transactions import init
 from wire.errors import ErrorCode
+from wire.messages.alter_configs import AlterConfigsRequest, AlterConfigsResource
 from wire.messages.consumer_group_describe import ConsumerGroupDescribeRequest
 from wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from wire.messages.delete_groups import DeleteGroupsRequest
@@ -38,7 +42,8 @@ from wire.messages.streams_group_describe import StreamsGroupDescribeRequest
 from wire.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest
 
 LEAVE_EPOCH = -1
-DELETION_TIMEOUT_S = 120  # Kafka lists deleted topics while it removes thousands of other logs.
+DELETION_TIMEOUT_S = 120  # Another process's cleanup can keep a broker busy with thousands of logs.
+TOPICS_PER_REQUEST = 100
 HEARTBEAT_PROTOCOLS = (
     (ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest),
     (ShareGroupDescribeRequest, ShareGroupHeartbeatRequest),
@@ -100,22 +105,33 @@ def _delete_configurations(kafka: Kafka) -> None:
     if not kafka.announces(ListConfigResourcesRequest, 1):
         return
     request = ListConfigResourcesRequest(resource_types=[GROUP_CONFIG, CLIENT_METRICS])
-    for resource in kafka.request(request).config_resources:
-        if is_own(resource.resource_name):
-            replace(kafka, resource.resource_type, resource.resource_name)
+    resources = [
+        AlterConfigsResource(resource_type=each.resource_type, resource_name=each.resource_name)
+        for each in kafka.request(request).config_resources
+        if is_own(each.resource_name)
+    ]
+    if resources:
+        kafka.request(AlterConfigsRequest(resources=resources), timeout_s=DELETION_TIMEOUT_S)
 
 
 def _delete_topics(kafka: Kafka) -> None:
     names = _created(kafka, kafka.broker_info.topics, listed_topics(kafka))
-    if names and kafka.announces(DeleteTopicsRequest):
-        states = [DeleteTopicState(name=name) for name in names]
-        request = DeleteTopicsRequest(topics=states, topic_names=names, timeout_ms=30_000)
-        rows = kafka.request(request, timeout_s=60).responses
-        refused = {row.name for row in rows if row.error_code not in (0, ErrorCode.REQUEST_TIMED_OUT)}
-        deleted = set(names) - refused
-        if _must_delete_unnamed_group(kafka):
-            # Its offsets count as in use while their topics are listed.
-            eventually(lambda: deleted.isdisjoint(listed_topics(kafka)), DELETION_TIMEOUT_S, every_s=0.2)
+    if not names or not kafka.announces(DeleteTopicsRequest):
+        return
+    deleted: set[str] = set()
+    batch_size = TOPICS_PER_REQUEST
+    while names:
+        batch, names = names[:batch_size], names[batch_size:]
+        states = [DeleteTopicState(name=name) for name in batch]
+        request = DeleteTopicsRequest(topics=states, topic_names=batch, timeout_ms=30_000)
+        for row in kafka.request(request, timeout_s=DELETION_TIMEOUT_S).responses:
+            if row.error_code in (0, ErrorCode.REQUEST_TIMED_OUT):
+                deleted.add(row.name)
+            if row.error_code == ErrorCode.REQUEST_TIMED_OUT:
+                batch_size = len(names)  # Each further request would wait for its timeout too.
+    if _must_delete_unnamed_group(kafka):
+        # Its offsets count as in use while their topics are listed.
+        eventually(lambda: deleted.isdisjoint(listed_topics(kafka)), DELETION_TIMEOUT_S, every_s=0.2)
 
 
 def _must_delete_unnamed_group(kafka: Kafka) -> bool:

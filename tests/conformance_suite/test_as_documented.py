@@ -30,6 +30,8 @@ from pykbroker_conformance.frame.transactions import transactional
 from tests import skips
 from tests.programs.conformance import as_documented
 from tests.support.paths import ROOT
+from wire.errors import ErrorCode
+from wire.messages.alter_configs import AlterConfigsRequest
 from wire.messages.delete_topics import DeleteTopicsRequest
 
 UNDECLARED_CASE = '''
@@ -100,6 +102,50 @@ def test_cleanup_removes_the_unnamed_group_after_a_slow_deletion(monkeypatch: py
         monkeypatch.setattr(cleanup, "has_offsets", lambda *_: next(seconds) < 60)
         clean_up(kafka.broker_info)
         assert list(housekeeping.listed_groups(kafka)) == []
+
+
+def test_cleanup_waits_for_a_controller_that_is_busy(monkeypatch: pytest.MonkeyPatch) -> None:
+    send = Kafka.request
+
+    def send_to_busy_controller(kafka, request, *args, timeout_s=None, **options):
+        if isinstance(request, (AlterConfigsRequest, DeleteTopicsRequest)) and (timeout_s or 0) < 60:
+            raise AssertionError("no response")
+        return send(kafka, request, *args, timeout_s=timeout_s, **options)
+
+    with Broker() as broker, closing(Kafka(BrokerInfo(broker.bootstrap_servers))) as kafka:
+        kafka.topic()
+        for _ in range(3):
+            override(kafka, GROUP_CONFIG, kafka.name("group"), {"consumer.session.timeout.ms": 50_000})
+        monkeypatch.setattr(Kafka, "request", send_to_busy_controller)
+        clean_up(kafka.broker_info)
+        assert as_documented.leftovers(broker.bootstrap_servers, timeout_s=15) == []
+
+
+@pytest.mark.parametrize(
+    ("code", "expected_sizes"), [(ErrorCode.NONE, [2, 2, 1]), (ErrorCode.REQUEST_TIMED_OUT, [2, 3])]
+)
+def test_cleanup_deletes_topics_in_batches_until_one_times_out(
+    monkeypatch: pytest.MonkeyPatch, code: ErrorCode, expected_sizes: list[int]
+) -> None:
+    send = Kafka.request
+    sizes = []
+
+    def send_and_count(kafka, request, *args, **options):
+        response = send(kafka, request, *args, **options)
+        if isinstance(request, DeleteTopicsRequest):
+            sizes.append(len(request.topics))
+            for row in response.responses:
+                row.error_code = code
+        return response
+
+    with Broker() as broker, closing(Kafka(BrokerInfo(broker.bootstrap_servers))) as kafka:
+        for _ in range(5):
+            kafka.topic()
+        monkeypatch.setattr(cleanup, "TOPICS_PER_REQUEST", 2)
+        monkeypatch.setattr(Kafka, "request", send_and_count)
+        clean_up(kafka.broker_info)
+        assert sizes == expected_sizes
+        assert as_documented.leftovers(broker.bootstrap_servers, timeout_s=15) == []
 
 
 def test_wait_for_leaders_ignores_the_id_of_a_deleted_topic(monkeypatch: pytest.MonkeyPatch) -> None:

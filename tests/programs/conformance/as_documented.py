@@ -17,6 +17,7 @@ import subprocess
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import closing
+from itertools import groupby
 from pathlib import Path
 from typing import Any
 
@@ -121,8 +122,9 @@ def problems_of(name: str, options: argparse.Namespace) -> Iterator[str]:
             reports.append(json.loads(report_file.read_text()))
             for check in undeclared_refusals(reports[-1]):
                 yield f"{check} needs ClusterChanges()"
-            for resource in leftovers(broker.bootstrap):
-                yield f"the run left the {resource}"
+            for _, same_kind in groupby(leftovers(broker.bootstrap), key=lambda each: each.split()[0]):
+                first, *others = same_kind
+                yield f"the run left the {first} and {len(others)} more"
             yield from changed_verdicts(reports[0], reports[-1])
 
 
