@@ -127,8 +127,13 @@ def report_json(report: LogReport) -> dict[str, Any]:
         "start_offset": report.start_offset,
         "end_offset": report.end_offset,
         "findings": [
-            {"kind": kind, "first_offset": offsets.start, "last_offset": offsets.stop - 1, "reason": reason}
-            for kind, offsets, reason in report.findings
+            {
+                "kind": finding.kind,
+                "first_offset": finding.offsets.start,
+                "last_offset": finding.offsets.stop - 1,
+                "reason": finding.reason,
+            }
+            for finding in report.findings
         ],
         "error": report.error or None,
     }

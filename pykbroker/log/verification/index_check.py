@@ -38,6 +38,8 @@ class IndexCheck:
 
     Attributes:
         wrong: By file suffix, the first batch for which that index is wrong.
+        raised_stable_offset: The first abort marker that leaves no transaction open, but whose entry has a later last
+            stable offset. An Apache Kafka follower writes such entries, because it indexes a whole Fetch response at once.
     """
 
     def __init__(self, files: Files, prefix: str, base_offset: int, transactions: Transactions) -> None:
@@ -53,6 +55,7 @@ class IndexCheck:
         self._previous_end = base_offset
         self._max_timestamp = -1
         self.wrong: dict[str, BatchHeader] = {}
+        self.raised_stable_offset: BatchHeader | None = None
 
     def has_entry_from(self, offset: int) -> bool:
         """Return whether an index shows that the segment had a record at or after `offset`."""
@@ -98,14 +101,16 @@ class IndexCheck:
             return
         stable_offset = next(iter(transactions.first_offsets.values()), header.next_offset)
         entry = self._aborted.get(header.base_offset)
-        is_correct = (
+        has_transaction = (
             entry is not None
             and entry.producer_id == header.producer_id
             and previous_marker < entry.first_offset <= first_offset
-            and entry.last_stable_offset <= stable_offset
         )
-        if not is_correct:
+        is_raised = entry is not None and entry.last_stable_offset > stable_offset
+        if not has_transaction or (is_raised and transactions.first_offsets):
             self.wrong.setdefault(TXN_INDEX_SUFFIX, header)
+        elif is_raised and self.raised_stable_offset is None:
+            self.raised_stable_offset = header
 
 
 def _is_abort(header: BatchHeader, batch: memoryview) -> bool:

@@ -10,7 +10,7 @@ from pykbroker.log.recovery.segment_reader import is_failed_marker
 from pykbroker.log.segments.batch_scan import SCAN_CHUNK_BYTES, find_batch, header_at, scan_batches
 from pykbroker.log.segments.index import MAX_RELATIVE_OFFSET
 from pykbroker.log.segments.quarantine import is_all_zeros
-from pykbroker.log.segments.segment import LOG_SUFFIX, offset_name
+from pykbroker.log.segments.segment import LOG_SUFFIX, TXN_INDEX_SUFFIX, offset_name
 from pykbroker.log.verification.index_check import IndexCheck, Transactions
 from pykbroker.log.verification.listing import LogListing
 from pykbroker.machine.files import File, Files
@@ -28,6 +28,7 @@ class Finding(NamedTuple):
     kind: Kind
     offsets: range
     reason: str
+    may_be_from_kafka: bool = False  # An Apache Kafka follower writes such an index (index_check.py).
 
 
 class PacedReader:
@@ -99,9 +100,7 @@ class SegmentCheck:
                 self._add_corrupt(self.next_offset, f"has a corrupt batch at byte {self._position}")
             else:
                 self._check_end()
-                for suffix, header in self._indexes.wrong.items():
-                    reason = f"{self._name}{suffix} does not match the segment"
-                    self._add("index", header.base_offset, header.next_offset, reason)
+                self._add_wrong_indexes()
 
     def _scan(self, file: File, size: int, pace: Callable[[int], None]) -> bool:
         """Advance past the valid batches. Return False if that ends at one whose offsets are out of order."""
@@ -179,8 +178,19 @@ class SegmentCheck:
             "corrupt", min(first_offset, end_offset - 1), end_offset, f"{self._name}{LOG_SUFFIX} {problem}"
         )
 
-    def _add(self, kind: Kind, first_offset: int, end_offset: int, reason: str) -> None:
+    def _add_wrong_indexes(self) -> None:
+        for suffix, header in self._indexes.wrong.items():
+            reason = f"{self._name}{suffix} does not match the segment"
+            self._add("index", header.base_offset, header.next_offset, reason)
+        marker = self._indexes.raised_stable_offset
+        if marker is not None:
+            reason = f"{self._name}{TXN_INDEX_SUFFIX} does not match the segment"
+            self._add("index", marker.base_offset, marker.next_offset, reason, may_be_from_kafka=True)
+
+    def _add(
+        self, kind: Kind, first_offset: int, end_offset: int, reason: str, may_be_from_kafka: bool = False
+    ) -> None:
         """Add a finding, unless it has no offsets or they are all deleted."""
         offsets = range(max(first_offset, self._log.start_offset), end_offset)
         if offsets:
-            self.findings.append(Finding(kind, offsets, reason))
+            self.findings.append(Finding(kind, offsets, reason, may_be_from_kafka))

@@ -3,6 +3,7 @@
 1. A finding needs two equal reads (verifier.py), during which the log was not truncated.
 2. A gap without further evidence counts only if the other replicas have every record in it.
 3. EIO counts only for a bad block (scan_files.py). A disk that fails as a whole or at random may return intact.
+4. A transaction index that an Apache Kafka follower may have written does not count (index_check.py).
 """
 
 from __future__ import annotations
@@ -118,7 +119,7 @@ class LogScan:
                 await on_progress(next_offset)
 
     async def _apply(self, partition: Partition, finding: Finding, end_offset: int) -> None:
-        if finding.kind == "marker":
+        if finding.kind == "marker" or finding.may_be_from_kafka:
             return
         if finding.kind == "gap" and not await self._do_others_have(partition, finding.offsets):
             return
