@@ -267,8 +267,8 @@ class CachedFetch(WaitingFetch[ResponseBody]):
         try:
             response = self.read(is_waiting=True)
         except NeedsHandler:
-            if self.fetch.min_bytes >= self.max_bytes:
-                # No response with min_bytes fits into the cache, so a busy consumer's records would always be read twice.
+            if self.fetch.min_bytes > 1:
+                # This consumer waits for large responses. If they do not fit into the cache, each would be read twice.
                 self.cache.uncached_left = UNCACHED_FETCHES
             return self._pass_to_handler()
         if response is None:

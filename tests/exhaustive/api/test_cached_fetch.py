@@ -372,13 +372,14 @@ def test_cache_leaves_the_unread_bytes_of_many_partitions_to_the_handler(monkeyp
     run(test)
 
 
-def test_consumer_that_gets_its_large_min_bytes_skips_the_cache(monkeypatch) -> None:
+@pytest.mark.parametrize("min_bytes", [100_000, 300_000])
+def test_consumer_with_min_bytes_and_large_responses_skips_the_cache(monkeypatch, min_bytes: int) -> None:
     async def test(h: History) -> None:
         handovers = count_calls(monkeypatch, cached_fetch.CachedFetch, "_pass_to_handler")
         client = Client(h.fast, h.nursery)
         for index in range(PARTITIONS):
             partition = h.broker.partition("t", index)
-            request = request_of([index], max_bytes=10**6, min_bytes=300_000, max_wait_ms=500)
+            request = request_of([index], max_bytes=10**6, min_bytes=min_bytes, max_wait_ms=500)
             assert client.send(encode_request(16, request)) is None
             append_batch(partition, b"v" * 300_000)
             await trio.testing.wait_all_tasks_blocked()
