@@ -47,7 +47,7 @@ class CountingProducer:
                 "max.in.flight.requests.per.connection": IN_FLIGHT,
                 "linger.ms": 2,
                 "batch.num.messages": 50,  # many small batches, so that some are always in flight
-                "message.timeout.ms": 120_000,
+                "message.timeout.ms": 0,  # The restarts can take minutes, and each wait has its own deadline.
                 "reconnect.backoff.ms": 10,
                 "reconnect.backoff.max.ms": 50,
                 "retry.backoff.ms": 10,
