@@ -15,6 +15,9 @@ DEAD_PEER_S = 5  # A host that acknowledges nothing for this long is unreachable
 PROBE_INTERVAL_S = 1
 MAX_UNSENT_BYTES = 128 * 1024
 IDLE_OPTION = "TCP_KEEPALIVE" if sys.platform == "darwin" else "TCP_KEEPIDLE"
+LINUX_TCP_NOTSENT_LOWAT = (
+    25  # A Python that was built for an old glibc, such as conda-forge's, lacks the name.
+)
 
 
 class HasOptions(Protocol):
@@ -47,7 +50,8 @@ def detect_dead_peer(sock: HasOptions) -> None:
 def limit_unsent_bytes(sock: HasOptions) -> None:
     """Let Linux grow the send buffer only for bytes in flight. A peer that stops reading would otherwise hold 4 MiB."""
     if sys.platform == "linux":
-        _set_tcp_option(sock, "TCP_NOTSENT_LOWAT", MAX_UNSENT_BYTES)
+        with suppress(OSError):
+            sock.setsockopt(socket.IPPROTO_TCP, LINUX_TCP_NOTSENT_LOWAT, MAX_UNSENT_BYTES)
 
 
 def _set_tcp_option(sock: HasOptions, name: str, value: int) -> None:

@@ -10,11 +10,18 @@ import pytest
 import trio
 
 from pykbroker.machine.network import SocketNetwork
-from pykbroker.machine.tcp_options import DEAD_PEER_S, KEEPALIVE_IDLE_S, MAX_UNSENT_BYTES
+from pykbroker.machine.tcp_options import (
+    DEAD_PEER_S,
+    KEEPALIVE_IDLE_S,
+    LINUX_TCP_NOTSENT_LOWAT,
+    MAX_UNSENT_BYTES,
+)
 from pykbroker.server.peers.dead_connections import MonitoredNetwork, has_ended
 
 
-async def test_both_ends_have_their_options():
+async def test_both_ends_have_their_options(monkeypatch):
+    unsent_option = getattr(socket, "TCP_NOTSENT_LOWAT", LINUX_TCP_NOTSENT_LOWAT)
+    monkeypatch.delattr(socket, "TCP_NOTSENT_LOWAT", raising=False)  # Some builds of Python lack the name.
     network = SocketNetwork()
     async with (
         network.listen("127.0.0.1", 0) as listener,
@@ -27,7 +34,7 @@ async def test_both_ends_have_their_options():
                 assert client.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == DEAD_PEER_S * 1000
                 assert accepted.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
                 assert accepted.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) == KEEPALIVE_IDLE_S
-                assert accepted.getsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT) == MAX_UNSENT_BYTES
+                assert accepted.getsockopt(socket.IPPROTO_TCP, unsent_option) == MAX_UNSENT_BYTES
                 assert accepted.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == 0
 
 
