@@ -15,9 +15,8 @@ DEAD_PEER_S = 5  # A host that acknowledges nothing for this long is unreachable
 PROBE_INTERVAL_S = 1
 MAX_UNSENT_BYTES = 128 * 1024
 IDLE_OPTION = "TCP_KEEPALIVE" if sys.platform == "darwin" else "TCP_KEEPIDLE"
-LINUX_TCP_NOTSENT_LOWAT = (
-    25  # A Python that was built for an old glibc, such as conda-forge's, lacks the name.
-)
+# A Python that was built for an old glibc, such as conda-forge's, lacks socket.TCP_NOTSENT_LOWAT.
+LINUX_TCP_NOTSENT_LOWAT = 25
 
 
 class HasOptions(Protocol):
