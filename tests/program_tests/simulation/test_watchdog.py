@@ -15,7 +15,7 @@ from tests.programs.simulation import simulation
 from tests.programs.simulation.plans import plan_of
 from tests.programs.simulation.run_context import InvariantViolation
 from tests.programs.simulation.runs import outcome
-from tests.programs.simulation.watchdog import watchdog
+from tests.programs.simulation.watchdog import run_with_watchdog
 
 pytestmark = pytest.mark.skipif(not hasattr(signal, "setitimer"), reason="needs POSIX signals")
 
@@ -43,8 +43,8 @@ async def loop_in_nested_calls() -> None:
 
 @pytest.mark.parametrize("loop", [loop_that_never_yields, loop_that_yields, loop_in_nested_calls])
 def test_watchdog_names_the_loop(loop) -> None:
-    with pytest.raises(InvariantViolation, match=f"in {loop.__name__}"), watchdog(0.5):
-        MemoryWorld().run(loop)
+    with pytest.raises(InvariantViolation, match=f"in {loop.__name__}"):
+        run_with_watchdog(MemoryWorld(), loop, limit_s=0.5)
 
 
 def test_watchdog_counts_only_cpu_time_without_progress() -> None:
@@ -54,12 +54,25 @@ def test_watchdog_counts_only_cpu_time_without_progress() -> None:
         while time.process_time() < until:  # noqa: ASYNC110
             await trio.sleep(1)
 
-    with watchdog(0.5):
-        MemoryWorld().run(main)
+    run_with_watchdog(MemoryWorld(), main, limit_s=0.5)
+
+
+def test_timer_stops_before_trio_closes_its_wakeup_socket() -> None:
+    intervals = []
+
+    class AtTheEnd(trio.abc.Instrument):
+        def after_run(self) -> None:
+            intervals.append(signal.getitimer(signal.ITIMER_VIRTUAL)[1])
+
+    async def main() -> None:
+        trio.lowlevel.add_instrument(AtTheEnd())
+
+    run_with_watchdog(MemoryWorld(), main)
+    assert intervals == [0]
 
 
 def test_busy_loop_fails_the_seed(monkeypatch) -> None:
-    monkeypatch.setattr(simulation, "watchdog", partial(watchdog, 0.5))
+    monkeypatch.setattr(simulation, "run_with_watchdog", partial(run_with_watchdog, limit_s=0.5))
     monkeypatch.setattr(simulation.Simulation, "_main", lambda *_: loop_that_yields())
     line = str(outcome(plan_of(7, ["power cut"], [*simulation.CLIENTS])))
     assert line.startswith("seed 7 FAILED")

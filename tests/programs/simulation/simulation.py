@@ -60,7 +60,7 @@ from tests.programs.simulation.store_durability import StoreDurabilityCheck
 from tests.programs.simulation.table_client import SETTINGS as TABLE_SETTINGS
 from tests.programs.simulation.table_client import TABLE, TableClient
 from tests.programs.simulation.wakeup_check import checking_wakeups
-from tests.programs.simulation.watchdog import watchdog
+from tests.programs.simulation.watchdog import run_with_watchdog
 from tests.programs.simulation.znode_clients import ZnodeClients
 from tests.support.world.cluster import Cluster
 from tests.support.world.voters import VotingCluster
@@ -197,8 +197,8 @@ class Simulation:
     def run(self) -> int:
         """Return the number of acknowledged records, or raise AssertionError."""
         world = MemoryWorld(self._plan.seed, self._latencies.delay, self._latencies.work_s)
-        with small_limits(self._plan.small_limits), watchdog():
-            return world.run(self._main, world)
+        with small_limits(self._plan.small_limits):
+            return run_with_watchdog(world, self._main, world)
 
     async def _main(self, world: MemoryWorld) -> int:
         make = VotingCluster.running if self._plan.uses_quorum else Cluster.running

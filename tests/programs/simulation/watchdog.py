@@ -9,13 +9,16 @@ from __future__ import annotations
 import signal
 import threading
 import traceback
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable
 from types import FrameType
+from typing import TypeVar
 
 import trio
 
+from pykbroker.testing.simulated.world import MemoryWorld
 from tests.programs.simulation.run_context import InvariantViolation
+
+T = TypeVar("T")
 
 LIMIT_S = 10.0  # of CPU time at one virtual time. A whole run usually takes a few seconds.
 TICK_S = 0.01
@@ -55,19 +58,27 @@ class Watchdog:
         raise BusyLoop
 
 
-@contextmanager
-def watchdog(limit_s: float = LIMIT_S) -> Iterator[None]:
-    """Interrupt a busy loop in the block, and raise InvariantViolation with its stack."""
+def run_with_watchdog(
+    world: MemoryWorld, main: Callable[..., Awaitable[T]], *arguments: object, limit_s: float = LIMIT_S
+) -> T:
+    """Run `main` in the world. Interrupt a busy loop, and raise InvariantViolation with its stack."""
     if not hasattr(signal, "setitimer") or threading.current_thread() is not threading.main_thread():
-        yield
-        return
+        return world.run(main, *arguments)
+
+    async def main_with_timer() -> T:
+        # Trio closes its wakeup socket before it unregisters it, so a signal at the end of a run would cause EBADF.
+        signal.setitimer(signal.ITIMER_VIRTUAL, TICK_S, TICK_S)
+        try:
+            return await main(*arguments)
+        finally:
+            signal.setitimer(signal.ITIMER_VIRTUAL, 0)
+
     handler = Watchdog(limit_s)
     previous = signal.signal(signal.SIGVTALRM, handler.tick)
-    signal.setitimer(signal.ITIMER_VIRTUAL, TICK_S, TICK_S)
     try:
-        yield
+        return world.run(main_with_timer)
     finally:
-        signal.setitimer(signal.ITIMER_VIRTUAL, 0)
+        signal.setitimer(signal.ITIMER_VIRTUAL, 0)  # If Trio itself was interrupted, `main` has not ended.
         signal.signal(signal.SIGVTALRM, previous)
         if handler.report is not None:
             raise InvariantViolation(handler.report)

@@ -22,7 +22,7 @@ from tests.programs.simulation.run_context import BROKERS, TOPIC
 from tests.programs.simulation.runs import logging_to, reason
 from tests.programs.simulation.seeded_histories import Outcome
 from tests.programs.simulation.timeline import Timeline
-from tests.programs.simulation.watchdog import watchdog
+from tests.programs.simulation.watchdog import run_with_watchdog
 from tests.support.batches import records_in
 from tests.support.world import damage
 from tests.support.world.client import consume, fetch
@@ -49,11 +49,10 @@ def outcome(seed, timeline=None, history=None):
     world = MemoryWorld(seed, lambda _start, _end: latencies.uniform(0.0001, 0.005))
     with logging_to(timeline):
         try:
-            with watchdog():
-                return Outcome(
-                    seed,
-                    world.run(run, world, random.Random(seed), timeline or Timeline(), history or History),
-                )
+            summary = run_with_watchdog(
+                world, run, world, random.Random(seed), timeline or Timeline(), history or History
+            )
+            return Outcome(seed, summary)
         except Exception as error:
             return Outcome(seed, "", reason(error))
 

@@ -27,7 +27,7 @@ from tests.programs.simulation.run_context import BROKERS
 from tests.programs.simulation.runs import logging_to, reason
 from tests.programs.simulation.seeded_histories import Outcome
 from tests.programs.simulation.timeline import Timeline
-from tests.programs.simulation.watchdog import watchdog
+from tests.programs.simulation.watchdog import run_with_watchdog
 from tests.support.world import damage
 from tests.support.world.client import batch_of, consume
 from tests.support.world.cluster import UNLIMITED_RETENTION, host_name
@@ -50,8 +50,7 @@ def outcome(seed, timeline=None, steps=None):
     world.network.backs_off = True
     with logging_to(timeline):
         try:
-            with watchdog():
-                return Outcome(seed, world.run(run, world, rng, timeline or Timeline(), steps))
+            return Outcome(seed, run_with_watchdog(world, run, world, rng, timeline or Timeline(), steps))
         except Exception as error:
             return Outcome(seed, "", reason(error))
 

@@ -14,7 +14,7 @@ from tests.programs.simulation.run_context import TOPIC
 from tests.programs.simulation.runs import FAILED, logging_to, reason
 from tests.programs.simulation.timeline import Timeline
 from tests.programs.simulation.wakeup_check import checking_wakeups
-from tests.programs.simulation.watchdog import watchdog
+from tests.programs.simulation.watchdog import run_with_watchdog
 from tests.support.world.cluster import UNLIMITED_RETENTION, Cluster
 from tests.support.world.voters import VotingCluster
 
@@ -43,8 +43,8 @@ def outcome(plan: Plan, timeline: Timeline | None = None) -> Outcome:
     world = MemoryWorld(plan.seed, lambda _start, _end: rng.uniform(0.0001, 0.005))
     with logging_to(timeline):
         try:
-            with watchdog():
-                return Outcome(plan, world.run(_run, world, plan, timeline or Timeline()), None)
+            acknowledged = run_with_watchdog(world, _run, world, plan, timeline or Timeline())
+            return Outcome(plan, acknowledged, None)
         except Exception as error:
             return Outcome(plan, 0, reason(error))
 

@@ -7,13 +7,11 @@ import sys
 import traceback
 
 from tests.programs.simulation.quorum.histories import run
-from tests.programs.simulation.watchdog import watchdog
 
 
 def report(seed: int) -> str:
     try:
-        with watchdog():
-            history = run(seed)
+        history = run(seed)
     except Exception as group:
         error: BaseException = group
         while isinstance(error, BaseExceptionGroup):

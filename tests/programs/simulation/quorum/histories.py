@@ -27,6 +27,7 @@ import trio
 from pykbroker.testing.simulated.disk import MemoryDisk, failure
 from pykbroker.testing.simulated.sockets import MemoryTransport
 from pykbroker.testing.simulated.world import MemoryWorld
+from tests.programs.simulation.watchdog import run_with_watchdog
 from tests.support.zk.simulated_ensemble import (
     ONE_WAY_FAULTS,
     TIMEOUTS,
@@ -72,7 +73,7 @@ def run(seed: int) -> History:
         return history
 
     with patch.object(replica, "CACHED_TXNS", CACHED_TXNS[seed % len(CACHED_TXNS)]):
-        return world.run(main)
+        return run_with_watchdog(world, main)
 
 
 class History:
