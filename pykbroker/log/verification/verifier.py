@@ -106,7 +106,8 @@ class LogVerifier:
             if check.is_compacted and not is_corrupt:
                 report.findings = [finding for finding in report.findings if finding.kind != "gap"]
             # The markers of the open transactions may be among the damaged batches.
-            transactions = Transactions() if check.findings else check.transactions
+            is_damaged = any(not finding.may_be_from_kafka for finding in check.findings)
+            transactions = Transactions() if is_damaged else check.transactions
             report.end_offset = None if is_corrupt else check.next_offset
             offset = check.next_base
             if offset is not None:

@@ -7,29 +7,20 @@ import errno
 import pytest
 import trio
 
-from pykbroker.log.verification.verifier import LogVerifier
 from pykbroker.server.upkeep.repair.log_scan import MIN_CHARGE_BYTES
 from pykbroker.server.upkeep.repair.scan_files import ScannedSegment
 from pykbroker.server.upkeep.repair.scan_progress import ScanProgress, read_progress, write_progress
 from pykbroker.testing.simulated.disk import MemoryFile, failure
 from tests.support.scraping import scrape
 from tests.support.world import damage
-from tests.support.world.admin import BROKER, alter_config, delete_records
+from tests.support.world.admin import delete_records
 from tests.support.world.client import fetch
-from tests.support.world.damaged_topic import SETTINGS, VALUES, content, fill, segment
+from tests.support.world.damaged_topic import SETTINGS, content, fill, segment
 from tests.support.world.decorators import on_cluster
-from tests.support.world.transactional import TransactionalProducer
+from tests.support.world.scanning import NO_REPAIR, start_scan, with_stopped_scan
 
-RATE = "pykbroker.log.scan.bytes.per.second"
 INTERVAL = "pykbroker.log.scan.interval.ms"
-NO_REPAIR = SETTINGS | {"pykbroker.log.repair.enable": "false"}
 with_frequent_scans = on_cluster(NO_REPAIR | {INTERVAL: "2000"}, within_s=300)
-with_stopped_scan = on_cluster(NO_REPAIR | {RATE: "0"}, within_s=300)
-
-
-async def start_scan(cluster, node, rate=4 * MIN_CHARGE_BYTES):
-    assert await alter_config(cluster, node, BROKER, str(node), RATE, str(rate)) == 0
-    await trio.sleep(5)
 
 
 def remove_with_indexes(disk, path):
@@ -66,33 +57,6 @@ async def test_gap_that_all_replicas_have_is_not_marked(cluster):
     await cluster.start(0, 1, 2)
     await trio.sleep(10)
     assert not any(damage.markers(cluster, each, "t") for each in range(3))
-
-
-@pytest.mark.parametrize("has_open_transaction", [False, True])
-@with_stopped_scan
-async def test_raised_stable_offset_is_marked_unless_kafka_may_have_written_it(cluster, has_open_transaction):
-    await cluster.create_topic("t", replicas=3, settings={"segment.bytes": "400"})
-    aborting = TransactionalProducer(cluster, "aborting")
-    other = TransactionalProducer(cluster, "other")
-    await aborting.init_transactions()
-    await other.init_transactions()
-    await aborting.send("t", 0, b"x")
-    if has_open_transaction:
-        await other.send("t", 0, b"y")
-    await aborting.end_transaction(committed=False)
-    for value in VALUES:
-        await cluster.produce("t", value)
-    await trio.sleep(3)
-
-    disk = cluster.host(0).disk
-    (path,) = [each for each in damage.log_files(cluster, 0, "t") if each.endswith(".txnindex")]
-    damage.flip_bit(disk, path, position=-1, mask=8)  # The entry ends with its last stable offset.
-    await start_scan(cluster, 0)
-    await cluster.wait_until(lambda: read_progress(disk, "/data/log").finished_ms, 120)
-
-    report = LogVerifier(disk, lambda size: None, lambda: None).verify(damage.log_path(cluster, "t"))
-    assert "index" in [finding.kind for finding in report.findings]
-    assert bool(damage.markers(cluster, 0, "t")) == has_open_transaction
 
 
 @with_stopped_scan
