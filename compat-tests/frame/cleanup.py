@@ -118,17 +118,17 @@ def _delete_topics(kafka: Kafka) -> None:
     names = _created(kafka, kafka.broker_info.topics, listed_topics(kafka))
     if not names or not kafka.announces(DeleteTopicsRequest):
         return
-    deleted: set[str] = set()
+    deleted = set(names)
     batch_size = TOPICS_PER_REQUEST
     while names:
         batch, names = names[:batch_size], names[batch_size:]
         states = [DeleteTopicState(name=name) for name in batch]
         request = DeleteTopicsRequest(topics=states, topic_names=batch, timeout_ms=30_000)
         for row in kafka.request(request, timeout_s=DELETION_TIMEOUT_S).responses:
-            if row.error_code in (0, ErrorCode.REQUEST_TIMED_OUT):
-                deleted.add(row.name)
             if row.error_code == ErrorCode.REQUEST_TIMED_OUT:
                 batch_size = len(names)  # Each further request would wait for its timeout too.
+            elif row.error_code:
+                deleted.discard(row.name)
     if _must_delete_unnamed_group(kafka):
         # Its offsets count as in use while their topics are listed.
         eventually(lambda: deleted.isdisjoint(listed_topics(kafka)), DELETION_TIMEOUT_S, every_s=0.2)

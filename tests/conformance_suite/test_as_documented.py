@@ -89,7 +89,18 @@ def test_cleanup_removes_groups_with_members_and_their_settings() -> None:
         assert as_documented.leftovers(broker.bootstrap_servers, timeout_s=15) == []
 
 
-def test_cleanup_removes_the_unnamed_group_after_a_slow_deletion(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("is_in_response", [True, False])
+def test_cleanup_removes_the_unnamed_group_after_a_slow_deletion(
+    monkeypatch: pytest.MonkeyPatch, is_in_response: bool
+) -> None:
+    send = Kafka.request
+
+    def send_and_filter(kafka, request, *args, **options):
+        response = send(kafka, request, *args, **options)
+        if isinstance(request, DeleteTopicsRequest) and not is_in_response:
+            response.responses = []
+        return response
+
     with Broker() as broker, closing(Kafka(BrokerInfo(broker.bootstrap_servers))) as kafka:
         topic = kafka.topic()
         kafka.group()
@@ -100,6 +111,7 @@ def test_cleanup_removes_the_unnamed_group_after_a_slow_deletion(monkeypatch: py
         )
         monkeypatch.setattr(cleanup, "listed_topics", lambda _: [topic.name] if next(seconds) < 60 else [])
         monkeypatch.setattr(cleanup, "has_offsets", lambda *_: next(seconds) < 60)
+        monkeypatch.setattr(Kafka, "request", send_and_filter)
         clean_up(kafka.broker_info)
         assert list(housekeeping.listed_groups(kafka)) == []
 
