@@ -71,6 +71,7 @@ class History:
 
     `registered` holds the current broker registrations, and `known` those that the controller last read.
     `state_written_at` is the counter value at the last election. `kafka_brokers` report no incarnation.
+    `destroyed` holds the records whose last copy among the assigned replicas was lost in a power cut.
     """
 
     def __init__(self, seed: int) -> None:
@@ -82,6 +83,7 @@ class History:
         self.known = dict(self.registered)
         self.partition = PartitionImage(0, 0, 0, REPLICAS, REPLICAS, isr_incarnations=self._incarnations())
         self.acknowledged: list[Record] = []
+        self.destroyed: set[Record] = set()
         self.count = self.state_written_at = 1
         self.trace: list[str] = []
 
@@ -189,6 +191,8 @@ class History:
             leader.follower_offsets.get(each, 0) for each in leader.view.candidates if each != leader_id
         ]
         committed = leader.log[: min([len(leader.log), *followers])]
+        if leader_id not in self.partition.replicas and not self.destroyed.isdisjoint(committed):
+            return  # A removed leader does not know that the remaining replicas have lost what they fetched.
         if len(committed) > len(self.acknowledged):
             assert committed[: len(self.acknowledged)] == self.acknowledged, self.trace
             self.acknowledged = committed
@@ -272,7 +276,9 @@ class History:
 
     def lose_power(self, broker_id: int) -> None:
         replica = self.replicas[broker_id]
+        before = self._stored_records()
         del replica.log[self.rng.randint(replica.on_disk, len(replica.log)) :]
+        self.destroyed |= before - self._stored_records()
         replica.on_disk, replica.incarnation = len(replica.log), replica.incarnation + 1
         self.kill(broker_id)
         self._forget()
@@ -283,6 +289,9 @@ class History:
         replica.incarnation += 1
         self.kill(broker_id)
         self._forget()
+
+    def _stored_records(self) -> set[Record]:
+        return {record for each in self.partition.replicas for record in self.replicas[each].log}
 
     def _forget(self) -> None:
         """Stop expecting the acknowledged records that no replica has any more."""
