@@ -338,8 +338,7 @@ class Log:
                 if entry.last_offset >= offset and entry.first_offset < upto_offset:
                     aborted.append((entry.producer_id, entry.first_offset))
                 # An Apache Kafka follower can write a last stable offset that is too high (index_check.py).
-                stable_offset = min(entry.last_stable_offset, entry.last_offset + 1)
-                if stable_offset >= upto_offset:
+                if entry.last_stable_offset >= upto_offset and entry.last_offset + 1 >= upto_offset:
                     return aborted
         return aborted
 
