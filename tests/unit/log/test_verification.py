@@ -12,7 +12,7 @@ from pykbroker.log.log import Log
 from pykbroker.log.segments.segment import SEGMENT_SUFFIXES
 from pykbroker.log.verification.listing import find_logs
 from pykbroker.log.verification.segment_check import MAX_UNVERIFIED_BYTES
-from pykbroker.log.verification.verifier import LogVerifier
+from pykbroker.log.verification.verifier import LogReport, LogVerifier
 from tests.support.log.compacting import compact
 from tests.support.log.log_directories import contents
 from tests.support.log.sample_log import SEGMENT, file_data
@@ -272,6 +272,34 @@ def test_every_change_of_an_index_that_misleads_a_consumer_is_found(disk, open_l
         if not findings(disk):
             log = open_log(disk, recovery_point=6)
             assert [committed_offsets(log, offset) for offset in range(6)] == expected
+
+
+def test_abort_that_compaction_removes_during_the_scan_is_no_damage(disk, open_log):
+    """Two passes remove an aborted batch, which the scan has read, and the index entry in the next segment."""
+    log = open_log(disk, cleanup_policy=("compact",), min_cleanable_dirty_ratio=0.0, segment_bytes=1)
+    for sequence, committed in enumerate([False, True]):
+        offset = log.log_end_offset
+        batch = batch_at(
+            offset, producer_id=7, producer_epoch=0, base_sequence=sequence, attributes=TRANSACTIONAL_BIT
+        )
+        marker = build_marker(EndMarker(committed, 0), 7, 0, 1000)
+        log.append_as_follower(batch + batch_at(offset + 1), 1000)
+        log.append_as_follower((offset + 2).to_bytes(8, "big") + marker[8:], 1000)
+    disk.unlink(path_of(2, ".snapshot"))  # A log with many producers skips snapshots.
+    log.flush()
+    checkpoint(disk, checkpoints.RECOVERY_POINTS, log.log_end_offset)
+    report = LogReport("/d/t-0")
+    steps = LogVerifier(disk, lambda size: None, lambda: None).verify_in_steps(report)
+    assert next(steps) == 2
+
+    for _ in range(2):
+        append(log, 2)
+        assert compact(log, 2000)
+    assert log.segments.base_offsets[:2] == [0, 2]
+    assert not list(log.segments[1].aborted)
+
+    list(steps)
+    assert report.findings == []
 
 
 def test_time_index_that_skips_records_is_found(disk, log):
