@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from pykbroker.log.segments.index import OffsetIndex, TimeIndex, decode_aborted
 from pykbroker.log.segments.segment import INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX
 from pykbroker.machine.files import Files
-from wire.records.batch import DELETE_HORIZON_BIT, BatchHeader, CorruptBatch, InvalidRecord
+from wire.records.batch import BatchHeader, CorruptBatch, InvalidRecord
 from wire.records.markers import read_marker
 from wire.records.record import read_records
 
@@ -24,13 +24,15 @@ class Transactions:
     Attributes:
         first_offsets: The first offset of each open transaction, by producer ID and in log order.
         last_markers: The offset of each producer's last transaction marker.
+        sources: The version of each segment file that an open transaction may come from, by path.
     """
 
     first_offsets: dict[int, int] = field(default_factory=dict)
     last_markers: dict[int, int] = field(default_factory=dict)
+    sources: dict[str, object] = field(default_factory=dict)
 
     def copy(self) -> Transactions:
-        return Transactions(dict(self.first_offsets), dict(self.last_markers))
+        return Transactions(dict(self.first_offsets), dict(self.last_markers), dict(self.sources))
 
 
 class IndexCheck:
@@ -97,8 +99,6 @@ class IndexCheck:
             return
         previous_marker = transactions.last_markers.get(header.producer_id, -1)
         transactions.last_markers[header.producer_id] = header.base_offset
-        if header.attributes & DELETE_HORIZON_BIT:
-            return  # Compaction has removed the transaction's batches and its entry since the scan read them.
         if not self._is_indexed or not _is_abort(header, batch):
             return
         stable_offset = next(iter(transactions.first_offsets.values()), header.next_offset)

@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
 from pykbroker.errors import StartError
+from pykbroker.log.segments.segment import LOG_SUFFIX, offset_name
 from pykbroker.log.verification.index_check import Transactions
 from pykbroker.log.verification.listing import DirectoryCheckpoints, LogListing
 from pykbroker.log.verification.segment_check import Finding, SegmentCheck
@@ -121,12 +122,17 @@ class LogVerifier:
         for attempt in range(MAX_READS):
             if attempt:
                 log = self._list_again(log.path)
+                # Compaction may have removed a transaction that the scan still holds open.
+                if any(self._version(path) != version for path, version in transactions.sources.items()):
+                    transactions = Transactions()
             if log.is_swapping or not log.bases:
                 continue
             index = max(bisect_right(log.bases, offset) - 1, 0)
             if log.bases[index] != offset or log.start_offset > offset:
                 transactions = Transactions()  # The scan does not continue where it was.
             check = SegmentCheck(self._files, log, index, transactions.copy())
+            path = f"{log.path}/{offset_name(log.bases[index])}{LOG_SUFFIX}"
+            version = self._version(path)
             try:
                 check.run(self._pace)
             except FileNotFoundError:
@@ -134,6 +140,10 @@ class LogVerifier:
             # The end of a finding grows with the log.
             found = [(finding.offsets.start, finding.reason) for finding in check.findings]
             if not found or found == earlier:
+                if check.transactions.first_offsets:
+                    check.transactions.sources[path] = version
+                else:
+                    check.transactions.sources.clear()
                 return log, check
             earlier = found
         if log.is_swapping:
@@ -141,6 +151,13 @@ class LogVerifier:
                 errno.EBUSY, "a compaction is unfinished; the broker completes it when it opens the log"
             )
         raise OSError(errno.EBUSY, f"the segment with offset {offset} keeps changing, or cannot be opened")
+
+    def _version(self, path: str) -> object:
+        """Return a value that changes when compaction replaces the file. An inode number alone can be reused."""
+        try:
+            return self._files.identity(path), self._files.size(path)
+        except FileNotFoundError:
+            return None
 
 
 def _missing_start(log: LogListing) -> range:

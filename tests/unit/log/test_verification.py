@@ -274,17 +274,22 @@ def test_every_change_of_an_index_that_misleads_a_consumer_is_found(disk, open_l
             assert [committed_offsets(log, offset) for offset in range(6)] == expected
 
 
+def append_transaction(log, sequence, committed):
+    """Append a transactional batch and a plain one, and then the marker."""
+    offset = log.log_end_offset
+    batch = batch_at(
+        offset, producer_id=7, producer_epoch=0, base_sequence=sequence, attributes=TRANSACTIONAL_BIT
+    )
+    log.append_as_follower(batch + batch_at(offset + 1), 1000)
+    marker = build_marker(EndMarker(committed, 0), 7, 0, 1000)
+    log.append_as_follower((offset + 2).to_bytes(8, "big") + marker[8:], 1000)
+
+
 def test_abort_that_compaction_removes_during_the_scan_is_no_damage(disk, open_log):
     """Two passes remove an aborted batch, which the scan has read, and the index entry in the next segment."""
     log = open_log(disk, cleanup_policy=("compact",), min_cleanable_dirty_ratio=0.0, segment_bytes=1)
-    for sequence, committed in enumerate([False, True]):
-        offset = log.log_end_offset
-        batch = batch_at(
-            offset, producer_id=7, producer_epoch=0, base_sequence=sequence, attributes=TRANSACTIONAL_BIT
-        )
-        marker = build_marker(EndMarker(committed, 0), 7, 0, 1000)
-        log.append_as_follower(batch + batch_at(offset + 1), 1000)
-        log.append_as_follower((offset + 2).to_bytes(8, "big") + marker[8:], 1000)
+    append_transaction(log, 0, committed=False)
+    append_transaction(log, 1, committed=True)
     disk.unlink(path_of(2, ".snapshot"))  # A log with many producers skips snapshots.
     log.flush()
     checkpoint(disk, checkpoints.RECOVERY_POINTS, log.log_end_offset)
@@ -300,6 +305,16 @@ def test_abort_that_compaction_removes_during_the_scan_is_no_damage(disk, open_l
 
     list(steps)
     assert report.findings == []
+
+
+def test_lost_abort_is_found_if_its_batch_is_in_an_earlier_segment(disk, open_log):
+    log = open_log(disk, segment_bytes=1)
+    append_transaction(log, 0, committed=False)
+    append(log, 1)
+    shut_down(disk, log)
+    assert findings(disk) == []
+    disk.unlink(path_of(2, ".txnindex"))
+    assert findings(disk) == [("index", range(2, 3))]
 
 
 def test_time_index_that_skips_records_is_found(disk, log):
