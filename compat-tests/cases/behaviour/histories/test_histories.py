@@ -121,6 +121,7 @@ def test_committed_offsets(kafka: Kafka, seed: int) -> None:
     OffsetFetchRequest,
     why="The replay of the metadata log and of __consumer_offsets",
     also=(*OFFSET_APIS, *SETTING_APIS, *QUOTA_APIS),
+    line="4.x",  # A restart of 3.9 restores an offset that was deleted before its transaction committed.
     slow=True,
 )
 def test_histories_across_a_restart(kafka: Kafka, own_broker: BrokerProcess) -> None:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import shutil
 import ssl
 import subprocess
-from contextlib import AbstractContextManager
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -95,10 +96,16 @@ class Client:
         return str(response.principal_name)
 
 
-def trusting(kafka: Kafka, trust_store: Path) -> AbstractContextManager[None]:
-    return overridden(
-        kafka, BROKER, str(kafka.home), "listener.name.ssl.ssl.truststore.location", trust_store
-    )
+@contextmanager
+def trusting(kafka: Kafka, trust_store: Path) -> Iterator[None]:
+    """Replace the trust store. Each change uses a new connection, because this profile soon closes idle ones."""
+    key = "listener.name.ssl.ssl.truststore.location"
+    kafka.reconnect()
+    with overridden(kafka, BROKER, str(kafka.home), key, trust_store):
+        try:
+            yield
+        finally:
+            kafka.reconnect()
 
 
 @certificate_case(CreateDelegationTokenRequest, why="KIP-371; SslPrincipalMapper", also=CONFIG_APIS)

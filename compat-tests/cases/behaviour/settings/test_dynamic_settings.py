@@ -46,6 +46,8 @@ from wire.messages.incremental_alter_configs import IncrementalAlterConfigsReque
 
 IMMEDIATE = [name for name, effect in EFFECTS.items() if not effect.needs]
 REPLICA_COUNTS = {"min.insync.replicas", "default.replication.factor"}  # One more can stop other clients.
+# In Kafka 3.9, this deprecated setting also changes its two successors, which do not list it as a synonym.
+TIMESTAMP_DIFFERENCE = "log.message.timestamp.difference.max.ms"
 SCOPES = "broker", "cluster"
 
 dynamic_case = partial(
@@ -177,7 +179,9 @@ def values(configs: dict[str, Any]) -> dict[str, str | None]:
 
 def next_value(config: Any) -> str | None:
     """Return a number next to the setting's value, or None unless it is a positive integer that may change."""
-    if config.read_only or config.name in REPLICA_COUNTS or not (config.value or "").isdecimal():
+    if config.name in REPLICA_COUNTS or config.name == TIMESTAMP_DIFFERENCE:
+        return None
+    if config.read_only or not (config.value or "").isdecimal():
         return None
     number = int(config.value)
     if number == 0:
