@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 
 import trio
 
-from pykbroker.core.cluster.znodes import parse_topic, state_path, topic_path
+from pykbroker.core.cluster.znodes import DELETE_TOPICS, parse_topic, state_path, topic_path
 from pykbroker.log.state.epochs import NO_EPOCH
 from pykbroker.server.partitions.partition import Partition
 from tests.programs.simulation.run_context import LOSSY_TOPICS, TOPIC, InvariantViolation
@@ -89,6 +89,8 @@ class CommitCheck:
             known = self._latest.setdefault(key, {})
             known |= replicas
             furthest, partition = max(replicas.items(), key=lambda each: each[1].high_watermark)
+            if f"{DELETE_TOPICS}/{partition.topic}" in self._cluster.znodes.tree.nodes:
+                continue  # A starting broker deletes this log, and an earlier LeaderAndIsr request can recreate it.
             # Some brokers may still have a deleted topic with this name.
             if partition.topic_id == topic_id_of(self._cluster, partition.topic):
                 self._check(key, furthest, partition, known)

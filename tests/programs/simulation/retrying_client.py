@@ -63,7 +63,8 @@ class RetryingClient:
                     await client.tell(api, version, **fields)
                 while reads_responses and len(responses) < len(requests):
                     responses.append(await client.answer(api, version))
-                if reads_responses:
+                # A connection that a stale name has led to another broker would otherwise stay there permanently.
+                if reads_responses and self._reached[broker_id] == broker_id:
                     return responses
             except CONNECTION_ERRORS:
                 pass
