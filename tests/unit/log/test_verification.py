@@ -16,7 +16,7 @@ from pykbroker.log.verification.verifier import LogReport, LogVerifier
 from tests.support.log.compacting import compact
 from tests.support.log.log_directories import contents
 from tests.support.log.sample_log import SEGMENT, file_data
-from wire.records.batch import TRANSACTIONAL_BIT, iterate_batches
+from wire.records.batch import DELETE_HORIZON_BIT, TRANSACTIONAL_BIT, iterate_batches
 from wire.records.markers import EndMarker, build_marker
 from wire.records.record import Record, build_batch
 
@@ -307,6 +307,40 @@ def test_abort_that_compaction_removes_during_the_scan_is_no_damage(disk, open_l
     assert report.findings == []
 
 
+def test_marker_that_compaction_removes_during_the_scan_is_no_damage(disk, open_log):
+    """The scan reads a batch but never its marker, and must not match that batch with the producer's next abort."""
+    log = open_log(
+        disk,
+        cleanup_policy=("compact",),
+        min_cleanable_dirty_ratio=0.0,
+        delete_retention_ms=0,
+        segment_bytes=1,
+    )
+    batch = batch_at(0, producer_id=7, producer_epoch=0, base_sequence=0, attributes=TRANSACTIONAL_BIT)
+    log.append_as_follower(batch + batch_at(1), 1000)
+    # A plain batch follows the marker, because compaction keeps the header of a segment's last batch.
+    marker = build_marker(EndMarker(False, 0), 7, 0, 1000)
+    log.append_as_follower((2).to_bytes(8, "big") + marker[8:] + batch_at(3), 1000)
+    append_transaction(log, 1, committed=False)
+    append(log, 1)  # The scan does not check the active segment's indexes.
+    disk.unlink(path_of(2, ".snapshot"))  # Compaction keeps a marker whose transaction is open in a snapshot.
+    log.flush()
+    checkpoint(disk, checkpoints.RECOVERY_POINTS, log.log_end_offset)
+    report = LogReport("/d/t-0")
+    steps = LogVerifier(disk, lambda size: None, lambda: None).verify_in_steps(report)
+    assert next(steps) == 2
+
+    # The passes remove the batch, set the marker's delete horizon, and remove the marker.
+    for _ in range(3):
+        append(log, 2)
+        assert compact(log, 2000)
+    assert [header.base_offset for _, header in iterate_batches(disk.read(path_of(2)))] == [3]
+    assert [entry.last_offset for segment in log.segments for entry in segment.aborted] == [6]
+
+    list(steps)
+    assert report.findings == []
+
+
 def test_lost_abort_is_found_if_its_batch_is_in_an_earlier_segment(disk, open_log):
     log = open_log(disk, segment_bytes=1)
     append_transaction(log, 0, committed=False)
@@ -314,6 +348,32 @@ def test_lost_abort_is_found_if_its_batch_is_in_an_earlier_segment(disk, open_lo
     shut_down(disk, log)
     assert findings(disk) == []
     disk.unlink(path_of(2, ".txnindex"))
+    assert findings(disk) == [("index", range(2, 3))]
+
+
+def test_lost_abort_is_found_if_its_marker_has_a_delete_horizon(new_disk, open_log):
+    """A follower copies an aborted batch before its leader compacts it, and the marker afterwards."""
+    leader = open_log(new_disk(), cleanup_policy=("compact",), min_cleanable_dirty_ratio=0.0)
+    append_transaction(leader, 0, committed=False)
+    append_transaction(leader, 1, committed=True)
+    disk = new_disk()
+    follower = open_log(disk, cleanup_policy=("compact",))
+    follower.append_as_follower(leader.read(0, 10_000, upto_offset=2), 1000)
+
+    for _ in range(2):
+        append(leader, 1)
+        leader.roll_segment(leader.log_end_offset, 1000)
+        assert compact(leader, 2000)
+    compacted = leader.read(2, 10_000, leader.log_end_offset)
+    _, marker = next(iterate_batches(compacted))
+    assert marker.base_offset == 2
+    assert marker.attributes & DELETE_HORIZON_BIT
+
+    follower.append_as_follower(compacted, 1000)
+    follower.roll_segment(follower.log_end_offset, 1000)
+    shut_down(disk, follower)
+    assert findings(disk) == []
+    disk.unlink(path_of(0, ".txnindex"))
     assert findings(disk) == [("index", range(2, 3))]
 
 
