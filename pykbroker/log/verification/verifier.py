@@ -108,7 +108,9 @@ class LogVerifier:
                 report.findings = [finding for finding in report.findings if finding.kind != "gap"]
             # The markers of the open transactions may be among the damaged batches.
             is_damaged = any(not finding.may_be_from_kafka for finding in check.findings)
-            transactions = Transactions() if is_damaged else check.transactions
+            # They may also be among the batches without complete indexes, which the check skips.
+            has_skipped_batches = check.next_offset > log.indexed_upto
+            transactions = Transactions() if is_damaged or has_skipped_batches else check.transactions
             report.end_offset = None if is_corrupt else check.next_offset
             offset = check.next_base
             if offset is not None:

@@ -341,6 +341,42 @@ def test_marker_that_compaction_removes_during_the_scan_is_no_damage(disk, open_
     assert report.findings == []
 
 
+def test_marker_after_the_recovery_point_is_no_damage(disk, open_log):
+    """The scan skips a commit marker, and must not match its transaction with the producer's next abort."""
+    log = open_log(disk, cleanup_policy=("compact",), min_cleanable_dirty_ratio=0.0, segment_bytes=1000)
+
+    def append_kept(size, **fields):
+        """Append a record with a key of its own. Compaction does not merge a segment with a large one."""
+        offset = log.log_end_offset
+        record = Record(0, 1000, b"%d" % offset, bytes(size))
+        log.append_as_follower(build_batch([record], base_offset=offset, leader_epoch=0, **fields), 1000)
+
+    append_kept(800, producer_id=7, producer_epoch=0, base_sequence=0, attributes=TRANSACTIONAL_BIT)
+    log.roll_segment(1, 1000)
+    log.flush()
+    checkpoint(disk, checkpoints.RECOVERY_POINTS, 1)
+    marker = build_marker(EndMarker(True, 0), 7, 0, 1000)
+    log.append_as_follower((1).to_bytes(8, "big") + marker[8:], 1000)
+    append_kept(800)
+    log.roll_segment(3, 1000)
+    append_transaction(log, 1, committed=False)
+    log.roll_segment(6, 1000)
+    append_kept(10)
+    log.roll_segment(7, 1000)
+    report = LogReport("/d/t-0")
+    steps = LogVerifier(disk, lambda size: None, lambda: None).verify_in_steps(report)
+    assert [next(steps), next(steps)] == [1, 3]
+
+    # The merged segment makes the scan list the log again, so it sees the new recovery point.
+    assert compact(log, 2000)
+    assert log.segments.base_offsets == [0, 1, 3, 7]
+    log.flush()
+    checkpoint(disk, checkpoints.RECOVERY_POINTS, log.log_end_offset)
+
+    list(steps)
+    assert report.findings == []
+
+
 def test_lost_abort_is_found_if_its_batch_is_in_an_earlier_segment(disk, open_log):
     log = open_log(disk, segment_bytes=1)
     append_transaction(log, 0, committed=False)
