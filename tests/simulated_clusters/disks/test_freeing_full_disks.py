@@ -44,7 +44,10 @@ async def fill(cluster, means, segment_bytes=LARGE_SEGMENT_BYTES, acks=-1):
         "bulk", replicas=replicas, settings=full_disks.topic_settings(means, segment_bytes)
     )
     await cluster.produce("orders", b"before")
-    await full_disks.fill(cluster, "bulk", cluster.brokers, acks)
+    # This is later than the files' modification times, so all segments expire together. If only some did, the
+    # leader's disk would no longer be full, and the others would wait for its next regular retention check.
+    timestamp_ms = cluster.record_time_ms() + 5000
+    await full_disks.fill(cluster, "bulk", cluster.brokers, acks, timestamp_ms)
 
 
 async def assert_writes_resume(cluster, within_s):

@@ -30,14 +30,19 @@ def topic_settings(means: str, segment_bytes: int) -> dict[str, str]:
     }
 
 
-async def fill(cluster: Cluster, topic: str, brokers: Iterable[int], acks: int = -1) -> None:
-    """Limit the disks of these brokers, and write to the topic until the limit is reached."""
+async def fill(
+    cluster: Cluster, topic: str, brokers: Iterable[int], acks: int = -1, timestamp_ms: int | None = None
+) -> None:
+    """Limit the disks of these brokers, and write to the topic until the limit is reached.
+
+    The records have `timestamp_ms`, or by default the time at which they are sent.
+    """
     disks = [cluster.host(each).disk for each in brokers]
     for disk in disks:
         disk.capacity = disk.used_bytes + FREE_BYTES
     for size in (300_000, 10_000):
         for _ in range(FREE_BYTES // 300_000 + 5):
-            batch = build_batch([Record(0, cluster.record_time_ms(), None, bytes(size))])
+            batch = build_batch([Record(0, timestamp_ms or cluster.record_time_ms(), None, bytes(size))])
             with suppress(*LOST_CONNECTION), trio.move_on_after(2):
                 await cluster.send_batch(
                     await cluster.leader(topic), topic, batch, acks=acks, timeout_ms=1000
