@@ -51,12 +51,21 @@ def environment() -> dict[str, str]:
 
 # The ports of a cluster are all chosen before the first one is bound.
 _recent_ports: deque[int] = deque(maxlen=1000)
+MAX_PORT_SHARES = 16  # A share must have more ports than _recent_ports holds.
+
+
+def _own_ports() -> range:
+    """Return this process's share of the ports. pytest-xdist's workers start their brokers at the same moment."""
+    number = os.environ.get("PYTEST_XDIST_WORKER", "").removeprefix("gw")
+    worker = int(number) if number.isdecimal() else 0  # `--tx` can give a worker any name.
+    shares = min(int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1")), MAX_PORT_SHARES)
+    return range(10_000 + worker % shares, 30_000, shares)
 
 
 def free_port() -> int:
     """Return a free loopback port below the ephemeral range, so that no outgoing connection takes it."""
     while True:
-        port = 10_000 + secrets.randbelow(20_000)
+        port = secrets.choice(_own_ports())
         if port in _recent_ports:
             continue
         with socket.socket() as sock, contextlib.suppress(OSError):
