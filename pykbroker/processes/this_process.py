@@ -15,7 +15,7 @@ import signal
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from queue import SimpleQueue
+from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING
 
 from pykbroker.program_log import get_logger
@@ -27,6 +27,8 @@ logger = get_logger(__name__)
 
 MACOS_OPEN_FILE_LIMITS = (245_760, 24_576, 10_240)
 """Limits to try on macOS, which starts at 256 and reports an unlimited hard limit, but rejects or ignores that value."""
+
+SIGNAL_CHECK_INTERVAL_S = 1.0
 
 OnStop = Callable[[int], object]
 """Receives the exit code. It can be called at any time, from a signal handler or from another thread."""
@@ -75,6 +77,20 @@ __all__ = [
 ]
 
 
+class _ExitCodeQueue(SimpleQueue[int]):
+    """A queue whose unlimited `get` wakes up regularly, so that Python runs the pending signal handlers.
+
+    The kernel can deliver a signal to any thread, but only the main thread runs its handler, and nothing wakes that
+    thread for it.
+    """
+
+    def get(self, block: bool = True, timeout: float | None = None) -> int:
+        while block and timeout is None:
+            with suppress(Empty):
+                return super().get(timeout=SIGNAL_CHECK_INTERVAL_S)
+        return super().get(block, timeout)
+
+
 @contextmanager
 def exit_code_queue() -> Iterator[SimpleQueue[int]]:
     """Yield a queue that receives the exit code of a stop signal, for a main thread without an event loop.
@@ -82,7 +98,7 @@ def exit_code_queue() -> Iterator[SimpleQueue[int]]:
     Other threads may put an exit code there too.
     """
     # A threading.Event would deadlock if the signal arrived just as the thread starts to wait.
-    exit_codes: SimpleQueue[int] = SimpleQueue()
+    exit_codes = _ExitCodeQueue()
     with handle_stop_signals(exit_codes.put):
         yield exit_codes
 
