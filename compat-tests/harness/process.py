@@ -51,15 +51,17 @@ def environment() -> dict[str, str]:
 
 # The ports of a cluster are all chosen before the first one is bound.
 _recent_ports: deque[int] = deque(maxlen=1000)
+PORTS = range(10_000, 30_000)
 MAX_PORT_SHARES = 16  # A share must have more ports than _recent_ports holds.
 
 
 def _own_ports() -> range:
     """Return this process's share of the ports. pytest-xdist's workers start their brokers at the same moment."""
     number = os.environ.get("PYTEST_XDIST_WORKER", "").removeprefix("gw")
-    worker = int(number) if number.isdecimal() else 0  # `--tx` can give a worker any name.
+    if not number.isdecimal():  # This is no worker, or `--tx` has given it another name.
+        return PORTS
     shares = min(int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1")), MAX_PORT_SHARES)
-    return range(10_000 + worker % shares, 30_000, shares)
+    return PORTS[int(number) % shares :: shares]
 
 
 def free_port() -> int:

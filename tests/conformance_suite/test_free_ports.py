@@ -23,3 +23,9 @@ def test_workers_choose_different_ports(monkeypatch, count):
         monkeypatch.setattr(process, "_recent_ports", deque(maxlen=1000))  # as in a new process
         chosen.append({free_port() for _ in range(1000)})
     assert chosen[0].isdisjoint(chosen[1])
+
+
+def test_worker_without_a_number_chooses_from_all_ports(monkeypatch):
+    monkeypatch.setenv("PYTEST_XDIST_WORKER_COUNT", "2")
+    monkeypatch.setenv("PYTEST_XDIST_WORKER", "remote")
+    assert {free_port() % 2 for _ in range(100)} == {0, 1}
