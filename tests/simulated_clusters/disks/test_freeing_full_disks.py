@@ -81,6 +81,35 @@ async def test_usual_means_frees_the_disks(world, layout, means, segment_bytes, 
         assert min(reserves(cluster)) >= 256 * 1024
 
 
+WAITS_FOR_THE_LEADER = pytest.mark.xfail(
+    strict=True, raises=AssertionError, reason="only a leader with a full disk runs retention early"
+)
+
+
+@pytest.mark.parametrize(
+    ("means", "limit_s"),
+    [
+        ("DeleteRecords", 20),
+        ("retention.ms", 320),
+        pytest.param("retention.ms", 20, marks=WAITS_FOR_THE_LEADER),
+    ],
+)
+@in_world(delay_s=0.001, within_s=1000)
+async def test_disk_that_is_full_only_on_a_follower_is_freed(world, means, limit_s):
+    async with running(world, "zookeeper") as cluster:
+        await cluster.create_topic("bulk", settings=full_disks.topic_settings(means, SMALL_SEGMENT_BYTES))
+        await trio.sleep(40)  # The first regular retention check is over.
+        follower = min(set(cluster.brokers) - {await cluster.leader("bulk")})
+        await full_disks.fill(cluster, "bulk", [follower])
+        disk = cluster.host(follower).disk
+        assert disk.room(1 << 40) == 0
+        started = trio.current_time()
+        await full_disks.free(cluster, "bulk", means)
+        await cluster.wait_until(lambda: disk.room(1 << 40) > 4 << 20, 600)
+        waited_s = trio.current_time() - started
+    assert waited_s < limit_s
+
+
 @pytest.mark.parametrize("means", ["DeleteRecords", "retention.ms"])
 @in_world(delay_s=0.001, within_s=1000)
 async def test_leader_that_does_not_know_its_high_watermark_frees_the_disks(world, means):
