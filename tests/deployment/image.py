@@ -29,6 +29,7 @@ pytestmark = pytest.mark.timeout(3600)
 
 STORAGE = ROOT / "build/deployment"
 BUILDAH = "buildah", "--root", STORAGE / "images", "--runroot", STORAGE / "run"
+STOP_TIMEOUT_S = 120
 
 
 def buildah(*arguments):
@@ -92,6 +93,10 @@ class Container:
                 yield
             finally:
                 os.kill(first, signal.SIGTERM)
+                try:
+                    process.wait(STOP_TIMEOUT_S)
+                except subprocess.TimeoutExpired:
+                    os.kill(first, signal.SIGKILL)
         assert process.returncode == 0
 
 
