@@ -25,6 +25,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor  # noqa: TID251 - No broker runs this code.
 from contextlib import contextmanager, suppress
 from time import sleep
 from typing import NamedTuple, NoReturn
@@ -55,6 +56,7 @@ if sys.platform == "win32":
     def exit_by_interrupt() -> NoReturn:
         raise KeyboardInterrupt
 else:
+    from pykbroker.processes.this_process import SIGNAL_CHECK_INTERVAL_S
     from pykbroker.processes.watchdog import blocked_signals, signal_group, watchdog
 
     LINGER_S = 3.0  # how long the processes that a command leaves behind may take to finish
@@ -92,7 +94,7 @@ else:
             process = _spawn(command, environ, group)
             start_forwarding()
             on_start()
-            while os.WIFSTOPPED(status := os.waitpid(process.pid, os.WUNTRACED)[1]):
+            while os.WIFSTOPPED(status := _wait_for_status(process.pid)):
                 terminal.handle_stop(os.WSTOPSIG(status))
             process.returncode = code = os.waitstatus_to_exitcode(status)
             if code == -signal.SIGINT and signal.SIGINT not in received and terminal.is_lent:
@@ -122,6 +124,15 @@ else:
                 if b"\0" in file.readline(256):  # It is a program for another kind of machine.
                     raise
         return _spawn(["/bin/sh", path, *command[1:]], environ, group)
+
+    def _wait_for_status(pid: int) -> int:
+        """Wait until a child exits or stops. `waitpid` has no timeout, so it must not block the main thread."""
+        with ThreadPoolExecutor(1) as executor:
+            waiting = executor.submit(os.waitpid, pid, os.WUNTRACED)
+            while True:
+                with suppress(TimeoutError):
+                    _pid, status = waiting.result(SIGNAL_CHECK_INTERVAL_S)
+                    return status
 
     def _wait_until_empty(group: int) -> bool:
         """Wait up to `LINGER_S` for the processes of a group to exit, and return whether they did."""

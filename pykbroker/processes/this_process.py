@@ -29,6 +29,11 @@ MACOS_OPEN_FILE_LIMITS = (245_760, 24_576, 10_240)
 """Limits to try on macOS, which starts at 256 and reports an unlimited hard limit, but rejects or ignores that value."""
 
 SIGNAL_CHECK_INTERVAL_S = 1.0
+"""The longest that a main thread without an event loop may block.
+
+The kernel can deliver a signal to any thread, but only the main thread runs its handler, and nothing wakes that thread
+for it.
+"""
 
 OnStop = Callable[[int], object]
 """Receives the exit code. It can be called at any time, from a signal handler or from another thread."""
@@ -69,6 +74,7 @@ else:
 
 
 __all__ = [
+    "SIGNAL_CHECK_INTERVAL_S",
     "block_stop_signals",
     "exit_code_queue",
     "handle_stop_signals",
@@ -78,11 +84,7 @@ __all__ = [
 
 
 class _ExitCodeQueue(SimpleQueue[int]):
-    """A queue whose unlimited `get` wakes up regularly, so that Python runs the pending signal handlers.
-
-    The kernel can deliver a signal to any thread, but only the main thread runs its handler, and nothing wakes that
-    thread for it.
-    """
+    """A queue whose unlimited `get` wakes up regularly, so that Python runs the pending signal handlers."""
 
     def get(self, block: bool = True, timeout: float | None = None) -> int:
         while block and timeout is None:

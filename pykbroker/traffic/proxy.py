@@ -18,6 +18,7 @@ from pykbroker.machine.localhost import (
     is_localhost,
     listen_on_localhost,
 )
+from pykbroker.processes.this_process import SIGNAL_CHECK_INTERVAL_S
 from pykbroker.text.addresses import format_address
 from pykbroker.traffic.conversation import Conversation, ExchangeListener, Peers
 from pykbroker.traffic.frames import MemoryBudget
@@ -112,7 +113,7 @@ class Tap:
         """Block until the last client has disconnected."""
         with self._connection_closed:
             while self._connections:
-                self._connection_closed.wait()
+                self._connection_closed.wait(SIGNAL_CHECK_INTERVAL_S)
 
     def _accept(self, listener: Any, broker: Address) -> None:
         try:

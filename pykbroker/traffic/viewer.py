@@ -7,6 +7,7 @@ import sys
 from contextlib import suppress
 from typing import Protocol
 
+from pykbroker.processes.this_process import SIGNAL_CHECK_INTERVAL_S
 from pykbroker.program_log import print_line
 from pykbroker.text.terminal import escape_line
 from pykbroker.traffic.conversation import Exchange, ExchangeListener
@@ -60,7 +61,11 @@ class Viewer(ExchangeListener):
     def run(self) -> None:
         """Print exchanges until KeyboardInterrupt, or until standard output raises OSError."""
         while True:
-            self._printer.on_response(self._queue.get())
+            try:
+                exchange = self._queue.get(timeout=SIGNAL_CHECK_INTERVAL_S)
+            except queue.Empty:
+                continue
+            self._printer.on_response(exchange)
             if self._queue.empty():
                 sys.stdout.flush()
                 if self.dropped:
