@@ -17,17 +17,19 @@ from pykbroker_conformance.frame.admin import CLIENT_METRICS, GROUP_CONFIG
 from pykbroker_conformance.frame.broker_info import BrokerInfo
 from pykbroker_conformance.frame.cases import NotObservable
 from pykbroker_conformance.frame.foreign_changes import is_foreign
+from pykbroker_conformance.frame.groups import commit, fetched
 from pykbroker_conformance.frame.housekeeping import (
+    NO_OFFSET,
     has_offsets,
     listed_groups,
     listed_topics,
     listed_transactions,
 )
-from pykbroker_conformance.frame.kafka import Kafka
+from pykbroker_conformance.frame.kafka import NO_ID, Kafka, Topic
 from pykbroker_conformance.frame.names import is_own
 from pykbroker_conformance.frame.polling import eventually
 from pykbroker_conformance.frame.transactions import init
-from wire.errors import ErrorCode
+from wire.errors import ErrorCode, WireError
 from wire.messages.alter_configs import AlterConfigsRequest, AlterConfigsResource
 from wire.messages.consumer_group_describe import ConsumerGroupDescribeRequest
 from wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
@@ -44,6 +46,7 @@ from wire.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest
 LEAVE_EPOCH = -1
 DELETION_TIMEOUT_S = 120  # Another process's cleanup can keep a broker busy with thousands of logs.
 TOPICS_PER_REQUEST = 100
+VERSIONS_WITH_TOPIC_NAMES = {"OffsetCommit": 9, "OffsetFetch": 9}
 HEARTBEAT_PROTOCOLS = (
     (ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest),
     (ShareGroupDescribeRequest, ShareGroupHeartbeatRequest),
@@ -57,10 +60,14 @@ def clean_up(broker_info: BrokerInfo) -> None:
         _abort_transactions,
         _delete_groups,
         _delete_configurations,
+        _release_unnamed_group,
         _delete_topics,
         _delete_unnamed_group,
     ):
-        with closing(Kafka(broker_info)) as kafka, suppress(AssertionError, OSError, NotObservable):
+        with (
+            closing(Kafka(broker_info)) as kafka,
+            suppress(AssertionError, OSError, NotObservable, WireError),
+        ):
             step(kafka)
 
 
@@ -118,7 +125,6 @@ def _delete_topics(kafka: Kafka) -> None:
     names = _created(kafka, kafka.broker_info.topics, listed_topics(kafka))
     if not names or not kafka.announces(DeleteTopicsRequest):
         return
-    deleted = set(names)
     batch_size = TOPICS_PER_REQUEST
     while names:
         batch, names = names[:batch_size], names[batch_size:]
@@ -127,17 +133,28 @@ def _delete_topics(kafka: Kafka) -> None:
         for row in kafka.request(request, timeout_s=DELETION_TIMEOUT_S).responses:
             if row.error_code == ErrorCode.REQUEST_TIMED_OUT:
                 batch_size = len(names)  # Each further request would wait for its timeout too.
-            elif row.error_code:
-                deleted.discard(row.name)
-    if _must_delete_unnamed_group(kafka):
-        # Its offsets count as in use while their topics are listed.
-        eventually(lambda: deleted.isdisjoint(listed_topics(kafka)), DELETION_TIMEOUT_S, every_s=0.2)
 
 
 def _must_delete_unnamed_group(kafka: Kafka) -> bool:
     if is_foreign(kafka.broker_info, ""):
         return False
     return kafka.announces(DeleteGroupsRequest) and "" in listed_groups(kafka)
+
+
+def _release_unnamed_group(kafka: Kafka) -> None:
+    """Reset the offsets of this process in the group with the empty ID.
+
+    Otherwise they count as in use while their topics are listed, and Kafka can list deleted topics for minutes.
+    """
+    if not _must_delete_unnamed_group(kafka):
+        return
+    client = kafka.as_client(VERSIONS_WITH_TOPIC_NAMES)
+    _, rows = fetched(client, "", None)
+    for row in rows:
+        if is_own(row.name):
+            topic = Topic(row.name, NO_ID, len(row.partitions))
+            for partition in row.partitions:
+                commit(client, "", topic, NO_OFFSET, partition.partition_index)
 
 
 def _delete_unnamed_group(kafka: Kafka) -> None:

@@ -26,6 +26,7 @@ from wire.schema import Message
 
 MECHANISM_NUMBERS = {"SCRAM-SHA-256": 1, "SCRAM-SHA-512": 2}
 ITERATIONS = 4096  # Kafka's minimum.
+NO_OFFSET = -1
 
 
 def ensure_scram_users(broker_info: BrokerInfo) -> None:
@@ -104,7 +105,11 @@ def has_offsets(kafka: Kafka, group: str) -> bool:
     """Return whether a group has an offset for an existing topic, or the broker does not say."""
     with suppress(AssertionError, WireError):
         code, topics = fetched(kafka, group, None)
-        names = {topic.name or bytes(topic.topic_id) for topic in topics}
+        names = {
+            topic.name or bytes(topic.topic_id)
+            for topic in topics
+            if any(row.error_code or row.committed_offset != NO_OFFSET for row in topic.partitions)
+        }
         return bool(code) or not names.isdisjoint(listed_topics(kafka))
     return True
 

@@ -30,7 +30,7 @@ from pykbroker_conformance.frame.transactions import transactional
 from tests import skips
 from tests.programs.conformance import as_documented
 from tests.support.paths import ROOT
-from wire.errors import ErrorCode
+from wire.errors import ErrorCode, WireError
 from wire.messages.alter_configs import AlterConfigsRequest
 from wire.messages.delete_topics import DeleteTopicsRequest
 
@@ -89,31 +89,67 @@ def test_cleanup_removes_groups_with_members_and_their_settings() -> None:
         assert as_documented.leftovers(broker.bootstrap_servers, timeout_s=15) == []
 
 
+def poll_without_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let each poll take one second of a simulated clock."""
+    monkeypatch.setattr(polling, "time", SimpleNamespace(monotonic=count().__next__, sleep=lambda _: None))
+
+
 @pytest.mark.parametrize("is_in_response", [True, False])
-def test_cleanup_removes_the_unnamed_group_after_a_slow_deletion(
+def test_cleanup_removes_the_unnamed_group_while_deleted_topics_are_listed(
     monkeypatch: pytest.MonkeyPatch, is_in_response: bool
 ) -> None:
     send = Kafka.request
 
-    def send_and_filter(kafka, request, *args, **options):
-        response = send(kafka, request, *args, **options)
-        if isinstance(request, DeleteTopicsRequest) and not is_in_response:
-            response.responses = []
-        return response
+    def send_without_deleting(kafka, request, *args, **options):
+        if not isinstance(request, DeleteTopicsRequest):
+            return send(kafka, request, *args, **options)
+        rows = [SimpleNamespace(name=name, error_code=0) for name in request.topic_names]
+        return SimpleNamespace(responses=rows if is_in_response else [])
 
     with Broker() as broker, closing(Kafka(BrokerInfo(broker.bootstrap_servers))) as kafka:
-        topic = kafka.topic()
         kafka.group()
-        assert groups.commit(kafka, "", topic) == 0
-        seconds = count()
-        monkeypatch.setattr(
-            polling, "time", SimpleNamespace(monotonic=seconds.__next__, sleep=lambda _: None)
-        )
-        monkeypatch.setattr(cleanup, "listed_topics", lambda _: [topic.name] if next(seconds) < 60 else [])
-        monkeypatch.setattr(cleanup, "has_offsets", lambda *_: next(seconds) < 60)
-        monkeypatch.setattr(Kafka, "request", send_and_filter)
+        for topic in kafka.topic(partitions=2), kafka.topic(partitions=2):
+            assert groups.commit(kafka, "", topic, partition=0) == 0
+            assert groups.commit(kafka, "", topic, partition=1) == 0
+        poll_without_waiting(monkeypatch)
+        monkeypatch.setattr(Kafka, "request", send_without_deleting)
         clean_up(kafka.broker_info)
+        assert topic.name in housekeeping.listed_topics(kafka)
         assert list(housekeeping.listed_groups(kafka)) == []
+
+
+@pytest.mark.parametrize("offset", [0, 7])
+def test_cleanup_keeps_the_offsets_of_others_in_the_unnamed_group(
+    monkeypatch: pytest.MonkeyPatch, offset: int
+) -> None:
+    with (
+        Broker() as broker,
+        closing(Kafka(BrokerInfo(broker.bootstrap_servers))) as kafka,
+        closing(Kafka(BrokerInfo(broker.bootstrap_servers))) as other,
+    ):
+        kafka.group()
+        assert groups.commit(kafka, "", kafka.topic()) == 0
+        assert create_one(other, "orders").error_code == 0
+        orders = other.wait_for_leaders("orders", 1)
+        assert groups.commit(other, "", orders, offset) == 0
+        poll_without_waiting(monkeypatch)
+        clean_up(kafka.broker_info)
+        assert groups.committed(other, "", orders).committed_offset == offset
+
+
+@pytest.mark.parametrize("error", [AssertionError("no response"), WireError("no such version")])
+def test_cleanup_removes_the_unnamed_group_if_its_offsets_cannot_be_reset(
+    monkeypatch: pytest.MonkeyPatch, error: Exception
+) -> None:
+    def fail(*_):
+        raise error
+
+    with Broker() as broker, closing(Kafka(BrokerInfo(broker.bootstrap_servers))) as kafka:
+        kafka.group()
+        assert groups.commit(kafka, "", kafka.topic()) == 0
+        monkeypatch.setattr(cleanup, "commit", fail)
+        clean_up(kafka.broker_info)
+        assert as_documented.leftovers(broker.bootstrap_servers, timeout_s=15) == []
 
 
 def test_cleanup_waits_for_a_controller_that_is_busy(monkeypatch: pytest.MonkeyPatch) -> None:
