@@ -19,7 +19,7 @@ from pykbroker_conformance.frame.cases import NotObservable
 from pykbroker_conformance.frame.foreign_changes import is_foreign
 from pykbroker_conformance.frame.groups import commit, fetched
 from pykbroker_conformance.frame.housekeeping import (
-    NO_OFFSET,
+    UNUSED_METADATA,
     has_offsets,
     listed_groups,
     listed_topics,
@@ -47,6 +47,8 @@ LEAVE_EPOCH = -1
 DELETION_TIMEOUT_S = 120  # Another process's cleanup can keep a broker busy with thousands of logs.
 TOPICS_PER_REQUEST = 100
 VERSIONS_WITH_TOPIC_NAMES = {"OffsetCommit": 9, "OffsetFetch": 9}
+# A response that lacks a row raises IndexError.
+BROKER_FAILURES = AssertionError, IndexError, NotObservable, OSError, WireError
 HEARTBEAT_PROTOCOLS = (
     (ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest),
     (ShareGroupDescribeRequest, ShareGroupHeartbeatRequest),
@@ -60,14 +62,11 @@ def clean_up(broker_info: BrokerInfo) -> None:
         _abort_transactions,
         _delete_groups,
         _delete_configurations,
-        _release_unnamed_group,
+        _mark_own_offsets_unused,
         _delete_topics,
         _delete_unnamed_group,
     ):
-        with (
-            closing(Kafka(broker_info)) as kafka,
-            suppress(AssertionError, OSError, NotObservable, WireError),
-        ):
+        with closing(Kafka(broker_info)) as kafka, suppress(*BROKER_FAILURES):
             step(kafka)
 
 
@@ -141,8 +140,8 @@ def _must_delete_unnamed_group(kafka: Kafka) -> bool:
     return kafka.announces(DeleteGroupsRequest) and "" in listed_groups(kafka)
 
 
-def _release_unnamed_group(kafka: Kafka) -> None:
-    """Reset the offsets of this process in the group with the empty ID.
+def _mark_own_offsets_unused(kafka: Kafka) -> None:
+    """Mark the offsets of this process in the group with the empty ID as unused.
 
     Otherwise they count as in use while their topics are listed, and Kafka can list deleted topics for minutes.
     """
@@ -154,7 +153,8 @@ def _release_unnamed_group(kafka: Kafka) -> None:
         if is_own(row.name):
             topic = Topic(row.name, NO_ID, len(row.partitions))
             for partition in row.partitions:
-                commit(client, "", topic, NO_OFFSET, partition.partition_index)
+                index = partition.partition_index
+                commit(client, "", topic, partition=index, committed_metadata=UNUSED_METADATA)
 
 
 def _delete_unnamed_group(kafka: Kafka) -> None:

@@ -26,7 +26,7 @@ from wire.schema import Message
 
 MECHANISM_NUMBERS = {"SCRAM-SHA-256": 1, "SCRAM-SHA-512": 2}
 ITERATIONS = 4096  # Kafka's minimum.
-NO_OFFSET = -1
+UNUSED_METADATA = "pykbroker conformance: unused"  # The cleanup marks its own offsets with this.
 
 
 def ensure_scram_users(broker_info: BrokerInfo) -> None:
@@ -102,15 +102,21 @@ def protect_foreign_resources(broker_info: BrokerInfo) -> None:
 
 
 def has_offsets(kafka: Kafka, group: str) -> bool:
-    """Return whether a group has an offset for an existing topic, or the broker does not say."""
+    """Return whether a group has an offset in use, or the broker does not say.
+
+    An offset is in use if its topic exists and the cleanup has not marked it as unused.
+    """
     with suppress(AssertionError, WireError):
         code, topics = fetched(kafka, group, None)
         names = {
             topic.name or bytes(topic.topic_id)
             for topic in topics
-            if any(row.error_code or row.committed_offset != NO_OFFSET for row in topic.partitions)
+            if any(row.metadata != UNUSED_METADATA for row in topic.partitions)
         }
-        return bool(code) or not names.isdisjoint(listed_topics(kafka))
+        if code:
+            return True
+        # Listing topics can be slow, and another process could commit its first offset meanwhile.
+        return bool(names) and not names.isdisjoint(listed_topics(kafka))
     return True
 
 

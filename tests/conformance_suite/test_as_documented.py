@@ -118,7 +118,7 @@ def test_cleanup_removes_the_unnamed_group_while_deleted_topics_are_listed(
         assert list(housekeeping.listed_groups(kafka)) == []
 
 
-@pytest.mark.parametrize("offset", [0, 7])
+@pytest.mark.parametrize("offset", [-1, 7])
 def test_cleanup_keeps_the_offsets_of_others_in_the_unnamed_group(
     monkeypatch: pytest.MonkeyPatch, offset: int
 ) -> None:
@@ -129,19 +129,24 @@ def test_cleanup_keeps_the_offsets_of_others_in_the_unnamed_group(
     ):
         kafka.group()
         assert groups.commit(kafka, "", kafka.topic()) == 0
-        assert create_one(other, "orders").error_code == 0
-        orders = other.wait_for_leaders("orders", 1)
-        assert groups.commit(other, "", orders, offset) == 0
+        assert create_one(other, "orders", partitions=2).error_code == 0
+        orders = other.wait_for_leaders("orders", 2)
+        assert groups.commit(other, "", orders, offset, committed_metadata="checkpoint") == 0
+        unused = housekeeping.UNUSED_METADATA
+        assert groups.commit(other, "", orders, partition=1, committed_metadata=unused) == 0
         poll_without_waiting(monkeypatch)
         clean_up(kafka.broker_info)
-        assert groups.committed(other, "", orders).committed_offset == offset
+        kept = groups.committed(other, "", orders)
+        assert (kept.committed_offset, kept.metadata) == (offset, "checkpoint")
 
 
-@pytest.mark.parametrize("error", [AssertionError("no response"), WireError("no such version")])
-def test_cleanup_removes_the_unnamed_group_if_its_offsets_cannot_be_reset(
+@pytest.mark.parametrize(
+    "error", [AssertionError("no response"), IndexError("no row"), WireError("no such version")]
+)
+def test_cleanup_removes_the_unnamed_group_if_its_offsets_cannot_be_marked(
     monkeypatch: pytest.MonkeyPatch, error: Exception
 ) -> None:
-    def fail(*_):
+    def fail(*_, **__):
         raise error
 
     with Broker() as broker, closing(Kafka(BrokerInfo(broker.bootstrap_servers))) as kafka:
