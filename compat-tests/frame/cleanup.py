@@ -47,8 +47,8 @@ LEAVE_EPOCH = -1
 DELETION_TIMEOUT_S = 120  # Another process's cleanup can keep a broker busy with thousands of logs.
 TOPICS_PER_REQUEST = 100
 VERSIONS_WITH_TOPIC_NAMES = {"OffsetCommit": 9, "OffsetFetch": 9}
-# A response that lacks a row raises IndexError.
-BROKER_FAILURES = AssertionError, IndexError, NotObservable, OSError, WireError
+# LookupError and ValueError come from a response that lacks a row or names an unknown broker.
+BROKER_FAILURES = AssertionError, LookupError, NotObservable, OSError, ValueError, WireError
 HEARTBEAT_PROTOCOLS = (
     (ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest),
     (ShareGroupDescribeRequest, ShareGroupHeartbeatRequest),
@@ -158,7 +158,7 @@ def _mark_own_offsets_unused(kafka: Kafka) -> None:
 
 
 def _delete_unnamed_group(kafka: Kafka) -> None:
-    """Delete the group with the empty ID, which all processes share, once none of them has offsets in it."""
+    """Delete the group with the empty ID, which all processes share, once none of them has offsets in use."""
     if _must_delete_unnamed_group(kafka):
         # After a timeout, the process that still has offsets deletes the group.
         eventually(lambda: not has_offsets(kafka, ""), every_s=0.2)

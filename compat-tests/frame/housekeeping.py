@@ -111,11 +111,11 @@ def has_offsets(kafka: Kafka, group: str) -> bool:
         names = {
             topic.name or bytes(topic.topic_id)
             for topic in topics
-            if any(row.metadata != UNUSED_METADATA for row in topic.partitions)
+            if {row.metadata for row in topic.partitions} != {UNUSED_METADATA}
         }
         if code:
             return True
-        # Listing topics can be slow, and another process could commit its first offset meanwhile.
+        # Skip the slow listing if possible: another process could commit before the caller deletes the group.
         return bool(names) and not names.isdisjoint(listed_topics(kafka))
     return True
 

@@ -140,14 +140,12 @@ def test_cleanup_keeps_the_offsets_of_others_in_the_unnamed_group(
         assert (kept.committed_offset, kept.metadata) == (offset, "checkpoint")
 
 
-@pytest.mark.parametrize(
-    "error", [AssertionError("no response"), IndexError("no row"), WireError("no such version")]
-)
+@pytest.mark.parametrize("error", [AssertionError, IndexError, KeyError, ValueError, WireError])
 def test_cleanup_removes_the_unnamed_group_if_its_offsets_cannot_be_marked(
-    monkeypatch: pytest.MonkeyPatch, error: Exception
+    monkeypatch: pytest.MonkeyPatch, error: type[Exception]
 ) -> None:
     def fail(*_, **__):
-        raise error
+        raise error("the broker failed")
 
     with Broker() as broker, closing(Kafka(BrokerInfo(broker.bootstrap_servers))) as kafka:
         kafka.group()
@@ -155,6 +153,21 @@ def test_cleanup_removes_the_unnamed_group_if_its_offsets_cannot_be_marked(
         monkeypatch.setattr(cleanup, "commit", fail)
         clean_up(kafka.broker_info)
         assert as_documented.leftovers(broker.bootstrap_servers, timeout_s=15) == []
+
+
+@pytest.mark.parametrize(
+    "response",
+    [
+        (ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, []),
+        (ErrorCode.NONE, [SimpleNamespace(name="orders", partitions=[])]),
+    ],
+)
+def test_offsets_count_as_in_use_if_the_broker_does_not_list_them(
+    monkeypatch: pytest.MonkeyPatch, response: tuple
+) -> None:
+    monkeypatch.setattr(housekeeping, "fetched", lambda *_: response)
+    monkeypatch.setattr(housekeeping, "listed_topics", lambda _: ["orders"])
+    assert housekeeping.has_offsets(None, "")
 
 
 def test_cleanup_waits_for_a_controller_that_is_busy(monkeypatch: pytest.MonkeyPatch) -> None:
