@@ -39,6 +39,7 @@ SHUTDOWN_TIMEOUT_S = 10.0
 BATCH_TIMEOUT_S = 3.0
 MAX_RETRIES = 3
 RETRY_S = 0.5
+RECONNECT_TIMEOUT_S = 1.0  # A working metadata store accepts a new connection within a few round trips.
 
 RequestShutdown = Callable[[Sequence[TopicPartition] | None], Awaitable[Sequence[TopicPartition]]]
 """Sends ControlledShutdown for a batch or for all partitions, and returns those that remain."""
@@ -69,13 +70,14 @@ class Handover:
     async def run(self) -> None:
         """Hand all partitions over, or raise the ApiError or OSError of the last attempt."""
         deadline = trio.current_time() + SHUTDOWN_TIMEOUT_S
+        was_store_connected = self._is_store_connected()
         replicated = [each for each in self._replicas if len(each.replicas) > 1]
         if needs_batches(replicated):
             logger.info("Shutting down: handing over %d partitions", len(replicated))
         await change_in_batches(replicated, self._hand_over_batch)
         await self.release_all()
         with trio.move_on_at(max(deadline, trio.current_time() + SHUTDOWN_TIMEOUT_S / 2)):
-            await self._request_with_retries()
+            await self._request_with_retries(was_store_connected)
             return
         raise TimeoutError(f"the controller has not finished within {SHUTDOWN_TIMEOUT_S:g} s")
 
@@ -127,7 +129,7 @@ class Handover:
             if broker_id in state.maximal_isr and broker_id not in state.eligible and broker_id in live
         )
 
-    async def _request_with_retries(self) -> None:
+    async def _request_with_retries(self, was_store_connected: bool) -> None:
         """Request the shutdown of all partitions, which is safe to repeat."""
         retries = 0
         while len(self._metadata.image.brokers) > 1:
@@ -136,7 +138,11 @@ class Handover:
                 await self._request(None)
                 return
             except (ApiError, OSError) as error:
-                if retries == MAX_RETRIES or not self._is_store_connected():
+                if retries == MAX_RETRIES:
+                    raise
+                if was_store_connected:
+                    await self._wait_for_store()
+                if not self._is_store_connected():
                     raise
                 logger.info(
                     "Controlled shutdown failed with controller %d; retrying: %s", controller_id, error
@@ -146,6 +152,12 @@ class Handover:
                 while self._metadata.image.controller_id == controller_id:
                     await self._metadata.wait_change()
             retries += 1
+
+    async def _wait_for_store(self) -> None:
+        """Wait briefly for a new connection. After an election, a metadata server can close one at its first write."""
+        with trio.move_on_after(RECONNECT_TIMEOUT_S):
+            while not self._is_store_connected():
+                await trio.sleep(POLL_INTERVAL_S)
 
 
 def _is_only_isr_member(partition: Partition) -> bool:

@@ -12,12 +12,14 @@ from pykbroker.errors import ApiError
 from pykbroker.server.controller import batches
 from pykbroker.server.controller.controller import Controller
 from pykbroker.server.peers.shutdown_batch_tag import MAX_BYTES, TAG
-from pykbroker.server.replication.handover import MAX_RETRIES
+from pykbroker.server.replication.handover import MAX_RETRIES, RECONNECT_TIMEOUT_S
 from tests.support.world.admin import create_topic_on, elect_leader
 from tests.support.world.cluster import UNLIMITED_RETENTION
 from tests.support.world.decorators import on_cluster
 from wire.errors import ErrorCode
 from wire.records.record import Record, build_batch
+from zk.connection import Connection
+from zk.errors import SessionMoved
 
 SETTINGS = UNLIMITED_RETENTION | {
     "min.insync.replicas": "2",
@@ -248,6 +250,64 @@ async def test_shutdown_continues_with_the_next_controller(cluster, requests):
     requests.before = kill_controller
     await cluster.brokers[stopping].replication.controlled_shutdown()
     assert {each.leader for each in states(cluster, other)} == {other}
+
+
+def drop_store_connection_at_next_write(monkeypatch, broker):
+    """Reject one write as ZooKeeper does after the late handshake of an abandoned connection."""
+    submit = Connection.submit
+
+    def reject_once(connection, operation, xid):
+        if connection.session_id != broker.store.session_id:
+            return submit(connection, operation, xid)
+        monkeypatch.setattr(Connection, "submit", submit)
+        raise SessionMoved(None)
+
+    monkeypatch.setattr(Connection, "submit", reject_once)
+
+
+@pytest.mark.parametrize("partitions", [3, 9])
+@on_cluster(SETTINGS, delay_s=0.015)
+async def test_controller_hands_over_after_its_store_connection_is_replaced(
+    cluster, monkeypatch, caplog, partitions
+):
+    await cluster.create_topic("t", partitions)
+    await trio.sleep(5)
+    stopping = cluster.controller
+    others = cluster.others(stopping)
+    drop_store_connection_at_next_write(monkeypatch, cluster.brokers[stopping])
+    await cluster.brokers[stopping].replication.controlled_shutdown()
+    assert "the connection was lost before the response arrived" in caplog.text
+    assert all(sorted(each.isr) == sorted(others) for each in states(cluster, others[0]))
+
+
+@pytest.mark.parametrize("is_gone_before", [False, True])
+@on_cluster(SETTINGS, delay_s=0.001)
+async def test_shutdown_waits_briefly_and_only_for_a_store_that_was_connected(
+    cluster, requests, is_gone_before
+):
+    await cluster.create_topic("t", 3)
+    await trio.sleep(5)
+    stopping = cluster.brokers[cluster.others(cluster.controller)[0]]
+    failed_at = []
+
+    async def lose_store():
+        cluster.kill_store()
+        await trio.sleep(0.1)
+
+    async def fail():
+        if not is_gone_before:
+            await lose_store()
+        failed_at.append(trio.current_time())
+        raise ApiError(ErrorCode.NOT_CONTROLLER)
+
+    if is_gone_before:
+        await lose_store()
+    requests.before = fail
+    with pytest.raises(ApiError):
+        await stopping.replication.controlled_shutdown()
+    assert len(failed_at) == 1
+    waited_s = trio.current_time() - failed_at[0]
+    assert waited_s == pytest.approx(0 if is_gone_before else RECONNECT_TIMEOUT_S, abs=0.1)
 
 
 @on_cluster(SETTINGS)
