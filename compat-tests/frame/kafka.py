@@ -87,7 +87,8 @@ class Kafka(Brokers):
         request = CreateTopicsRequest(topics=[creation], timeout_ms=(10 + extra_s) * 1000)
         version = self.broker_info.version(CreateTopicsRequest)
         (created,) = self.request(request, version, timeout_s=20 + extra_s if extra_s else None).topics
-        assert created.error_code == 0, (
+        # After a timeout, Kafka continues to create the topic.
+        assert created.error_code in (0, ErrorCode.REQUEST_TIMED_OUT), (
             f"CreateTopics of {name}: {ErrorCode(created.error_code)!r} {created.error_message}"
         )
         self.broker_info.register_topic(name, bytes(created.topic_id))
