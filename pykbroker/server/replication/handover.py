@@ -156,7 +156,7 @@ class Handover:
     async def _wait_for_store(self) -> None:
         """Wait briefly for a new connection. After an election, a metadata server can close one at its first write."""
         with trio.move_on_after(RECONNECT_TIMEOUT_S):
-            while not self._is_store_connected():
+            while not self._is_store_connected():  # noqa: ASYNC110 - the store has no event to wait for
                 await trio.sleep(POLL_INTERVAL_S)
 
 

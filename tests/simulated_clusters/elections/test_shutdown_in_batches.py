@@ -252,29 +252,32 @@ async def test_shutdown_continues_with_the_next_controller(cluster, requests):
     assert {each.leader for each in states(cluster, other)} == {other}
 
 
-def drop_store_connection_at_next_write(monkeypatch, broker):
-    """Reject one write as ZooKeeper does after the late handshake of an abandoned connection."""
+def drop_store_connection_at_next_write(monkeypatch, broker, is_applied):
+    """Close the connection instead of responding, as ZooKeeper does after an abandoned connection's late handshake."""
     submit = Connection.submit
 
     def reject_once(connection, operation, xid):
         if connection.session_id != broker.store.session_id:
             return submit(connection, operation, xid)
         monkeypatch.setattr(Connection, "submit", submit)
+        if is_applied:
+            submit(connection, operation, xid)
         raise SessionMoved(None)
 
     monkeypatch.setattr(Connection, "submit", reject_once)
 
 
+@pytest.mark.parametrize("is_applied", [False, True])
 @pytest.mark.parametrize("partitions", [3, 9])
 @on_cluster(SETTINGS, delay_s=0.015)
 async def test_controller_hands_over_after_its_store_connection_is_replaced(
-    cluster, monkeypatch, caplog, partitions
+    cluster, monkeypatch, caplog, partitions, is_applied
 ):
     await cluster.create_topic("t", partitions)
     await trio.sleep(5)
     stopping = cluster.controller
     others = cluster.others(stopping)
-    drop_store_connection_at_next_write(monkeypatch, cluster.brokers[stopping])
+    drop_store_connection_at_next_write(monkeypatch, cluster.brokers[stopping], is_applied)
     await cluster.brokers[stopping].replication.controlled_shutdown()
     assert "the connection was lost before the response arrived" in caplog.text
     assert all(sorted(each.isr) == sorted(others) for each in states(cluster, others[0]))
