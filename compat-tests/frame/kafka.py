@@ -37,6 +37,7 @@ from wire.messages.produce import PartitionProduceData, ProduceRequest, TopicPro
 from wire.records.record import Record
 
 NO_ID = bytes(16)
+CREATION_TIMEOUT_S = 20  # A new broker creates its internal topics during the first cases.
 
 # Special timestamps of ListOffsets.
 LATEST = -1
@@ -83,12 +84,12 @@ class Kafka(Brokers):
         if len(self.nodes) > 1:
             creation.num_partitions = creation.replication_factor = -1
             creation.assignments = self._home_assignments(partitions, replicas)
-        extra_s = partitions // 10  # With ZooKeeper, Kafka responds only when every partition has a leader.
-        request = CreateTopicsRequest(topics=[creation], timeout_ms=(10 + extra_s) * 1000)
+        # With ZooKeeper, Kafka responds only when every partition has a leader.
+        timeout_s = CREATION_TIMEOUT_S + partitions // 10
+        request = CreateTopicsRequest(topics=[creation], timeout_ms=timeout_s * 1000)
         version = self.broker_info.version(CreateTopicsRequest)
-        (created,) = self.request(request, version, timeout_s=20 + extra_s if extra_s else None).topics
-        # After a timeout, Kafka continues to create the topic.
-        assert created.error_code in (0, ErrorCode.REQUEST_TIMED_OUT), (
+        (created,) = self.request(request, version, timeout_s=timeout_s + 5).topics
+        assert created.error_code == 0, (
             f"CreateTopics of {name}: {ErrorCode(created.error_code)!r} {created.error_message}"
         )
         self.broker_info.register_topic(name, bytes(created.topic_id))

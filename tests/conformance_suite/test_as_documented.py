@@ -32,7 +32,6 @@ from tests.programs.conformance import as_documented
 from tests.support.paths import ROOT
 from wire.errors import ErrorCode, WireError
 from wire.messages.alter_configs import AlterConfigsRequest
-from wire.messages.create_topics import CreateTopicsRequest
 from wire.messages.delete_topics import DeleteTopicsRequest
 
 UNDECLARED_CASE = '''
@@ -213,30 +212,6 @@ def test_cleanup_deletes_topics_in_batches_until_one_times_out(
         clean_up(kafka.broker_info)
         assert sizes == expected_sizes
         assert as_documented.leftovers(broker.bootstrap_servers, timeout_s=15) == []
-
-
-@pytest.mark.parametrize("is_created", [True, False])
-def test_setup_waits_for_a_topic_after_its_creation_timed_out(
-    monkeypatch: pytest.MonkeyPatch, is_created: bool
-) -> None:
-    send = Kafka.request
-
-    def send_and_time_out(kafka, request, *args, **options):
-        if not isinstance(request, CreateTopicsRequest):
-            return send(kafka, request, *args, **options)
-        request.validate_only = not is_created
-        response = send(kafka, request, *args, **options)
-        response.topics[0].error_code = ErrorCode.REQUEST_TIMED_OUT
-        return response
-
-    with Broker() as broker, closing(Kafka(BrokerInfo(broker.bootstrap_servers))) as kafka:
-        monkeypatch.setattr(Kafka, "request", send_and_time_out)
-        if is_created:
-            assert kafka.topic().name in housekeeping.listed_topics(kafka)
-        else:
-            poll_without_waiting(monkeypatch)
-            with pytest.raises(AssertionError, match="cannot create the topic"):
-                kafka.topic()
 
 
 def test_wait_for_leaders_ignores_the_id_of_a_deleted_topic(monkeypatch: pytest.MonkeyPatch) -> None:
