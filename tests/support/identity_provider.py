@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from base64 import b64decode
 from collections.abc import Callable
+from functools import cache
 from typing import Any
 from urllib.parse import parse_qs
 
@@ -15,6 +16,12 @@ from jwt.algorithms import ECAlgorithm
 
 ISSUER, AUDIENCE = "https://idp.example", "kafka"
 TOKEN_LIFETIME_S = 600
+
+
+@cache
+def signing_key(key: Any, algorithm: str) -> jwt.PyJWK:
+    """Return a private key or a shared secret as a JWK, because PyJWT deprecates signing with a raw key."""
+    return jwt.PyJWK(jwt.get_algorithm_by_name(algorithm).to_jwk(key, as_dict=True), algorithm)
 
 
 class IdentityProvider:
@@ -51,7 +58,7 @@ class IdentityProvider:
             "iat": now,
             "exp": now + TOKEN_LIFETIME_S,
         } | claims
-        return jwt.encode(payload, self._key, "ES256", {"kid": self._name})
+        return jwt.encode(payload, signing_key(self._key, "ES256"), "ES256", {"kid": self._name})
 
     async def serve(self, stream: trio.abc.Stream) -> None:
         """Handle one HTTP request."""

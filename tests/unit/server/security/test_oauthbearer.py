@@ -27,6 +27,7 @@ from pykbroker.server.security.oauthbearer import (
     check_unsecured,
     parse_message,
 )
+from tests.support.identity_provider import signing_key
 
 NOW_S = 1_700_000_000
 RULES = ClaimRules("https://idp", frozenset({"kafka", "other"}), 30, "sub", "scope")
@@ -95,7 +96,7 @@ def token(
     """Return a token, signed by the provider unless `key` is given. A claim that is None is omitted."""
     found = {name: value for name, value in {**CLAIMS, **claims}.items() if value is not None}
     headers = ({} if kid is None else {"kid": kid}) | (header or {})
-    return jwt.encode(found, key or rsa_key(), algorithm, headers)
+    return jwt.encode(found, signing_key(key or rsa_key(), algorithm), algorithm, headers)
 
 
 def base64url(part: Any) -> str:
@@ -212,7 +213,7 @@ def tampered(**claims: Any) -> str:
 
 def signed_payload(payload: bytes) -> str:
     """Return any payload with a valid signature of the provider."""
-    return jwt.api_jws.encode(payload, rsa_key(), "RS256", {"kid": "rsa"})
+    return jwt.api_jws.encode(payload, signing_key(rsa_key(), "RS256"), "RS256", {"kid": "rsa"})
 
 
 def with_raw_claims(text: str) -> str:
