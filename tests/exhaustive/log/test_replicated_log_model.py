@@ -30,7 +30,7 @@ from wire.records.batch import TRANSACTIONAL_BIT, iterate_batches
 from wire.records.markers import EndMarker, build_marker
 from wire.records.record import Record, build_batch
 
-HISTORIES, STEPS = 40, 120
+HISTORIES, STEPS = 80, 120
 NOW_MS = 1_000
 PRODUCER_IDS = (0, 1, 2, 3)
 RETRY_WINDOW = 15  # A restart finds earlier batches of a producer only near the end of the log.
