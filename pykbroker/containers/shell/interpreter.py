@@ -63,6 +63,7 @@ MAX_STEPS = 50_000
 MAX_DEPTH = 100
 TOO_DEEP = "its scripts or functions call each other too deeply"
 DECLARATIONS = ("export", "local", "readonly")
+ELEMENT_ASSIGNMENT = re.compile(rf"{NAME}\[.*\]\+?=")
 ONLY_WAITS = {":", "=", "[", "break", "continue", "date", "echo", "exit", "printf", "sleep", "test", "true"}
 """The commands that the body of a loop may have if the loop is to be skipped."""
 LEAVES_LOOP = {"break", "exec", "exit", "return", None}
@@ -425,6 +426,9 @@ class Shell:
             raise Unsupported("`exec` with only redirections is not supported inside another command")
         if command.assignments and argv[0] in (*DECLARATIONS, "unset"):
             raise Unsupported(f"an assignment before `{argv[0]}` is not supported")
+        if argv and ELEMENT_ASSIGNMENT.match(argv[0]):
+            # bash assigns even if a redirection fails, so the refusal must come before the redirections.
+            raise UnknownProgram(argv[0])
 
         def run(streams: Streams) -> int:
             with self._temporarily(command.assignments, expander):
