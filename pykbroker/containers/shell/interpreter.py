@@ -426,15 +426,15 @@ class Shell:
             raise Unsupported("`exec` with only redirections is not supported inside another command")
         if command.assignments and argv[0] in (*DECLARATIONS, "unset"):
             raise Unsupported(f"an assignment before `{argv[0]}` is not supported")
-        if argv and ELEMENT_ASSIGNMENT.match(argv[0]):
-            # bash assigns even if a redirection fails, so the refusal must come before the redirections.
-            raise UnknownProgram(argv[0])
 
         def run(streams: Streams) -> int:
             with self._temporarily(command.assignments, expander):
                 return self.run_command(argv, streams) if argv else self._substitution_status
 
         status = redirected(self, command.redirects, streams, run)
+        if status is None and self.is_bash and _is_element_assignment(command):
+            # bash assigns the element although the redirection has failed.
+            raise UnknownProgram(argv[0])
         return 1 if status is None else status
 
     def _assign(self, assignment: Assignment, expander: Expander) -> None:
@@ -508,3 +508,16 @@ class Shell:
         finally:
             self.arguments = arguments
             self.variables.update(self.shadowed.pop())
+
+
+def _is_element_assignment(command: Simple) -> bool:
+    """Return whether a command starts with `NAME[subscript]=`, which the parser reads as ordinary words."""
+    unquoted = ""
+    for word in command.words:
+        for part in word:
+            if isinstance(part, Text) and not part.is_quoted:
+                unquoted += part.text
+            else:
+                unquoted += "?"
+        unquoted += " "
+    return ELEMENT_ASSIGNMENT.match(unquoted) is not None

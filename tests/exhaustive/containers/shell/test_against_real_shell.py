@@ -233,6 +233,9 @@ SAMPLE = r"printf 'Orders.V1, a-z_[x]\t\\ 09:é\r\nlast' | "
         "((echo a) ) && ( (echo b))",
         "(((echo a); echo b) | cat)",
         "((true && true)&) && echo a",
+        '"L[1]=a" < missing || echo b',
+        "L\\[1\\]=a < missing || echo b",
+        "C='L[1]=a'; $C < missing || echo b",
     ],
 )
 def test_script_has_the_output_of_bash(script: str) -> None:
@@ -262,6 +265,8 @@ def test_script_has_the_output_of_bash(script: str) -> None:
         "L[1]=a < missing",
         "L[$N]+=a > missing/file",
         "A=b L[1]=a < missing",
+        "L[$N + 1]=a < missing",
+        'L["1"]=a < missing',
         "((true))",
         "((A = (1 + 2) * 3))",
         "(((true)) && echo a)",
