@@ -513,11 +513,13 @@ class Shell:
 def _is_element_assignment(command: Simple) -> bool:
     """Return whether a command starts with `NAME[subscript]=`, which the parser reads as ordinary words."""
     unquoted = ""
+    # A subscript with spaces spans several words.
     for word in command.words:
         for part in word:
             if isinstance(part, Text) and not part.is_quoted:
                 unquoted += part.text
             else:
+                # Quoted or expanded text cannot supply the name, the brackets or the equals sign.
                 unquoted += "?"
         unquoted += " "
     return ELEMENT_ASSIGNMENT.match(unquoted) is not None
