@@ -1,6 +1,6 @@
-"""Linux system calls that `os` lacks if Python was built against an old C library, as conda's is.
+"""Linux system calls that `os` lacks, always or if Python was built against an old C library, as conda's is.
 
-The machine's own C library usually has them, so such a Python calls them through ctypes.
+The machine's own C library usually has them, so they are called through ctypes.
 """
 
 from __future__ import annotations
@@ -40,6 +40,15 @@ def memfd_create(name: str) -> int:
     if sys.platform == "linux" and hasattr(os, "memfd_create"):
         return os.memfd_create(name)
     return _call_libc("memfd_create", name.encode(), MFD_CLOEXEC)
+
+
+def sync_file_range(descriptor: int, flags: int) -> None:
+    """Call sync_file_range(2) for a whole file.
+
+    Raises:
+        OSError: The system lacks this call, or it has failed.
+    """
+    _call_libc("sync_file_range", descriptor, ctypes.c_int64(0), ctypes.c_int64(0), flags)
 
 
 @cache

@@ -1,27 +1,30 @@
 """The system calls that make it cheap to sync thousands of files at once.
 
-Each fsync of a new file waits for its own writes, a journal commit and a flush of the disk's cache. Linux can write a whole
-file system back in one pass, and macOS lets a program flush the disk's cache separately (`files.write_to_disk_cache`).
+Each fsync of a new file waits for its own writes, a journal commit and a flush of the disk's cache. Linux can start the
+writes of all files beforehand, so that the fsyncs share their commits. macOS lets a program flush the disk's cache
+separately (`files.write_to_disk_cache`).
+
+`syncfs` would be faster still, but it also waits for the data of other programs.
 """
 
 from __future__ import annotations
 
-import ctypes
 import os
 import sys
 from collections.abc import Iterable
+from contextlib import suppress
+
+from pykbroker.machine.linux_calls import sync_file_range
 
 HAS_SEPARATE_CACHE_FLUSH = sys.platform == "darwin"
+# The flags that wait would consume a write error, and the fsync would then succeed.
+SYNC_FILE_RANGE_WRITE = 2
 
 
-def write_back_volume(fd: int) -> None:
-    """On Linux, write back the file system that has this file, including the data of other programs.
-
-    This promises nothing. Each file still needs its fsync, which is then quick and reports any error.
-    """
-    syncfs = getattr(ctypes.CDLL(None), "syncfs", None) if sys.platform == "linux" else None
-    if syncfs is not None:
-        syncfs(fd)
+def start_write_back(fd: int) -> None:
+    """On Linux, start writing a file to its disk. The file still needs its fsync, which reports any error."""
+    with suppress(OSError):
+        sync_file_range(fd, SYNC_FILE_RANGE_WRITE)
 
 
 def are_on_one_volume(fds: Iterable[int]) -> bool:

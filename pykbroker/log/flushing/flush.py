@@ -29,8 +29,7 @@ from pykbroker.log.segments.index import TransactionIndex
 from pykbroker.machine import volume_sync
 from pykbroker.machine.files import File, Files, write_to_disk_cache
 
-# Writing back a volume also waits for the data of other programs, which pays off only for this many logs.
-MANY_JOBS = 128
+MANY_JOBS = 128  # From this many logs on, syncing them together is worth a further system call for each file.
 
 
 class FlushJob:
@@ -127,13 +126,15 @@ def run_sequentially(jobs: Sequence[FlushJob]) -> None:
 def run_in_parallel(for_each: ForEach, jobs: Sequence[FlushJob]) -> None:
     """Sync the files of all jobs in parallel, which takes a tenth of the time. With `for_each` bound, this is a `RunAll`."""
     files = [(job, file) for job in jobs for _, file in job.handles]
-    if len(jobs) >= MANY_JOBS and volume_sync.are_on_one_volume(file.fileno() for _, file in files):
-        _, any_file = files[0]
+    if len(jobs) >= MANY_JOBS:
+        descriptors = [file.fileno() for _, file in files]
         # The parents of a moved log may be on another volume.
-        if volume_sync.HAS_SEPARATE_CACHE_FLUSH and not any(job.parents for job in jobs):
+        is_one_volume = volume_sync.are_on_one_volume(descriptors) and not any(job.parents for job in jobs)
+        if volume_sync.HAS_SEPARATE_CACHE_FLUSH and is_one_volume:
+            _, any_file = files[0]
             _run_with_one_cache_flush(for_each, jobs, any_file)
             return
-        volume_sync.write_back_volume(any_file.fileno())
+        for_each(volume_sync.start_write_back, descriptors)
     for_each(_sync_file, files)
     for_each(_finish_job, jobs)
 
