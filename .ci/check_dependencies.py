@@ -5,6 +5,9 @@
 Like pip, uv chooses the newest allowed version of each package, even if only an older one has a wheel. It resolves all
 platforms at once and installs nothing. It ignores the files published after INDEX_DATE, so a third party's new release
 cannot change the result.
+
+Where the newest versions need a build, `pip install --only-binary :all:` chooses older ones. The check also fails if a
+lower bound excludes those on one of OLDER_WHEELS.
 """
 
 from __future__ import annotations
@@ -29,6 +32,9 @@ KNOWN_BUILDS = {
     "cramjam": ["glibc-2.17-*"],
 }
 """The targets on which a package is already built from source, as patterns for "PLATFORM PYTHON"."""
+
+OLDER_WHEELS = (("x86_64-manylinux2014", "3.11"), ("x86_64-manylinux2014", "3.12"))
+"""The targets with known builds on which older versions have wheels, as uv's platform and the Python version."""
 
 
 class Platform(NamedTuple):
@@ -66,13 +72,26 @@ PLATFORMS = {
 }
 
 
+def compile_command(project: str, python: str) -> list[str]:
+    command = [sys.executable, "-m", "uv", "pip", "compile", project, "--quiet"]
+    command += ["--python", sys.executable, "--python-version", python]
+    return [*command, "--exclude-newer", INDEX_DATE]
+
+
 def resolve(project: str) -> list[dict[str, Any]]:
     """Return the packages of a lock file (PEP 751) for all platforms, each with its marker and its wheels."""
-    command = [sys.executable, "-m", "uv", "pip", "compile", project, "--quiet", "--universal"]
-    command += ["--python", sys.executable, "--python-version", PYTHONS[0]]
-    command += ["--exclude-newer", INDEX_DATE, "--format", "pylock.toml"]
+    command = [*compile_command(project, PYTHONS[0]), "--universal", "--format", "pylock.toml"]
     lock = subprocess.run(command, stdout=subprocess.PIPE, encoding="utf-8", check=True).stdout
     return list(tomllib.loads(lock)["packages"])
+
+
+def lost_wheels(project: str) -> Iterator[str]:
+    """Yield uv's explanation for each of OLDER_WHEELS on which no allowed version has a wheel."""
+    for platform, python in OLDER_WHEELS:
+        command = [*compile_command(project, python), "--python-platform", platform, "--only-binary", ":all:"]
+        result = subprocess.run(command, capture_output=True, encoding="utf-8", check=False)
+        if result.returncode:
+            yield f"The dependencies do not resolve from wheels on {platform} {python}:\n{result.stderr}"
 
 
 def supported_tags(platform: Platform, python: str) -> set[Tag]:
@@ -129,8 +148,8 @@ def new_builds(packages: list[dict[str, Any]]) -> list[str]:
 
 def main(project: str = "pyproject.toml") -> None:
     packages = resolve(project)
-    if added := new_builds(packages):
-        sys.exit("\n".join([*sorted(added), "Use another version or library, or make it an optional extra."]))
+    if problems := [*sorted(new_builds(packages)), *lost_wheels(project)]:
+        sys.exit("\n".join([*problems, "Use another version or library, or make it an optional extra."]))
     print(f"{len(packages)} packages need no new source build on {len(PLATFORMS) * len(PYTHONS)} targets")
 
 

@@ -41,6 +41,7 @@ WINDOW_BYTES = 64 * 1024  # how far back a linked block can refer
 # In Kafka, the default level selects the fast compressor, and every other level selects the high-compression one.
 DEFAULT_LEVEL = 9
 MIN_HIGH_LEVEL = 3  # the lowest level of the library's high-compression mode
+MIN_CRAMJAM_FOR_LEVELS = (2, 15)  # Earlier versions always use the fast compressor for a block.
 
 
 def compress_pieces(pieces: Iterable[Buffer], level: int | None) -> Iterator[bytes]:
@@ -53,13 +54,27 @@ def compress_pieces(pieces: Iterable[Buffer], level: int | None) -> Iterator[byt
     yield END_MARK
 
 
+def is_level_ignored(level: int) -> bool:
+    """Return whether the installed cramjam would use the fast compressor, although `level` selects the other."""
+    if not _is_high_level(level):
+        return False
+    import cramjam  # noqa: PLC0415
+
+    major, minor, *_ = cramjam.__version__.split(".")
+    return (int(major), int(minor)) < MIN_CRAMJAM_FOR_LEVELS
+
+
+def _is_high_level(level: int | None) -> bool:
+    return level is not None and level != DEFAULT_LEVEL and level >= MIN_HIGH_LEVEL
+
+
 def _compress_block(data: memoryview, level: int | None) -> bytes:
     import cramjam  # noqa: PLC0415
 
-    if level is None or level == DEFAULT_LEVEL or level < MIN_HIGH_LEVEL:
-        block = cramjam.lz4.compress_block(data, store_size=False)
-    else:
+    if _is_high_level(level):
         block = cramjam.lz4.compress_block(data, mode="high_compression", compression=level, store_size=False)
+    else:
+        block = cramjam.lz4.compress_block(data, store_size=False)
     if len(block) >= len(data):
         return _uncompressed_block(data)
     return UINT32.pack(len(block)) + bytes(block)

@@ -81,7 +81,7 @@ compression.type | string producer | one of uncompressed, zstd, lz4, snappy, gzi
 compression.gzip.level | int -1 | 1..9 or -1 | cluster-wide | used
     The level at which the broker compresses with gzip.
 compression.lz4.level | int 9 | 1..17 | cluster-wide | used
-    The level at which the broker compresses with lz4.
+    The level at which the broker compresses with lz4. Before cramjam 2.15, it is ignored with a warning.
 compression.zstd.level | int 3 | -131072..22 | cluster-wide | used
     The level at which the broker compresses with zstd.
 num.recovery.threads.per.data.dir | int 2 | >=1 | cluster-wide | used

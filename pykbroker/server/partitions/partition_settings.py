@@ -10,6 +10,7 @@ in further batches. A partition always gets the settings that are current at tha
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from itertools import islice
 
 import trio
@@ -17,7 +18,11 @@ import trio
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.topic import resolve
 from pykbroker.config.topic_settings import NEVER, TopicSettings
+from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
+from wire.records.lz4_frames import is_level_ignored
+
+logger = get_logger(__name__)
 
 UPDATE_BATCH_SIZE = 200  # A batch of partitions takes a few milliseconds.
 MAX_CACHED_SETTINGS = 1_000  # The number of distinct sets of overrides to cache.
@@ -41,6 +46,7 @@ class PartitionSettings:
         self._settings: dict[str, TopicSettings] = {}
         self._resolved: dict[frozenset[tuple[str, str]], TopicSettings] = {}  # Keyed by overrides.
         self._outdated: dict[Partition, None] = {}
+        self._has_reported_lz4_level = False
         self.flush_times_changed = trio.Event()
         self.has_outdated = trio.Event()
         self.adjust: Callable[[str, TopicSettings], TopicSettings] | None = None
@@ -98,8 +104,23 @@ class PartitionSettings:
         self._settings[topic] = settings
         if settings != before:
             self._outdated.update(dict.fromkeys(self._partitions_of(topic)))
+            self._report_ignored_lz4_level(topic, settings)
         if settings.flush_ms != (NEVER if before is None else before.flush_ms):
             self.flush_times_changed.set()
+
+    def _report_ignored_lz4_level(self, topic: str, settings: TopicSettings) -> None:
+        """Warn only for the first topic, because the level may be a default for thousands."""
+        if settings.compression_type != "lz4" or self._has_reported_lz4_level:
+            return
+        with suppress(ImportError, OSError):  # Startup reports a missing codec (assembly/late_imports.py).
+            if is_level_ignored(settings.compression_lz4_level):
+                self._has_reported_lz4_level = True
+                logger.warning(
+                    "Ignoring compression.lz4.level=%d of topic %s, and that of any other topic:"
+                    " it needs cramjam 2.15 or later",
+                    settings.compression_lz4_level,
+                    topic,
+                )
 
     def update_outdated(self) -> bool:
         """Update one batch of outdated partitions, and return whether more remain."""

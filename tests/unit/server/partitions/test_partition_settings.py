@@ -116,3 +116,23 @@ async def test_every_open_partition_ends_up_with_the_latest_settings(
     }
     await run_history(history.rng, steps, 200, history.check)
     assert len(history.settings._resolved) <= 3
+
+
+@pytest.mark.parametrize(
+    ("version", "codec", "level", "warnings"),
+    [
+        ("2.9.0", "lz4", 12, 1),
+        ("2.14.0", "lz4", 3, 1),
+        ("2.15.0", "lz4", 12, 0),
+        ("2.9.0", "lz4", 9, 0),
+        ("2.9.0", "producer", 12, 0),
+    ],
+)
+def test_lz4_level_that_cramjam_ignores_is_reported_once(
+    monkeypatch, caplog, version, codec, level, warnings
+):
+    monkeypatch.setattr("cramjam.__version__", version)
+    settings = PartitionSettings(BrokerConfig({"compression.lz4.level": str(level)}), lambda topic: ())
+    for topic in NAMES:
+        settings.configure(topic, {"compression.type": codec})
+    assert caplog.text.count(f"Ignoring compression.lz4.level={level} of topic") == warnings
