@@ -36,6 +36,22 @@ def without_quorum(settings: str) -> str:
     return re.sub(r"(?m)^(process\.roles|controller\.).*\n|,CONTROLLER://:9093", "", settings)
 
 
+def single_broker_settings() -> str:
+    return re.sub(r"(?m)^.*(replica|isr).*\n", "", without_quorum(cluster_settings()))
+
+
+@pytest.mark.slower
+def test_one_broker_grows_into_a_cluster(machines: Machines) -> None:
+    start_cluster(machines, single_broker_settings(), "a")
+    machines.follow("migration.md", "From one broker to a cluster")
+    machines.stop("a")
+    produce(machines, "second", "--bootstrap-server b:9092")
+    machines.run("b", "pykbroker topic create later --replicas 2 --bootstrap-server b:9092")
+    machines.start("a")
+    machines.run("a", "curl -s localhost:9308/health", ["the broker is healthy, ..."])
+    assert consumed_values(machines) == ["first", "second"]
+
+
 @pytest.mark.slower
 def test_voters_are_added_removed_and_replaced(machines: Machines) -> None:
     start_cluster(machines, cluster_settings())
@@ -50,7 +66,7 @@ def test_voters_are_added_removed_and_replaced(machines: Machines) -> None:
 @pytest.mark.parametrize("store", ["log/__cluster_metadata-0/zk", "log.zk"])
 def test_one_broker_is_backed_up_and_restored(machines: Machines, store: str) -> None:
     (machines.home("a") / "lib" / store).mkdir(parents=True)
-    start_cluster(machines, re.sub(r"(?m)^.*(replica|isr).*\n", "", without_quorum(cluster_settings())), "a")
+    start_cluster(machines, single_broker_settings(), "a")
     machines.follow("backup.md", "Back up one broker")
     machines.run("a", f"pykbroker topic delete orders --yes {BOOTSTRAP}")
     machines.follow("backup.md", "Restore one broker")
