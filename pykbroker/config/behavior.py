@@ -102,5 +102,10 @@ class Behavior:
         """Whether a connection may begin with a Kerberos token. KIP-896 removed that with the old API versions."""
         return self.accepts_message_sets
 
+    @property
+    def accepts_repeated_scram_nonce(self) -> bool:
+        """Whether librdkafka before 2.6.1 can use SCRAM. Kafka 4.0 ended that too. [repeated-scram-nonce]"""
+        return self.accepts_message_sets
+
 
 NATIVE = Behavior()

@@ -5,6 +5,9 @@
     client   c=biws,r=NONCE+OURS,p=PROOF
     broker   v=SIGNATURE                              proves that the broker has the user's credential
 
+librdkafka before 2.6.1 sends r=NONCE+NONCE+OURS in its final message. The broker accepts that too, as Kafka 3.9 does. It
+is as safe against a replay, because the proof covers the broker's nonce in either form.
+
 The client does the expensive key derivation. The broker computes only a few hashes, in about 50 us.
 
 To prevent user enumeration, an unknown user gets a normal challenge, with a salt that is constant for that name, and
@@ -88,7 +91,7 @@ class ScramSaslServer:
         "_derive",
         "_first",
         "_hash",
-        "_nonce",
+        "_nonces",
         "_passwords",
         "_success",
         "_user",
@@ -103,7 +106,11 @@ class ScramSaslServer:
         self._hash = HASHES[context.mechanism]
         self._credentials: tuple[ScramCredential, ...] = ()  # The proof must match one of them.
         self._success: SaslSuccess | None = None  # The result if the proof is valid.
-        self._first = self._nonce = self._binding = b""
+        self._nonces: list[
+            bytes
+        ] = []  # That of the challenge, and then the other form that the client may send.
+        self._first = b""
+        self._binding = b""
         self._user = ""
 
     def step(self, data: bytes) -> bytes | SaslSuccess | BlockingStep:
@@ -127,7 +134,13 @@ class ScramSaslServer:
             text = "the authorization ID differs from the user name"
             raise SaslAuthenticationError(text, user)
         self._binding = b2a_base64(flag + b"," + authzid + b",", newline=False)
-        self._nonce = nonce[1].encode() + make_salt(self._context.world.clock.random_bytes(NONCE_BYTES))
+
+        client_nonce = nonce[1].encode()
+        combined_nonce = client_nonce + make_salt(self._context.world.clock.random_bytes(NONCE_BYTES))
+        self._nonces = [combined_nonce]
+        if self._context.settings.config.behavior.accepts_repeated_scram_nonce:
+            self._nonces.append(client_nonce + combined_nonce)
+
         if ("tokenauth", "true") in extensions:
             return self._challenge_token(user, first)
         stored = self._context.user(user).get(self._context.mechanism)
@@ -158,7 +171,7 @@ class ScramSaslServer:
 
     def _challenge(self, first: bytes, credential: ScramCredential, *alternatives: ScramCredential) -> bytes:
         salt = b2a_base64(credential.salt, newline=False)
-        challenge = b"r=%b,s=%b,i=%d" % (self._nonce, salt, credential.iterations)
+        challenge = b"r=%b,s=%b,i=%d" % (self._nonces[0], salt, credential.iterations)
         self._first = first + b"," + challenge
         self._credentials = credential, *alternatives
         return challenge
@@ -172,7 +185,7 @@ class ScramSaslServer:
         signed = self._first + b"," + bare
         client_proof = a2b_base64(proof, strict_mode=True)
         matching = [each for each in self._credentials if self._is_proof_valid(each, signed, client_proof)]
-        is_nonce_valid = hmac.compare_digest(nonce, b"r=" + self._nonce)
+        is_nonce_valid = any(hmac.compare_digest(nonce, b"r=" + each) for each in self._nonces)
         if self._success is None or not matching or not is_nonce_valid:
             raise SaslAuthenticationError(INVALID_CREDENTIALS_MESSAGE, self._user)
         server_signature = b2a_base64(hmac.digest(matching[0].server_key, signed, self._hash), newline=False)

@@ -61,7 +61,7 @@ class SaslListener:
             SETTINGS | {name.replace("_", "."): text for name, text in settings.items()}
         )
         self.clock = TrioClock()
-        self.metadata_store = SimpleNamespace(quorum=None)
+        self.metadata_store = SimpleNamespace(quorum=None, is_shared=False)
         self.metadata = MetadataCache(ClusterImage(cluster_id="a-cluster"))
         for name, config in USERS.items():
             self.set_user(name, config)

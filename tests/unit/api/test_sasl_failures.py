@@ -283,6 +283,8 @@ INVALID_ATTEMPTS: dict[str, Attempt] = {
     "the keys of the other mechanism": scram(mechanism=SHA_512, handshake_mechanism=SHA_256),
     "a longer nonce": with_nonce(lambda nonce: nonce + b"x"),
     "a shorter nonce": with_nonce(lambda nonce: nonce[:-1]),
+    "a nonce after other text": with_nonce(lambda nonce: b"okyf" + nonce),
+    "the client's nonce three times": with_nonce(lambda nonce: b"fykofyko" + nonce),
     "a nonce of another exchange": with_nonce(lambda nonce: nonce[:4] + b"z" * 26),
     "only the client's nonce": scram(lambda final, _: b"c=biws,r=fyko," + final.split(b",")[2]),
     "a proof with a wrong bit": proof(lambda proof: bytes([proof[0] ^ 1]) + proof[1:]),
@@ -381,6 +383,16 @@ async def test_valid_proof_with_the_unchanged_nonce_authenticates() -> None:
     peer = SaslListener().connect()
     assert (await with_nonce(lambda nonce: nonce)(peer)).error_code == 0
     assert await peer.is_authenticated()
+
+
+@pytest.mark.parametrize(
+    ("settings", "is_accepted"),
+    [({}, True), ({"pykbroker_emulate": "3.9"}, True), ({"pykbroker_emulate": "4.0"}, False)],
+)
+async def test_repeated_nonce_of_old_librdkafka_is_accepted_unless_kafka_4_is_emulated(settings, is_accepted):
+    peer = SaslListener(**settings).connect()
+    response = await with_nonce(lambda nonce: b"fyko" + nonce)(peer)
+    assert response.error_code == (0 if is_accepted else ErrorCode.SASL_AUTHENTICATION_FAILED)
 
 
 async def test_unknown_user_gets_the_same_response_and_delay_as_a_wrong_password(autojump_clock: Any) -> None:
