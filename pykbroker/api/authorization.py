@@ -9,8 +9,13 @@ request, and their errors are merged into the response:
 If the cluster, or the request's only group or transactional ID, is denied, the whole request fails. A response that
 lists resources which the request did not name, such as all topics, omits those that the client may not see.
 
-Handlers authorize only the resources that cannot be found in their request, with `Context.allows`. A broker without an
-authorizer does not install this wrapper.
+A request acts only on a resource whose name has been authorized. ACLs have names, so a topic ID is resolved first, with
+`Context.topic_name`. An ID that this broker cannot resolve gets the retriable UNKNOWN_TOPIC_ID, and never reaches the
+handler. The topic may exist nevertheless: the controller to which the request would be forwarded may know it, and this
+broker may learn of it while the handler waits.
+
+Handlers authorize only the resources that cannot be found in their request, with `Context.allows`, and follow the same
+rule. A broker without an authorizer does not install this wrapper.
 
 Kafka counterpart: the AuthHelper calls in each handler of KafkaApis.
 """
@@ -28,9 +33,11 @@ from pykbroker.api.named_resources import (
     CLUSTER_NAME,
     NO_ID,
     RESOURCE_FIELDS,
+    NamePredicate,
+    TopicResolver,
     filter_visible,
     first_resource_name,
-    has_topic_ids,
+    has_only_topic_ids,
     merge,
     name_getter,
     split_by_resource,
@@ -71,8 +78,6 @@ OPERATIONS_FIELDS = {
     ResourceType.GROUP: "authorized_operations",
     ResourceType.CLUSTER: "cluster_authorized_operations",
 }
-ONLY_EMPTY_NAME = {NO_ID: ""}
-"""The topic names by ID in a version without topic IDs, where an empty name is a name like any other."""
 
 
 def authorization_wrapper(authorizer: ClientAuthorizer) -> HandlerWrapper:
@@ -117,7 +122,7 @@ def simple_checks(
 
 
 class Denial(NamedTuple):
-    """A denied part of a request. `need` is the missing permission, or None if it fails because another part did."""
+    """A denied part of a request. `need` is the missing permission, or None if the part fails for another reason."""
 
     request: WireStruct
     code: ErrorCode
@@ -134,6 +139,13 @@ def remove_records(denied: ProduceRequest) -> None:
             partition.records = None
 
 
+def is_visibly_missing(ctx: Context, name: str | None) -> bool:
+    """Return whether no topic has this name, and the client may know that."""
+    if name is None or name in ctx.broker.metadata.image.topics:
+        return False
+    return ctx.allows(AclOperation.DESCRIBE, ResourceType.TOPIC, name)
+
+
 class AuthorizingHandler:
     """Authorizes the requests of one API version."""
 
@@ -144,7 +156,7 @@ class AuthorizingHandler:
         self._permissions = bound.api.permissions
         self._redact = REDACTORS.get(bound.api.key)
         request, response = bound.api.messages()
-        self._has_topic_ids = has_topic_ids(request, bound.version)
+        self._has_only_topic_ids = has_only_topic_ids(request, bound.version)
         self._request_fields, self._response_fields = (
             [
                 each.name
@@ -163,31 +175,56 @@ class AuthorizingHandler:
     def handle(self, ctx: Context, request: WireStruct) -> MaybeAwaitable[WireStruct | None]:
         if ctx.is_large:
             return self._handle_large(ctx, request)
-        authorized, denials = (
-            (request, []) if self.allows_all(ctx, request) else self._authorize(ctx, request)
-        )
+        is_allowed = self.allows_all(ctx, request)
+        if is_allowed and not self._changes_response:
+            return self._handle(ctx, request)
+
+        resolve = self._new_resolver(ctx)
+        authorized, denials = (request, []) if is_allowed else self._authorize(ctx, request, resolve)
         if authorized is not None and not denials and not self._changes_response:
             return self._handle(ctx, authorized)
+
         self._log_denials(ctx, denials)
         response = None if authorized is None else self._handle(ctx, authorized)
         if response is not None and not isinstance(response, WireStruct):
-            return self._await_response(ctx, response, denials)
-        return self._complete(ctx, response, denials)
+            return self._await_response(ctx, response, denials, resolve)
+        return self._complete(ctx, response, denials, resolve)
 
     async def _handle_large(self, ctx: Context, request: WireStruct) -> WireStruct | None:
-        authorized, denials = await ctx.maybe_offload(self._authorize, ctx, request)
+        resolve = self._new_resolver(ctx)
+        authorized, denials = await ctx.maybe_offload(self._authorize, ctx, request, resolve)
         self._log_denials(ctx, denials)
         response = None if authorized is None else self._handle(ctx, authorized)
-        return await self._await_response(ctx, response, denials)
+        return await self._await_response(ctx, response, denials, resolve)
 
     async def _await_response(
-        self, ctx: Context, response: MaybeAwaitable[WireStruct | None], denials: Denials
+        self,
+        ctx: Context,
+        response: MaybeAwaitable[WireStruct | None],
+        denials: Denials,
+        resolve: TopicResolver,
     ) -> WireStruct | None:
         if isinstance(response, Awaitable):
             response = await response
         if not denials and not self._changes_response:
             return response
-        return await ctx.maybe_offload(self._complete, ctx, response, denials)
+        return await ctx.maybe_offload(self._complete, ctx, response, denials, resolve)
+
+    def _new_resolver(self, ctx: Context) -> TopicResolver:
+        """Return a resolver for one request, which repeats its first result for each topic ID.
+
+        Topics are created and deleted while a request waits. Without that memory, an ID that was denied as unknown could
+        be reported as forbidden, and the response filter could drop the entry of a topic that it had authorized.
+        """
+        # An entry that could have a name, but has neither a name nor an ID, refers to the topic with the empty name.
+        names: dict[bytes, str | None] = {NO_ID: None if self._has_only_topic_ids else ""}
+
+        def resolve(topic_id: bytes) -> str | None:
+            if topic_id not in names:
+                names[topic_id] = ctx.topic_name(topic_id)
+            return names[topic_id]
+
+        return resolve
 
     def allows_all(self, ctx: Context, request: WireStruct) -> bool:
         """Return whether the client has every permission that the request might need. False leaves it to `_authorize`."""
@@ -205,7 +242,9 @@ class AuthorizingHandler:
                     return False
         return True
 
-    def _authorize(self, ctx: Context, request: WireStruct) -> tuple[WireStruct | None, Denials]:
+    def _authorize(
+        self, ctx: Context, request: WireStruct, resolve: TopicResolver
+    ) -> tuple[WireStruct | None, Denials]:
         """Split the request into the authorized part (None if there is none) and the denied parts."""
         authorized: WireStruct | None = request
         denials: Denials = []
@@ -214,26 +253,21 @@ class AuthorizingHandler:
         if self._bound.api.key == FETCH and not is_from_follower(ctx, cast("FetchRequest", request), ""):
             # The handler authorizes consumers, because a fetch session has topics that the request omits.
             return authorized, denials
-        names = ctx.broker.metadata.image.topic_names if self._has_topic_ids else ONLY_EMPTY_NAME
+
         for need in self._permissions:
             if authorized is None:
                 break
             check = self._permission_check(ctx, request, need)
             authorized, denied = split_by_resource(
-                authorized, self._request_fields, need.resource_type, names, check
+                authorized, self._request_fields, need.resource_type, resolve, check
             )
             if denied is None:
                 continue
-            if need.reports_missing:
-                missing, denied = self._split_missing(ctx, denied)
-                if missing is not None:
-                    denials.append(Denial(missing, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
-            if denied is not None:
-                code = AUTHORIZATION_ERRORS[need.reported_as or need.resource_type]
-                denials.append(Denial(denied, code, need))
+            denials += self._explain(ctx, denied, need, resolve)
             if authorized is not None and need.all_or_nothing:
                 denials.append(Denial(authorized, ErrorCode.OPERATION_NOT_ATTEMPTED))
                 authorized = None
+
         if authorized is None and self._bound.api.key == METADATA:
             # The response must list the brokers even if every topic is denied.
             authorized = with_field(request, "topics", NO_TOPICS)
@@ -242,21 +276,35 @@ class AuthorizingHandler:
                 remove_records(cast("ProduceRequest", denial.request))
         return authorized, denials
 
-    def _split_missing(self, ctx: Context, denied: WireStruct) -> tuple[WireStruct | None, WireStruct | None]:
-        """Split off the missing topics that the client may describe.
-
-        They must not reach the handler, because such a topic may be created in the meantime.
-        """
-        image = ctx.broker.metadata.image
-
-        def is_missing(name: str) -> bool:
-            return name not in image.topics and self._authorizer.allows(
-                ctx.connection, AclOperation.DESCRIBE, ResourceType.TOPIC, name
+    def _explain(
+        self, ctx: Context, denied: WireStruct, need: RequiredPermission, resolve: TopicResolver
+    ) -> Denials:
+        """Split the part of a request that lacks a permission by the error that each of its entries gets."""
+        denials = []
+        rest: WireStruct | None = denied
+        if need.resource_type is ResourceType.TOPIC:
+            rest, unknown = split_by_resource(
+                denied, self._request_fields, ResourceType.TOPIC, resolve, lambda name: name is not None
             )
+            if unknown is not None:
+                denials.append(Denial(unknown, ErrorCode.UNKNOWN_TOPIC_ID))
 
-        return split_by_resource(
-            denied, self._request_fields, ResourceType.TOPIC, image.topic_names, is_missing
-        )
+        if rest is not None and need.reports_missing:
+            # A missing topic must not reach the handler either, because it may be created in the meantime.
+            # A topic whose ID was resolved is not missing, even if the metadata lacks it.
+            missing, rest = split_by_resource(
+                rest,
+                self._request_fields,
+                ResourceType.TOPIC,
+                lambda _: None,
+                partial(is_visibly_missing, ctx),
+            )
+            if missing is not None:
+                denials.append(Denial(missing, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
+
+        if rest is not None:
+            denials.append(Denial(rest, AUTHORIZATION_ERRORS[need.reported_as or need.resource_type], need))
+        return denials
 
     def _log_denials(self, ctx: Context, denials: Denials) -> None:
         names = ctx.broker.metadata.image.topic_names
@@ -269,8 +317,8 @@ class AuthorizingHandler:
 
     def _permission_check(
         self, ctx: Context, request: WireStruct | None, need: RequiredPermission
-    ) -> Callable[[str], bool]:
-        """Return a predicate that checks the permission for a resource name."""
+    ) -> NamePredicate:
+        """Return a predicate that checks the permission for a resource name. No ACL allows an unknown name."""
         operation = need.operation
         kind = need.resource_type
         when = need.when
@@ -282,29 +330,34 @@ class AuthorizingHandler:
             return lambda name: True
         if need.or_any is not None and self._authorizer.allows_on_any(client, *need.or_any):
             return lambda name: True
-        if when is None:
-            return partial(allows, client, operation, kind)
-        return lambda name: allows(client, operation, kind, name) or not when(ctx, request, name)
 
-    def _complete(self, ctx: Context, response: WireStruct | None, denials: Denials) -> WireStruct | None:
+        def is_allowed(name: str | None) -> bool:
+            if name is not None and allows(client, operation, kind, name):
+                return True
+            is_required = when is None or when(ctx, request, name or "")
+            return not is_required
+
+        return is_allowed
+
+    def _complete(
+        self, ctx: Context, response: WireStruct | None, denials: Denials, resolve: TopicResolver
+    ) -> WireStruct | None:
         """Add the errors of the denied parts to the response, and remove what the client may not see."""
         if response is not None:
-            names = ctx.broker.metadata.image.topic_names
             for need in self._permissions:
                 if need.filters_response:
                     is_visible = self._permission_check(ctx, None, need)
                     response = filter_visible(
-                        response, self._response_fields, need.resource_type, names, is_visible
+                        response, self._response_fields, need.resource_type, resolve, is_visible
                     )
             response = self._restrict_operations(ctx, response)
         for request, code, _ in denials:
             error_response = build_error_response(self._bound, ctx, request, ApiError(code))
             response = error_response if response is None else merge(response, error_response)
         if self._redact is not None and response is not None:
-            names = ctx.broker.metadata.image.topic_names
             response = self._redact(
                 response,
-                names,
+                resolve,
                 lambda operation, name: self._authorizer.allows(
                     ctx.connection, operation, ResourceType.TOPIC, name
                 ),

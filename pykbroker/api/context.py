@@ -135,6 +135,14 @@ class Context:
         rights = self.broker.client_authorizer
         return rights is None or rights.allows(self.connection, operation, kind, name)
 
+    def topic_name(self, topic_id: bytes) -> str | None:
+        """Return the name to authorize for a topic ID, or None if it is unknown. Worker threads may call this.
+
+        A broker hosts the replicas of a new topic before its metadata has that topic, and those of a deleted one afterwards.
+        """
+        broker = self.broker
+        return broker.metadata.image.topic_names.get(topic_id) or broker.replicas.hosted_topic_name(topic_id)
+
     def topic_authorizer(self, operation: AclOperation) -> Callable[[str], bool] | None:
         """Return a predicate that authorizes the operation by topic name, or None if there is no authorizer.
 

@@ -10,10 +10,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import copy
+from itertools import chain
 from operator import attrgetter
 from typing import Any, NamedTuple, TypeVar
 
-from pykbroker.api.operations import ResourceType
+from pykbroker.api.operations import SHARE_KEY_TYPE, ResourceType
 from wire.schema import Array, Field, Group, WireStruct
 
 TOPIC_LISTS = frozenset({"topics", "topic_data", "topic_partitions", "v3_and_below_topics"})
@@ -51,6 +52,11 @@ RESOURCE_FIELDS = {
 """The resource type of each field that holds one or more resources. None means that another field gives the type."""
 # By ConfigResource.Type. All other config resources are authorized as the cluster.
 CONFIG_RESOURCE_TYPES = {2: ResourceType.TOPIC, 32: ResourceType.GROUP}
+# By FindCoordinator key type. All other keys are authorized as groups.
+KEY_RESOURCE_TYPES = {
+    TRANSACTION_KEY_TYPE: ResourceType.TRANSACTIONAL_ID,
+    SHARE_KEY_TYPE: ResourceType.CLUSTER,
+}
 
 
 class NamedPartition(NamedTuple):
@@ -63,6 +69,8 @@ class NamedPartition(NamedTuple):
 Struct = TypeVar("Struct", bound=WireStruct)
 TopicNames = Mapping[bytes, str]
 """Topic names by topic ID, for the newer requests that have only IDs."""
+TopicResolver = Callable[[bytes], str | None]
+"""Returns the name of a topic ID, or None if the ID is unknown."""
 
 
 def named_partitions(request: WireStruct, names: TopicNames) -> Iterator[NamedPartition]:
@@ -120,7 +128,8 @@ def coordinator_keys(request: WireStruct, key_type: int) -> Iterator[str]:
 def first_resource_name(request: WireStruct, kind: ResourceType, names: TopicNames) -> str:
     """Return the name of the request's first resource of this type, for a log line."""
     if kind is ResourceType.TOPIC:
-        return next((each.topic for each in named_partitions(request, names)), "")
+        subscribed = getattr(request, "subscribed_topic_names", None) or ()
+        return next(chain(subscribed, (each.topic for each in named_partitions(request, names))), "")
     if kind is ResourceType.GROUP:
         return next(groups(request), "")
     return next(transactional_ids(request), "") if kind is ResourceType.TRANSACTIONAL_ID else CLUSTER_NAME
@@ -133,21 +142,29 @@ def topic_of(row: WireStruct, names: TopicNames) -> str:
 
 def known_name(row: WireStruct, names: TopicNames) -> str | None:
     """Return the name of a topic entry, or None if its topic ID is unknown."""
+    return stated_name(row) or names.get(stated_id(row))
+
+
+def stated_name(row: WireStruct) -> str:
+    """Return the name that a topic entry contains, which is empty if it has none."""
     for field in TOPIC_NAME_FIELDS:
         if getattr(row, field, None):
             return str(getattr(row, field))
-    return names.get(bytes(getattr(row, "topic_id", NO_ID)))
+    return ""
 
 
-def has_topic_ids(struct: Group, version: int) -> bool:
-    """Return whether this version of a message or struct has a topic ID at any depth."""
-    for field in struct.fields:
-        inner = field.type.element if isinstance(field.type, Array) else field.type
-        if version in field.versions and (
-            field.name == "topic_id" or (isinstance(inner, Group) and has_topic_ids(inner, version))
-        ):
-            return True
-    return False
+def stated_id(row: WireStruct) -> bytes:
+    return bytes(getattr(row, "topic_id", NO_ID))
+
+
+def has_only_topic_ids(struct: Group, version: int) -> bool:
+    """Return whether this version of a message or struct has topic entries with an ID and no name, at any depth."""
+    fields = [field for field in struct.fields if version in field.versions]
+    field_names = {field.name for field in fields}
+    if "topic_id" in field_names:
+        return field_names.isdisjoint(TOPIC_NAME_FIELDS)
+    inner = (field.type.element if isinstance(field.type, Array) else field.type for field in fields)
+    return any(isinstance(each, Group) and has_only_topic_ids(each, version) for each in inner)
 
 
 def partition_list_field(row: WireStruct) -> str | None:
@@ -204,8 +221,8 @@ def split(
     return with_field(request, field, selected), with_field(request, field, rest) if rest else None
 
 
-NamePredicate = Callable[[str], bool]
-"""A predicate on resource names."""
+NamePredicate = Callable[[str | None], bool]
+"""A predicate on resource names. It gets None for a topic ID whose name is unknown."""
 
 
 def name_getter(field: Field, version: int) -> Callable[[WireStruct], str | bytes] | None:
@@ -221,7 +238,7 @@ def name_getter(field: Field, version: int) -> Callable[[WireStruct], str | byte
 
 
 def split_by_resource(
-    request: Struct, fields: Iterable[str], kind: ResourceType, names: TopicNames, accepts: NamePredicate
+    request: Struct, fields: Iterable[str], kind: ResourceType, resolve: TopicResolver, accepts: NamePredicate
 ) -> tuple[Struct | None, Struct | None]:
     """Split a request by its resources of one type into the accepted and the rejected part. An empty part is None.
 
@@ -239,7 +256,7 @@ def split_by_resource(
         accepted: list[WireStruct] = []
         rejected: list[WireStruct] = []
         for row in value or ():
-            accepted_row, rejected_row = split_row(request, field, row, kind, names, accepts)
+            accepted_row, rejected_row = split_row(request, field, row, kind, resolve, accepts)
             if accepted_row is not None:
                 accepted.append(accepted_row)
             if rejected_row is not None:
@@ -256,22 +273,26 @@ def split_row(
     field: str,
     row: Struct,
     kind: ResourceType,
-    names: TopicNames,
+    resolve: TopicResolver,
     accepts: NamePredicate,
 ) -> tuple[Struct | None, Struct | None]:
     """Split one list entry like `split_by_resource`. A group entry may contain topics."""
     row_kind = resource_type_of(request, field, row)
     if row_kind is not kind:
         return (
-            split_by_resource(row, ("topics",), kind, names, accepts)
+            split_by_resource(row, ("topics",), kind, resolve, accepts)
             if has_topics(kind, row)
             else (row, None)
         )
-    return (row, None) if is_accepted(row_kind, row, names, accepts) else (None, row)
+    return (row, None) if all(map(accepts, resource_names(row_kind, row, resolve))) else (None, row)
 
 
 def filter_visible(
-    response: Struct, fields: Iterable[str], kind: ResourceType, names: TopicNames, is_visible: NamePredicate
+    response: Struct,
+    fields: Iterable[str],
+    kind: ResourceType,
+    resolve: TopicResolver,
+    is_visible: NamePredicate,
 ) -> Struct:
     """Return a copy of the response with only the visible resources of one type. `fields` are as for `split_by_resource`."""
     for field in fields:
@@ -280,11 +301,11 @@ def filter_visible(
             row_kind = resource_type_of(response, field, row)
             if row_kind is not kind:
                 rows.append(
-                    filter_visible(row, ("topics",), kind, names, is_visible)
+                    filter_visible(row, ("topics",), kind, resolve, is_visible)
                     if has_topics(kind, row)
                     else row
                 )
-            elif is_accepted(row_kind, row, names, is_visible):
+            elif is_visible(resource_names(row_kind, row, resolve)[0]):
                 rows.append(row)
         response = with_field(response, field, rows)
     return response
@@ -300,24 +321,28 @@ def resource_type_of(struct: Any, field: str, row: Any) -> ResourceType:
         return kind
     if field == "resources":
         return CONFIG_RESOURCE_TYPES.get(row.resource_type, ResourceType.CLUSTER)
-    return ResourceType.TRANSACTIONAL_ID if struct.key_type == TRANSACTION_KEY_TYPE else ResourceType.GROUP
+    return KEY_RESOURCE_TYPES.get(struct.key_type, ResourceType.GROUP)
 
 
-def is_accepted(kind: ResourceType, row: Any, names: TopicNames, accepts: NamePredicate) -> bool:
-    """Apply the predicate to an entry's resource name.
+def resource_names(kind: ResourceType, row: Any, resolve: TopicResolver) -> list[str | None]:
+    """Return the names of the resources that an entry refers to. None stands for a topic ID that is unknown.
 
-    An unknown topic ID always passes: there is nothing to protect, and the handler reports it.
+    Only a topic entry can have two: the name that it states, and then the name of its ID. They need not be the same topic.
     """
     if isinstance(row, str):
-        return accepts(row)
+        return [row]
     if kind is ResourceType.CLUSTER:
-        return accepts(CLUSTER_NAME)
+        return [CLUSTER_NAME]
     if hasattr(row, "resource_name"):
-        return accepts(row.resource_name)
-    if kind is ResourceType.TOPIC:
-        name = known_name(row, names)
-        return name is None or accepts(name)
-    return accepts(row.group_id if kind is ResourceType.GROUP else row.transactional_id)
+        return [row.resource_name]
+    if kind is not ResourceType.TOPIC:
+        return [row.group_id if kind is ResourceType.GROUP else row.transactional_id]
+
+    name = stated_name(row)
+    topic_id = stated_id(row)
+    if not name:
+        return [resolve(topic_id)]
+    return [name] if topic_id == NO_ID else [name, resolve(topic_id)]
 
 
 def with_field(struct: Struct, field: str, value: object) -> Struct:

@@ -26,6 +26,7 @@ AUTHORIZATION_ERRORS = {
     ErrorCode.TOPIC_AUTHORIZATION_FAILED,
     ErrorCode.GROUP_AUTHORIZATION_FAILED,
     ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+    ErrorCode.UNKNOWN_TOPIC_ID,  # The topic could not be authorized.
 }
 
 Row = TypeVar("Row")

@@ -22,9 +22,13 @@ if TYPE_CHECKING:
     from pykbroker.api.context import Context
     from wire.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
     from wire.messages.fetch import FetchRequest
+    from wire.messages.find_coordinator import FindCoordinatorRequest
     from wire.messages.init_producer_id import InitProducerIdRequest
     from wire.messages.metadata import MetadataRequest
     from wire.messages.produce import ProduceRequest
+
+SHARE_KEY_TYPE = 2  # of FindCoordinator
+FIRST_WITH_SHARE_KEYS = 6
 
 
 def is_from_follower(_ctx: Context, request: FetchRequest, _name: str) -> bool:
@@ -51,6 +55,11 @@ def would_auto_create(ctx: Context, request: MetadataRequest, name: str) -> bool
 def is_idempotent_only(_ctx: Context, request: InitProducerIdRequest, _name: str) -> bool:
     """Return whether InitProducerId is for an idempotent producer, for which WRITE on any topic is enough (KIP-679)."""
     return request.transactional_id is None
+
+
+def finds_share_coordinator(ctx: Context, request: FindCoordinatorRequest, _name: str) -> bool:
+    """Return whether FindCoordinator has the keys of share partitions, which only brokers look up (KIP-932)."""
+    return request.key_type == SHARE_KEY_TYPE and ctx.version >= FIRST_WITH_SHARE_KEYS
 
 
 def is_from_broker(ctx: Context, _request: AddPartitionsToTxnRequest, _name: str) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.api.named_resources import TopicNames
+from pykbroker.api.named_resources import TopicResolver
 from pykbroker.core.security.operations import AclOperation
 from wire.api_keys import CREATE_TOPICS, DELETE_TOPICS
 from wire.errors import ErrorCode
@@ -22,7 +22,7 @@ TopicPermissionCheck = Callable[[AclOperation, str], bool]
 
 
 def redact_create_topics(
-    response: CreateTopicsResponse, _names: TopicNames, allows: TopicPermissionCheck
+    response: CreateTopicsResponse, _resolve: TopicResolver, allows: TopicPermissionCheck
 ) -> CreateTopicsResponse:
     """Hide a new topic's partition count, replication factor and configs unless DESCRIBE_CONFIGS is allowed (KIP-525)."""
     for row in response.topics:
@@ -35,18 +35,18 @@ def redact_create_topics(
 
 
 def redact_delete_topics(
-    response: DeleteTopicsResponse, names: TopicNames, allows: TopicPermissionCheck
+    response: DeleteTopicsResponse, resolve: TopicResolver, allows: TopicPermissionCheck
 ) -> DeleteTopicsResponse:
     """Add the name of a topic whose deletion by ID was denied, if the client may describe it (KIP-516)."""
     for row in response.responses:
         if row.name is None and row.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
-            name = names.get(row.topic_id)
+            name = resolve(row.topic_id)
             if name is not None and allows(AclOperation.DESCRIBE, name):
                 row.name = name
     return response
 
 
-REDACTORS: Mapping[int, Callable[[Any, TopicNames, TopicPermissionCheck], WireStruct]] = {
+REDACTORS: Mapping[int, Callable[[Any, TopicResolver, TopicPermissionCheck], WireStruct]] = {
     CREATE_TOPICS: redact_create_topics,
     DELETE_TOPICS: redact_delete_topics,
 }

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pykbroker.api.fetching.message_sets import read_message_set
+from pykbroker.api.fetching.message_sets import MAX_CONVERTED_BYTES, read_message_set
 from pykbroker.api.fetching.request import FIRST_WITH_BATCHES, Fetch
 from pykbroker.api.fetching.rows import (
     UNKNOWN_TOPIC_ERRORS,
@@ -174,7 +174,11 @@ class FetchPass(Findings):
         if row.error_code:
             return
         partition, _ = self.watched[-1]
+        memory = ctx.connection.memory
         limit = min(requested.max_bytes, max(0, self.fetch.max_bytes - self.byte_count))
+        if self.byte_count >= MAX_CONVERTED_BYTES and memory.budget.responses.is_crowded:
+            limit = 0
+
         try:
             result = await read_message_set(
                 ctx, partition, requested.fetch_offset, limit, not self.byte_count
@@ -186,6 +190,10 @@ class FetchPass(Findings):
         row.records = result.records
         row.high_watermark = result.high_watermark
         self.byte_count += len(result.records)
+        # Converted records cannot stay in a file, and other responses are built meanwhile, so they are charged at once.
+        if not ctx.connection.closed:
+            memory.hold_responses(max(memory.response_bytes, self.byte_count))
+
         self.available_bytes = max(self.available_bytes, self.byte_count)
         if result.records and requested.fetch_offset < partition.log.segments.active.base_offset:
             self.has_older_segment = True

@@ -1,9 +1,6 @@
 """Read one partition of a Fetch request, and build its row of the response. reading.py and cached.py share these steps.
 
-Records past the connection's limit of pending response bytes are not read here. The response refers to a file slice,
-which the connection reads while sending. That keeps one file open per partition, so while file descriptors are scarce
-the response is read into memory instead, up to `MAX_IN_MEMORY_BYTES`. While unread responses crowd the memory, all records
-stay in their files.
+record_memory.py decides which records are read into memory, and which stay in their files.
 """
 
 from __future__ import annotations
@@ -22,13 +19,13 @@ from pykbroker.api.fetching.request import (
 )
 from pykbroker.api.operations import AclOperation, ResourceType
 from pykbroker.api.partitions import LEADER_ERRORS, current_leader
+from pykbroker.api.record_memory import read_limits
 from pykbroker.api.stranded_clients import record_rejection
 from pykbroker.core.fetch_sessions import SessionPartition
 from pykbroker.core.replication.nearest_replica import preferred_read_replica
 from pykbroker.errors import ApiError
 from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.log.state.epochs import NO_EPOCH
-from pykbroker.server.net.response_queue import SEND_ABOVE
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import READ_COMMITTED, PartitionRead, read_error_code
 from pykbroker.server.partitions.roles import Role
@@ -36,7 +33,6 @@ from pykbroker.server.peers.log_requests import DEBUGGING_REPLICA_ID
 from wire.errors import ErrorCode
 from wire.messages.fetch import AbortedTransaction, FetchPartition, LeaderIdAndEpoch, PartitionData
 
-MAX_IN_MEMORY_BYTES = 2 * 1024 * 1024
 UNKNOWN_TOPIC_ERRORS = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID)
 
 new_row = PartitionData.cls
@@ -107,15 +103,7 @@ def read_partition(
             limit = 0
             min_one = False
     fetched_epoch = requested.last_fetched_epoch if requested.last_fetched_epoch >= 0 else NO_EPOCH
-    inline_bytes = SEND_ABOVE - byte_count if byte_count < SEND_ABOVE else 0
-    are_descriptors_scarce = partition.log.pool.is_crowded
-    if ctx.connection.memory.budget.responses.is_crowded:
-        inline_bytes = 0
-        if are_descriptors_scarce and byte_count:
-            limit = 0  # The response keeps only one file open.
-    elif are_descriptors_scarce:
-        limit = min(limit, max(0, MAX_IN_MEMORY_BYTES - byte_count))
-        inline_bytes = limit
+    limit, inline_bytes = read_limits(ctx.connection, partition, limit, byte_count)
     # A repair copies the log with this replica ID, and an empty batch has a producer's last sequence number.
     keeps_empty = fetch.replica_id == DEBUGGING_REPLICA_ID
     result = partition.read(
@@ -162,11 +150,17 @@ def read_authorizer(ctx: Context) -> Callable[[str], bool] | None:
 
 
 def authorize_read(ctx: Context, requested: SessionPartition, may_read: Callable[[str], bool]) -> None:
-    """Raise TOPIC_AUTHORIZATION_FAILED if the client may not read the topic, whether or not the topic exists."""
+    """Check that the client may read the topic.
+
+    Raises:
+        ApiError: UNKNOWN_TOPIC_ID, or TOPIC_AUTHORIZATION_FAILED whether or not a topic of that name exists.
+    """
     name = requested.topic
     if name is None:
-        name = ctx.broker.metadata.image.topic_names.get(requested.topic_id)
-    if name is not None and not may_read(name):
+        name = ctx.topic_name(requested.topic_id)
+    if name is None:
+        raise ApiError(ErrorCode.UNKNOWN_TOPIC_ID)
+    if not may_read(name):
         if ctx.broker.client_authorizer is not None:
             ctx.broker.client_authorizer.log_denial(
                 ctx.connection, "Fetch", AclOperation.READ, ResourceType.TOPIC, name

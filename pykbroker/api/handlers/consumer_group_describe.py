@@ -50,7 +50,7 @@ def group_row(
     description: ConsumerGroupDescription,
     operations: int,
 ) -> DescribedGroup:
-    """Build a group's entry, or raise TOPIC_AUTHORIZATION_FAILED if the client may not describe all its topics."""
+    """Build a group's entry, or raise TOPIC_AUTHORIZATION_FAILED if the client may not describe all assigned topics."""
     authorize_topics(can_describe, topics_of(description, names))
     return DescribedGroup(
         error_code=0,
@@ -66,7 +66,6 @@ def group_row(
 
 def topics_of(description: ConsumerGroupDescription, names: Names) -> Iterator[str]:
     for member in description.members:
-        yield from member.topics
         for partitions in (member.assigned, member.target):
             yield from (names[topic_id] for topic_id in partitions if topic_id in names)
 

@@ -9,7 +9,7 @@ Kafka counterpart: DescribeTopicPartitionsRequestHandler.
 from __future__ import annotations
 
 from pykbroker.api.context import Context, MaybeAwaitable
-from pykbroker.api.operations import TOPIC_OPERATIONS
+from pykbroker.api.operations import TOPIC_OPERATIONS, AclOperation, ResourceType
 from pykbroker.core.cluster.image import NO_LEADER, ClusterImage, PartitionImage, TopicImage
 from pykbroker.core.cluster.topics import invalid_topic_name, is_internal
 from pykbroker.errors import ApiError
@@ -65,6 +65,9 @@ def _build_page(
     topics: list[DescribeTopicPartitionsResponseTopic] = []
     next_cursor: Cursor | None = None
     for name in sorted(each for each in names if each >= first):
+        # The cursor and the size of the page must not depend on topics that the client may not see.
+        if not ctx.allows(AclOperation.DESCRIBE, ResourceType.TOPIC, name):
+            continue
         if not remaining:
             next_cursor = Cursor(topic_name=name, partition_index=0)
             break

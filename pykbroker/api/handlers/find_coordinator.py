@@ -12,6 +12,7 @@ partitions (KIP-932).
 from __future__ import annotations
 
 from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.operations import FIRST_WITH_SHARE_KEYS, SHARE_KEY_TYPE
 from pykbroker.core.cluster.placement import partition_of
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC
 from pykbroker.core.controller.duplicate_names import limit_duplicates
@@ -19,12 +20,10 @@ from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.find_coordinator import Coordinator, FindCoordinatorRequest, FindCoordinatorResponse
 
-SHARE_PARTITION = 2
-FIRST_WITH_SHARES = 6
 TOPICS = {
     0: OFFSETS_TOPIC,
     1: TRANSACTION_STATE_TOPIC,
-    SHARE_PARTITION: SHARE_GROUP_STATE_TOPIC,
+    SHARE_KEY_TYPE: SHARE_GROUP_STATE_TOPIC,
 }  # by key type
 NO_NODE = -1
 MAX_INLINE_KEYS = 50  # more are looked up in a worker thread
@@ -78,7 +77,7 @@ def locate(ctx: Context, key: str, key_type: int) -> tuple[int, str, int]:
     """Return the coordinator's broker ID, and its host and port on this client's listener, or raise ApiError."""
     if not is_supported_key_type(ctx, key_type):
         raise ApiError(ErrorCode.INVALID_REQUEST, f"Unsupported coordinator key type {key_type}.")
-    if key_type == SHARE_PARTITION and key.count(":") < 2:
+    if key_type == SHARE_KEY_TYPE and key.count(":") < 2:
         raise ApiError(
             ErrorCode.INVALID_REQUEST, "A share partition key must have the format GROUP:TOPIC_ID:PARTITION."
         )
@@ -96,8 +95,8 @@ def locate(ctx: Context, key: str, key_type: int) -> tuple[int, str, int]:
 
 
 def is_supported_key_type(ctx: Context, key_type: int) -> bool:
-    if key_type == SHARE_PARTITION:
-        return ctx.version >= FIRST_WITH_SHARES and bool(ctx.broker.feature_level("share.version"))
+    if key_type == SHARE_KEY_TYPE:
+        return ctx.version >= FIRST_WITH_SHARE_KEYS and bool(ctx.broker.feature_level("share.version"))
     return key_type in TOPICS
 
 

@@ -25,7 +25,8 @@ from typing import NamedTuple
 
 from pykbroker.api.context import Context, MaybeAwaitable
 from pykbroker.api.error_codes import client_code
-from pykbroker.api.operations import CLUSTER_OPERATIONS, TOPIC_OPERATIONS
+from pykbroker.api.named_resources import CLUSTER_NAME
+from pykbroker.api.operations import CLUSTER_OPERATIONS, TOPIC_OPERATIONS, AclOperation, ResourceType
 from pykbroker.api.stranded_clients import disconnect_if_stranded
 from pykbroker.core.cluster.image import ClusterImage, TopicImage
 from pykbroker.core.cluster.topics import invalid_topic_name, is_internal
@@ -106,11 +107,10 @@ def _look_up(ctx: Context, request: MetadataRequest, image: ClusterImage) -> Met
 
 def error_response(ctx: Context, request: MetadataRequest, error: ApiError) -> MetadataResponse:
     """Report the error for each topic too, because only v13 and later have a top-level error code."""
-    requested = request.topics or ()
-    topics = [
-        _error(error.code, each.name if ctx.version >= 12 else each.name or "", each.topic_id)
-        for each in requested
-    ]
+    topics = []
+    for entry in request.topics or ():
+        has_null_name = ctx.version >= 12 and (entry.name is None or entry.topic_id != ZERO_ID)
+        topics.append(_error(error.code, None if has_null_name else entry.name or "", entry.topic_id))
     return MetadataResponse(topics=topics, error_code=int(error.code))
 
 
@@ -138,7 +138,8 @@ def _distinct_topics(ctx: Context, requested: Iterable[MetadataRequestTopic]) ->
 
 async def _auto_create(ctx: Context, request: MetadataRequest, result: PartialResult) -> MetadataResponse:
     topics, errors, missing = result
-    creation_errors = await ctx.broker.controller.topic_auto_creation.create(missing)
+    creatable = await ctx.maybe_offload(_creatable_topics, ctx, missing)
+    creation_errors = await ctx.broker.controller.topic_auto_creation.create(creatable)
     image: ClusterImage = ctx.broker.metadata.image
     charge = ctx.mutation_quota(strict_since=NO_VERSION)
     pending_error = ErrorCode(ctx.broker.config.behavior.auto_creation_error)
@@ -158,6 +159,13 @@ async def _auto_create(ctx: Context, request: MetadataRequest, result: PartialRe
     if len(topics) + len(errors) > MAX_INLINE_TOPICS:
         return await ctx.run_in_thread(_build_response, ctx, request, image, topics, errors)
     return _build_response(ctx, request, image, topics, errors)
+
+
+def _creatable_topics(ctx: Context, missing: list[str]) -> list[str]:
+    """Return the topics that the client may create. One that was deleted since the authorization has not been checked."""
+    if ctx.allows(AclOperation.CREATE, ResourceType.CLUSTER, CLUSTER_NAME):
+        return missing
+    return [name for name in missing if ctx.allows(AclOperation.CREATE, ResourceType.TOPIC, name)]
 
 
 def _missing_code(name: str) -> ErrorCode:

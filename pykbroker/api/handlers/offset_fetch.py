@@ -282,11 +282,11 @@ async def fetch_from_znodes(ctx: Context, request: OffsetFetchRequest) -> Offset
 
 
 def error_response(ctx: Context, request: OffsetFetchRequest, error: ApiError) -> OffsetFetchResponse:
-    """Report a topic authorization error for each named partition, and any other error for the group.
+    """Report an error about topics for each named partition, and any other error for the group.
 
     Before v2, every error is reported per partition.
     """
-    is_topic_error = error.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED
+    is_topic_error = error.code in (ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.UNKNOWN_TOPIC_ID)
     if ctx.version >= FIRST_BATCHED:
         return OffsetFetchResponse(
             groups=[

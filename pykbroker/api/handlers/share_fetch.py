@@ -24,6 +24,7 @@ from pykbroker.api.partitions import (
     current_leader,
     node_endpoints,
 )
+from pykbroker.api.record_memory import read_limits
 from pykbroker.api.sharing import (
     PER_PARTITION_ERRORS,
     acknowledge,
@@ -35,6 +36,7 @@ from pykbroker.api.stranded_clients import record_rejection
 from pykbroker.core.sharing.acquisition import AcquireRequest
 from pykbroker.core.sharing.sessions import FINAL_EPOCH, INITIAL_EPOCH, ShareSession
 from pykbroker.errors import ApiError
+from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.partition_ids import TopicIdPartition
 from pykbroker.server.partitions.partition_reads import read_error_code
@@ -209,21 +211,28 @@ class DelayedShareFetch:
 
     async def _open_partitions(self) -> list[tuple[TopicIdPartition, OpenSharePartition]]:
         """Return the share partitions that this broker leads, and record errors for the others."""
-        names = self._ctx.broker.metadata.image.topic_names
         turns = TimeSlice(self._ctx.broker.clock)
         opened = []
         self._errors.clear()
         for key in self._partitions:
             await turns.yield_if_due()
-            name = names.get(key[0])
-            if name is not None and self._may_read is not None and not self._may_read(name):
-                self._errors[key] = ErrorCode.TOPIC_AUTHORIZATION_FAILED
-                continue
             try:
+                self._authorize(key)
                 opened.append((key, self._manager.get_or_open(self._group_id, key)))
             except PARTITION_ERRORS as error:
                 self._errors[key] = read_error_code(error)
         return opened
+
+    def _authorize(self, key: TopicIdPartition) -> None:
+        """Raise ApiError unless the member may read the partition's topic."""
+        if self._may_read is None:
+            return
+        topic_id, _ = key
+        name = self._ctx.topic_name(topic_id)
+        if name is None:
+            raise ApiError(ErrorCode.UNKNOWN_TOPIC_ID)
+        if not self._may_read(name):
+            raise ApiError(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
     async def _try_acquire(
         self, watch: Callable[[OpenSharePartition], None] | None = None
@@ -246,15 +255,25 @@ class DelayedShareFetch:
             if remaining_records <= 0 or remaining_bytes <= 0:
                 break
             await turns.yield_if_due()
+            byte_count = self._max_bytes - remaining_bytes
+            limit, inline_bytes = read_limits(
+                self._ctx.connection, each.partition, remaining_bytes, byte_count
+            )
+            if limit <= 0:
+                break
+
             self._visited.add(key)
             acquire_request = self._acquire_request._replace(max_records=remaining_records)
             try:
                 records, acquired = self._manager.acquire(
-                    each, acquire_request, remaining_bytes, self._isolation
+                    each, acquire_request, limit, self._isolation, inline_bytes
                 )
             except PARTITION_ERRORS as error:
                 self._errors[key] = read_error_code(error)
                 continue
+
+            if isinstance(records, FileSlice):
+                self._ctx.connection.allow_file_parts()
             if acquired:
                 remaining_bytes -= len(records)
                 remaining_records -= sum(last - first + 1 for first, last, _ in acquired)

@@ -56,6 +56,8 @@ ENCODED_PRODUCE_KEY = api_keys.PRODUCE.to_bytes(2)
 SMALL_RESPONSES = {
     api_keys.PRODUCE: 0,
     api_keys.FETCH: 4,  # Its records then stay in their files. Older versions convert them in memory.
+    api_keys.SHARE_FETCH: 0,  # So do these.
+    api_keys.SHARE_ACKNOWLEDGE: 0,
     api_keys.LIST_OFFSETS: 0,
     api_keys.OFFSET_FOR_LEADER_EPOCH: 0,
     api_keys.LEADER_AND_ISR: 0,

@@ -236,6 +236,11 @@ class ReplicaManager:
         )
         return next((each.topic_id for each in hosted), None)
 
+    def hosted_topic_name(self, topic_id: bytes) -> str | None:
+        """Return the topic name of the open replicas with this topic ID, or None. Worker threads may call this."""
+        partitions = list(self._by_id.get(topic_id, {}).values())
+        return partitions[0].topic if partitions else None
+
     def hosts_earlier_topic(self, topic: str, topic_id: bytes) -> bool:
         """Return whether the local replicas belong to an earlier topic of this name, whose deletion this broker has
         missed.

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Sequence
 
 from pykbroker.core.sharing.acquisition import BatchSpan
 from pykbroker.core.sharing.in_flight import AcquiredRecords
+from pykbroker.errors import ApiError
 from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import READ_COMMITTED
@@ -71,3 +72,15 @@ def trim_to_acquired(data: bytes | FileSlice, acquired: Iterable[AcquiredRecords
         if header.base_offset <= ranges[-1].last:
             end = position + header.size
     return data[begin:end]
+
+
+def as_file_slice(partition: Partition, batches: bytes | FileSlice, offset: int) -> bytes | FileSlice:
+    """Return a slice of the file in place of the batches that were just read from `offset`, so that their copy is freed."""
+    if isinstance(batches, FileSlice):
+        return batches
+    try:
+        stored = partition.read(offset, len(batches), max_in_memory=0, keeps_empty=True).records
+    except (ApiError, OSError):
+        return batches  # The member has acquired these records already.
+    # A read returns fewer batches if it finds damage after them.
+    return stored if len(stored) == len(batches) else batches

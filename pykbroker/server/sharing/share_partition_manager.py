@@ -39,7 +39,7 @@ from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import read_error_code
 from pykbroker.server.partitions.replica_manager import ReplicaManager
 from pykbroker.server.sharing.dead_letters import DeadLetterWriter
-from pykbroker.server.sharing.log_reader import read_batches, trim_to_acquired
+from pykbroker.server.sharing.log_reader import as_file_slice, read_batches, trim_to_acquired
 from pykbroker.server.sharing.lost_records import UnwrittenBatches, read_state
 from wire.errors import ErrorCode
 
@@ -281,12 +281,20 @@ class SharePartitionManager:
         return partition_reads.READ_COMMITTED if is_committed else partition_reads.READ_UNCOMMITTED
 
     def acquire(
-        self, opened: OpenSharePartition, request: AcquireRequest, max_bytes: int, isolation: int
+        self,
+        opened: OpenSharePartition,
+        request: AcquireRequest,
+        max_bytes: int,
+        isolation: int,
+        max_in_memory: int,
     ) -> tuple[bytes | FileSlice, list[AcquiredRecords]]:
         """Acquire records for a member, and return the batches with the acquired ranges.
 
         The result is empty if no records are available or the state is still loading. Raise ApiError or OSError if the
         log cannot be read.
+
+        Args:
+            max_in_memory: Above this many bytes, return a `FileSlice` instead of the batches.
         """
         partition = opened.partition
         shared = opened.shared
@@ -306,7 +314,10 @@ class SharePartitionManager:
             acquired = shared.acquire(request, settings, offset, spans, self._clock.monotonic_ms())
             if acquired:
                 self._set_timer(opened)
-                return trim_to_acquired(data, acquired), acquired
+                records = trim_to_acquired(data, acquired)
+                if len(records) > max_in_memory:
+                    records = as_file_slice(partition, records, acquired[0].first)
+                return records, acquired
             if shared.next_offset == offset:
                 return b"", []
         opened.wake()  # These reads found nothing to deliver, but the log has more.

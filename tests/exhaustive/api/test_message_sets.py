@@ -16,7 +16,9 @@ import trio
 from pykbroker.api.long_requests import maybe_await
 from pykbroker.log.batches.old_message_formats import convert_down
 from pykbroker.log.batches.validate import AppendOrigin
+from pykbroker.server.net.memory_budget import MemoryBudget
 from tests.support.batches import records_in
+from tests.support.clocks import CountingClock
 from tests.support.handlers.storage_broker import NOW_MS, StorageBroker, batch, topic
 from wire.errors import ErrorCode
 from wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic
@@ -94,6 +96,28 @@ def stored(broker: StorageBroker) -> list[Record]:
 
 def append(broker: StorageBroker, records: bytes, origin: AppendOrigin = AppendOrigin.CLIENT) -> None:
     broker.partition().append_as_leader(records, origin, 1)
+
+
+def test_converted_records_are_charged_at_once_and_end_when_the_memory_is_crowded(
+    broker: StorageBroker,
+) -> None:
+    names = [f"t{number}" for number in range(8)]
+    broker.set_topics(*map(topic, names))
+    for name in names:
+        broker.partition(name).append_as_leader(batch(bytes(600_000)), AppendOrigin.CLIENT, 1)
+    requested = [FetchPartition(partition=0, partition_max_bytes=1 << 20)]
+    request = FetchRequest(topics=[FetchTopic(topic=name, partitions=requested) for name in names])
+    memory = broker.client.connection.memory
+
+    def count_with_records() -> int:
+        response = trio.run(maybe_await, broker.client.send(2, request))
+        return sum(bool(each.partitions[0].records) for each in response.responses)
+
+    assert count_with_records() == 8
+    assert memory.budget.responses.total > 8 * 600_000
+    memory.release_all()
+    memory.budget = MemoryBudget(2 << 20, CountingClock())
+    assert count_with_records() == 2
 
 
 # Produce

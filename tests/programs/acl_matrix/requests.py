@@ -76,6 +76,7 @@ ACL = {
     "permission_type": 3,
 }
 TRANSACTION_KEY = {"key_type": 1, "key": "{txn}", "coordinator_keys": ["{txn}"]}
+SHARE_KEY = {"key_type": 2, "coordinator_keys": ["workers:AQEBAQEBAQEBAQEBAQEBAQ:0"]}
 MATCH_NO_ACLS = {"pattern_type_filter": 3, "principal_filter": "User:nobody"}
 
 FIELDS: dict[str, Any] = {
@@ -149,6 +150,7 @@ CASES = (
     Case("OffsetFetch", "of all topics", {"topics": None}, (2, 99)),
     Case("FindCoordinator", "of a group"),
     Case("FindCoordinator", "of a transactional id", TRANSACTION_KEY, (1, 99)),
+    Case("FindCoordinator", "of a share partition", SHARE_KEY, (6, 99)),
     Case("JoinGroup", is_new_group=True),
     Case("Heartbeat"),
     Case("LeaveGroup"),

@@ -10,17 +10,32 @@ import trio
 import trio.testing
 
 from pykbroker.api.handlers import share_fetch
+from pykbroker.api.record_memory import MAX_IN_MEMORY_BYTES
 from pykbroker.core.share_state.commands import StateCommand, WriteState
+from pykbroker.log.segments.file_pool import FilePool
 from pykbroker.server.coordinators.share_states import ShareStatePersister
+from pykbroker.server.net.response_queue import SEND_ABOVE
 from pykbroker.testing.data.contents import records
+from tests.support.batches import records_in
+from tests.support.world.client import batch_of
 from tests.support.world.cluster import Cluster
 from tests.support.world.decorators import on_cluster
-from tests.support.world.share_member import ACCEPT, GAP, GROUP, REJECT, RELEASE, ShareMember, configure_group
+from tests.support.world.share_member import (
+    ACCEPT,
+    GAP,
+    GROUP,
+    MEMBER,
+    REJECT,
+    RELEASE,
+    ShareMember,
+    configure_group,
+)
 from tests.support.world.transactional import ClusterClient, TransactionalProducer
 from wire.errors import ErrorCode
 from wire.messages.create_topics import CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig
 from wire.messages.delete_records import DeleteRecordsPartition, DeleteRecordsTopic
 from wire.messages.describe_share_group_offsets import DescribeShareGroupOffsetsRequestGroup
+from wire.messages.share_fetch import FetchPartition, FetchTopic
 
 SETTINGS = {
     "share.coordinator.state.topic.replication.factor": "3",
@@ -252,3 +267,50 @@ async def test_request_on_a_closed_connection_leaves_no_session(
             await ShareMember(cluster).fetch(client)
     await trio.testing.wait_all_tasks_blocked()
     assert not cluster.brokers[leader].sharing.manager.sessions.by_member
+
+
+@pytest.mark.parametrize("has_descriptors", [True, False])
+@on_cluster(SETTINGS)
+async def test_share_fetch_of_a_backlog_holds_few_records_in_memory(cluster, monkeypatch, has_descriptors):
+    partitions = 20
+    await cluster.create_topic("t", partitions, replicas=1)
+    await configure_group(cluster)
+    member = ShareMember(cluster)
+    await member.join()
+    leader = await cluster.leader("t")
+    led = [index for index in range(partitions) if cluster.partition("t", index).leader == leader]
+    values = {index: bytes([index]) * 700_000 for index in led}
+    for index, value in values.items():
+        assert (await cluster.send_batch(leader, "t", batch_of(value), index)).error_code == 0
+
+    held = []
+    build_response = share_fetch.build_response
+
+    def measure(ctx, rows, lock_ms):
+        held.append(sum(len(row.records) for row in rows.values() if isinstance(row.records, bytes)))
+        return build_response(ctx, rows, lock_ms)
+
+    monkeypatch.setattr(share_fetch, "build_response", measure)
+    monkeypatch.setattr(FilePool, "is_crowded", not has_descriptors)
+    topics = [
+        FetchTopic(
+            topic_id=member.topic_id, partitions=[FetchPartition(partition_index=each) for each in led]
+        )
+    ]
+    fields = {
+        "group_id": GROUP,
+        "member_id": MEMBER,
+        "max_wait_ms": 500,
+        "max_records": 100,
+        "topics": topics,
+    }
+    received = {}
+    async with await cluster.connect(leader) as client:
+        for epoch in range(2 * len(led)):
+            response = await client.request("ShareFetch", 2, share_session_epoch=epoch, **fields)
+            for row in (row for topic in response.responses for row in topic.partitions if row.records):
+                (record,) = records_in(row.records)
+                received[row.partition_index] = record.value
+            await trio.sleep(0.1)
+    assert received == values
+    assert max(held) <= (SEND_ABOVE if has_descriptors else MAX_IN_MEMORY_BYTES)

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
+from functools import cached_property
 from types import SimpleNamespace
 from typing import Any, Generic, TypeVar
 
@@ -25,7 +26,7 @@ from pykbroker.core.security.principals import ANONYMOUS, Principal
 from pykbroker.errors import ApiError
 from pykbroker.machine.network import SocketNetwork
 from pykbroker.machine.threads import WorkerThreads
-from pykbroker.server.net.memory_budget import MemoryBudget
+from pykbroker.server.net.memory_budget import MemoryAccount, MemoryBudget
 from tests.support.clocks import CountingClock
 from wire.headers import build_request_header, parse_request_header, parse_response_header
 
@@ -85,7 +86,12 @@ class FakeConnection:
     sends_files: bool = False
     on_ended: Callable[[], object] | None = None
     on_expire: Callable[[], object] | None = None
-    memory = SimpleNamespace(budget=MemoryBudget(-1, CountingClock()))
+    closed: bool = False
+
+    @cached_property
+    def memory(self) -> MemoryAccount:
+        clock = CountingClock()
+        return MemoryAccount(self, MemoryBudget(-1, clock), clock)
 
     @property
     def peer(self) -> str:

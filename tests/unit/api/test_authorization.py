@@ -9,13 +9,16 @@ from typing import Any
 import pytest
 
 from pykbroker.api.client_authorizer import ClientAuthorizer
+from pykbroker.api.handlers import metadata
 from pykbroker.api.named_resources import CLUSTER_NAME, TopicNames, known_name, merge
 from pykbroker.api.operations import TOPIC_OPERATIONS, AclOperation, ResourceType, operation_bits
 from pykbroker.api.served_versions import APIS, Api
 from pykbroker.server.net.connection import Connection
 from tests.support.faults.sample_requests import error_codes, sample_struct
+from tests.support.world.client import create_topic
 from tests.support.world.fault_injection import TOPICS, BrokerWithFaults, run_with_faults
 from wire.errors import ErrorCode
+from wire.messages.describe_topic_partitions import Cursor
 from wire.messages.fetch import FetchPartition, FetchTopic
 from wire.messages.metadata import MetadataRequestTopic
 from wire.messages.offset_commit import OffsetCommitRequestPartition, OffsetCommitRequestTopic
@@ -321,3 +324,91 @@ def test_fetch_session_is_authorized_again_on_every_request() -> None:
 
     authorizer = DenyingAuthorizer()
     run_with_faults(main, authorizer, {"max.incremental.fetch.session.cache.slots": "10"})
+
+
+ID_APIS = ("Produce", "Fetch", "Metadata", "OffsetCommit", "OffsetFetch", "DeleteTopics", "TxnOffsetCommit")
+
+
+@pytest.mark.parametrize("api", [each for each in APIS if each.name in ID_APIS], ids=lambda api: api.name)
+def test_unknown_topic_id_gets_its_own_error_beside_a_known_one(api):
+    async def main(broker):
+        await broker.request("FindCoordinator", coordinator_keys=["others"])
+        ids = {"others": (await topic_ids(broker))["others"], "unknown": b"\7" * 16}
+        known, unknown = (request_for(api, api.highest, "others", each) for each in ids.values())
+        for topic in (*known.topics, *unknown.topics) if api.name == "DeleteTopics" else ():
+            topic.name = None
+        both = merge(known, unknown)
+        fields = {name: getattr(both, name) for name in both._group.slots if name != "topic_names"}
+        response = await broker.request(api.name, api.highest, **fields)
+        names = {topic_id: name for name, topic_id in ids.items()}
+        reported = {name: error_codes(row) - {0} for name, row in topic_entries(response, names)}
+        assert reported["unknown"] == {ErrorCode.UNKNOWN_TOPIC_ID}
+        assert ErrorCode.UNKNOWN_TOPIC_ID not in reported["others"]
+
+    run_with_faults(main, DenyingAuthorizer())
+
+
+def test_allowed_name_does_not_authorize_the_id_of_another_topic():
+    async def main(broker):
+        topics = [MetadataRequestTopic(name="others", topic_id=(await topic_ids(broker))["orders"])]
+        authorizer.denied = ((ResourceType.TOPIC, "orders"),)
+        (row,) = (await broker.request("Metadata", 12, topics=topics)).topics
+        assert (row.error_code, row.name, row.partitions) == (ErrorCode.TOPIC_AUTHORIZATION_FAILED, None, [])
+
+    authorizer = DenyingAuthorizer()
+    run_with_faults(main, authorizer)
+
+
+def test_topic_that_is_deleted_after_the_authorization_is_not_auto_created(monkeypatch):
+    handle = metadata.handle
+
+    async def delete_first(ctx, request):
+        await ctx.broker.controller.topics.delete(["orders"])
+        return await handle(ctx, request)
+
+    async def main(broker):
+        authorizer.enforcing = True
+        monkeypatch.setattr(metadata, "handle", delete_first)
+        topics = [MetadataRequestTopic(name="orders")]
+        (row,) = (await broker.request("Metadata", 5, topics=topics, allow_auto_topic_creation=True)).topics
+        assert row.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        assert "orders" not in broker.broker.metadata.image.topics
+
+    authorizer = ReadOnlyAuthorizer()
+    run_with_faults(main, authorizer)
+
+
+def test_pages_and_cursors_cover_only_visible_topics():
+    async def main(broker):
+        async with await broker.connect() as client:
+            for name in ("a-hidden", "other-hidden", "z-hidden"):
+                await create_topic(client, name)
+                authorizer.denied += ((ResourceType.TOPIC, name),)
+        first = await broker.request("DescribeTopicPartitions", response_partition_limit=1)
+        assert [row.name for row in first.topics] == ["orders"]
+        assert first.next_cursor == Cursor(topic_name="others", partition_index=0)
+        last = await broker.request(
+            "DescribeTopicPartitions", response_partition_limit=1, cursor=first.next_cursor
+        )
+        assert ([row.name for row in last.topics], last.next_cursor) == (["others"], None)
+
+    authorizer = DenyingAuthorizer()
+    run_with_faults(main, authorizer)
+
+
+@pytest.mark.parametrize(
+    ("hidden", "error"), [("absent", ErrorCode.NONE), ("orders", ErrorCode.TOPIC_AUTHORIZATION_FAILED)]
+)
+def test_consumer_group_is_hidden_only_by_an_assigned_topic(hidden, error):
+    async def main(broker):
+        await broker.request("FindCoordinator", coordinator_keys=["g"])
+        member = {"group_id": "g", "member_id": "m", "rebalance_timeout_ms": 1, "topic_partitions": []}
+        await broker.request(
+            "ConsumerGroupHeartbeat", 1, subscribed_topic_names=["orders", "absent"], **member
+        )
+        authorizer.denied = ((ResourceType.TOPIC, hidden),)
+        (group,) = (await broker.request("ConsumerGroupDescribe", group_ids=["g"])).groups
+        assert group.error_code == error
+
+    authorizer = DenyingAuthorizer()
+    run_with_faults(main, authorizer)

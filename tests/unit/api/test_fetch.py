@@ -361,7 +361,7 @@ def test_fetch_cut_short_by_the_open_file_limit_does_not_wait(
     broker.set_topics(topic("t"), topic("u"))
     append_values(broker, b"v")
     append_values(broker, b"v", name="u")
-    monkeypatch.setattr("pykbroker.api.fetching.rows.MAX_IN_MEMORY_BYTES", BATCH_SIZE + 1)
+    monkeypatch.setattr("pykbroker.api.record_memory.MAX_IN_MEMORY_BYTES", BATCH_SIZE + 1)
     broker.log_dirs.pool.limit = 0
     response = fetch(broker, fetch_topic("t"), fetch_topic("u"), min_bytes=2 * BATCH_SIZE, max_wait_ms=60_000)
     assert not isinstance(response, Coroutine)

@@ -153,6 +153,7 @@ async def test_transient_creation_failure_returns_leader_not_available(
         broker: Any = SimpleNamespace(
             id=client.broker.id,
             advertises=False,
+            client_authorizer=None,
             config=client.broker.config,
             metadata=client.broker.metadata,
             controller=SimpleNamespace(topic_auto_creation=SimpleNamespace(create=fail)),

@@ -118,7 +118,7 @@ BUGS = (
         edits=(
             Edit(
                 "pykbroker/api/handlers/find_coordinator.py",
-                '    if key_type == SHARE_PARTITION and key.count(":") < 2:\n',
+                '    if key_type == SHARE_KEY_TYPE and key.count(":") < 2:\n',
                 "    if False:\n",
             ),
         ),
