@@ -295,6 +295,7 @@ class BrokerComponents(ABC):
                 cordoned=tuple(self.config.listing(cordoned.SETTING)),
                 static_min_isr=self.config.with_dynamic({}, {}).integer("min.insync.replicas"),
                 is_repair_source=True,
+                reads_escaped_acls=True,
                 accepts_shutdown_batches=True,
             ),
             metadata_store=self.metadata_store,

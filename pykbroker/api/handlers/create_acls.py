@@ -14,6 +14,7 @@ from collections.abc import Iterable, Sequence
 from pykbroker.api.acl_filters import check_no_unknown, require_authorizer
 from pykbroker.api.context import Context
 from pykbroker.api.named_resources import CLUSTER_NAME
+from pykbroker.core.security.acl_znodes import needs_escape
 from pykbroker.core.security.acls import (
     ALLOW,
     ANY,
@@ -37,7 +38,10 @@ RESOURCE_TYPES = frozenset(map(int, ResourceType))
 async def handle(ctx: Context, request: CreateAclsRequest) -> CreateAclsResponse:
     await ctx.maybe_offload(check_all_enums, request.creations)
     authorizer = require_authorizer(ctx)
-    errors = await ctx.maybe_offload(validate_all, request.creations)
+    older_brokers = [
+        each.id for each in ctx.broker.metadata.image.brokers.values() if not each.reads_escaped_acls
+    ]
+    errors = await ctx.maybe_offload(validate_all, request.creations, sorted(older_brokers))
     bindings = [
         (
             ResourcePattern(row.resource_type, row.resource_name, row.resource_pattern_type),
@@ -73,7 +77,7 @@ def check_all_enums(rows: Sequence[AclCreation]) -> None:
         check_no_unknown(row.resource_type, row.resource_pattern_type, row.operation, row.permission_type)
 
 
-def validate_all(rows: Sequence[AclCreation]) -> list[ApiError | None]:
+def validate_all(rows: Sequence[AclCreation], older_brokers: Sequence[int]) -> list[ApiError | None]:
     """Return each ACL's validation error, or None if it is valid. Raise INVALID_REQUEST for a filter-only value."""
     for row in rows:
         if ANY in (row.resource_type, row.resource_pattern_type, row.operation, row.permission_type):
@@ -87,10 +91,18 @@ def validate_all(rows: Sequence[AclCreation]) -> list[ApiError | None]:
                 ErrorCode.INVALID_REQUEST,
                 "MATCH is valid only in filters. The pattern type of an ACL must be LITERAL or PREFIXED.",
             )
-    return [
-        None if reason is None else ApiError(ErrorCode.INVALID_REQUEST, reason)
-        for reason in map(invalid_acl_reason, rows)
-    ]
+    reasons = (invalid_acl_reason(row) or unenforced_acl_reason(row, older_brokers) for row in rows)
+    return [None if reason is None else ApiError(ErrorCode.INVALID_REQUEST, reason) for reason in reasons]
+
+
+def unenforced_acl_reason(row: AclCreation, older_brokers: Sequence[int]) -> str | None:
+    """Return why some brokers would ignore the ACL, or None if all of them enforce it."""
+    if not older_brokers or not needs_escape(row.resource_name):
+        return None
+    return (
+        f"Broker {older_brokers[0]} would ignore an ACL for {row.resource_name!r}, because that is not a valid znode"
+        " name. Such an ACL requires pykbroker 1.8.0 or later on all brokers."
+    )
 
 
 def invalid_acl_reason(row: AclCreation) -> str | None:

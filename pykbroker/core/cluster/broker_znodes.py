@@ -41,6 +41,7 @@ def format_broker(broker: BrokerImage, now_ms: int) -> bytes:
     min_isr = f',"min_isr":{broker.static_min_isr}' if broker.static_min_isr else ""
     batches = ',"shutdown_batches":true' if broker.accepts_shutdown_batches else ""
     repair = ',"repair_source":true' if broker.is_repair_source else ""
+    acls = ',"escaped_acls":true' if broker.reads_escaped_acls else ""
     dirs = "".join(
         f',"{name}":[{",".join(quote(printable_path(path)) for path in paths)}]'
         for name, paths in (("log_dirs", broker.log_dirs), ("cordoned_log_dirs", broker.cordoned))
@@ -57,7 +58,7 @@ def format_broker(broker: BrokerImage, now_ms: int) -> bytes:
     )
     return (
         f'{{"features":{{{features}}},"listener_security_protocol_map":{protocols},"endpoints":[{uris}]{rack}{first}{life}{dirs}'
-        f'{min_isr}{batches}{repair}{_format_damaged(broker.damaged)},"jmx_port":-1,'
+        f'{min_isr}{batches}{repair}{acls}{_format_damaged(broker.damaged)},"jmx_port":-1,'
         f'"port":{port},"host":{host},"version":5,"timestamp":"{now_ms}"}}'
     ).encode()
 
@@ -119,6 +120,7 @@ def parse_broker(broker_id: int, data: bytes | None, epoch: int) -> BrokerImage:
             damaged,
             value.get("shutdown_batches") is True,
             value.get("repair_source") is True,
+            value.get("escaped_acls") is True,
         )
 
 

@@ -50,6 +50,7 @@ class BrokerImage(NamedTuple):
         accepts_shutdown_batches: As the controller, it understands server/peers/shutdown_batch_tag.py.
         is_repair_source: A compacted log can be repaired from it. It returns empty batches to replica ID -2, and keeps its
             tombstones while another replica is marked. Apache Kafka and pykbroker up to 1.6.0 do not report that.
+        reads_escaped_acls: It applies ACLs whose resource names are stored escaped (core/security/acl_znodes.py).
     """
 
     id: int
@@ -68,6 +69,7 @@ class BrokerImage(NamedTuple):
     damaged: Mapping[TopicPartition, range] = EMPTY_MAP
     accepts_shutdown_batches: bool = False
     is_repair_source: bool = False
+    reads_escaped_acls: bool = False
 
     @property
     def waits_for_eligible(self) -> bool:

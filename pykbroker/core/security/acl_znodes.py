@@ -5,6 +5,10 @@
     /kafka-acl-changes/acl_changes_0000000007     TOPIC:orders    a notification that makes all brokers reload these ACLs
     /kafka-acl-extended-changes/acl_changes_...   {"version":1,"resourceType":"TOPIC","name":"orders-",...}
 
+A resource name that ZooKeeper does not allow as a znode name, such as the group shop/orders, is stored and announced as
+pykbroker-escaped:shop%2Forders. Other names are stored unchanged, as in Kafka. Kafka and earlier versions of pykbroker read
+an escaped name as an ordinary one, so they keep those ACLs, but do not apply them to the intended resource.
+
 Kafka counterparts: kafka.zk.ZkAclStore, ZkAclChangeStore and AclEntry.
 """
 
@@ -13,6 +17,7 @@ from __future__ import annotations
 from functools import lru_cache
 
 from pykbroker.core.cluster.stored_json import MalformedZnode, ZnodeJson, parse, parse_string, quote
+from pykbroker.core.cluster.znodes import desanitize, sanitize
 from pykbroker.core.security.acls import (
     ALL,
     ALLOW,
@@ -28,7 +33,10 @@ from pykbroker.core.security.acls import (
     with_entries,
 )
 from pykbroker.core.security.operations import AclOperation, ResourceType
+from zk.data import check_path
+from zk.errors import BadArguments
 
+ESCAPE_PREFIX = "pykbroker-escaped:"
 ROOTS = {LITERAL: "/kafka-acl", PREFIXED: "/kafka-acl-extended/prefixed"}
 CHANGE_ROOTS = {LITERAL: "/kafka-acl-changes", PREFIXED: "/kafka-acl-extended-changes"}
 CHANGE_PREFIXES = {
@@ -62,8 +70,33 @@ def resource_type_path(resource_type: int, pattern_type: int) -> str:
     return f"{ROOTS[pattern_type]}/{RESOURCE_TYPE_NAMES[resource_type]}"
 
 
+def needs_escape(name: str) -> bool:
+    """Return whether a resource name is not allowed as the name of a znode."""
+    try:
+        check_path(f"/{name}")
+    except BadArguments:
+        return True
+    return "/" in name
+
+
+def stored_name(name: str) -> str:
+    """Return a resource name as it appears in paths and notifications."""
+    return ESCAPE_PREFIX + sanitize(name) if needs_escape(name) else name
+
+
+def resource_name(stored: str) -> str:
+    """Reverse `stored_name`. Any text that it cannot have returned for another name is a name itself."""
+    if not stored.startswith(ESCAPE_PREFIX):
+        return stored
+    try:
+        name = desanitize(stored.removeprefix(ESCAPE_PREFIX))
+    except ValueError:
+        return stored
+    return name if stored_name(name) == stored else stored
+
+
 def path_of(pattern: ResourcePattern) -> str:
-    return f"{resource_type_path(pattern.resource_type, pattern.pattern_type)}/{pattern.name}"
+    return f"{resource_type_path(pattern.resource_type, pattern.pattern_type)}/{stored_name(pattern.name)}"
 
 
 def pattern_of(path: str) -> ResourcePattern | None:
@@ -71,7 +104,9 @@ def pattern_of(path: str) -> ResourcePattern | None:
         if path.startswith(f"{root}/"):
             resource_type, _, name = path.removeprefix(f"{root}/").partition("/")
             if name and resource_type.upper() in RESOURCE_TYPES:
-                return ResourcePattern(RESOURCE_TYPES[resource_type.upper()], name, pattern_type)
+                return ResourcePattern(
+                    RESOURCE_TYPES[resource_type.upper()], resource_name(name), pattern_type
+                )
     return None
 
 
@@ -117,9 +152,10 @@ def _parse_entry(value: dict[str, str]) -> AclEntry:
 
 def format_change(pattern: ResourcePattern) -> bytes:
     resource_type = ResourceType(pattern.resource_type).name
+    name = stored_name(pattern.name)
     if pattern.pattern_type == LITERAL:
-        return f"{resource_type}:{pattern.name}".encode()
-    return f'{{"version":1,"resourceType":"{resource_type}","name":{quote(pattern.name)},"patternType":"PREFIXED"}}'.encode()
+        return f"{resource_type}:{name}".encode()
+    return f'{{"version":1,"resourceType":"{resource_type}","name":{quote(name)},"patternType":"PREFIXED"}}'.encode()
 
 
 def parse_change(path: str, data: bytes | None) -> ResourcePattern:
@@ -129,13 +165,15 @@ def parse_change(path: str, data: bytes | None) -> ResourcePattern:
             resource_type, colon, name = (data or b"").decode().partition(":")
             if not colon:
                 raise ValueError("expected RESOURCE_TYPE:NAME")
-            return ResourcePattern(_parse_resource_type(resource_type), name)
+            return ResourcePattern(_parse_resource_type(resource_type), resource_name(name))
         value = parse(path, data)
         if value["patternType"].upper() not in ("PREFIXED", "LITERAL"):
             raise ValueError(f"unknown pattern type {value['patternType']!r}")
         pattern_type = PREFIXED if value["patternType"].upper() == "PREFIXED" else LITERAL
         return ResourcePattern(
-            _parse_resource_type(value["resourceType"]), parse_string(value["name"]), pattern_type
+            _parse_resource_type(value["resourceType"]),
+            resource_name(parse_string(value["name"])),
+            pattern_type,
         )
     except MalformedZnode:
         raise

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pykbroker.core.security.acl_znodes import resource_type_path
+from pykbroker.core.security.acl_znodes import resource_name, resource_type_path
 from pykbroker.core.security.acls import LITERAL, PREFIXED, ResourcePattern
 from pykbroker.core.security.operations import ResourceType
 from pykbroker.server.cluster.image_loading import children
@@ -14,7 +14,7 @@ async def patterns_with_acls(store: Store) -> set[ResourcePattern]:
     kinds = [(int(kind), form) for kind in ResourceType for form in (LITERAL, PREFIXED)]
     names = await map_concurrently(kinds, lambda key: children(store, resource_type_path(*key)))
     return {
-        ResourcePattern(kind, name, form)
+        ResourcePattern(kind, resource_name(name), form)
         for (kind, form), found in zip(kinds, names, strict=True)
         for name in found
     }

@@ -43,7 +43,6 @@ from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.cluster.stored_acls import patterns_with_acls
 from pykbroker.server.cluster.unreadable_znodes import UnreadableZnodes
 from wire.errors import ErrorCode
-from zk.data import check_path
 from zk.errors import BadArguments, BadVersion, MultiError, NodeExists, NoNode, ZkError
 from zk.operations import MAX_MULTI_BYTES, Create, Delete, SetData, Step, max_size
 
@@ -350,22 +349,17 @@ def write_step(path: str, data: bytes | None, version: int | None) -> Step:
 
 
 def validate_pattern(pattern: ResourcePattern) -> ApiError | None:
-    """Return an error if the resource name cannot be used as a znode name."""
-    try:
-        if "/" in pattern.name:
-            raise BadArguments(pattern.name, "it must not contain a slash")
-        check_path(acl_znodes.path_of(pattern))
-    except BadArguments as error:
-        return ApiError(
-            ErrorCode.INVALID_REQUEST, f"{pattern.name!r} is not a valid resource name for an ACL: {error}"
-        )
-    return None
+    """Return an error if the pattern's znode would be that of another name."""
+    if acl_znodes.resource_name(pattern.name) == pattern.name:
+        return None
+    message = f"The resource name {pattern.name!r} is reserved: the ACLs of another name are stored under it."
+    return ApiError(ErrorCode.INVALID_REQUEST, message)
 
 
 def explicit_patterns(acl_filter: AclFilter) -> list[ResourcePattern]:
     """Return the patterns that a filter names explicitly. Their ACLs may exist before this broker is notified."""
     if (
-        acl_filter.name is None
+        not acl_filter.name
         or acl_filter.pattern_type == MATCH
         or acl_filter.resource_type not in {*ResourceType}
     ):

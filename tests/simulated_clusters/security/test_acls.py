@@ -12,6 +12,7 @@ from pykbroker.core.security import acl_znodes
 from pykbroker.core.security.acl_znodes import parse_acls
 from pykbroker.core.security.acls import ALL, ANY, DENY, PREFIXED, AclRules, ResourcePattern
 from pykbroker.core.security.operations import AclOperation
+from pykbroker.server.cluster.broker_registration import update_registration
 from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.support.world.acls import (
@@ -30,6 +31,7 @@ from tests.support.world.decorators import in_world, on_cluster
 from tests.support.world.znode_client import write_until, znode_client
 from wire.errors import ErrorCode
 from wire.messages.delete_acls import DeleteAclsFilter
+from zk.data import check_path
 
 PERMISSIVE_AUTHORIZER = AUTHORIZER | {"allow.everyone.if.no.acl.found": "true"}
 
@@ -257,3 +259,57 @@ async def test_acl_change_larger_than_one_metadata_transaction_succeeds(cluster:
         1, "CreateAcls", creations=[topic_acl("large", principal=f"{user}-") for user in users]
     )
     assert {each.error_code for each in response.results} == {ErrorCode.INVALID_REQUEST}
+
+
+UNUSUAL_NAMES = (
+    "shop/orders",
+    "/shop//",
+    "..",
+    "\U0001f6d2",
+    "tab\t",
+    "shop%2Fcarts",
+    "pykbroker-escaped:plain",
+)
+
+
+@on_cluster(AUTHORIZER)
+async def test_acl_can_name_what_is_not_a_valid_znode_name(cluster):
+    await create_acls(cluster, 1, *map(topic_acl, UNUSUAL_NAMES), topic_acl("team/", WRITE, PREFIXED))
+    await cluster.stop(2)
+    await cluster.start(2)
+    for name in UNUSUAL_NAMES:
+        assert decisions(cluster, name) == {True}, name
+    assert decisions(cluster, "team/a", WRITE) == {True}
+    for name in ("shop", "shop/carts", "shop%2Forders", "pykbroker-escaped:shop%2Forders", "plain"):
+        assert decisions(cluster, name) == {False}, name
+
+    filters = [DeleteAclsFilter(**match_all())]
+    (deleted,) = (await cluster.request(0, "DeleteAcls", filters=filters)).filter_results
+    assert {each.resource_name for each in deleted.matching_acls} == {*UNUSUAL_NAMES, "team/"}
+    await cluster.wait_until(lambda: not any(len(each.authorizer.acls) for each in cluster.brokers.values()))
+
+
+@on_cluster(AUTHORIZER)
+async def test_acl_is_refused_if_a_broker_would_ignore_it_or_its_name_is_reserved(cluster):
+    older = cluster.brokers[2]
+    await update_registration(older.store, older.registration.current._replace(reads_escaped_acls=False), 0)
+    await cluster.wait_until(
+        lambda: (
+            not any(each.metadata.image.brokers[2].reads_escaped_acls for each in cluster.brokers.values())
+        )
+    )
+    rows = [topic_acl(name) for name in ("shop/orders", "pykbroker-escaped:a%2Fb", "orders")]
+    for node in cluster.brokers:
+        ignored, reserved, plain = (await cluster.request(node, "CreateAcls", creations=rows)).results
+        assert ignored.error_message.startswith("Broker 2 would ignore")
+        assert "is reserved" in reserved.error_message
+        assert plain.error_code == 0
+
+
+def test_escaped_name_is_read_back_from_its_path_and_its_notification():
+    for name in UNUSUAL_NAMES:
+        for pattern_type, prefix in acl_znodes.CHANGE_PREFIXES.items():
+            pattern = ResourcePattern(3, name, pattern_type)
+            check_path(acl_znodes.path_of(pattern))
+            assert acl_znodes.pattern_of(acl_znodes.path_of(pattern)) == pattern
+            assert acl_znodes.parse_change(f"{prefix}1", acl_znodes.format_change(pattern)) == pattern
