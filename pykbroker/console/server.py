@@ -2,7 +2,7 @@
 
 Its defences against other web pages and other users:
 
-- On a loopback address, it accepts only loopback host names, which prevents DNS rebinding.
+- On a loopback address, it accepts only loopback host names, which prevents DNS rebinding (web/host_check.py).
 - It rejects a foreign Origin, and a body that is not declared as JSON, which any page could send (CSRF).
 - If it listens on another address or holds broker credentials, the API requires the token from the console's link.
 - The Content Security Policy lets the page load files and run scripts from this server only.
@@ -20,7 +20,8 @@ from urllib.parse import parse_qsl, unquote
 from pykbroker.console.routes import ConsoleApi, status_of
 from pykbroker.errors import StartError
 from pykbroker.program_log import get_logger
-from pykbroker.web.lazy_port import LOOPBACK_NAMES, LazyPort
+from pykbroker.web.host_check import HostCheck
+from pykbroker.web.lazy_port import LazyPort
 from pykbroker.web.web_server import HttpError, WebHandler, WebServer
 
 logger = get_logger(__name__)
@@ -46,9 +47,8 @@ class ConsoleServer(WebServer):
     def __init__(
         self, port: LazyPort, get_api: Callable[[], ConsoleApi], is_local: bool, token: str | None
     ) -> None:
-        self.url = port.url
         self.get_api = get_api
-        self.is_local = is_local
+        self.host_check = HostCheck(is_local_only=True) if is_local else None
         self.token = token
         super().__init__(port, ConsoleHandler)
 
@@ -89,12 +89,9 @@ class ConsoleHandler(WebHandler):
         )
 
     def _check_host_and_origin(self) -> None:
-        host = self.headers.get("Host", "")
-        is_loopback = host.partition(":")[0] in LOOPBACK_NAMES or host.rpartition(":")[0] == "[::1]"
-        if self.server.is_local and not is_loopback:
-            raise HttpError(403, f"unexpected Host header; open the console at {self.server.url}")
+        self.check_host()
         origin = self.headers.get("Origin")
-        if origin is not None and origin.partition("://")[2] != host:
+        if origin is not None and origin.partition("://")[2] != self.headers.get("Host", ""):
             raise HttpError(403, "cross-origin requests are not allowed")
 
     def _call_api(self, broker: str | None, name: str) -> Any:

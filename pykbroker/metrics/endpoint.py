@@ -27,6 +27,7 @@ from pykbroker.server.net.certificate_checks import validity_problem
 from pykbroker.server.net.certificate_reloader import CertificateReloader
 from pykbroker.server.net.tls_settings import ListenerTls
 from pykbroker.text.addresses import bracket_host, split_address
+from pykbroker.web.host_check import HostCheck
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
@@ -91,6 +92,13 @@ class MetricsEndpoint:
         if host_port != address:
             # As on a SASL listener, only a listener-prefixed setting requests client certificates. Probes have none.
             self._tls = ListenerTls(ListenerSettings(config(), LISTENER), DiskFiles(), uses_sasl=True)
+        advertised = config().listing("advertised.listeners")
+        own_names = [
+            full_address,
+            world.network.host_name,
+            *(each.partition("://")[2] for each in advertised),
+        ]
+        self._host_check = HostCheck(filter(None, own_names))
         self.port: ListeningSocket = bind_option(world.network, SETTING, full_address, dual_stack=True)
 
     def not_running_reason(self) -> str | None:
@@ -153,6 +161,8 @@ class MetricsEndpoint:
             self._collector.stop()
 
     async def handle_request(self, request: HttpRequest) -> HttpResponse:
+        if self._tls is None and (rejection := self._host_check.rejection(request.headers)):
+            return text_response(403, rejection)
         if request.path == "/live":
             return text_response(200, f"the {self.role} is running")
         if request.path == "/health":

@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
+from socket import gethostname
 from threading import Lock
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
@@ -29,6 +30,7 @@ from pykbroker.registry.store_writer import StoreWriter
 from pykbroker.registry.subjects import Subjects
 from pykbroker.registry.topic import SchemasTopic
 from pykbroker.server.net.binding import explain_bind_error
+from pykbroker.web.host_check import HostCheck
 from pykbroker.web.lazy_port import LazyPort
 from wire.messages.metadata import MetadataRequest
 
@@ -177,6 +179,10 @@ class Registry:
     def _serve(self, listener: HttpListener, port: LazyPort) -> None:
         server = RegistryServer(self, port)
         server.tls = listener.tls
+        if self._authenticator is None:
+            server.host_check = HostCheck(
+                filter(None, (listener.host, self._options.advertised_host, gethostname()))
+            )
         server.serve()
 
     def start(self) -> Components:

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 from pykbroker.machine import system
 from pykbroker.machine.daemon_thread import DaemonThread
 from pykbroker.program_log import get_logger
+from pykbroker.web.host_check import HostCheck
 from pykbroker.web.lazy_port import LazyListener
 
 if TYPE_CHECKING:
@@ -57,6 +58,7 @@ class WebServer(ThreadingHTTPServer):
 
     max_connections = MAX_CONNECTIONS
     tls: ServerTls | None = None
+    host_check: HostCheck | None = None  # None if the port has authentication.
 
     def __init__(self, port: LazyListener, handler: type[WebHandler]) -> None:
         # TCPServer would open its own socket.
@@ -187,6 +189,14 @@ class WebHandler(BaseHTTPRequestHandler):
         super().handle_expect_100()
         self.wfile.flush()  # the client waits for this response before it sends the body
         return True
+
+    def check_host(self) -> None:
+        """Raise HttpError if the request may come from a web page that has pointed its host name to this port."""
+        check = self.server.host_check
+        if check is None or self.server.tls is not None:
+            return
+        if reason := check.rejection(self.headers):
+            raise HttpError(403, reason)
 
     def json_body(self) -> Mapping[str, Any]:
         """Read the body as a JSON object.

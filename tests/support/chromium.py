@@ -31,13 +31,19 @@ FLAGS = [
 class Page:
     """One browser tab. `errors` collects script exceptions, console messages and security violations."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, *flags: str) -> None:
         assert PATH is not None
         is_root = os.geteuid() == 0  # Chromium runs as root only without its sandbox.
         browser_reads, self._write = os.pipe()
         self._read, browser_writes = os.pipe()
 
-        given = [*FLAGS, *(["--no-sandbox"] if is_root else []), f"--user-data-dir={folder}", "about:blank"]
+        given = [
+            *FLAGS,
+            *flags,
+            *(["--no-sandbox"] if is_root else []),
+            f"--user-data-dir={folder}",
+            "about:blank",
+        ]
         self._pid = os.posix_spawn(
             PATH,
             [PATH, *given],

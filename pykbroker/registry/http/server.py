@@ -161,6 +161,7 @@ class RegistryHandler(WebHandler):
 
     def _handle(self) -> Any:
         self.close_connection = True  # Until the whole request has been read.
+        self.check_host()
         if "Origin" in self.headers:
             raise HttpError(403, "Requests from web pages (with an Origin header) are not allowed")
         registry = self.server.registry

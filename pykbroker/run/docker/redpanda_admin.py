@@ -17,6 +17,7 @@ from pykbroker.run.docker.config import member
 from pykbroker.server.net.binding import explain_bind_error
 from pykbroker.testing.stack.broker import StackBroker
 from pykbroker.testing.stack.scram_users import ScramUsers
+from pykbroker.web.host_check import HostCheck
 from pykbroker.web.lazy_port import LazyPort
 from pykbroker.web.web_server import HttpError, ServerTls, WebHandler, WebServer
 
@@ -36,6 +37,7 @@ class AdminServer(WebServer):
     ) -> None:
         super().__init__(port, AdminHandler)
         self.broker, self.users, self.tls, self.report = broker, users, tls, report
+        self.host_check = HostCheck()
 
 
 class AdminHandler(WebHandler):
@@ -53,6 +55,7 @@ class AdminHandler(WebHandler):
     do_GET = do_POST = do_PUT = do_DELETE = handle_request
 
     def _result(self) -> object:
+        self.check_host()
         request, broker = (self.command, self.path.partition("?")[0]), self.server.broker
         if broker is None:
             raise HttpError(501, "pykbroker does not have Redpanda's HTTP proxy")

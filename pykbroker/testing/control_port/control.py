@@ -4,7 +4,7 @@ routes.py defines the routes. The server has its own threads, limited in number 
 the broker's event loop is blocked.
 
 A web page in a browser on the same machine can reach a loopback port. So the server rejects requests that have an
-Origin header or an unexpected Host, and bodies that are not declared as JSON.
+Origin header or a foreign Host (web/host_check.py), and bodies that are not declared as JSON.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from pykbroker.testing.broker import HOST, Broker
 from pykbroker.testing.control_port.broker_pool import BrokerPool
 from pykbroker.testing.control_port.routes import POOL_ROUTES, ROUTES, ROUTES_WITH_ID, ControlRequest
 from pykbroker.text.addresses import is_loopback
+from pykbroker.web.host_check import HostCheck
 from pykbroker.web.lazy_port import LazyPort
 from pykbroker.web.web_server import HttpError, WebHandler, WebServer
 from wire.contents import json_default
@@ -51,7 +52,7 @@ class ControlPort:
             self._port = LazyPort(
                 host,
                 port,
-                lambda port: ControlServer(broker, self.pool, port).serve(),
+                lambda port: ControlServer(broker, self.pool, port, host).serve(),
                 "pykbroker control",
             )
         except OSError as error:
@@ -90,15 +91,13 @@ Control = ControlPort  # The former name.
 
 
 class ControlServer(WebServer):
-    """`hosts` holds the accepted values of the Host header, or is None to accept any."""
+    """The server of a control port, which was opened on the address or name `host`."""
 
-    def __init__(self, broker: Broker | None, pool: BrokerPool, port: LazyPort) -> None:
+    def __init__(self, broker: Broker | None, pool: BrokerPool, port: LazyPort, host: str) -> None:
         self.broker = broker
         self.pool = pool
         self.number = port.number
-        self.hosts: set[str] | None = None
-        if port.host == HOST:
-            self.hosts = {f"{name}:{port.number}" for name in (HOST, LOCALHOST, "[::1]")}
+        self.host_check = HostCheck([host], is_local_only=port.host == HOST)
         super().__init__(port, Handler)
 
 
@@ -133,13 +132,9 @@ class Handler(WebHandler):
     def _dispatch(self) -> Any:
         """Check the request, call its route and return the result."""
         self.close_connection = True  # Until the entire request has been read.
-        hosts = self.server.hosts
-        is_known = hosts is None or self.headers.get("Host") in hosts
-        if not is_known or "Origin" in self.headers:
-            raise HttpError(
-                403,
-                f"requests from web pages or for another Host are rejected; use {HOST}:{self.server.number}",
-            )
+        self.check_host()
+        if "Origin" in self.headers:
+            raise HttpError(403, "requests from web pages (with an Origin header) are not allowed")
         body = self.json_body()
         self.close_connection = self.headers.get("Connection", "").lower() == "close"
         url = urlsplit(self.path)

@@ -241,6 +241,19 @@ async def test_unwritable_log_dir_is_counted_as_offline(world: MemoryWorld) -> N
     assert (before.value(name), after.value(name)) == (0, 1)
 
 
+@in_world()
+async def test_browser_is_served_only_under_a_name_of_the_broker(world):
+    network = world.host("client").world.network
+    settings = METRICS_PORT | {"advertised.listeners": "PLAINTEXT://kafka.example.com:9092"}
+    async with running_broker(world.host("b0"), settings):
+        for host, status in ("kafka.example.com", 200), ("b0", 200), ("page.example.com", 403):
+            async with await network.connect("b0", PORT) as stream:
+                await stream.send_all(
+                    f"GET /live HTTP/1.0\r\nHost: {host}\r\nUser-Agent: Mozilla/5.0\r\n\r\n".encode()
+                )
+                assert parse_page(await read_to_end(stream)).status == status
+
+
 INVALID_REQUESTS = {
     "unknown path": (b"GET /kafka HTTP/1.1\r\nHost: b0\r\n\r\n", 404),
     "unsupported method": (b"DELETE /metrics HTTP/1.1\r\nHost: b0\r\n\r\n", 405),
