@@ -15,6 +15,8 @@ from pykbroker.client.errors import BrokerUnavailable, print_notice
 from pykbroker.client.group_descriptions import describe_group, find_groups, list_all_groups
 from pykbroker.client.group_offsets import PartitionLag, describe_lags, total_lag
 from pykbroker.client.group_requests import CONSUMING_TYPES, Group
+from pykbroker.processes.programs import quote_argument
+from pykbroker.text.terminal import escape_line
 from pykbroker.text.words import pluralize
 
 REFRESH_INTERVAL_S = 1.0
@@ -111,7 +113,7 @@ def print_lags(
                     "that partition" if len(uncommitted) == 1 else "those partitions",
                 )
                 warning = UNCOMMITTED_WARNING.format(count=count, topic=topic, them=them)
-                print_notice(f"Group {group.name} {warning}")
+                print_notice(f"Group {escape_line(group.name)} {warning}")
     unknown = sum(each.lag is None for _, partitions in lags for each in partitions)
     if unknown:
         print_notice(
@@ -124,9 +126,13 @@ def print_lags(
 def warn_about_lost_records(group: str, lags: Iterable[int | None]) -> None:
     """Warn if a group's committed offsets are after the end offsets of partitions."""
     count = sum(each is not None and each < 0 for each in lags)
-    if count:
-        problem = f"{pluralize(count, 'partition')} end{'s' * (count == 1)} before the committed offset of group {group}"
-        print_notice(
-            f"{problem}: records were lost. Its consumers will apply auto.offset.reset. `pykbroker group reset"
-            f" {group} --to latest --execute` skips to new records, and `--to earliest` reads all remaining ones."
-        )
+    if not count:
+        return
+    problem = f"{pluralize(count, 'partition')} end{'s' * (count == 1)} before the committed offset"
+    # Any client can choose a group's name, so the command must be safe to paste.
+    name = quote_argument(group) if group.isprintable() and not group.startswith("-") else "GROUP"
+    print_notice(
+        f"{problem} of group {escape_line(group)}: records were lost. Its consumers will apply auto.offset.reset."
+        f" `pykbroker group reset {name} --to latest --execute` skips to new records, and `--to earliest` reads all"
+        " remaining ones."
+    )

@@ -9,6 +9,7 @@ from typing import Any
 import click
 
 from pykbroker.errors import ExitCode, StartError
+from pykbroker.text.terminal import escape_lines
 from wire.errors import ErrorCode, FrameError
 
 HINTS = {
@@ -66,8 +67,8 @@ class AdvertisedAddressUnreachable(BrokerUnavailable):
 
 
 def print_notice(text: str) -> None:
-    """Print a notice on standard error."""
-    click.echo(text, err=True)
+    """Print a notice on standard error. It may contain untrusted text, and keeps its tabs and newlines."""
+    click.echo(escape_lines(text), err=True)
 
 
 def require_success(response: Any, subject: str, needs: str = "DESCRIBE") -> None:

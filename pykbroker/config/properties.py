@@ -7,16 +7,27 @@ starts an escape: \t, \n, \r, \f, \uXXXX, or a literal character. If a key appea
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 _WHITESPACE = " \t\f"
+_PRIVATE_KEY_END = re.compile("-----END [A-Z ]{0,20}PRIVATE KEY-----")
 _ESCAPES = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 
 
 def parse_properties(text: str) -> dict[str, str]:
-    r"""Return the properties in file order. The only possible error is a ValueError for a malformed \uXXXX."""
+    r"""Return the properties in file order.
+
+    Raises:
+        ValueError: A \uXXXX is malformed, or a private key spans several lines. Java reads the lines of such a key as
+            property names, which callers would log as unknown.
+    """
     found: dict[str, str] = {}
     for line in _logical_lines(text):
+        if _PRIVATE_KEY_END.search(line) and "-----BEGIN " not in line:
+            raise ValueError(
+                "a private key continues over several lines; end each of its lines but the last with \\n\\ to join them"
+            )
         key_end, value_start = _split_points(line)
         found[_unescape(line[:key_end])] = _unescape(line[value_start:])
     return found

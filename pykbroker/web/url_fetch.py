@@ -72,13 +72,17 @@ def parse_url(setting: str, url: str) -> DocumentUrl:
     """Parse and validate the URL in `setting`, or raise ConfigError."""
 
     def invalid(fix: str) -> ConfigError:
-        return ConfigError(setting, url.partition("?")[0].rpartition("@")[2], fix)
+        without_query, _, query = url.partition("?")
+        # The question mark may be part of a password.
+        return ConfigError(setting, "[hidden]" if "@" in query else without_query.rpartition("@")[2], fix)
 
     try:
         parts = urlsplit(url.strip())
         host, port = parts.hostname or "", parts.port
     except ValueError as error:
-        raise invalid(f"{error}; give a URL such as https://HOST/PATH or file:///PATH") from None
+        # A slash in a password ends the host, and the error then quotes the start of the password as the port.
+        reason = "a user name or password in the URL is not supported" if "@" in url else error
+        raise invalid(f"{reason}; give a URL such as https://HOST/PATH or file:///PATH") from None
     if parts.scheme == "file":
         path = url_to_path(parts.path)
         if host not in ("", "localhost") or not os.path.isabs(path):

@@ -23,6 +23,7 @@ from pykbroker.client.group_offsets import NO_PARTITION, PartitionLag, delete_of
 from pykbroker.client.offset_reset import parse_topic_partitions
 from pykbroker.client.topic_lookup import all_topics, group_by_topic
 from pykbroker.errors import ApiError
+from pykbroker.text.terminal import escape_line
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -92,9 +93,9 @@ def fetch_groups(cluster: Cluster, kind: GroupKind, names: Mapping[str, int]) ->
         if name not in groups or groups[name].protocol_type not in kind.protocol_types:
             raise CommandError(f"{kind.noun} group '{name}' does not exist.")
         if not groups[name].members:
-            print_notice(f"\n{kind.noun} group '{name}' has no active members.")
+            print_notice(f"\n{kind.noun} group '{escape_line(name)}' has no active members.")
         elif groups[name].state != "Stable":
-            print_notice(f"\nWarning: {kind.noun} group '{name}' is rebalancing.")
+            print_notice(f"\nWarning: {kind.noun} group '{escape_line(name)}' is rebalancing.")
     return [groups[name] for name in sorted(names)]
 
 

@@ -55,6 +55,23 @@ def schema_document(schema_type: str, text: str, references: Sequence[Mapping[st
     return document | ({"references": references} if references else {})
 
 
+def parse_registry_url(url: str) -> tuple[SplitResult, int | None]:
+    """Return the parts and the port of a URL, or raise a ValueError that quotes none of it, since it may have a password."""
+    has_scheme = "://" in url.partition("@")[0]
+    try:
+        parts = urlsplit(url.strip() if has_scheme else f"http://{url.strip()}")
+        # A slash in the password ends the host, so that the rest of the password would be sent and printed as the path.
+        is_valid = parts.scheme in ("http", "https") and parts.hostname and "@" not in parts.path
+        if is_valid and not (parts.query or parts.fragment):
+            return parts, parts.port
+    except ValueError:
+        pass  # The message of urllib quotes what it took for the host or the port.
+    problem = "it is not the URL of a registry, such as http://127.0.0.1:8081"
+    if "@" in url:
+        problem += "; a user name and a password in it must be percent-encoded, for example / as %2F"
+    raise ValueError(problem)
+
+
 class RegistryClient:
     """The client of one registry. Its methods raise SchemaUnavailable.
 
@@ -71,10 +88,7 @@ class RegistryClient:
     def __init__(
         self, url: str, trust: SSLContext | None = None, keeps_ids: bool = True, token: str = ""
     ) -> None:
-        parts = urlsplit(url.strip() if "://" in url else f"http://{url.strip()}")
-        if parts.scheme not in ("http", "https") or not parts.hostname or parts.query or parts.fragment:
-            raise ValueError("it is not the URL of a registry, such as http://127.0.0.1:8081")
-        self._port = parts.port  # raises ValueError if the port is not a number
+        parts, self._port = parse_registry_url(url)
         self._url: SplitResult = parts
         self._headers = {"Accept": f"{CONTENT_TYPE}, application/json"}
         if token:

@@ -18,7 +18,9 @@ from pykbroker.client.errors import CommandError
 from pykbroker.client.group_offsets import MAX_OFFSETS_PER_COMMIT, commit
 from pykbroker.client.group_requests import MAX_GROUPS_PER_REQUEST, send_to_coordinator
 from pykbroker.client.offset_target import Target, disambiguate, parse_target
+from pykbroker.processes.programs import quote_argument
 from pykbroker.testing import Broker
+from pykbroker.text.terminal import escape_line
 from tests.support.cli.fixtures import Run
 from tests.support.cli.groups import active_consumer, create_lagging_group
 from tests.support.waiting import DEADLINE_S, eventually
@@ -124,6 +126,20 @@ def test_commit_beyond_the_log_end_is_reported(run: Run, broker: Broker) -> None
     shown = run("lag", "readers")
     assert shown.out.splitlines()[1].split()[-1] == "0"
     assert "1 partition ends before the committed offset of group readers: records were lost" in shown.err
+
+
+@pytest.mark.parametrize(
+    ("group", "in_command"),
+    [("a\x1b]0;title\x07\nb", "GROUP"), ("--all", "GROUP"), ("a $(b)", quote_argument("a $(b)"))],
+)
+def test_notices_escape_a_group_name_and_quote_it_in_a_command(run, broker, group, in_command):
+    create_lagging_group(run, broker)
+    with closing(Cluster.bootstrap(broker.bootstrap_servers, None)) as cluster:
+        commit(cluster, group, {("orders", 0): 9})
+    notices = run("lag").err + run("kafka-consumer-groups", "--describe", "--all-groups").err
+    assert f"`pykbroker group reset {in_command} --to latest" in notices
+    assert notices.count(escape_line(group)) >= 2
+    assert all(line.isprintable() and not line.startswith("b") for line in notices.splitlines())
 
 
 @pytest.mark.slower

@@ -42,3 +42,17 @@ def test_properties_are_parsed_as_in_java(text: str, found: dict[str, str]) -> N
 def test_malformed_unicode_escape_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="hexadecimal"):
         parse_properties(text)
+
+
+KEY_LINES = ["-----BEGIN RSA PRIVATE KEY-----", "c2VjcmV0MQ", "c2VjcmV0Mg==", "-----END RSA PRIVATE KEY-----"]
+
+
+@pytest.mark.parametrize("start", ["ssl.keystore.key=", "#ssl.keystore.key=", "ssl.keystore.key=\n"])
+def test_private_key_without_continuation_lines_is_an_error_that_quotes_none_of_it(start):
+    with pytest.raises(ValueError, match="a private key continues") as raised:
+        parse_properties(start + "\n".join(KEY_LINES))
+    assert "c2Vj" not in str(raised.value)
+
+
+def test_private_key_is_read_once_its_lines_end_as_the_error_says():
+    assert parse_properties("key=" + "\\n\\\n".join(KEY_LINES)) == {"key": "\n".join(KEY_LINES)}
