@@ -5,7 +5,8 @@
 
 Each confluent-kafka producer sends records of 1 to 30 MB, one at a time and without idempotence, so that a closed connection
 would cause a duplicate. The consumers read through a relay that limits each of them to 200 KB/s. `--stalled` adds peers that
-stop in the middle of a large request, and connect again when the broker closes them.
+stop in the middle of a large request, and connect again when the broker closes them. Each share consumer has its own group
+and default settings, and reads a backlog of 50 partitions.
 
 Targets: no client is disconnected, no record is duplicated, and the peak memory does not depend on the number of clients.
 """
@@ -25,8 +26,8 @@ from collections import Counter
 from contextlib import suppress
 
 from attacks import peak_memory_mb
-from confluent_kafka import OFFSET_END, Consumer, KafkaError, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka import OFFSET_END, Consumer, KafkaError, Producer, ShareConsumer, TopicPartition
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
 from pykbroker_conformance.harness import rawwire
 from pykbroker_conformance.harness.process import PykbrokerProcess, free_port
@@ -34,6 +35,10 @@ from pykbroker_conformance.harness.process import PykbrokerProcess, free_port
 TOPIC, MB = "videos", 1_000_000
 MAX_RECORD_BYTES = 30 * MB
 CONSUMER_BYTES_PER_S = 200_000
+SHARED_TOPIC = "jobs"
+SHARED_PARTITIONS = 50
+SHARED_RECORDS = 1350
+SHARED_RECORD_BYTES = 100_000
 DATA = os.urandom(MAX_RECORD_BYTES)
 
 
@@ -90,6 +95,20 @@ class Load:
                     "consumed" if message.error() is None else f"client error {message.error().name()}"
                 )
 
+    def consume_shared(self, group: str) -> None:
+        received = set()
+        with ShareConsumer(
+            {"bootstrap.servers": self.address, "group.id": group, "log_level": 0}
+        ) as consumer:
+            consumer.subscribe([SHARED_TOPIC])
+            while len(received) < SHARED_RECORDS and time.monotonic() < self.end:
+                for message in consumer.poll(0.5):
+                    if message.error() is None:
+                        received.add((message.partition(), message.offset()))
+                    else:
+                        self.count(f"client error {message.error().name()}")
+        self.count("consumed by share groups", len(received))
+
     def stall(self) -> None:
         start = struct.pack(">ih", MAX_RECORD_BYTES, rawwire.PRODUCE)
         while time.monotonic() < self.end:
@@ -116,6 +135,20 @@ def relay(port: int, address: str) -> None:
             threading.Thread(target=copy, args=(broker, client, CONSUMER_BYTES_PER_S), daemon=True).start()
 
 
+def prepare_share_groups(admin: AdminClient, address: str, groups: list[str]) -> None:
+    """Write a backlog, and let the groups start at its beginning."""
+    admin.create_topics([NewTopic(SHARED_TOPIC, SHARED_PARTITIONS, 1)])[SHARED_TOPIC].result()
+    producer = Producer({"bootstrap.servers": address, "log_level": 0})
+    for number in range(SHARED_RECORDS):
+        producer.produce(SHARED_TOPIC, DATA[:SHARED_RECORD_BYTES], partition=number % SHARED_PARTITIONS)
+    producer.flush()
+
+    earliest = ConfigEntry("share.auto.offset.reset", "earliest", incremental_operation=AlterConfigOpType.SET)
+    for group in groups:
+        resource = ConfigResource(ConfigResource.Type.GROUP, group, incremental_configs=[earliest])
+        admin.incremental_alter_configs([resource])[resource].result()
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
@@ -125,6 +158,7 @@ def main() -> int:
         "--clients", type=int, default=50, help="producers, and as many consumers (default 50)"
     )
     parser.add_argument("--stalled", type=int, default=0, help="peers that stall (default 0)")
+    parser.add_argument("--share-groups", type=int, default=16, help="share groups (default 16)")
     arguments = parser.parse_args()
     fast, slow, relayed = (f"127.0.0.1:{free_port()}" for _ in range(3))
     settings = {
@@ -144,9 +178,12 @@ def main() -> int:
     with TwoListeners(settings=settings, protocols=["SLOW"]) as broker:
         admin = AdminClient({"bootstrap.servers": fast, "log_level": 0})
         admin.create_topics([NewTopic(TOPIC, 1, 1)])[TOPIC].result()
+        groups = [f"workers-{number}" for number in range(arguments.share_groups)]
+        prepare_share_groups(admin, fast, groups)
         load = Load(fast, arguments.seconds)
         threads = [threading.Thread(target=load.produce, args=(seed,)) for seed in range(arguments.clients)]
         threads += [threading.Thread(target=load.consume, args=(relayed,)) for _ in range(arguments.clients)]
+        threads += [threading.Thread(target=load.consume_shared, args=(group,)) for group in groups]
         for each in threads:
             each.start()
         for _ in range(arguments.stalled):
