@@ -133,6 +133,9 @@ test-oldest-client: $(VENV)/.test ## Test the commands with the oldest supported
 	@PYTHONPATH=build/oldest-client $(BIN)/python -m pytest -q tests/embedded/cli/test_records.py tests/embedded/cli/test_produce_command.py \
 	  tests/embedded/cli/test_consume_command.py tests/embedded/cli/test_perf_tests.py $(ARGS)
 
+test-old-clients: $(VENV)/.test ## Test the broker with old releases of the Python clients (Python 3.10 or micromamba)
+	@$(BIN)/python -m pytest -q tests/processes/broker/old_clients.py $(ARGS)
+
 test-macos: T = tests/embedded/test_macos_rules.py tests/embedded/test_cluster_api.py tests/embedded/test_kafka_cluster.py \
 	tests/processes/testing tests/unit/testing/test_broker.py tests/unit/testing/fault_injection/test_broker_faults.py
 test-macos: $(VENV)/.test ## Test the fixtures on Linux, with an emulation of macOS's rules

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import shutil
+import subprocess
 from typing import Any
 
 import pytest
@@ -117,3 +119,12 @@ def test_invalid_sasl_arguments_are_rejected() -> None:
         Broker(sasl="SCRAM")
     with pytest.raises(ValueError, match="users requires sasl"):
         Broker(users={"alice": "x"})
+
+
+@pytest.mark.skipif(shutil.which("kcat") is None, reason="kcat is not installed")
+def test_kcat_authenticates_with_scram():
+    """Debian 12 builds it with a librdkafka that repeats its nonce."""
+    with Broker(sasl="SCRAM-SHA-512", tls=True) as broker:
+        options = [f"-X{name}={value}" for name, value in broker.client_settings().items()]
+        subprocess.run(["kcat", "-P", "-t", "orders", *options], input=b"x\n", check=True, timeout=DEADLINE_S)
+        assert [record.value for record in broker.records("orders")] == [b"x"]

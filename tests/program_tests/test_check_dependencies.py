@@ -39,6 +39,6 @@ def test_known_build_is_allowed_only_on_its_targets() -> None:
 
 def test_every_supported_python_is_checked() -> None:
     declared = re.findall(r"Python :: (3\.\d+)", (ROOT / "pyproject.toml").read_text())
-    (newest,) = re.findall(r"VERSION=(.+)", (ROOT / ".ci/newest_python.sh").read_text())
+    (newest,) = re.findall(r"find_python\.sh ([\d.]+)", (ROOT / ".ci/full").read_text())
     assert newest in declared
     assert set(declared) <= set(CHECK["PYTHONS"])
