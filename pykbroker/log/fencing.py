@@ -109,6 +109,9 @@ class LogFiles:
     def exists(self, path: str) -> bool:
         return self._files.exists(path)
 
+    def is_link_or_mount(self, path: str) -> bool:
+        return self._files.is_link_or_mount(path)
+
     def listdir(self, path: str) -> list[tuple[str, bool]]:
         return self._files.listdir(path)
 

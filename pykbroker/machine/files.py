@@ -18,6 +18,7 @@ from contextlib import nullcontext, suppress
 from typing import TYPE_CHECKING, Protocol
 
 from pykbroker.machine.birth_time import birth_time_ns
+from pykbroker.machine.mounts import is_link_or_mount
 
 if TYPE_CHECKING or sys.platform != "win32":
     import fcntl
@@ -144,6 +145,9 @@ class Files(Protocol):
         """Return a value that distinguishes a file from its copies, and that a rename or a reboot does not change."""
 
     def exists(self, path: str) -> bool: ...
+
+    def is_link_or_mount(self, path: str) -> bool:
+        """Return whether `path` is a symbolic link or a mount point, whose files may be on another volume."""
 
     def mkdir(self, path: str) -> bool:
         """Create a directory and its parents. Return False if it already exists."""
@@ -416,6 +420,9 @@ class DiskFiles:
 
     def exists(self, path: str) -> bool:
         return lexists(path)
+
+    def is_link_or_mount(self, path: str) -> bool:
+        return is_link_or_mount(path)
 
     def mkdir(self, path: str) -> bool:
         try:

@@ -330,6 +330,9 @@ class MemoryDisk:
         parent, name = split(path)
         return path in self._names.entries or name in self._names.entries.get(parent, {})
 
+    def is_link_or_mount(self, path: str) -> bool:
+        return False
+
     def mkdir(self, path: str) -> bool:
         path = path.rstrip("/") or "/"
         if path in self._names.entries:

@@ -80,6 +80,7 @@ class FailingFiles:
         self.size = files.size
         self.modified_ms = files.modified_ms
         self.exists = files.exists
+        self.is_link_or_mount = files.is_link_or_mount
         self.identity = files.identity
         self.fingerprint = files.fingerprint
 

@@ -2,12 +2,18 @@
 
 Invariants:
 
-1. A batch has a valid checksum, and the leader epoch that the local log has recorded for its offset. If that epoch is
-   unknown, the batch comes from the local log or from an ISR member.
-2. No offset is absent, between the batches or within one. Replicas compact at different times, so a mix of compacted
+1. A batch has a valid checksum. That does not cover its leader epoch, which must be the one that the local log has
+   recorded for its offset. This rejects a flipped bit, and the records of a replica that has diverged.
+2. Where the local log cannot know the epoch, the batch comes from that log or from an ISR member. See below.
+3. No offset is absent, between the batches or within one. Replicas compact at different times, so a mix of compacted
    sources could keep a value and lose its tombstone.
-3. As the only exception, gaps are allowed while every batch so far has come from one unmarked leader of a compacted
-   topic. That leader keeps its tombstones while this replica is marked (log_cleaner.py).
+4. As the only exception, gaps are allowed while every batch so far has come from the *gap source*: one unmarked ISR member
+   of a compacted topic. It keeps its tombstones while this replica is marked (log_cleaner.py).
+
+A log that was copied with gaps knows each epoch only from its first surviving batch. Example: epoch 2 began at offset 100,
+but compaction had removed offsets 100 to 379, so the copy has recorded epoch 0 up to offset 379. A less compacted replica
+then rightly returns epoch 2 for offset 100. Such a later epoch is accepted only if no replica has a batch with the recorded
+one, and only up to the next recorded epoch.
 """
 
 from __future__ import annotations
@@ -29,11 +35,11 @@ MAX_STEP_BATCHES = 200  # Verifying and appending them takes 2 to 3 ms.
 class UnobtainableBatch(Exception):
     """No replica has returned a usable batch at `offset`. `problems` has the reason of each broker."""
 
-    def __init__(self, offset: int, problems: dict[int, str]) -> None:
+    def __init__(self, offset: int, problems: dict[int, str], remark: str = "") -> None:
         reasons = "; ".join(
             f"broker {broker_id}: {problem}" for broker_id, problem in sorted(problems.items())
         )
-        super().__init__(f"no replica can provide offset {offset} ({reasons})")
+        super().__init__(f"no replica can provide offset {offset} ({reasons}){remark}")
         self.offset = offset
 
 
@@ -41,25 +47,33 @@ class RejectedBatch(Exception):
     """A source's next batch would violate an invariant."""
 
 
+class LaterEpoch(RejectedBatch):
+    """An ISR member's batch is usable if its leader epoch began earlier than the local log has recorded."""
+
+    def __init__(self, epoch: int, expected: int) -> None:
+        super().__init__(f"the batch has leader epoch {epoch} instead of {expected}")
+        self.epoch = epoch
+
+
 class BatchReader:
-    """Reads from `offset` on. The first batch may start earlier.
+    """Reads from `offset` on. The first batch may start earlier. Only `gap_source` may have gaps (invariant 4).
 
     Attributes:
         offset: The offset after the batches that were returned.
-        has_gaps: Offsets were absent among them (invariant 3).
+        has_gaps: Offsets were absent among them.
     """
 
-    def __init__(self, sources: ReplicaSources, offset: int, *, allows_compaction: bool) -> None:
+    def __init__(self, sources: ReplicaSources, offset: int, gap_source: BrokerImage | None = None) -> None:
         self._sources = sources
         self._partition = sources.partition
         self._log = sources.partition.log
-        self._first_offset = offset
         self._initial_end_offset = self._log.log_end_offset
         self._source: int | None = None  # of the last batch
         self._unread = memoryview(b"")  # the rest of that source's last response
-        self._leader: BrokerImage | None = None  # until another source is used
-        if allows_compaction:
-            self._leader = sources.image().brokers.get(self._partition.leader)
+        self._gap_source = gap_source  # until another source is used
+        self._gap_source_failure = ""  # where and why another source was used
+        self._later_epoch = NO_EPOCH  # the last one that was accepted before its recorded start
+        self.first_offset = offset
         self.offset = offset
         self.has_gaps = False
 
@@ -70,22 +84,37 @@ class BatchReader:
                 return await self._take(self._source, self._unread)
             except RejectedBatch:
                 self._unread = memoryview(b"")
+        offset = self.offset
+        gap_source = self._gap_source
         problems: dict[int, str] = {}
+        later_epochs = []
         attempts = [
             (each, READ_BYTES if each == self._source else FIRST_READ_BYTES) for each in self._candidates()
         ]
         while attempts:
             source, max_bytes = attempts.pop(0)
             try:
-                records = await self._sources.read(source, self.offset, max_bytes)
-                return await self._take(source, memoryview(records))
+                records = await self._sources.read(source, offset, max_bytes)
+                batches = await self._take(source, memoryview(records))
             except RejectedBatch as error:
                 problems[source] = str(error)
+                if isinstance(error, LaterEpoch):
+                    later_epochs.append(error.epoch)
             except (ApiError, OSError) as error:
                 problems[source] = error.code.name if isinstance(error, ApiError) else str(error)
                 if max_bytes > 1:  # The read may have failed only after its first batch.
                     attempts.append((source, 1))
-        raise UnobtainableBatch(self.offset, problems)
+            else:
+                if gap_source is not None and gap_source.id in problems and source != gap_source.id:
+                    self._gap_source_failure = (
+                        f", because the compacted log of broker {gap_source.id} failed at offset {offset}:"
+                        f" {problems[gap_source.id]}"
+                    )
+                return batches
+        if later_epochs:
+            self._later_epoch = min(later_epochs)
+            return await self.read()
+        raise UnobtainableBatch(offset, problems, self._gap_source_failure)
 
     def _candidates(self) -> list[int]:
         """Return all replicas, the best source for the next batch first."""
@@ -104,12 +133,13 @@ class BatchReader:
         return candidates
 
     def _may_have_gaps(self, source: int) -> bool:
-        leader = self._leader
-        if leader is None or leader.id != source or not leader.is_repair_source:
+        gap_source = self._gap_source
+        if gap_source is None or gap_source.id != source:
             return False
-        current = self._sources.image().brokers.get(source)
-        is_same_process = current is not None and current.running_since == leader.running_since
-        return is_same_process and not self._sources.is_marked(source)
+        return any(
+            each.id == source and each.running_since == gap_source.running_since
+            for each in self._sources.gap_sources()
+        )
 
     async def _take(self, source: int, records: memoryview) -> memoryview:
         """Return the first usable batches of `records`, and keep the rest. Raise RejectedBatch if there is none."""
@@ -118,7 +148,7 @@ class BatchReader:
         else:
             size = self._advance(source, records)
         if not self._may_have_gaps(source):
-            self._leader = None
+            self._gap_source = None
         self._source = source
         self._unread = records[size:]
         return records[:size]
@@ -140,37 +170,50 @@ class BatchReader:
                 )
                 if not is_continuation and _overlaps_next(records, position, header):
                     raise RejectedBatch("the batch overlaps the next one")
+                self._check_offsets(header, allows_gaps)
                 self._check_epoch(source, header)
-                self._accept_offsets(header, allows_gaps)
             except RejectedBatch:
                 if position == 0:
                     raise
                 break
+            self.has_gaps |= self._has_gap(header)
+            self.offset = header.next_offset
             position += header.size
             if position >= min(len(records), READ_BYTES):
                 break
         return position
 
-    def _check_epoch(self, source: int, header: BatchHeader) -> None:
-        epoch = header.partition_leader_epoch
-        recorded = self._log.epochs.epoch_of(header.last_offset)
-        if recorded != NO_EPOCH:
-            if epoch != recorded:
-                raise RejectedBatch(f"the batch has leader epoch {epoch} instead of {recorded}")
-        elif source != self._partition.broker_id and not self._sources.is_in_sync(source):
-            raise RejectedBatch("it is not in sync")
-        elif epoch > next(iter(self._log.epochs.epochs), self._partition.leader_epoch):
-            raise RejectedBatch(f"the batch's leader epoch {epoch} is above that of later records")
-
-    def _accept_offsets(self, header: BatchHeader, allows_gaps: bool) -> None:
-        starts_too_early = header.base_offset < self.offset and self.offset != self._first_offset
+    def _check_offsets(self, header: BatchHeader, allows_gaps: bool) -> None:
+        starts_too_early = header.base_offset < self.offset and self.offset != self.first_offset
         if starts_too_early or not self.offset < header.next_offset <= self._log.log_end_offset:
             raise RejectedBatch(f"the batch has offsets {header.base_offset} to {header.last_offset}")
-        if header.base_offset > self.offset or header.count <= header.last_offset_delta:
-            if not allows_gaps:
-                raise RejectedBatch("records are missing or compacted")
-            self.has_gaps = True
-        self.offset = header.next_offset
+        if self._has_gap(header) and not allows_gaps:
+            raise RejectedBatch("records are missing or compacted")
+
+    def _has_gap(self, header: BatchHeader) -> bool:
+        return header.base_offset > self.offset or header.count <= header.last_offset_delta
+
+    def _check_epoch(self, source: int, header: BatchHeader) -> None:
+        epoch = header.partition_leader_epoch
+        epochs = self._log.epochs
+        recorded = epochs.epoch_of(header.last_offset)
+        is_own = source == self._partition.broker_id
+        # In a compacted log's gap, the recorded epoch can also match the tail of a replica that has diverged.
+        is_confirmed = recorded != NO_EPOCH and epoch == recorded and not self._log.settings.is_compacted
+        if not (is_confirmed or is_own or self._sources.is_in_sync(source)):
+            raise RejectedBatch("it is not in sync")
+
+        if recorded == NO_EPOCH:
+            if epoch > next(iter(epochs.epochs), self._partition.leader_epoch):
+                raise RejectedBatch(f"the batch's leader epoch {epoch} is above that of later records")
+            return
+        expected = max(recorded, self._later_epoch)
+        if epoch == expected:
+            return
+        next_recorded = next((each for each in epochs.epochs if each > recorded), recorded)
+        if expected < epoch <= next_recorded and not is_own:
+            raise LaterEpoch(epoch, expected)
+        raise RejectedBatch(f"the batch has leader epoch {epoch} instead of {expected}")
 
 
 def _intact_header(records: memoryview, position: int) -> BatchHeader | None:

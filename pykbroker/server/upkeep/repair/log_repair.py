@@ -2,12 +2,17 @@
 
 The replica keeps fetching meanwhile, and its log is unchanged until the switch. Any failure discards the copy. A copy with
 gaps cannot prove that it has every record, so the old segments then go to quarantine.
+
+Retention continues on all replicas. The copy keeps what it has while it is ahead of the log start offset, and otherwise
+starts again there.
 """
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 
+from pykbroker.core.cluster.image import BrokerImage
 from pykbroker.log.batches.batch_file import LARGE_BATCH_BYTES
 from pykbroker.log.directories import move_switch
 from pykbroker.log.directories.log_manager import LogManager
@@ -29,23 +34,33 @@ class RepairBlocked(Exception):
 
 
 class LogRepair:
-    """The repair of `sources.partition`. `is_enabled` returns the current pykbroker.log.repair.enable."""
+    """The repair of `sources.partition`.
+
+    Args:
+        is_enabled: Returns the current pykbroker.log.repair.enable.
+        gap_source: The one broker whose log may have gaps (batch_reader.py).
+    """
 
     def __init__(
-        self, sources: ReplicaSources, log_dirs: LogManager, moves: LogMoves, is_enabled: Callable[[], bool]
+        self,
+        sources: ReplicaSources,
+        log_dirs: LogManager,
+        moves: LogMoves,
+        is_enabled: Callable[[], bool],
+        gap_source: BrokerImage | None,
     ) -> None:
         self._sources = sources
         self._log_dirs = log_dirs
         self._moves = moves
         self._is_enabled = is_enabled
+        self._gap_source = gap_source
         self._partition = sources.partition
         self._log = sources.partition.log
         self._token = self._log.token
-        self._start_offset = self._log.replicated_start_offset
-        self._reader = self._new_reader(self._start_offset)
+        self._reader: BatchReader | None = None  # of the copy
 
     def _new_reader(self, offset: int) -> BatchReader:
-        return BatchReader(self._sources, offset, allows_compaction=self._log.settings.is_compacted)
+        return BatchReader(self._sources, max(offset, self._log.replicated_start_offset), self._gap_source)
 
     async def run(self, failed_offset: int | None) -> bool:
         """Replace the log with an intact copy, and return whether the old segments were kept.
@@ -59,6 +74,9 @@ class LogRepair:
         log = self._log
         damaged = log.damage.offsets
         self._check_state()
+        # The copy would be written to another disk, and the switch would replace the link or fail.
+        if await self._sources.threads.run(log.files.is_link_or_mount, log.path):
+            raise RepairBlocked(f"{log.path} is a symbolic link or a mount point")
         self._check_space(log.size_bytes)
         if failed_offset is not None and failed_offset < log.log_end_offset:
             await self._check_obtainable(range(failed_offset, failed_offset + 1))
@@ -112,11 +130,9 @@ class LogRepair:
         # The leader keeps its tombstones only for a marker that it can see.
         if self._log.settings.is_compacted and not self._sources.is_marked(partition.broker_id):
             raise RepairBlocked("its marker is not in the cluster metadata yet")
-        if not self._start_offset <= self._log.replicated_start_offset <= self._reader.offset:
-            raise RepairBlocked("the log start offset changed during the repair")
 
     def _check_space(self, size: int) -> None:
-        total, usable = self._log.files.space(self._log.path)
+        total, usable = self._log.files.space(os.path.dirname(self._log.path))
         reserved = min(RESERVED_BYTES, total // 10)
         if usable < size + reserved:
             raise RepairBlocked(
@@ -125,7 +141,7 @@ class LogRepair:
 
     async def _check_obtainable(self, offsets: range) -> None:
         """Read these offsets without writing, so that a hopeless repair does not copy the log again and again."""
-        reader = self._new_reader(max(offsets.start, self._start_offset))
+        reader = self._new_reader(offsets.start)
         lost_bytes = 0  # of removed first segments, by which the copy is larger than the log
         while reader.offset < offsets.stop:
             records = await reader.read()
@@ -134,19 +150,24 @@ class LogRepair:
                 self._check_space(self._log.size_bytes + lost_bytes)
             await self._moves.throttle(len(records))
             self._check_state()
+            if reader.offset < self._log.replicated_start_offset:
+                reader = self._new_reader(reader.offset)
 
     async def _step(self, move: LogMove) -> int:
         """The `CopyStep` of the repair."""
         self._check_state()
         reader = self._reader
+        start_offset = self._log.replicated_start_offset
+        if reader is None or not reader.first_offset <= start_offset <= reader.offset:
+            reader = self._reader = self._new_reader(start_offset)
         if reader.offset == self._log.log_end_offset:
             return 0
         future_log = move.future_log
-        is_first = reader.offset == self._start_offset
+        is_first = reader.offset == reader.first_offset
         records = await reader.read()
         self._check_space(len(records))
         if is_first:
-            future_log.truncate_fully_and_start_at(min(read_header(records).base_offset, self._start_offset))
+            future_log.truncate_fully_and_start_at(min(read_header(records).base_offset, start_offset))
         file = None
         if len(records) >= LARGE_BATCH_BYTES:
             file = await self._sources.threads.run(
@@ -169,5 +190,5 @@ class LogRepair:
         finally:
             move.future_log.refresh_quarantine()
         if move.keeps_old_segments:
-            return ". The copy is the leader's compacted log, so the old segments are kept as .cut files"
+            return ". The copy is another replica's compacted log, so the old segments are kept as .cut files"
         return ""

@@ -135,9 +135,7 @@ class LogScan:
 
     async def _do_others_have(self, partition: Partition, offsets: range) -> bool:
         async with self._sources_of(partition) as sources:
-            reader = BatchReader(
-                sources, max(offsets.start, partition.log_start_offset), allows_compaction=False
-            )
+            reader = BatchReader(sources, max(offsets.start, partition.log_start_offset))
             try:
                 while reader.offset < offsets.stop:
                     records = await reader.read()

@@ -1,4 +1,8 @@
-"""The task that repairs this broker's marked replicas, one at a time, and retries with exponential backoff."""
+"""The task that repairs this broker's marked replicas, one at a time, and retries with exponential backoff.
+
+One attempt can take a compacted log's gaps from only one broker, whose log may have damage that it has not noticed yet. So
+the possible gap sources take turns: the next one is used after each attempt that could not obtain a batch.
+"""
 
 from __future__ import annotations
 
@@ -39,6 +43,7 @@ class Backoff:
     due_at: float
     delay_s: float = MIN_BACKOFF_S
     failed_offset: int | None = None
+    turn: int = 0  # of the gap sources
 
 
 class Repairs:
@@ -108,12 +113,15 @@ class Repairs:
         try:
             async with self._moves.lock, sources:
                 self._check_kept_copies(partition)
-                repair = LogRepair(sources, self._log_dirs, self._moves, self._is_enabled)
+                gap_sources = sources.gap_sources()
+                gap_source = gap_sources[backoff.turn % len(gap_sources)] if gap_sources else None
+                repair = LogRepair(sources, self._log_dirs, self._moves, self._is_enabled, gap_source)
                 has_kept_copy = await repair.run(backoff.failed_offset)
                 if has_kept_copy:
                     self._kept_copies[partition] = self._kept_copies.get(partition, 0) + 1
         except UnobtainableBatch as error:
             backoff.failed_offset = error.offset
+            backoff.turn += 1
             damaged.on_repair_failed(partition, str(error))
         except (RepairBlocked, OSError) as error:
             damaged.on_repair_failed(partition, str(error))

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import trio
 
-from pykbroker.core.cluster.image import ClusterImage
+from pykbroker.core.cluster.image import BrokerImage, ClusterImage
 from pykbroker.errors import ApiError
 from pykbroker.machine.threads import Threads
 from pykbroker.server.partitions.partition import Partition
@@ -38,6 +38,23 @@ class ReplicaSources(trio.abc.AsyncResource):
 
     def is_marked(self, broker_id: int) -> bool:
         return broker_id in self.image().damaged_replicas(self.partition.topic, self.partition.index)
+
+    def gap_sources(self) -> list[BrokerImage]:
+        """Return the other brokers from which a compacted log can be copied with its gaps, the leader first."""
+        partition = self.partition
+        if not partition.settings.is_compacted:
+            return []
+        brokers = self.image().brokers
+        running = [brokers[each] for each in partition.replicas if each in brokers]
+        usable = [
+            broker
+            for broker in running
+            if broker.id != partition.broker_id
+            and broker.is_repair_source
+            and self.is_in_sync(broker.id)
+            and not self.is_marked(broker.id)
+        ]
+        return sorted(usable, key=lambda broker: broker.id != partition.leader)
 
     async def read(self, broker_id: int, offset: int, max_bytes: int) -> bytes:
         """Return at least one batch from `offset` on, if the replica has one. Another broker returns only committed ones.
