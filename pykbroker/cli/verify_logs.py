@@ -16,6 +16,7 @@ from pykbroker.errors import ExitCode, StartError
 from pykbroker.log.checkpoints import META_PROPERTIES
 from pykbroker.log.state.damage_marker import describe_offsets
 from pykbroker.log.verification.listing import find_logs
+from pykbroker.log.verification.marking import mark_log
 from pykbroker.log.verification.verifier import LogReport, LogVerifier
 from pykbroker.machine.clock import SystemClock
 from pykbroker.machine.files import DiskFiles, Files, printable_path
@@ -30,11 +31,13 @@ MAX_BURST_S = 0.1  # how much unused time the rate limit saves up
 @command(
     "pykbroker verify-logs pykbroker-data",
     "pykbroker verify-logs /var/lib/pykbroker/log/orders-0",
+    "pykbroker verify-logs /var/lib/pykbroker/log --mark",
     "pykbroker verify-logs /data/a /data/b --max-rate 20 --output json",
 )
 def verify_logs(
     directories: tuple[str, ...] = argument("DIR..."),
     max_rate: int | None = option("MIB", "Read at most this many MiB per second. [no limit]", minimum=1),
+    mark: bool = flag("Mark each damaged log, so that its broker repairs it from the other replicas."),
     progress: bool = flag("Report progress even if standard error is not a terminal."),
     output: str = option(
         "", "Print text, or JSON for scripts.", shown_default="text", choices=["text", "json"]
@@ -42,26 +45,38 @@ def verify_logs(
 ) -> int:
     """Find corrupt or missing records in a broker's logs.
 
-    DIR is a data directory, a log directory or a partition's directory. The command changes nothing, and the broker may
-    be running. The exit code is 0 if all logs are intact, 1 if one is damaged, and otherwise 74 if one could not be
-    verified. It is 66 if there are no logs, or if a DIR is none of these. See `pykbroker manual operations`.
+    DIR is a data directory, a log directory or a partition's directory. The broker may be running. Without --mark, the
+    command changes nothing. The exit code is 0 if all logs are intact, 1 if one is damaged, and otherwise 74 if one could
+    not be verified. It is also 74 if one could not be marked, and 66 if there are no logs, or if a DIR is none of these.
+    See `pykbroker manual operations`.
     """
     files = DiskFiles()
     paths = list_logs(files, directories)
     reports = []
+    mark_errors = []
     with Progress(in_logs=progress) as line:
         pacer = Pacer(line, max_rate)
         verifier = LogVerifier(files, pacer.on_read, lambda: sleep(REREAD_PAUSE_S))
         for number, path in enumerate(paths, 1):
             pacer.activity = f"Verifying log {number} of {len(paths)}"
-            if report := verifier.verify(path):
-                reports.append(report)
+            report = verifier.verify(path)
+            if report is None:
+                continue
+            reports.append(report)
+            # Retention or a move could outdate the findings before the last log is verified.
+            if mark and report.findings:
+                try:
+                    mark_log(files, report)
+                except OSError as error:
+                    mark_errors.append(f"cannot mark {printable_path(path)}: {error.strerror}")
     if not reports:
         raise StartError("the logs were deleted or moved before they were verified", ExitCode.NOINPUT)
     if output == "json":
         print_json([report_json(report) for report in reports])
     else:
-        print_reports(reports)
+        print_reports(reports, are_marked=mark and not mark_errors)
+    if mark_errors:
+        raise StartError("; ".join(mark_errors), ExitCode.IOERR)
     if any(report.findings for report in reports):
         return DAMAGE_FOUND
     return ExitCode.IOERR if any(report.error for report in reports) else 0
@@ -139,7 +154,7 @@ def report_json(report: LogReport) -> dict[str, Any]:
     }
 
 
-def print_reports(reports: Sequence[LogReport]) -> None:
+def print_reports(reports: Sequence[LogReport], are_marked: bool) -> None:
     for report in reports:
         path = printable_path(report.path)
         for finding in report.findings:
@@ -152,4 +167,6 @@ def print_reports(reports: Sequence[LogReport]) -> None:
     summary = ", ".join(f"{count} {status}" for status, count in sorted(counts.items()))
     print_line(f"Checked {pluralize(len(reports), 'log')}: {summary}.")
     if counts["damaged"]:
+        if are_marked:
+            print_line(f"Marked {pluralize(counts['damaged'], 'log')} for repair.")
         print_line("See 'Repair a damaged replica' in `pykbroker manual operations`.")

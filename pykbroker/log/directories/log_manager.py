@@ -9,6 +9,7 @@
     cleaner-offset-checkpoint         the offset up to which each log is compacted
     pykbroker.reserve                 space that is set aside for freeing a full disk (server/upkeep/full_disks.py)
     pykbroker.run                     the last run that used the directory (pykbroker only; log_incarnation.py)
+    pykbroker.new-markers             `verify-logs --mark` has marked a log (verification/marking.py)
     pykbroker.scan                    the position of the background scan (server/upkeep/repair/scan_progress.py)
     <topic>-<partition>/              a log; log_names.py lists the other subdirectories
 

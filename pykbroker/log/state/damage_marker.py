@@ -13,11 +13,16 @@ from contextlib import suppress
 from pykbroker.machine.files import Files
 
 MARKER_NAME = re.compile(r"pykbroker\.damaged-(\d{1,19})-(\d{1,19})")
+NEW_MARKERS_FILE = "pykbroker.new-markers"  # in a log directory (verification/marking.py)
 NO_DAMAGE = range(0)
 
 
 def describe_offsets(offsets: range) -> str:
     return f"offsets {offsets.start} to {offsets.stop - 1}"
+
+
+def marker_name(offsets: range) -> str:
+    return f"pykbroker.damaged-{offsets.start}-{offsets.stop - 1}"
 
 
 class DamageMarker:
@@ -36,6 +41,10 @@ class DamageMarker:
         self.offsets = NO_DAMAGE
         self.reason = ""
         self._stored_name = ""
+        self.load(names)
+
+    def load(self, names: Iterable[str]) -> None:
+        """Take the range from the marker among these file names, if there is one."""
         for name in names:
             if match := MARKER_NAME.fullmatch(name):
                 self.offsets = range(int(match[1]), int(match[2]) + 1)
@@ -67,7 +76,7 @@ class DamageMarker:
         return self._stored_name == self._name()
 
     def _name(self) -> str:
-        return f"pykbroker.damaged-{self.offsets.start}-{self.offsets.stop - 1}" if self.offsets else ""
+        return marker_name(self.offsets) if self.offsets else ""
 
     def save(self) -> None:
         """Update the file, without a sync. After a disk error, `is_saved` is False and the next call tries again."""

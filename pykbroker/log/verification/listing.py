@@ -25,7 +25,11 @@ def find_logs(files: Files, path: str) -> list[str]:
     is_log_directory = (checkpoints.META_PROPERTIES, False) in entries
     if not is_log_directory and any(OFFSET_FILE.fullmatch(name) for name, _ in entries):
         return [path]
-    keys = {parse_log_name(name) for name, is_directory in entries if is_directory}
+    keys = {
+        parse_log_name(name)
+        for name, is_directory in entries
+        if is_directory or files.is_link_or_mount(f"{path}/{name}")
+    }
     keys.update(checkpoints.read_starts_at_shutdown(files, path))  # These logs must exist.
     logs = [f"{path}/{topic}-{index}" for topic, index in sorted(filter(None, keys))]
     if logs:

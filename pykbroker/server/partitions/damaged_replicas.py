@@ -108,6 +108,19 @@ class DamagedReplicas:
         else:
             self.report(partition)
 
+    def load_marker(self, partition: Partition) -> None:
+        """Apply the marker that another program has created for an unmarked log. This may raise OSError."""
+        log = partition.log
+        if partition.closed or log.damage.offsets:
+            return
+        log.damage.load(name for name, _ in log.files.listdir(log.path))
+        # Records may have been deleted or truncated since that program read them.
+        log.damage.delete_before(log.log_start_offset)
+        log.damage.truncate_end(log.log_end_offset)
+        if log.damage.offsets:
+            log.damage.reason = "it was marked by verify-logs"
+            self.report(partition)
+
     def mark(self, partition: Partition, offset: int, reason: str) -> None:
         """Mark the records from `offset` to the end of their segment, unless that offset is marked or deleted."""
         log = partition.log

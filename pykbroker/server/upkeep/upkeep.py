@@ -1,8 +1,8 @@
 """The background tasks that maintain the logs. Kafka counterpart: the scheduled tasks of LogManager.
 
 There is one task each for time-based flushes, checkpoints, producer expiration, the removal of deleted logs, config
-updates, log directory moves, offline logs, missing log directories, full disks, retention (retention.py) and compaction
-(log_cleaner.py). Slow work runs in worker threads.
+updates, log directory moves, offline logs, missing log directories, new damage markers, full disks, retention
+(retention.py) and compaction (log_cleaner.py). Slow work runs in worker threads.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from pykbroker.server.upkeep.file_deleter import FileDeleter
 from pykbroker.server.upkeep.full_disks import FullDisks
 from pykbroker.server.upkeep.log_moves import LogMoves
 from pykbroker.server.upkeep.missing_log_dirs import MissingLogDirs
+from pykbroker.server.upkeep.new_markers import watch_new_markers
 from pykbroker.server.upkeep.pauses import MIN_INTERVAL_MS, interval_seconds, pause
 from pykbroker.server.upkeep.retention import Retention
 from pykbroker.server.upkeep.retention_clock import RetentionClock, ServerTime
@@ -84,6 +85,7 @@ class Upkeep:
             nursery.start_soon(self.moves.run)
             nursery.start_soon(self._retry_failed)
             nursery.start_soon(self._missing.run)
+            nursery.start_soon(watch_new_markers, self._replicas, self._log_dirs, self._threads)
             nursery.start_soon(self._full_disks.run)
             nursery.start_soon(self._run_retention)
             nursery.start_soon(self._run_cleaner)

@@ -10,8 +10,12 @@ import trustme
 
 from pykbroker.core.cluster import broker_znodes
 from pykbroker.log.directories import move_switch
+from pykbroker.log.verification.marking import mark_log
+from pykbroker.log.verification.verifier import LogVerifier
 from pykbroker.server.cluster import broker_registration
 from pykbroker.server.upkeep.repair import batch_reader, log_repair
+from pykbroker.server.upkeep.repair.sources import ReplicaSources
+from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.batches import records_in
 from tests.support.scraping import get, scrape
 from tests.support.world import damage
@@ -20,6 +24,7 @@ from tests.support.world.client import batch_of
 from tests.support.world.damaged_topic import SETTINGS, VALUES, content, fill, read_all, replica, segment
 from tests.support.world.decorators import on_cluster
 from wire.messages import alter_client_quotas
+from wire.records.batch import read_header
 from wire.records.record import Record, build_batch
 
 NO_SCAN = SETTINGS | {"pykbroker.log.scan.bytes.per.second": "0"}
@@ -251,7 +256,7 @@ async def test_truncation_during_a_repair_leaves_no_diverging_record(cluster, ca
 
 
 @with_slow_copies
-async def test_records_that_are_deleted_during_a_repair_stay_deleted(cluster):
+async def test_records_that_are_deleted_during_a_repair_stay_deleted(cluster, caplog):
     node = await fill(cluster)
     mark(cluster, node, 13)
     await wait_for_copy(cluster, node)
@@ -260,6 +265,62 @@ async def test_records_that_are_deleted_during_a_repair_stay_deleted(cluster):
     assert await delete_records(cluster, "t", 10) == 0
     await wait_for_repairs(cluster)
     assert replica(cluster, node).log_start_offset == 10
+    assert "Cannot repair" not in caplog.text
+
+
+@with_slow_copies
+async def test_deletions_during_the_first_read_do_not_end_the_attempt(cluster, caplog):
+    node = await fill(cluster)
+    for offset in 0, 14:
+        mark(cluster, node, offset)
+    for offset in 1, 2, 9:
+        await trio.sleep(2)
+        assert "Repairing" not in caplog.text
+        assert await delete_records(cluster, "t", offset) == 0
+    await wait_for_repairs(cluster)
+    assert "Cannot repair" not in caplog.text
+    assert [record.value for record in records_in(content(cluster, node))] == VALUES[9:]
+
+
+@on_three_brokers
+async def test_log_that_is_a_link_or_a_mount_point_is_not_copied(cluster, monkeypatch, caplog):
+    node = await fill(cluster)
+    monkeypatch.setattr(MemoryDisk, "is_link_or_mount", lambda _, path: path == "/data/log/t-0")
+    mark(cluster, node, 5)
+    await trio.sleep(10)
+    assert "/data/log/t-0 is a symbolic link or a mount point" in await health(cluster, node)
+    assert "Repairing" not in caplog.text
+
+
+def verify(cluster, node):
+    return LogVerifier(cluster.host(node).disk, lambda _: None, lambda: None).verify("/data/log/t-0")
+
+
+@pytest.mark.parametrize("is_running", [True, False])
+@on_three_brokers
+async def test_log_that_verify_logs_has_marked_is_repaired(cluster, is_running):
+    node = await fill(cluster)
+    original = content(cluster, node)
+    if not is_running:
+        await cluster.stop(node)
+    flip(cluster, node, 5)
+    mark_log(cluster.host(node).disk, verify(cluster, node))
+    if not is_running:
+        await cluster.start(node)
+    await wait_for_repairs(cluster)
+    assert content(cluster, node) == original
+    await cluster.wait_until(lambda: not cluster.host(node).disk.exists("/data/log/pykbroker.new-markers"))
+
+
+@on_three_brokers
+async def test_marker_for_records_that_were_deleted_since_the_verification_is_removed(cluster, caplog):
+    node = await fill(cluster)
+    flip(cluster, node, 1)
+    report = verify(cluster, node)
+    assert await delete_records(cluster, "t", 8) == 0
+    mark_log(cluster.host(node).disk, report)
+    await wait_for_repairs(cluster)
+    assert "is damaged" not in caplog.text
 
 
 @with_slow_copies
@@ -420,16 +481,108 @@ async def test_compacted_log_is_not_taken_from_an_earlier_version(cluster):
     leader = await fill(cluster)
     node = cluster.others(leader)[0]
     await compact(cluster, leader)
-    broker = cluster.brokers[leader]
-    earlier = broker.registration.current._replace(is_repair_source=False)
-    await broker_registration.update_registration(broker.store, earlier, 0)
+    for other in cluster.others(node):
+        broker = cluster.brokers[other]
+        earlier = broker.registration.current._replace(is_repair_source=False)
+        await broker_registration.update_registration(broker.store, earlier, 0)
     await trio.sleep(5)
     mark(cluster, node, 0)
     await trio.sleep(10)
     assert "records are missing or compacted" in await health(cluster, node)
 
     await cluster.stop(leader)
+    await cluster.start(leader)
     await wait_for_repairs(cluster)
+
+
+@on_three_brokers
+async def test_compacted_log_is_copied_from_a_follower_if_the_leader_has_unnoticed_damage(cluster, caplog):
+    leader = await fill(cluster)
+    node, intact = cluster.others(leader)
+    for key in b"a", b"b", b"b", b"b", b"c":
+        await put(cluster, key, b"x" * 300)
+    await compact(cluster, leader)
+    await trio.sleep(5)
+    disk = cluster.host(leader).disk
+    path = next(each for each in damage.segment_files(cluster, leader, "t") if b"xxx" in disk.read(each))
+    damage.flip_bit(disk, path, disk.read(path).index(b"xxx"))
+    mark(cluster, node, 19)
+    await wait_for_repairs(cluster)
+
+    assert f"the compacted log of broker {leader} failed at offset 15: the batch is corrupt" in caplog.text
+    assert caplog.text.count("Repairing") == 2
+    assert records_in(content(cluster, node)) == records_in(content(cluster, intact))
+
+
+def epochs_in(cluster, node):
+    data = content(cluster, node)
+    headers = []
+    while data:
+        headers.append(read_header(data))
+        data = data[headers[-1].size :]
+    return {header.base_offset: header.partition_leader_epoch for header in headers}
+
+
+async def record_epoch_late(cluster):
+    """Let a follower record the second epoch as a copy of a compacted log does. Return it and that epoch's start."""
+    first_leader = await fill(cluster)
+    await cluster.stop(first_leader)
+    await cluster.start(first_leader)
+    await cluster.wait_until_in_sync("t")
+    for value in VALUES[:9]:
+        await put(cluster, b"k", value)
+    await trio.sleep(1)
+    node = next(each for each in cluster.others(await cluster.leader("t")) if each != first_leader)
+    log = replica(cluster, node).log
+    assert log.epochs.starts == [0, 15]
+    log.epochs.starts[1] = 20
+    return node, 15
+
+
+@on_three_brokers
+async def test_batches_from_before_the_recorded_start_of_their_epoch_are_accepted(cluster):
+    node, start = await record_epoch_late(cluster)
+    mark(cluster, node, start)
+    await wait_for_repairs(cluster)
+    assert epochs_in(cluster, node) == epochs_in(cluster, cluster.others(node)[0])
+    assert replica(cluster, node).log.epochs.starts == [0, start]
+
+
+@on_three_brokers
+async def test_later_epoch_is_not_accepted_from_outside_the_isr(cluster, monkeypatch):
+    node, start = await record_epoch_late(cluster)
+    monkeypatch.setattr(ReplicaSources, "is_in_sync", lambda *_: False)
+    mark(cluster, node, start)
+    await trio.sleep(10)
+    assert f"no replica can provide offset {start}" in await health(cluster, node)
+    assert (await health(cluster, node)).count("it is not in sync") == 2
+
+
+@on_three_brokers
+async def test_epoch_that_a_flipped_bit_has_raised_to_the_next_one_is_not_copied(cluster):
+    node, start = await record_epoch_late(cluster)
+    epochs = replica(cluster, node).log.epochs
+    epochs.starts[1] = start
+    original = content(cluster, node)
+    first_source = next(each for each in cluster.partition("t").replicas if each != node)
+    flip(cluster, first_source, 5, byte=15, mask=epochs.latest)
+    flip(cluster, node, 5)
+    mark(cluster, node, 5)
+    await wait_for_repairs(cluster)
+    assert content(cluster, node) == original
+
+
+@on_three_brokers
+async def test_compacted_log_takes_no_batch_from_outside_the_isr(cluster, monkeypatch):
+    leader = await fill(cluster)
+    node = cluster.others(leader)[0]
+    assert await alter_config(cluster, leader, TOPIC, "t", "min.compaction.lag.ms", str(2**60)) == 0
+    await compact(cluster, leader)
+    monkeypatch.setattr(ReplicaSources, "is_in_sync", lambda *_: False)
+    flip(cluster, node, 5)
+    mark(cluster, node, 5)
+    await trio.sleep(10)
+    assert (await health(cluster, node)).count("it is not in sync") == 2
 
 
 def secure_settings():

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from types import SimpleNamespace
 
 import pytest
@@ -86,3 +87,43 @@ def test_reads_are_limited_and_reported(run_plain, logs, sleeps, monkeypatch):
     result = run_plain("verify-logs", str(logs), "--max-rate", "2", "--progress")
     assert sum(sleeps) == pytest.approx(len(BATCH) / verify_logs.MIB)
     assert "Verifying log 1 of 2" in result.err
+
+
+def names_of_markers(logs):
+    return sorted(path.relative_to(logs).as_posix() for path in logs.rglob("pykbroker.*"))
+
+
+def test_only_the_option_marks_a_damaged_log(run_plain, logs):
+    (logs / "meta.properties").touch()
+    (logs / "orders-1" / SEGMENT).write_bytes(BATCH.replace(b"value", b"valve"))
+    assert run_plain("verify-logs", str(logs)).code == 1
+    assert names_of_markers(logs) == []
+
+    result = run_plain("verify-logs", str(logs), "--mark")
+    assert result.code == 1
+    assert "Marked 1 log for repair." in result.out
+    assert names_of_markers(logs) == ["orders-1/pykbroker.damaged-0-0", "pykbroker.new-markers"]
+
+
+def test_marker_of_the_broker_is_not_changed(run_plain, logs):
+    (logs / "meta.properties").touch()
+    (logs / "orders-1" / SEGMENT).write_bytes(BATCH.replace(b"value", b"valve"))
+    (logs / "orders-1/pykbroker.damaged-3-5").touch()
+    assert run_plain("verify-logs", str(logs), "--mark").code == 1
+    assert names_of_markers(logs) == ["orders-1/pykbroker.damaged-3-5", "pykbroker.new-markers"]
+
+
+def test_log_outside_a_log_directory_is_not_marked(run_plain, logs):
+    (logs / "orders-1" / SEGMENT).write_bytes(BATCH.replace(b"value", b"valve"))
+    result = run_plain("verify-logs", f"{logs}/orders-1", "--mark")
+    assert result.code == 74
+    assert "orders-1: it is not in a broker's log directory" in result.err
+    assert "Marked" not in result.out
+    assert names_of_markers(logs) == []
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows needs a privilege for symbolic links")
+def test_log_that_is_a_symbolic_link_is_verified(run_plain, logs, tmp_path):
+    (logs / "orders-1").rename(tmp_path / "elsewhere")
+    (logs / "orders-1").symlink_to(tmp_path / "elsewhere")
+    assert run_plain("verify-logs", str(logs)).out == "Checked 2 logs: 2 intact.\n"
