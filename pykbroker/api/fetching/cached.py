@@ -27,6 +27,7 @@ from pykbroker.api.fetching.responses import response_of, topic_of
 from pykbroker.api.fetching.rows import read_authorizer, read_partition, row_of
 from pykbroker.api.partitions import PARTITION_ERRORS
 from pykbroker.api.recovering_logs import is_unopened
+from pykbroker.api.stranded_clients import record_fetch
 from pykbroker.core.fetch_sessions import FINAL_EPOCH, NO_SESSION, requested_partitions
 from pykbroker.core.replication.nearest_replica import has_follower_among
 from pykbroker.errors import ApiError
@@ -189,6 +190,8 @@ class CachedFetch(WaitingFetch[ResponseBody]):
         quota_usage = self.ctx.quota_usage
         if quota_usage is not None and quota_usage.throttle_fetch(byte_count):
             return response_of(ErrorCode.NONE, NO_SESSION, [])
+        if self.partitions and self.ctx.broker.replicas.options.session_may_have_expired():
+            record_fetch(self.ctx, self.partitions)
         topics = []
         fetched = []
         for (name, key, topic_id, _), rows, size in topic_rows:

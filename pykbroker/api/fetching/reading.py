@@ -8,7 +8,7 @@ Kafka counterpart: ReplicaManager.readFromLog.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from pykbroker.api.fetching.message_sets import MAX_CONVERTED_BYTES, read_message_set
 from pykbroker.api.fetching.request import FIRST_WITH_BATCHES, Fetch
@@ -92,6 +92,13 @@ class FetchPass(Findings):
         self.has_partitions = self.idle_count > 0
         self._partitions = fetch.plan.active_partitions()
         self._position = 0
+
+    def readable_partitions(self) -> Iterator[Partition]:
+        """Yield the partitions that were read without an error, and the idle ones."""
+        yield from (partition for partition, _ in self.watched)
+        idle = self.fetch.idle_partitions()
+        if idle is not None:
+            yield from (each.partition for each in idle.partitions.values())
 
     def read_inline(self) -> bool:
         """Read as many partitions as may be read without a task. Return whether the pass is complete."""

@@ -9,6 +9,7 @@ from pykbroker.api.fetching.reading import FetchPass
 from pykbroker.api.fetching.request import FIRST_WITH_CURRENT_LEADER, FIRST_WITH_TOPIC_IDS
 from pykbroker.api.fetching.rows import error_row
 from pykbroker.api.partitions import LEADER_ERRORS, node_endpoints
+from pykbroker.api.stranded_clients import record_fetch
 from pykbroker.core.fetch_sessions import NO_SESSION, PartitionResponses, record_sent
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
@@ -35,6 +36,8 @@ def finish_session(fetch_pass: FetchPass) -> tuple[ErrorCode, int, PartitionResp
     broker = ctx.broker
     if ctx.quota_usage is not None and ctx.quota_usage.throttle_fetch(fetch_pass.byte_count):
         return broker.fetches.sessions.finish_throttled(plan)
+    if not plan.privileged and broker.replicas.options.session_may_have_expired():
+        record_fetch(ctx, fetch_pass.readable_partitions())
     if fetch_pass.cut_off or ctx.has_fetched_nothing:
         reject_stranded_consumer(ctx, fetch_pass)
     if plan.privileged:

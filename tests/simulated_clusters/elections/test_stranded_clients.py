@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
+from pykbroker.api.stranded_clients import RECENT_WORK_MS
 from tests.support.world.client import batch_of, fetch, send_batch
 from tests.support.world.cluster import UNLIMITED_RETENTION
 from tests.support.world.decorators import on_cluster
@@ -120,3 +121,41 @@ async def test_rejected_client_stays_connected_while_another_partition_is_replic
         assert (await send(client)).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
         assert await reported_leader(client) == leader
         assert (await send_batch(client, "healthy", batch_of(b"value"))).error_code == ErrorCode.NONE
+
+
+async def write_unreplicated(client, index):
+    assert (await send_batch(client, "unreplicated", batch_of(b"value"), index)).error_code == ErrorCode.NONE
+
+
+async def fetch_unreplicated(client, index, **session):
+    topic = FetchTopic(
+        topic="unreplicated", partitions=[FetchPartition(partition=index, partition_max_bytes=99)]
+    )
+    response = await client.request("Fetch", 12, topics=[topic], **session)
+    assert response.responses[0].partitions[0].error_code == ErrorCode.NONE
+    return response.session_id
+
+
+async def poll_idle_session(client, index):
+    session_id = await fetch_unreplicated(client, index, session_epoch=0)
+    for epoch in range(1, 6):
+        await trio.sleep(RECENT_WORK_MS / 1000 / 2)
+        response = await client.request("Fetch", 12, session_id=session_id, session_epoch=epoch)
+        assert (response.error_code, list(response.responses)) == (ErrorCode.NONE, [])
+
+
+@pytest.mark.parametrize("work", [write_unreplicated, fetch_unreplicated, poll_idle_session])
+@on_cluster(UNLIMITED_RETENTION, delay_s=0.001, within_s=600)
+async def test_rejected_client_stays_connected_while_it_uses_an_unreplicated_partition(cluster, work):
+    leader = await cut_off_leader(cluster)
+    partitions = cluster.brokers[leader].metadata.image.topics["unreplicated"].partitions
+    index = next(each.index for each in partitions if each.leader == leader)
+    async with await cluster.connect(leader) as client:
+        await work(client, index)
+        assert (await produce(client)).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+        assert await reported_leader(client) == leader
+
+        await trio.sleep(RECENT_WORK_MS / 1000 + 1)
+        assert (await produce(client)).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+        with pytest.raises(trio.BrokenResourceError):
+            await reported_leader(client)
