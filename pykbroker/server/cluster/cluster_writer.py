@@ -35,7 +35,7 @@ from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import controller_election, image_loading
 from pykbroker.server.cluster.image_loading import state_write
-from pykbroker.server.cluster.liveness_check import Connect, LivenessCheck
+from pykbroker.server.cluster.liveness_check import LivenessCheck
 from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.cluster.registered_brokers import RegisteredBrokers
@@ -75,9 +75,9 @@ class ClusterWriter:
         logs: DeletedLogs,
         registrations: RegisteredBrokers,
         unreadable: UnreadableZnodes,
-        connect: Connect,
+        liveness_check: Callable[[ClusterImage], LivenessCheck],
     ) -> None:
-        self._connect = connect
+        self.liveness_check = liveness_check
         self._registrations = registrations
         self._unreadable = unreadable
         self.store = store
@@ -133,10 +133,6 @@ class ClusterWriter:
         re-registers.
         """
         return self.store.session_id != self._session
-
-    def liveness_check(self, image: ClusterImage) -> LivenessCheck:
-        """Return a check of which brokers in the image are really alive."""
-        return LivenessCheck(image, self._connect)
 
     def publish(self, image: ClusterImage) -> None:
         """Publish an image whose changes are already in the store. The caller must hold the lock."""

@@ -3,6 +3,10 @@
 A killed broker stays registered until its session expires. A broker that accepts a controller request for the broker
 epoch of its registration is alive and has not restarted. So the check sends each broker an UpdateMetadata request with
 the broker list.
+
+A new connection with TLS and SCRAM takes about seven round trips, which a distant or busy broker cannot finish within
+`PROBE_TIMEOUT_S`. So a probe borrows the connection that the controller's pings keep open (controller/isolation_check.py).
+It opens one of its own if there is none, or if the broker gets more time, which would delay the pings.
 """
 
 from __future__ import annotations
@@ -29,11 +33,12 @@ Connect = Callable[[BrokerImage], "Peer | None"]
 class LivenessCheck:
     """The brokers that are confirmed to be alive at one moment. They are probed once, and only if a decision needs it."""
 
-    def __init__(self, image: ClusterImage, connect: Connect) -> None:
-        """`image` is the image of this broker, which is the controller."""
+    def __init__(self, image: ClusterImage, connect: Connect, open_connection: Connect) -> None:
+        """`image` is that of this broker, which is the controller. `open_connection` returns one to borrow, if any."""
         self.confirmed = frozenset({image.controller_id})
         self._image = image
         self._connect = connect
+        self._open_connection = open_connection
         self._has_probed = False
 
     async def probe(self, needed_s: Mapping[int, float] = EMPTY_MAP) -> bool:
@@ -61,21 +66,24 @@ class LivenessCheck:
         started = trio.current_time()
         times = {}
 
-        async def measure(broker: BrokerImage, peer: Peer) -> None:
+        async def measure(broker: BrokerImage) -> None:
             own_s = needed_s.get(broker.id, 0.0)
             if needed_s:  # Ask faster brokers later, so that no response is old when the last one arrives.
                 await trio.sleep(max(needed_s.values()) - own_s)
-            if await self._responds(broker, peer, timeout_s + own_s):
+            if await self._responds(broker, timeout_s + own_s):
                 times[broker.id] = trio.current_time() - started
 
         async with trio.open_nursery() as nursery:
             for broker in self._image.brokers.values():
-                peer = None if broker.id in self.confirmed else self._connect(broker)
-                if peer is not None:
-                    nursery.start_soon(measure, broker, peer)
+                if broker.id not in self.confirmed:
+                    nursery.start_soon(measure, broker)
         return times
 
-    async def _responds(self, broker: BrokerImage, peer: Peer, timeout_s: float) -> bool:
+    async def _responds(self, broker: BrokerImage, timeout_s: float) -> bool:
+        borrowed = self._open_connection(broker) if timeout_s <= PROBE_TIMEOUT_S else None
+        peer = borrowed or self._connect(broker)
+        if peer is None:
+            return False
         image = self._image
         header: ControlHeader = {
             "controller_id": image.controller_id,
@@ -83,10 +91,14 @@ class LivenessCheck:
             "broker_epoch": broker.epoch,
         }
         try:
-            response = await peer.request(UPDATE_METADATA, update_metadata(header, image, image), timeout_s)
-            return not response.error_code
+            with trio.move_on_after(timeout_s):  # This includes the wait for a ping's response.
+                response = await peer.request(UPDATE_METADATA, update_metadata(header, image, image))
+                return not response.error_code
+            logger.debug("Broker %d did not respond to a liveness check within %g s", broker.id, timeout_s)
         except OSError as error:
             logger.debug("Broker %d did not respond to a liveness check: %s", broker.id, error)
-            return False
         finally:
-            await peer.aclose()
+            # The pings may have ended meanwhile, and would then not close a borrowed connection.
+            if peer is not self._open_connection(broker):
+                await peer.aclose()
+        return False

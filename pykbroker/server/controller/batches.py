@@ -17,7 +17,7 @@ T = TypeVar("T")
 PARTITIONS_PER_BATCH = 100
 # A batch that takes this long has met a hung or distant broker, and each further one would too.
 SLOW_BATCH_S = 1.0
-# The time for all batches. It grows only for thousands of partitions, since Docker kills a stopping container after 10 s.
+# The time for all batches. It grows for thousands of partitions, as far as the caller allows.
 MIN_BATCHING_S = 5.0
 MAX_BATCHING_S = 10.0
 BATCHING_S_PER_PARTITION = 0.002
@@ -28,16 +28,16 @@ def needs_batches(partitions: Sequence[object]) -> bool:
 
 
 async def change_in_batches(
-    partitions: Sequence[T], change: Callable[[Sequence[T]], Awaitable[bool]]
+    partitions: Sequence[T], change: Callable[[Sequence[T]], Awaitable[bool]], max_s: float
 ) -> None:
     """Call `change` with one batch after another, until it returns False or the batches are too slow.
 
-    The caller then changes the rest at once. That includes a list that fits into one batch.
+    The caller then changes the rest at once. That includes a list that fits into one batch. No batch starts after `max_s`.
     """
     if not needs_batches(partitions):
         return
     allowed_s = max(MIN_BATCHING_S, BATCHING_S_PER_PARTITION * len(partitions))
-    deadline = trio.current_time() + min(allowed_s, MAX_BATCHING_S)
+    deadline = trio.current_time() + min(allowed_s, max_s)
     for at in range(0, len(partitions), PARTITIONS_PER_BATCH):
         batch_deadline = min(deadline, trio.current_time() + SLOW_BATCH_S)
         may_continue = await change(partitions[at : at + PARTITIONS_PER_BATCH])

@@ -28,11 +28,12 @@ from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import broker_registration
 from pykbroker.server.cluster.cluster_writer import ClusterWriter
 from pykbroker.server.cluster.controller_election import ControllerTerm
+from pykbroker.server.cluster.liveness_check import LivenessCheck
 from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.cluster.registered_brokers import RegisteredBrokers
 from pykbroker.server.cluster.unreadable_znodes import UnreadableZnodes
 from pykbroker.server.controller.absent_brokers import AbsentBrokers
-from pykbroker.server.controller.batches import SLOW_BATCH_S, change_in_batches
+from pykbroker.server.controller.batches import MAX_BATCHING_S, SLOW_BATCH_S, change_in_batches
 from pykbroker.server.controller.config_admin import CheckChange, ConfigAdmin
 from pykbroker.server.controller.direct_isr_updates import handle_isr_notifications
 from pykbroker.server.controller.isolation_check import IsolationCheck
@@ -56,6 +57,9 @@ logger = get_logger(__name__)
 # Brokers that were down get this long to return before the first leader rebalance.
 FIRST_REBALANCE_DELAY_S = 5.0
 PROPAGATION_TIMEOUT_S = 5.0  # How long a response waits for the other brokers to learn of the change.
+# How long a controlled shutdown is repeated for successors that do not respond. A new controller pings them after 2 s.
+SUCCESSOR_TIMEOUT_S = 4.0
+SUCCESSOR_RETRY_S = 0.25
 
 
 class Controller:
@@ -89,7 +93,16 @@ class Controller:
         self.registered_brokers = RegisteredBrokers(
             broker_id, store, clock, unreadable, self.absent_brokers.with_awaited
         )
-        writer = ClusterWriter(store, metadata, clock, logs, self.registered_brokers, unreadable, connect)
+        self._isolation_check = IsolationCheck(broker_id, lambda: metadata.image, connect)
+        writer = ClusterWriter(
+            store,
+            metadata,
+            clock,
+            logs,
+            self.registered_brokers,
+            unreadable,
+            lambda image: LivenessCheck(image, connect, self._isolation_check.open_connection),
+        )
         self._broker_id = broker_id
         self._store = store
         self._metadata = metadata
@@ -119,7 +132,6 @@ class Controller:
         self._channels: ControllerChannelManager | None = None  # This is None while the broker is alone.
         self._has_channels = trio.Event()
         self._has_other_brokers = trio.Event()
-        self._isolation_check: IsolationCheck | None = None
         metadata.subscribe(self._image_changed)
 
     @property
@@ -190,10 +202,6 @@ class Controller:
     async def wait_until_isolated(self) -> None:
         """Wait until this controller reaches fewer than half of the brokers."""
         await self._has_other_brokers.wait()
-        if self._isolation_check is None:
-            self._isolation_check = IsolationCheck(
-                self._broker_id, lambda: self._metadata.image, self._connect
-            )
         await self._isolation_check.wait_until_isolated()
 
     async def take_over(self, term: ControllerTerm) -> None:
@@ -242,6 +250,7 @@ class Controller:
         self, broker_id: int, broker_epoch: int, batch: Collection[TopicPartition] | None = None
     ) -> list[TopicPartition]:
         """Take over a batch of a broker's partitions or all, and wait until the other brokers know the new leaders."""
+        began = trio.current_time()
         if self.active and self._has_other_brokers.is_set():
             # A controller that has just been elected could not tell the other brokers yet.
             with trio.move_on_after(SLOW_BATCH_S):
@@ -256,9 +265,30 @@ class Controller:
         if self._channels is not None and registered is not None and broker_epoch >= registered.epoch:
             with trio.move_on_after(PROPAGATION_TIMEOUT_S):
                 await self._channels.stop_fetching(broker_id)
-        remaining = await self.state_machine.controlled_shutdown(broker_id, broker_epoch)
-        await self._wait_propagated()
-        return remaining
+        return await self._take_over_all(broker_id, broker_epoch, deadline=began + SUCCESSOR_TIMEOUT_S)
+
+    async def _take_over_all(
+        self, broker_id: int, broker_epoch: int, deadline: float
+    ) -> list[TopicPartition]:
+        """Repeat the takeover while partitions remain only because their other replicas have not responded.
+
+        In Kafka, the stopping broker repeats its request. But only the controller knows whether those replicas are stopping
+        too, in which case waiting for them would only delay the shutdown of the cluster.
+        """
+        while True:
+            remaining = await self.state_machine.controlled_shutdown(broker_id, broker_epoch)
+            await self._wait_propagated()
+            waiting_count = self.state_machine.count_awaiting_successor(broker_id)
+            if not waiting_count:
+                return remaining
+            if trio.current_time() >= deadline:
+                logger.warning(
+                    "Broker %d is shutting down without handing over %d partitions: their other replicas do not respond",
+                    broker_id,
+                    waiting_count,
+                )
+                return remaining
+            await trio.sleep(SUCCESSOR_RETRY_S)
 
     async def elect_leaders(
         self, keys: Iterable[TopicPartition] | None, unclean: bool = False
@@ -305,7 +335,7 @@ class Controller:
                 await self._wait_propagated()
             return True
 
-        await change_in_batches(moving, elect_batch)
+        await change_in_batches(moving, elect_batch, MAX_BATCHING_S)
         outcome.update(await self.state_machine.elect(key for key in outcome if key not in decided))
         return outcome
 

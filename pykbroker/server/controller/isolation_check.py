@@ -44,8 +44,13 @@ class IsolationCheck:
         self._broker_id = broker_id
         self._image = image
         self._connect = connect
-        self._peers: dict[tuple[str, int], Peer] = {}
+        self._peers: dict[object, Peer] = {}
         self._next_resignation = 0.0  # The earliest time at which this broker may resign again.
+
+    def open_connection(self, broker: BrokerImage) -> Peer | None:
+        """Return the connection of the pings, if it is open. The caller must not close it."""
+        peer = self._peers.get(_connection_key(broker))
+        return peer if peer is not None and peer.is_connected else None
 
     async def wait_until_isolated(self) -> None:
         """Wait until this controller should resign."""
@@ -85,5 +90,9 @@ class IsolationCheck:
             for broker in brokers:
                 peer = self._connect(broker)
                 if peer is not None:
-                    nursery.start_soon(ping, broker, self._peers.setdefault((peer.host, peer.port), peer))
+                    nursery.start_soon(ping, broker, self._peers.setdefault(_connection_key(broker), peer))
         return sorted(unresponsive)
+
+
+def _connection_key(broker: BrokerImage) -> object:
+    return broker.id, broker.endpoints

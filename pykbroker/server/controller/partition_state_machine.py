@@ -383,6 +383,17 @@ class PartitionStateMachine:
                 if each.leader == broker_id and len(each.replicas) > 1
             ]
 
+    def count_awaiting_successor(self, broker_id: int) -> int:
+        """Return the number of ISRs that a stopping broker could leave if all active brokers responded."""
+        image = self._writer.image
+        incarnations = incarnations_of(image.brokers)
+        active = self._active_brokers(image)
+        return sum(
+            without_departing_broker(partition, broker_id, incarnations, active) is not partition
+            for topic in image.topics.values()
+            for partition in topic.partitions
+        )
+
     async def shut_down_batch(
         self, broker_id: int, broker_epoch: int, keys: Collection[TopicPartition]
     ) -> list[TopicPartition]:

@@ -60,6 +60,10 @@ class Peer(trio.abc.AsyncResource):
         self._responded_at = 0.0
         self._lock = trio.Lock()
 
+    @property
+    def is_connected(self) -> bool:
+        return self._stream is not None
+
     async def request(
         self, api: PeerRequest[Request, Response], request: Request, timeout_s: float = 30.0
     ) -> Response:

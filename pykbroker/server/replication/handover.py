@@ -36,6 +36,8 @@ logger = get_logger(__name__)
 EXCHANGE_TIMEOUT_S = 0.5  # Writes wait for the high watermarks, and a peer may be down or stopping too.
 POLL_INTERVAL_S = 0.005
 SHUTDOWN_TIMEOUT_S = 10.0
+# Docker kills a stopping container after 10 s, and the last request and the flush of the logs follow the batches.
+MAX_BATCHING_S = 5.0
 BATCH_TIMEOUT_S = 3.0
 MAX_RETRIES = 3
 RETRY_S = 0.5
@@ -74,7 +76,7 @@ class Handover:
         replicated = [each for each in self._replicas if len(each.replicas) > 1]
         if needs_batches(replicated):
             logger.info("Shutting down: handing over %d partitions", len(replicated))
-        await change_in_batches(replicated, self._hand_over_batch)
+        await change_in_batches(replicated, self._hand_over_batch, MAX_BATCHING_S)
         await self.release_all()
         with trio.move_on_at(max(deadline, trio.current_time() + SHUTDOWN_TIMEOUT_S / 2)):
             await self._request_with_retries(was_store_connected)

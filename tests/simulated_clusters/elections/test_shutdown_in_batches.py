@@ -12,6 +12,7 @@ from pykbroker.errors import ApiError
 from pykbroker.server.controller import batches
 from pykbroker.server.controller.controller import Controller
 from pykbroker.server.peers.shutdown_batch_tag import MAX_BYTES, TAG
+from pykbroker.server.replication import handover
 from pykbroker.server.replication.handover import MAX_RETRIES, RECONNECT_TIMEOUT_S
 from tests.support.world.admin import create_topic_on, elect_leader
 from tests.support.world.cluster import UNLIMITED_RETENTION
@@ -137,7 +138,7 @@ async def test_leader_does_not_wait_for_a_follower_that_caught_up_during_the_bat
     await cluster.brokers[controller].controller.state_machine.controlled_shutdown(stopping, epoch)
     await trio.sleep(2)
     next_epochs = [each.leader_epoch + 1 for each in states(cluster, controller)]
-    monkeypatch.setattr(batches, "MAX_BATCHING_S", 0)
+    monkeypatch.setattr(handover, "MAX_BATCHING_S", 0)
     await cluster.brokers[stopping].replication.controlled_shutdown()
     assert requests.sizes == [3, None]
     for state in states(cluster, controller):
@@ -214,7 +215,8 @@ async def test_hung_broker_ends_the_batches(cluster, requests):
 
 
 @on_cluster(SETTINGS, delay_s=0.001)
-async def test_rest_moves_at_once_when_time_runs_short(cluster, requests):
+async def test_rest_moves_at_once_when_time_runs_short(cluster, requests, monkeypatch):
+    monkeypatch.setattr(batches, "BATCHING_S_PER_PARTITION", 1)  # as with thousands of partitions
     await cluster.create_topic("t", 30)
     await trio.sleep(1)
     requests.before = partial(trio.sleep, 0.9)
