@@ -66,7 +66,7 @@ add.partitions.to.txn.retry.backoff.max.ms | int 100 | >=0 | read-only | used
 
 # Replication
 replica.lag.time.max.ms | long 30000 |  | read-only | used
-    The leader removes a follower from the ISR if it has not caught up for this long.
+    A follower leaves the ISR if it has not caught up for this long. Unless this is set, an unreachable one leaves sooner.
 replica.fetch.max.bytes | int 1048576 | >=0 | read-only | used
     The size limit per partition in a follower's fetch request.
 replica.fetch.min.bytes | int 1 |  | read-only | used

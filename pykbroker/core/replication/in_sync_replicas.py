@@ -12,6 +12,7 @@ Terms:
 A follower leaves the ISR when it has not been caught up for `replica.lag.time.max.ms`. It joins when it has reached
 both the high watermark and the start of the leader's epoch, unless it would have to leave again at once. It must also
 have deleted the records whose deletion may have been acknowledged, because they would be back if it were elected.
+The lag time of a follower that the leader cannot reach may end early (`expire_unreachable`).
 
 Invariants:
 
@@ -27,12 +28,13 @@ Kafka counterparts: Partition (maybeIncrementLeaderHW, maybeExpandIsr, maybeShri
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import NamedTuple, Protocol
 
 UNKNOWN = -1
 NEVER = -(1 << 62)  # A monotonic time long ago, in ms.
 STALL_MS = 2_000
+UNREACHABLE_LAG_MS = 3_000
 
 
 class IdleFetches(Protocol):
@@ -337,6 +339,27 @@ class LeaderState:
         """
         kept = self._in_sync_members(leader_end, now_ms)
         return tuple(kept) if self.min_isr <= len(kept) < len(self.isr) + len(self.eligible) else None
+
+    def expire_unreachable(self, unreachable: Collection[int], leader_end: int, now_ms: int) -> bool:
+        """End the lag time of the `unreachable` ISR members that lack records and have stopped fetching.
+
+        Return whether there were any. Nothing changes unless `min.insync.replicas`, and at least two, members remain that
+        are working. Otherwise the leader itself may be the one that is cut off.
+        """
+        in_sync = [each for each in self._in_sync_members(leader_end, now_ms) if each != self.broker_id]
+        silent = [
+            each
+            for each in in_sync
+            if self.followers[each].log_end_offset != leader_end
+            and not self.followers[each].has_fetched_recently(now_ms, UNREACHABLE_LAG_MS)
+        ]
+        working_count = 1 + len(in_sync) - len(silent)
+        if working_count < max(2, self.min_isr):
+            return False
+        expired = [each for each in silent if each in unreachable]
+        for broker_id in expired:
+            self.followers[broker_id].forget_catching_up()
+        return bool(expired)
 
     def ms_until_shrink(self, leader_end: int, now_ms: int) -> int:
         """Return the time until the next ISR member is out of sync unless it catches up, but at most `lag_ms`."""

@@ -5,7 +5,7 @@ Kafka counterparts: Partition.updateFollowerFetchState, maybeExpandIsr, maybeShr
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from pykbroker.core.replication.in_sync_replicas import IsrProposal
 from pykbroker.errors import ApiError
@@ -76,6 +76,14 @@ def shrink_isr(partition: Partition) -> tuple[int, ...] | None:
     if partition.followers is None:
         return None
     return partition.followers.shrink_isr(partition.log.log_end_offset, partition.clock.monotonic_ms())
+
+
+def expire_unreachable_followers(partition: Partition, unreachable: Collection[int]) -> bool:
+    """See `LeaderState.expire_unreachable`."""
+    if partition.followers is None or not partition.is_leader:
+        return False
+    now_ms = partition.clock.monotonic_ms()
+    return partition.followers.expire_unreachable(unreachable, partition.log.log_end_offset, now_ms)
 
 
 def forget_dead_follower(partition: Partition, broker_id: int) -> None:

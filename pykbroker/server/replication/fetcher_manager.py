@@ -102,6 +102,9 @@ class FetcherManager:
         running = self._by_leader.get(leader)
         return running is not None and not running[0].is_reachable
 
+    def unreachable_leaders(self) -> list[int]:
+        return sorted(filter(self.is_unreachable, self._by_leader))
+
     def failing_partitions(self) -> list[Partition]:
         return [each for fetcher, _ in self._by_leader.values() for each in fetcher.failing_partitions()]
 

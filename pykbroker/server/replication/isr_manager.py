@@ -17,6 +17,10 @@ time. So when its requests have failed for a few seconds, the leader writes smal
 controller may still know, so a controller that has missed the leader's write tries to apply it, gets a version
 conflict, and reads the state again.
 
+If a follower and the leader cannot reach each other, but both keep their sessions, the controller removes neither. Writes
+would wait for the whole lag time. The leader's own fetcher knows within seconds that the other broker is unreachable, so
+`watch_unreachable` ends that time early. An operator who sets `replica.lag.time.max.ms` gets exactly that time instead.
+
 Kafka counterparts: Partition.maybeShrinkIsr, Partition.handleAlterPartitionError, AlterPartitionManager.
 """
 
@@ -33,7 +37,11 @@ from pykbroker.core.replication.in_sync_replicas import IsrProposal
 from pykbroker.errors import ApiError
 from pykbroker.machine.tcp_options import DEAD_PEER_S
 from pykbroker.program_log import get_logger
-from pykbroker.server.partitions.follower_tracking import drop_isr_proposal, propose_isr
+from pykbroker.server.partitions.follower_tracking import (
+    drop_isr_proposal,
+    expire_unreachable_followers,
+    propose_isr,
+)
 from pykbroker.server.partitions.partition import Partition
 from wire.errors import ErrorCode
 from zk.errors import ZkError
@@ -119,6 +127,24 @@ class IsrManager:
                 await trio.sleep(RETRY_S)
             else:
                 self._silent_since = math.inf
+
+    async def watch_unreachable(self, unreachable: Callable[[], list[int]]) -> None:
+        """Until cancelled, remove silent followers from the ISRs while their brokers are `unreachable`."""
+        while True:
+            await trio.sleep(MIN_CHECK_INTERVAL_S)
+            broker_ids = unreachable()
+            if not broker_ids:
+                continue
+            expired = [each for each in self._partitions() if expire_unreachable_followers(each, broker_ids)]
+            if expired:
+                logger.warning(
+                    "Shrinking the ISRs of %d partitions before replica.lag.time.max.ms is over: brokers %s are"
+                    " unreachable, and have stopped fetching",
+                    len(expired),
+                    broker_ids,
+                )
+            for partition in expired:
+                self.schedule_check(partition)
 
     async def _shrink_directly(self, partitions: list[Partition]) -> None:
         try:

@@ -172,6 +172,8 @@ class Replication:
             for partition in list(replicas):
                 self.fetchers.update(partition)
             nursery.start_soon(self._isr_manager.run)
+            if not self._broker.config.is_set("replica.lag.time.max.ms"):
+                nursery.start_soon(self._isr_manager.watch_unreachable, self.fetchers.unreachable_leaders)
             nursery.start_soon(self._leadership_monitor.run)
             if self._broker.config.boolean("pykbroker.crash.detection.enable"):
                 nursery.start_soon(self._offer_crash_detection)

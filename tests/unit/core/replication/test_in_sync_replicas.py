@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pykbroker.core.replication.in_sync_replicas import IsrProposal, LeaderState
+from pykbroker.core.replication.in_sync_replicas import UNREACHABLE_LAG_MS, IsrProposal, LeaderState
 from tests.support.seeds import seeded_random
 
 LAG_MS = 1_000
@@ -235,6 +235,31 @@ def test_leader_shrinks_the_isr_down_to_min_isr_and_is_isolated_below_it(
     assert (leader.shrink_isr(10, LAG_MS), leader.is_isolated(10, LAG_MS)) == (None, False)
     assert (leader.shrink_isr(10, now_ms), leader.is_isolated(10, now_ms)) == (shrunk, is_isolated)
     assert leader.has_silent_follower(now_ms) == (len(fetching) < 2)
+
+
+@pytest.mark.parametrize(
+    ("fetching", "unreachable", "min_isr", "shrunk"),
+    [
+        ((2,), (3,), 2, (1, 2)),
+        ((2,), (3,), 1, (1, 2)),
+        ((2,), (3,), 3, None),
+        ((2,), (), 2, None),
+        ((2, 3), (3,), 2, None),
+        ((), (3,), 1, None),
+        ((), (2, 3), 1, None),
+    ],
+)
+def test_unreachable_follower_expires_only_if_it_is_silent_and_enough_others_fetch(
+    fetching: tuple[int, ...], unreachable: tuple[int, ...], min_isr: int, shrunk: tuple[int, ...] | None
+) -> None:
+    leader = LeaderState(1, ALL, ALL, 0, 0, 0, min_isr)
+    now_ms = UNREACHABLE_LAG_MS + 1
+    assert not leader.expire_unreachable(unreachable, 10, UNREACHABLE_LAG_MS)
+    for broker_id in fetching:
+        fetch(leader, broker_id, 5, 10, now_ms)
+    assert leader.expire_unreachable(unreachable, 10, now_ms) == (shrunk is not None)
+    assert leader.shrink_isr(10, now_ms) == shrunk
+    assert not leader.expire_unreachable(unreachable, 10, now_ms), "it is reported once"
 
 
 def test_idle_leader_is_isolated_when_its_caught_up_followers_stop_fetching() -> None:
