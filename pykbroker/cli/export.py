@@ -13,12 +13,12 @@ from pykbroker.cli.command_tree import command
 from pykbroker.cli.decoded_records import decoded_fields, registry_client, schema_registry
 from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.progress import Progress
-from pykbroker.cli.record_files.atomic_files import atomic_paths, is_stream
-from pykbroker.cli.record_files.parquet_file import ParquetFile
-from pykbroker.cli.record_files.segment_files import SegmentFiles
 from pykbroker.cli.tables import print_rows
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.offset_target import parse_target, resolve_target
+from pykbroker.client.record_files.atomic_files import atomic_paths, is_stream
+from pykbroker.client.record_files.parquet_file import ParquetFile
+from pykbroker.client.record_files.segment_files import SegmentFiles
 from pykbroker.client.record_reader import RecordReader
 from pykbroker.client.topic_lookup import require_topics
 from pykbroker.text.words import pluralize

@@ -17,13 +17,13 @@ from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.produce import CODECS
 from pykbroker.cli.progress import Progress
-from pykbroker.cli.record_files.import_source import CsvOptions, read_source
 from pykbroker.cli.tables import print_rows
 from pykbroker.client.config_requests import TOPIC, describe_configs
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.offset_target import Target, resolve_target
 from pykbroker.client.partitioner import partition_for_key
 from pykbroker.client.record_chunks import RecordChunk, to_chunks
+from pykbroker.client.record_files.import_source import CsvOptions, read_source
 from pykbroker.client.record_reader import RecordReader
 from pykbroker.client.record_writer import RecordWriter
 from pykbroker.client.topic_lookup import require_topics

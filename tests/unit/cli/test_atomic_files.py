@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.cli.record_files.atomic_files import atomic_paths
 from pykbroker.client.errors import CommandError
+from pykbroker.client.record_files.atomic_files import atomic_paths
 from pykbroker.log.directories.log_names import parse_log_name
 
 

@@ -13,9 +13,9 @@ from confluent_kafka import Producer
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pykbroker.cli.record_files.segment_files import read_segments
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.record_chunks import RecordChunk
+from pykbroker.client.record_files.segment_files import read_segments
 from pykbroker.testing import Broker
 from tests.support.cli.fixtures import Run
 from tests.support.waiting import DEADLINE_S
@@ -308,8 +308,8 @@ def test_bad_files_and_options_are_reported(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setitem(sys.modules, "pyarrow", None)
-    monkeypatch.setattr("pykbroker.cli.record_files.import_source.READ_BYTES", 100)
-    monkeypatch.setattr("pykbroker.cli.record_files.import_source.MAX_LINE_BYTES", 200)
+    monkeypatch.setattr("pykbroker.client.record_files.import_source.READ_BYTES", 100)
+    monkeypatch.setattr("pykbroker.client.record_files.import_source.MAX_LINE_BYTES", 200)
     broker.create_topic("orders")
     files = {
         "typo.jsonl": b'{"value": "1"}\n\n{"vlaue": "2"}',

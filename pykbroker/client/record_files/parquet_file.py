@@ -6,14 +6,14 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
-from pykbroker.cli.record_files.foreign_records import (
+from pykbroker.client.errors import CommandError, print_notice
+from pykbroker.client.record_chunks import RecordChunk, to_chunks
+from pykbroker.client.record_files.foreign_records import (
     canonical_field,
     parse_headers,
     parse_timestamp,
     parse_timestamp_type,
 )
-from pykbroker.client.errors import CommandError, print_notice
-from pykbroker.client.record_chunks import RecordChunk, to_chunks
 from pykbroker.client.record_reader import FetchedRecord, RecordReader
 from pykbroker.installation.install_commands import extra_install_command
 from pykbroker.machine.clock import SystemClock

@@ -20,8 +20,8 @@ from functools import partial
 from itertools import chain, islice
 from typing import Any
 
-from pykbroker.cli.record_files.csv_rows import Header, Table, cells_of
-from pykbroker.cli.record_files.foreign_records import INTEGER_FIELDS, canonical_field
+from pykbroker.client.record_files.csv_rows import Header, Table, cells_of
+from pykbroker.client.record_files.foreign_records import INTEGER_FIELDS, canonical_field
 from pykbroker.errors import shorten
 from pykbroker.text.json_text import parse_json
 from pykbroker.text.words import match_name

@@ -13,13 +13,13 @@ from itertools import chain, dropwhile
 from json import loads
 from typing import Any, cast
 
-from pykbroker.cli.record_files.csv_records import find_record_header, record_documents, table_documents
-from pykbroker.cli.record_files.csv_rows import SEPARATOR_LINE, find_table_header, read_table
-from pykbroker.cli.record_files.foreign_records import normalize_record
-from pykbroker.cli.record_files.parquet_file import read_parquet
-from pykbroker.cli.record_files.segment_files import read_segments
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.record_chunks import RecordChunk, to_chunks
+from pykbroker.client.record_files.csv_records import find_record_header, record_documents, table_documents
+from pykbroker.client.record_files.csv_rows import SEPARATOR_LINE, find_table_header, read_table
+from pykbroker.client.record_files.foreign_records import normalize_record
+from pykbroker.client.record_files.parquet_file import read_parquet
+from pykbroker.client.record_files.segment_files import read_segments
 from pykbroker.machine.clock import SystemClock
 from pykbroker.processes.programs import quote_argument
 from pykbroker.text.json_text import parse_json, parse_json_stream
