@@ -21,9 +21,11 @@ from pykbroker.cli.tables import print_rows
 from pykbroker.client.config_requests import TOPIC, describe_configs
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.offset_target import Target, resolve_target
-from pykbroker.client.partitioner import partition_for_key
-from pykbroker.client.record_chunks import RecordChunk, to_chunks
-from pykbroker.client.record_files.import_source import CsvOptions, read_source
+from pykbroker.client.record_files.byte_encodings import ENCODINGS
+from pykbroker.client.record_files.csv_escapes import ESCAPES
+from pykbroker.client.record_files.import_options import ImportOptions
+from pykbroker.client.record_files.import_source import read_source
+from pykbroker.client.record_files.partitioning import AssignedChunk, MissingPartition, assign_partitions
 from pykbroker.client.record_reader import RecordReader
 from pykbroker.client.record_writer import RecordWriter
 from pykbroker.client.topic_lookup import require_topics
@@ -33,15 +35,8 @@ from pykbroker.text.words import pluralize
 if TYPE_CHECKING:
     from wire.records.record import Record
 
-    AssignedChunk = tuple[int, RecordChunk]
-    """A chunk and its target partition."""
-
 COMPARED_RECORDS = 100  # per partition
 DUPLICATE_WARNING = "importing again could duplicate them"
-
-
-class MissingPartition(CommandError):
-    """The file has a partition that the topic lacks."""
 
 
 class PartitionTail(NamedTuple):
@@ -64,6 +59,9 @@ def import_records(
     by_key: bool = flag("Partition the records by key instead of keeping the partitions in the file."),
     table: bool = flag("Write each row of a CSV file as a JSON object, whatever its columns are."),
     key_column: str | None = option("NAME", "The column that has each record's key. It implies --table."),
+    key_encoding: str | None = option("", "How the file writes keys. [detected]", choices=ENCODINGS),
+    value_encoding: str | None = option("", "How the file writes values. [detected]", choices=ENCODINGS),
+    csv_escape: str | None = option("", "What escapes a quote in CSV. [detected]", choices=ESCAPES),
     append: bool = flag("Append to a topic that already has records."),
     resume: bool = flag("Write only the records that an interrupted import did not write."),
     compression: str = option("", "The codec for new batches.", shown_default="none", choices=CODECS),
@@ -72,8 +70,8 @@ def import_records(
 ) -> None:
     """Import records from a file into a topic.
 
-    FILE is JSON Lines, CSV, Parquet or a Kafka log segment. DIR contains segments. `-` reads JSON Lines or CSV from
-    standard input.
+    FILE is JSON Lines, CSV, Parquet or a Kafka log segment. DIR contains segments, or the parts that Spark writes. `-`
+    reads JSON Lines or CSV from standard input.
     """
     if append and resume:
         raise CommandError(
@@ -81,7 +79,11 @@ def import_records(
         )
     if resume and source == "-":
         raise CommandError("--resume reads the file twice, so it cannot read standard input", exit_code=2)
-    options = CsvOptions(table or key_column is not None, key_column)
+    is_table = table or key_column is not None
+    encodings = {field: each for field, each in (("key", key_encoding), ("value", value_encoding)) if each}
+    if is_table and encodings:
+        raise CommandError("--table stores the cells as text, so it takes no encoding", exit_code=2)
+    options = ImportOptions(is_table, key_column, encodings, csv_escape)
     writer = RecordWriter(cluster, topic, CODECS.index(compression))
     tails = {} if append else read_tails(cluster, topic)
     if tails and not resume and not dry_run:
@@ -124,38 +126,6 @@ def read_tails(cluster: Cluster, topic: str) -> dict[int, PartitionTail]:
         for each in reader.poll():
             last[each.partition].append(each.record)
     return {number: PartitionTail(end, last[number]) for number, end in ends.items()}
-
-
-def assign_partitions(
-    chunks: Iterable[RecordChunk], partitions: int, by_key: bool, topic: str
-) -> Iterator[AssignedChunk]:
-    """Assign each chunk to a partition. Raise MissingPartition if the topic lacks one."""
-    keyless_count = 0
-    for chunk in chunks:
-        if chunk.partition is not None and not by_key:
-            if chunk.partition >= partitions:
-                hint = (
-                    f"run `pykbroker topic alter {topic} --partitions {chunk.partition + 1}`, or use --by-key"
-                )
-                existing = pluralize(partitions, "partition")
-                raise MissingPartition(
-                    f"the file has partition {chunk.partition}, and topic {topic} has {existing}; {hint}"
-                )
-            yield (chunk.partition, chunk)
-        elif not chunk.is_aborted:
-            by_partition: dict[int | None, list[Record]] = {}
-            for record in chunk.decode():
-                # Records without a key are distributed round-robin, so that a resumed import places them alike.
-                keyless_count += record.key is None
-                number = (
-                    keyless_count % partitions
-                    if record.key is None
-                    else partition_for_key(record.key, partitions)
-                )
-                by_partition.setdefault(number, []).append(record)
-            append_time_partitions = by_partition.keys() if chunk.is_append_time else ()
-            for each in to_chunks(by_partition, append_time_partitions):
-                yield (each.partition or 0, each._replace(offset=-1))
 
 
 def require_partitions(chunks: Iterable[AssignedChunk]) -> None:

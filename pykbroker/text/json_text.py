@@ -31,7 +31,9 @@ def parse_json(text: str, line: int = 1, parse_float: Callable[[str], Any] | Non
         raise ValueError(f"line {line}: it is nested too deeply") from None
 
 
-def parse_json_stream(lines: Iterable[str], max_chars: int, line: int = 1) -> Iterator[tuple[int, Any]]:
+def parse_json_stream(
+    lines: Iterable[str], max_chars: int, line: int = 1, parse_float: Callable[[str], Any] | None = None
+) -> Iterator[tuple[int, Any]]:
     """Yield the line number and value of each document in a stream. Top-level arrays yield their elements.
 
     Args:
@@ -42,7 +44,7 @@ def parse_json_stream(lines: Iterable[str], max_chars: int, line: int = 1) -> It
         ValueError: As in `parse_json`.
     """
     source = iter(lines)
-    decoder = json.JSONDecoder(parse_constant=reject_constant)
+    decoder = json.JSONDecoder(parse_constant=reject_constant, parse_float=parse_float)
     text, at = "", 0
     is_in_array = is_at_end = False
     while True:

@@ -20,6 +20,7 @@ LOG_APPEND_TIME = "LogAppendTime"
 FIELDS = frozenset(["topic", "partition", "offset", "timestamp", "timestamp_type", "key", "value", "headers"])
 IGNORED_FIELDS = frozenset(["decoded_key", "decoded_value", "key_not_decoded", "value_not_decoded"])
 """Fields that a line may have for its readers, and that are ignored when the record is restored."""
+KNOWN_FIELDS = FIELDS | IGNORED_FIELDS
 MAX_INT64 = (1 << 63) - 1
 MAX_PARTITION = (1 << 31) - 1
 
@@ -76,7 +77,7 @@ def record_from_json(document: Any, now_ms: int) -> tuple[int | None, Record, bo
     """
     if not isinstance(document, dict) or "value" not in document:
         raise ValueError('this is not a record; expected an object such as {"key": "42", "value": "a book"}')
-    if not document.keys() <= FIELDS | IGNORED_FIELDS:
+    if not KNOWN_FIELDS.issuperset(document):
         unknown = sorted(document.keys() - FIELDS - IGNORED_FIELDS)[0]
         raise ValueError(f"unknown field {unknown!r}; the fields of a record are {', '.join(sorted(FIELDS))}")
     partition = document.get("partition")

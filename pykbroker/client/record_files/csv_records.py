@@ -5,30 +5,34 @@ In the first, the header names the fields, and must include `value`:
     key;value;timestamp
     42;"a book; used";2026-02-01 10:00
 
-Keys and values are text. An empty key is null. An empty value could be an empty string or null, so it is rejected.
+Keys and values are text. An empty key is null. An empty value could be an empty string or null, so it is rejected, unless
+the values are encoded (byte_encodings.py). A first column of numbers without a name is the index of pandas, and is ignored.
 
 In a plain table, each row becomes a JSON object. Its cells stay strings, because CSV does not say whether 007 is a number.
 """
 
 from __future__ import annotations
 
+import ast
 import json
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import chain, islice
 from typing import Any
 
-from pykbroker.client.record_files.csv_rows import Header, Table, cells_of
+from pykbroker.client.record_files.csv_rows import Header, Row, Table, cells_of
 from pykbroker.client.record_files.foreign_records import INTEGER_FIELDS, canonical_field
 from pykbroker.errors import shorten
 from pykbroker.text.json_text import parse_json
 from pykbroker.text.words import match_name
-from wire.records.json_lines import FIELDS
+from wire.records.json_lines import FIELDS, to_json_value
 
 MAX_NAMES_CHARS = 300
 INDEX_COLUMN = "index"
+EMPTY_CELL = object()
+"""The value of a record whose cell is empty."""
 Documents = Iterator[tuple[int, dict[str, Any]]]
 """Records in the format of an export, each with its line number."""
 
@@ -49,7 +53,23 @@ def find_record_header(lines: Sequence[str], separators: str) -> Header | None:
 def record_documents(table: Table) -> Documents:
     """Yield the record that each row describes. Raise ValueError, which names the line."""
     names = [*map(canonical_field, table.names)]
-    return documents(table._replace(names=names), record_document)
+    rows = table.rows if names[0] else map(without_index, table.rows)
+    return documents(table._replace(names=names, rows=rows), record_document)
+
+
+def without_index(row: Row) -> Row:
+    return row._replace(cells=["", *row.cells[1:]]) if row.cells[0].isdecimal() else row
+
+
+def without_doubled_backslashes(rows: Iterable[Row]) -> Iterator[Row]:
+    """Yield the rows of a file from Spark whose escape is unknown, and raise ValueError at one that depends on it."""
+    for row in rows:
+        if any("\\\\" in cell for cell in row.cells):
+            raise ValueError(
+                f"line {row.line}: two backslashes stand for one if Spark wrote the file with its default escape;"
+                " give `pykbroker import --csv-escape backslash`, or `--csv-escape quote` to keep both"
+            )
+        yield row
 
 
 def table_documents(table: Table, key_column: str | None) -> Documents:
@@ -96,12 +116,21 @@ def table_document(key: str | None, row: dict[str, str]) -> dict[str, Any]:
 
 def record_document(row: dict[str, str]) -> dict[str, Any]:
     document: dict[str, Any] = {name: text for name, text in row.items() if text}
-    if "value" not in document:
-        meanings = 'an empty string ({"value": ""}) or a tombstone ({"value": null})'
-        raise ValueError(f"its value is empty, which could be {meanings}; use JSON Lines instead")
+    document.setdefault("value", EMPTY_CELL)
     for name in INTEGER_FIELDS:
         with suppress(ValueError):
             document[name] = float(document.get(name, "none"))
     if "headers" in document:
-        document["headers"] = parse_json(document["headers"])
+        document["headers"] = parse_headers_cell(document["headers"])
     return document
+
+
+def parse_headers_cell(cell: str) -> Any:
+    """Parse JSON, or a list of pairs as Python prints it. Raise ValueError."""
+    if not cell.startswith("[("):
+        return parse_json(cell)
+    try:
+        pairs = ast.literal_eval(cell)
+        return [[name, to_json_value(value) if isinstance(value, bytes) else value] for name, value in pairs]
+    except (SyntaxError, TypeError, ValueError, MemoryError, RecursionError):
+        raise ValueError("its headers are neither JSON nor a list of pairs") from None

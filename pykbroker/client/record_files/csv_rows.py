@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain, islice
 from typing import NamedTuple
 
+from pykbroker.client.record_files.csv_escapes import BACKSLASH, detect_escape, to_standard_csv
 from pykbroker.text.words import strip_quotes
 
 SEPARATORS = ",;\t|"
@@ -39,16 +40,20 @@ class Row(NamedTuple):
 
 
 class Table(NamedTuple):
-    """A CSV file. `rows` omits the empty ones, and raises a ValueError that names the line."""
+    """A CSV file. `rows` omits the empty ones, and raises a ValueError that names the line.
+
+    `escape` is None if it was not given, and the first rows do not show it (csv_escapes.py).
+    """
 
     names: list[str]
     header_line: int
     has_title: bool
     rows: Iterator[Row]
+    escape: str | None
 
 
 def read_table(
-    lines: Iterable[str], first_line: int, find_header: HeaderFinder, max_chars: int
+    lines: Iterable[str], first_line: int, find_header: HeaderFinder, max_chars: int, escape: str | None
 ) -> Table | None:
     """Read up to the header, or return None if there is none. Raise ValueError, which names the line."""
     csv.field_size_limit(max_chars)
@@ -65,10 +70,14 @@ def read_table(
         return None
     separator, skipped = header
     has_spaces = has_spaces_after_separators(sample[skipped], separator)
-    rows = read_rows(chain(sample[skipped:], source), first_line + skipped, separator, has_spaces)
+    escape = escape or detect_escape(sample[skipped:], separator, is_whole_file=len(sample) < SAMPLE_LINES)
+    table_lines: Iterable[str] = chain(sample[skipped:], source)
+    if escape == BACKSLASH:
+        table_lines = to_standard_csv(table_lines)
+    rows = read_rows(table_lines, first_line + skipped, separator, has_spaces)
     names = [strip_quotes(each) for each in next(rows).cells]
     has_title = any(any(cells_of(each, separator)) for each in sample[:skipped])
-    return Table(names, first_line + skipped, has_title, checked(rows, len(names)))
+    return Table(names, first_line + skipped, has_title, checked(rows, len(names)), escape)
 
 
 def has_spaces_after_separators(header: str, separator: str) -> bool:
@@ -83,7 +92,13 @@ def read_rows(lines: Iterable[str], first_line: int, separator: str, has_spaces:
             if any(each.strip().strip("\x1a") for each in cells):  # DOS ends a file with that character.
                 yield Row(first_line + reader.line_num - 1, cells)
     except csv.Error as error:
-        raise ValueError(f"line {first_line + reader.line_num - 1}: {error}") from None
+        reason = str(error)
+        if "expected after" in reason:
+            reason = (
+                "a quoted cell continues after its closing quote; write a quote in it twice, or if a backslash"
+                " escapes it, as in Spark's files, give `pykbroker import --csv-escape backslash`"
+            )
+        raise ValueError(f"line {first_line + reader.line_num - 1}: {reason}") from None
 
 
 def checked(rows: Iterable[Row], width: int) -> Iterator[Row]:

@@ -5,28 +5,33 @@ from __future__ import annotations
 import os
 import re
 import sys
-from collections import defaultdict
+from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from contextlib import suppress
 from io import BufferedReader
 from itertools import chain, dropwhile
 from json import loads
 from typing import Any, cast
 
-from pykbroker.client.errors import CommandError, print_notice
-from pykbroker.client.record_chunks import RecordChunk, to_chunks
-from pykbroker.client.record_files.csv_records import find_record_header, record_documents, table_documents
+from pykbroker.client.errors import CommandError
+from pykbroker.client.record_chunks import RecordChunk
+from pykbroker.client.record_files.byte_encodings import TEXT, Origin
+from pykbroker.client.record_files.csv_records import (
+    find_record_header,
+    record_documents,
+    table_documents,
+    without_doubled_backslashes,
+)
 from pykbroker.client.record_files.csv_rows import SEPARATOR_LINE, find_table_header, read_table
-from pykbroker.client.record_files.foreign_records import normalize_record
+from pykbroker.client.record_files.foreign_records import SPARK_FIELD, JsonNumber, kcat_record
+from pykbroker.client.record_files.import_options import ImportOptions
 from pykbroker.client.record_files.parquet_file import read_parquet
+from pykbroker.client.record_files.record_documents import NumberedValue, convert_documents
 from pykbroker.client.record_files.segment_files import read_segments
-from pykbroker.machine.clock import SystemClock
 from pykbroker.processes.programs import quote_argument
 from pykbroker.text.json_text import parse_json, parse_json_stream
 from pykbroker.text.lines import InputLines, decode_lines
 from pykbroker.text.paths import parse_path
-from wire.records.json_lines import record_from_json
-from wire.records.record import Record
 
 READ_BYTES = 1 << 20
 MAX_LINE_BYTES = 128 << 20  # A whole JSON document may be on one line.
@@ -54,52 +59,67 @@ UNSUPPORTED_FORMATS = {
 }
 """Maps the magic bytes of unsupported files to the error message."""
 
-NumberedValue = tuple[int, Any]
-"""A line number, and the JSON value that begins there."""
+PART_PREFIX = "part-"  # of the files in a folder that Spark has written
 
 
-@dataclass
-class CsvOptions:
-    """How to read CSV. `has_reported_title` prevents a second notice, because an import reads its file several times."""
+def read_source(path: str, topic: str, options: ImportOptions) -> Iterator[RecordChunk]:
+    """Read a file, a directory, or `-` for standard input. `topic` selects among the topics of a directory of segments.
 
-    is_table: bool = False
-    key_column: str | None = None
-    has_reported_title: bool = False
+    rpk and Spark omit the value of a tombstone. But a file without any value would delete all of its keys, and is more
+    likely to be a dump of only the keys. So such tombstones are held back until a value has appeared.
+    """
+    held: list[RecordChunk] = []
+    for chunk in read_path(path, topic, options):
+        held.append(chunk)
+        if options.has_value or options.omitted_value is None:
+            yield from held
+            held.clear()
+    if held:
+        raise CommandError(
+            f"{options.omitted_value}: neither this record nor any other has a value, so the import would delete every"
+            ' key; write "value": null if that is intended'
+        )
 
-    def require_csv(self, name: str, kind: str) -> None:
-        if self.is_table:
-            raise CommandError(
-                f"{name}: it is {kind}, but --table and --key-column apply only to CSV", exit_code=2
-            )
 
-
-def read_source(path: str, topic: str, options: CsvOptions) -> Iterator[RecordChunk]:
-    """Read a file, a directory of segments, or `-` for standard input. `topic` selects among the topics of a directory."""
+def read_path(path: str, topic: str, options: ImportOptions) -> Iterator[RecordChunk]:
     try:
         if path == "-":
             yield from read_records_file(cast(BufferedReader, sys.stdin.buffer), path, topic, options)
             return
         path = parse_path(path)
-        if os.path.isdir(path) or path.endswith(".log"):
-            options.require_csv(path, "a Kafka log")
+        if parts := spark_parts(path):
+            for part in parts:
+                deque(read_path(part, topic, options), maxlen=0)  # Validate all parts before any is written.
+            for part in parts:
+                yield from read_path(part, topic, options)
+        elif os.path.isdir(path) or path.endswith(".log"):
+            options.require_text(path, "a Kafka log")
             yield from read_segments(path, topic)
-            return
-        with open(path, "rb") as file:
-            yield from read_records_file(file, path, topic, options)
+        else:
+            with open(path, "rb") as file:
+                yield from read_records_file(file, path, topic, options)
     except OSError as error:
         raise CommandError(f"{error.filename or path}: {error.strerror}") from error
     except ValueError as error:
         raise CommandError(f"{path}: {error}") from None
 
 
+def spark_parts(path: str) -> list[str]:
+    """Return the files in a folder that Spark has written, in order. Any other path has none."""
+    if not os.path.isdir(path):
+        return []
+    paths = (os.path.join(path, name) for name in sorted(os.listdir(path)) if name.startswith(PART_PREFIX))
+    return [each for each in paths if os.path.isfile(each)]
+
+
 def read_records_file(
-    file: BufferedReader, path: str, topic: str, options: CsvOptions
+    file: BufferedReader, path: str, topic: str, options: ImportOptions
 ) -> Iterator[RecordChunk]:
     """Read Parquet, JSON or CSV from an open file."""
     head = file.peek(READ_BYTES)
     if head.startswith(PARQUET_MAGIC) and path != "-":
-        options.require_csv(path, "Parquet")
-        yield from read_parquet(path)
+        options.require_text(path, "Parquet")
+        yield from read_parquet(path, options)
         return
     name = "standard input" if path == "-" else path
     for magic, tool in DECOMPRESSORS.items():
@@ -117,9 +137,8 @@ def read_records_file(
     yield from read_text(file, name, topic, options)
 
 
-def read_text(file: BufferedReader, name: str, topic: str, options: CsvOptions) -> Iterator[RecordChunk]:
+def read_text(file: BufferedReader, name: str, topic: str, options: ImportOptions) -> Iterator[RecordChunk]:
     """Read JSON Lines, JSON documents or CSV. Errors name the line."""
-    now_ms = SystemClock().now_ms()
     blocks = numbered_blocks(InputLines(lambda _: file.read1(READ_BYTES), MAX_LINE_BYTES))
     try:
         first = next(blocks, [])
@@ -128,15 +147,16 @@ def read_text(file: BufferedReader, name: str, topic: str, options: CsvOptions) 
             options.require_csv(name, "JSON")
         if not first or is_json_lines(first[0][1]):
             for lines in blocks:
-                yield from line_chunks(lines, name, now_ms)
+                yield from line_chunks(lines, name, options)
             return
         begin, line = first[0]
         texts = decode_lines(chain.from_iterable(blocks))
         if line.lstrip()[:1] in (b"{", b"[") and not options.is_table:
-            documents = parse_json_stream(texts, MAX_LINE_BYTES, begin)
+            documents = parse_json_stream(texts, MAX_LINE_BYTES, begin, JsonNumber)
+            origin = Origin.JSON
         else:
-            documents = csv_documents(texts, begin, line, topic, options)
-        yield from document_chunks(documents, name, now_ms)
+            documents, origin = csv_documents(texts, begin, line, topic, options)
+        yield from document_chunks(documents, name, options, origin)
     except ValueError as error:
         raise CommandError(f"{name}, {error}") from None
 
@@ -164,12 +184,11 @@ def is_json_lines(first: bytes) -> bool:
 
 
 def csv_documents(
-    lines: Iterable[str], begin: int, first: bytes, topic: str, options: CsvOptions
-) -> Iterator[NumberedValue]:
+    lines: Iterable[str], begin: int, first: bytes, topic: str, options: ImportOptions
+) -> tuple[Iterator[NumberedValue], Origin]:
     """Read CSV from line `begin` on, whose text is `first`. Without a header, say what the file looks like."""
-    table = read_table(
-        lines, begin, find_table_header if options.is_table else find_record_header, MAX_LINE_BYTES
-    )
+    find_header = find_table_header if options.is_table else find_record_header
+    table = read_table(lines, begin, find_header, MAX_LINE_BYTES, options.csv_escape)
     if table is None and options.is_table:
         raise ValueError(f"line {begin}: no header with the names of the columns follows")
     if table is None:
@@ -181,70 +200,70 @@ def csv_documents(
             f"line {begin}: this is plain text, or a table without a `value` column;"
             f' give lines such as {{"key": "42", "value": "a book"}}; {alternatives}'
         )
-    if table.has_title and not options.has_reported_title:
-        options.has_reported_title = True
-        print_notice(f"Skipping the text above the header in line {table.header_line}.")
-    return table_documents(table, options.key_column) if options.is_table else record_documents(table)
+    if table.has_title:
+        options.notify(f"Skipping the text above the header in line {table.header_line}.")
+
+    options.csv_escape = table.escape
+    is_from_spark = SPARK_FIELD in table.names
+    if is_from_spark and table.escape is None:
+        table = table._replace(rows=without_doubled_backslashes(table.rows))
+    if options.is_table:
+        options.encodings = {"key": TEXT, "value": TEXT}
+        return table_documents(table, options.key_column), Origin.CSV
+    return record_documents(table), Origin.SPARK_CSV if is_from_spark else Origin.CSV
 
 
-def document_chunks(values: Iterable[NumberedValue], name: str, now_ms: int) -> Iterator[RecordChunk]:
+def document_chunks(
+    values: Iterable[NumberedValue], name: str, options: ImportOptions, origin: Origin
+) -> Iterator[RecordChunk]:
     """Convert the values of multi-line documents to chunks."""
     part: list[NumberedValue] = []
     for each in values:
         part.append(each)
         if len(part) == RECORDS_PER_CHUNK:
-            yield from convert_documents(part, name, now_ms)
+            yield from convert_documents(part, name, options, origin)
             part = []
-    yield from convert_documents(part, name, now_ms)
+    yield from convert_documents(part, name, options, origin)
 
 
-def line_chunks(lines: Sequence[tuple[int, bytes]], name: str, now_ms: int) -> Iterator[RecordChunk]:
+def line_chunks(
+    lines: Sequence[tuple[int, bytes]], name: str, options: ImportOptions
+) -> Iterator[RecordChunk]:
     """Convert JSON Lines to chunks. The records before a malformed line are yielded before the error is raised."""
     lines = [each for each in lines if each[1].strip(BLANK)]
     documents = parse_as_array([line for _, line in lines])
     if documents is not None:
         yield from convert_documents(
-            zip([number for number, _ in lines], documents, strict=True), name, now_ms
+            zip([number for number, _ in lines], documents, strict=True), name, options
         )
         return
     parsed: list[NumberedValue] = []
     failure = None
     for number, line in lines:
         try:
-            parsed.append((number, parse_json(line.decode("utf-8-sig"), number)))
-        except UnicodeDecodeError:
-            failure = f"line {number}: it is not valid UTF-8; save the file as UTF-8"
-            break
+            parsed.append((number, parse_line(line, number)))
         except ValueError as error:
             failure = str(error)
             break
-    yield from convert_documents(parsed, name, now_ms)
+    yield from convert_documents(parsed, name, options)
     if failure is not None:
         raise CommandError(f"{name}, {failure}")
 
 
-def convert_documents(documents: Iterable[NumberedValue], name: str, now_ms: int) -> Iterator[RecordChunk]:
-    by_partition: dict[int | None, list[Record]] = defaultdict(list)
-    append_time_partitions = set()
-    failure = None
-    for number, document in documents:
-        try:
-            partition, record, is_append_time = record_from_json(normalize_record(document), now_ms)
-        except ValueError as error:
-            failure = CommandError(f"{name}, line {number}: {error}")
-            break  # Yield the earlier records, so that the line number shows how far the import got.
-        by_partition[partition].append(record)
-        if is_append_time:
-            append_time_partitions.add(partition)
-    yield from to_chunks(by_partition, append_time_partitions)
-    if failure is not None:
-        raise failure
+def parse_line(line: bytes, number: int) -> Any:
+    """Parse one line of JSON. Raise ValueError, which names the line."""
+    with suppress(UnicodeDecodeError):
+        return parse_json(line.decode("utf-8-sig"), number, JsonNumber)
+    with suppress(ValueError):
+        if document := kcat_record(parse_json(line.decode("utf-8", "surrogateescape"))):
+            return document
+    raise ValueError(f"line {number}: it is not valid UTF-8; save the file as UTF-8")
 
 
 def parse_as_array(lines: Sequence[bytes]) -> list[Any] | None:
     """Parse lines as one JSON array, which takes half the time. Return None if a line is not one valid value."""
     try:
-        documents = loads(b"[%b]" % b",".join(lines))
+        documents = loads((b"[%b]" % b",".join(lines)).decode(), parse_float=JsonNumber)
     except (ValueError, RecursionError):
         return None
     return documents if len(documents) == len(lines) else None

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
-from pykbroker.client.errors import CommandError, print_notice
+from pykbroker.client.errors import CommandError
 from pykbroker.client.record_chunks import RecordChunk, to_chunks
 from pykbroker.client.record_files.foreign_records import (
     canonical_field,
@@ -14,9 +14,9 @@ from pykbroker.client.record_files.foreign_records import (
     parse_timestamp,
     parse_timestamp_type,
 )
+from pykbroker.client.record_files.import_options import ImportOptions
 from pykbroker.client.record_reader import FetchedRecord, RecordReader
 from pykbroker.installation.install_commands import extra_install_command
-from pykbroker.machine.clock import SystemClock
 from wire.records.batch import NO_TIMESTAMP
 from wire.records.json_lines import (
     CREATE_TIME,
@@ -108,22 +108,21 @@ class ParquetFile:
         self._writer.close()
 
 
-def read_parquet(path: str) -> Iterator[RecordChunk]:
+def read_parquet(path: str, options: ImportOptions) -> Iterator[RecordChunk]:
     """Read an export, or any Parquet file with a `value` column."""
     pa = import_pyarrow()
-    now_ms = SystemClock().now_ms()
     try:
         file = pa.parquet.ParquetFile(path)
-        columns = map_columns(file.schema_arrow.names)
+        columns = map_columns(file.schema_arrow.names, options.notify)
         for batch in file.iter_batches(READ_ROWS, columns=[*columns.values()]):
-            yield from table_chunks(pa, batch, columns, now_ms)
+            yield from table_chunks(pa, batch, columns, options.now_ms)
     except pa.ArrowException as error:
         raise CommandError(f"{path}: {str(error).splitlines()[0]}") from error
     except ValueError as error:
         raise CommandError(f"{path}: {error}") from None
 
 
-def map_columns(names: Sequence[str]) -> dict[str, str]:
+def map_columns(names: Sequence[str], notify: Callable[[str], None]) -> dict[str, str]:
     """Map record fields to columns, and report the columns that are ignored. Raise ValueError."""
     columns: dict[str, str] = {}
     for name in names:
@@ -138,7 +137,7 @@ def map_columns(names: Sequence[str]) -> dict[str, str]:
         name for field, name in columns.items() if field not in FIELDS and not name.startswith("__index")
     ]
     if ignored:
-        print_notice(f"Ignoring columns that are not record fields: {', '.join(ignored)}")
+        notify(f"Ignoring columns that are not record fields: {', '.join(ignored)}")
     return {field: name for field, name in columns.items() if field in FIELDS - {"topic"}}
 
 

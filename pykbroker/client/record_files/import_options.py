@@ -1,0 +1,50 @@
+"""How to read a file of records: what the user has chosen, and what the file has shown so far."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from pykbroker.client.errors import CommandError, print_notice
+from pykbroker.machine.clock import SystemClock
+
+
+@dataclass
+class ImportOptions:
+    """The options of one import, which may read several files, and each of them several times.
+
+    Attributes:
+        encodings: The encoding of "key", "value" and "headers" (byte_encodings.py), once it is chosen or detected.
+        csv_escape: The character that escapes a quote in CSV, once it is chosen or detected.
+        now_ms: The timestamp of records that have none.
+        has_value: A record with a field `value` has been read.
+        omitted_value: Where the first record without that field is.
+    """
+
+    is_table: bool = False
+    key_column: str | None = None
+    encodings: dict[str, str] = field(default_factory=dict)
+    csv_escape: str | None = None
+    now_ms: int = field(default_factory=lambda: SystemClock().now_ms())
+    has_value: bool = False
+    omitted_value: str | None = None
+    _notices: set[str] = field(default_factory=set)
+
+    def require_csv(self, name: str, kind: str) -> None:
+        if self.is_table:
+            raise CommandError(
+                f"{name}: it is {kind}, but --table and --key-column apply only to CSV", exit_code=2
+            )
+
+    def require_text(self, name: str, kind: str) -> None:
+        """Raise CommandError if an option for text was given for a binary format."""
+        self.require_csv(name, kind)
+        if self.encodings or self.csv_escape:
+            raise CommandError(
+                f"{name}: it is {kind}, but encodings and --csv-escape apply only to text", exit_code=2
+            )
+
+    def notify(self, text: str) -> None:
+        """Print a notice, unless an earlier pass over the file has printed it."""
+        if text not in self._notices:
+            self._notices.add(text)
+            print_notice(text)

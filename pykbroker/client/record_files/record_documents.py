@@ -1,0 +1,181 @@
+"""Conversion of parsed JSON documents and CSV rows to chunks of records, with the right bytes."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from pykbroker.client.errors import CommandError
+from pykbroker.client.record_chunks import RecordChunk, to_chunks
+from pykbroker.client.record_files.byte_encodings import DECODERS, TEXT, Origin, detect_encoding
+from pykbroker.client.record_files.csv_records import EMPTY_CELL
+from pykbroker.client.record_files.foreign_records import (
+    SPARK_FIELD,
+    is_export,
+    is_from_topic,
+    normalize_record,
+    rows_of_columns,
+    with_json_as_text,
+)
+from pykbroker.client.record_files.import_options import ImportOptions
+from wire.records.json_lines import record_from_json, to_json_value
+from wire.records.record import Record
+
+NumberedValue = tuple[int, Any]
+"""A line number, and the JSON value that begins there."""
+REPLACEMENT = "\N{REPLACEMENT CHARACTER}"
+DETECTED_TEXT = "detected text"
+"""The encoding of a field that is text although the user has not said so."""
+
+
+@dataclass(slots=True)
+class Document:
+    """A record with the field names of an export. `origin` is None if it is from an export."""
+
+    line: int
+    fields: Any
+    origin: Origin | None
+
+
+class LineError(ValueError):
+    def __init__(self, line: int, reason: object) -> None:
+        super().__init__(f"line {line}: {reason}")
+
+
+def convert_documents(
+    values: Iterable[NumberedValue], name: str, options: ImportOptions, origin: Origin = Origin.JSON
+) -> Iterator[RecordChunk]:
+    """Convert a batch of documents. The records before a malformed one are yielded before the error is raised."""
+    failure = None
+    documents: list[Document] = []
+    try:
+        for line, value in values:
+            if not isinstance(value, dict) or is_export(value):
+                documents.append(Document(line, value, None))
+            else:
+                documents += normalized(line, value, origin)
+    except LineError as error:
+        failure = error
+
+    by_partition: dict[int | None, list[Record]] = defaultdict(list)
+    append_time_partitions = set()
+    try:
+        detect_encodings(documents, options)
+        for document in documents:
+            partition, record, is_append_time = to_record(document, name, options)
+            by_partition[partition].append(record)
+            if is_append_time:
+                append_time_partitions.add(partition)
+    except LineError as error:
+        failure = error
+
+    # Yield the earlier records, so that the line number shows how far the import got.
+    yield from to_chunks(by_partition, append_time_partitions)
+    if failure is not None:
+        raise CommandError(f"{name}, {failure}")
+
+
+def normalized(line: int, value: dict[str, Any], origin: Origin) -> list[Document]:
+    """Return the record in another tool's document, or all records in pandas' object of columns. Raise LineError."""
+    if origin is Origin.JSON and SPARK_FIELD in value:
+        origin = Origin.SPARK_JSON
+    try:
+        return [Document(line, normalize_record(row), origin) for row in rows_of_columns(value) or [value]]
+    except ValueError as error:
+        raise LineError(line, error) from None
+
+
+def detect_encodings(documents: Sequence[Document], options: ImportOptions) -> None:
+    """Decide the encoding of each field that these documents are the first to have. Raise LineError."""
+    documents = [document for document in documents if document.origin is not None]
+    for field in ("value", "key", "headers"):
+        if field in options.encodings:
+            continue
+        cells = [(document, cell) for document in documents for cell in text_cells(document, field)]
+        if not cells:
+            continue
+        first, _ = cells[0]
+        assert first.origin is not None
+        try:
+            encoding = detect_encoding(field, [cell for _, cell in cells], first.origin, options.notify)
+        except ValueError as error:
+            raise LineError(first.line, error) from None
+        options.encodings[field] = DETECTED_TEXT if encoding == TEXT else encoding
+
+
+def text_cells(document: Document, field: str) -> list[str]:
+    """Return the non-empty strings in a document's field."""
+    value = document.fields.get(field)
+    cells = [header["value"] for header in value or ()] if field == "headers" else [value]
+    return [cell for cell in cells if cell and isinstance(cell, str)]
+
+
+def to_record(document: Document, name: str, options: ImportOptions) -> tuple[int | None, Record, bool]:
+    """Return what `record_from_json` does. Raise LineError."""
+    fields = document.fields
+    try:
+        if isinstance(fields, dict):
+            if "value" in fields:
+                options.has_value = True
+            elif document.origin is not None:
+                options.omitted_value = options.omitted_value or f"{name}, line {document.line}"
+                fields["value"] = None
+            if options.encodings or document.origin is not None:
+                decode_fields(document, options)
+            fields = with_json_as_text(fields)
+        return record_from_json(fields, options.now_ms)
+    except ValueError as error:
+        raise LineError(document.line, error) from None
+
+
+def decode_fields(document: Document, options: ImportOptions) -> None:
+    """Replace the encoded cells of a document with their bytes, in the form of an export. Raise ValueError."""
+    fields = document.fields
+    for field in ("key", "value"):
+        cell = fields.get(field)
+        encoding = options.encodings.get(field, DETECTED_TEXT)
+        if cell is EMPTY_CELL:
+            check_empty_is_null(encoding)
+            fields[field] = None
+        elif isinstance(cell, str) and encoding in DECODERS:
+            fields[field] = decode_cell(field, cell, encoding)
+        elif isinstance(cell, str) and encoding == DETECTED_TEXT and document.origin is not None:
+            check_not_replaced(fields, field, cell, field)
+
+    if document.origin is None:
+        return
+    encoding = options.encodings.get("headers", TEXT)
+    for header in fields.get("headers") or ():
+        cell = header["value"]
+        if isinstance(cell, str) and encoding in DECODERS:
+            header["value"] = decode_cell("header", cell, encoding)
+        elif isinstance(cell, str) and options.encodings.get("value") != TEXT:
+            check_not_replaced(fields, "header", cell, "value")
+
+
+def decode_cell(field: str, cell: str, encoding: str) -> object:
+    data = DECODERS[encoding](cell)
+    if data is None:
+        raise ValueError(
+            f"its {field} is not in the encoding {encoding}, which the import uses for all {field}s"
+        )
+    return to_json_value(data)
+
+
+def check_empty_is_null(encoding: str) -> None:
+    """Raise ValueError if an empty CSV cell could also be a value of zero bytes in this encoding."""
+    decode = DECODERS.get(encoding)
+    if decode is None or decode("") is not None:
+        meanings = 'an empty string ({"value": ""}) or a tombstone ({"value": null})'
+        raise ValueError(f"its value is empty, which could be {meanings}; use JSON Lines instead")
+
+
+def check_not_replaced(fields: dict[str, Any], field: str, cell: str, option: str) -> None:
+    """Raise ValueError if the program that dumped a topic has replaced bytes, as rpk and Spark's casts do."""
+    if REPLACEMENT in cell and is_from_topic(fields):
+        raise ValueError(
+            f"its {field} has the character U+FFFD, which rpk and Spark write in place of bytes that are not UTF-8;"
+            f" dump the topic with `pykbroker export`, or store the text with `pykbroker import --{option}-encoding text`"
+        )
