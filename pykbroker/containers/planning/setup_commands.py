@@ -44,7 +44,7 @@ SECURITY = re.compile(r"kafka-acls|SCRAM-SHA|\brpk\b.*\b(acl|security|superusers
 SETUP_TOOLS = re.compile(r"\b(kafka-(topics|configs|acls)(\.sh)?\s+(-|\\)|rpk\s+(topic|acl|security)\s)")
 READS_ONLY = re.compile(
     r"kafka-(broker-api-versions|get-offsets|cluster cluster-id)|zookeeper-shell|zkCli"
-    r"|.* (--list|--describe|describe|topic (list|ls)|cluster (info|health|metadata|status))( |$)"
+    r"|.* (--list|--describe|describe|topic (list|ls|info)|cluster (info|health|metadata|status))( |$)"
 )
 TRAFFIC = re.compile(r"kafka-(.*-consumer|.*-perf-test|verifiable-.*)")
 """These tools are workloads, which may run forever."""
@@ -134,8 +134,12 @@ class SetupSystem(ImageSystem):
 
     def on_unsupported(self, error: Unsupported, streams: Streams) -> int:
         self._report(str(error))
+        self.assumed_count += 1
         streams.stdout(UNKNOWN if isinstance(error, UnknownProgram | UnknownValue) else "")
         return 0
+
+    def on_assumed_branch(self, choice: str) -> None:
+        self._report(f"a skipped command counted as a success in a condition, so {choice}")
 
     def on_unknown_output(self, error: Unsupported) -> None:
         if isinstance(error, UnknownProgram):
@@ -156,6 +160,7 @@ class SetupSystem(ImageSystem):
             status, output = self._run_once(tool, call)
         except Unsupported as error:
             self._report(f"{_summary(call)} was not applied: {error}", is_security)
+            self.assumed_count += 1
             call.streams.stdout(UNKNOWN)
             return 0
         self._applied_security |= is_security

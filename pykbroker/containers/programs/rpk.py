@@ -141,6 +141,30 @@ def _list_topics(command: _Command) -> int:
     return 0
 
 
+def _describe_topic(command: _Command) -> int:
+    """Print the summary and the settings of a topic. Like rpk, this fails if the topic does not exist."""
+    if len(command.operands) != 1:
+        raise Unsupported("`rpk topic describe` is supported only for exactly one topic")
+    (topic,) = command.operands
+    status, settings = command.script("kafka-configs", "--describe", "--all", "--topic", topic)
+    _, output = command.script("kafka-topics", "--describe")
+    counts = re.search(
+        rf"(?m)^Topic: {re.escape(topic)}\t.*PartitionCount: (\d+)\s+ReplicationFactor: (\d+)", output
+    )
+    if status or counts is None:
+        return command.call.fail(settings.strip() if status else f"UNKNOWN_TOPIC_OR_PARTITION: {topic}")
+
+    command.call.print("SUMMARY", "=======")
+    command.print_table(("NAME", topic), ("PARTITIONS", counts[1]), ("REPLICAS", counts[2]))
+    command.call.print("", "CONFIGS", "=======")
+    rows = re.findall(r"(?m)^  ([\w.]+)=(.*) sensitive=\w+ synonyms=\{(\w*)", settings)
+    command.print_table(
+        ("KEY", "VALUE", "SOURCE"),
+        *((name, value, source or "DEFAULT_CONFIG") for name, value, source in rows),
+    )
+    return 0
+
+
 def _produce(command: _Command) -> int:
     if len(command.operands) != 1:
         return command.call.fail("exactly one topic is required")
@@ -200,6 +224,7 @@ COMMANDS: dict[str, tuple[Callable[[_Command], int], str]] = {
     "topic delete": (_delete_topics, ""),
     "topic alter-config": (_alter_topics, "s:set= no-confirm"),
     "topic (list|ls)": (_list_topics, ""),
+    "topic (describe|info)": (_describe_topic, ""),
     "topic produce": (_produce, ""),
     "cluster (info|metadata|status)": (_cluster_info, ""),
     "cluster health": (_cluster_health, "e:exit-when-healthy w:watch"),

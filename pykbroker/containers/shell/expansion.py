@@ -160,6 +160,8 @@ class Expander:
             return shell.arguments[1:], name
         if name.isdecimal():
             return shell.arguments[int(name) : int(name) + 1], ""
+        if name == "?" and shell.is_status_assumed:
+            shell.system.assumed_count += 1
         special = {"#": str(len(shell.arguments) - 1), "?": str(shell.status), "$": "1", "!": shell.last_job}
         values = [*filter(None, [special[name]])] if name in special else self._variable(name)
         subscript = "0" if parameter.subscript is None else self.text(parameter.subscript)

@@ -40,6 +40,7 @@ from pykbroker.containers.shell.syntax import (
     While,
     Word,
     command_names,
+    first_words,
     literal,
 )
 from pykbroker.containers.shell.system import (
@@ -76,6 +77,7 @@ class Shell:
         arguments: `$0` and the positional parameters.
         options: The letters that `set` has enabled, and "pipefail".
         status: `$?`.
+        is_status_assumed: Whether that is the status of a skipped command.
         is_bash: False for `sh`, which follows POSIX where bash does not.
         jobs: The exit status of each background job by its process ID; None if it has blocked.
         last_job: `$!`.
@@ -93,6 +95,7 @@ class Shell:
         self.arguments = ["sh"]
         self.options: set[str] = set()
         self.status = 0
+        self.is_status_assumed = False
         self.is_bash = True
         self.jobs: dict[str, int | None] = {}
         self.last_job: str | None = None
@@ -169,6 +172,7 @@ class Shell:
         if self._depth > MAX_DEPTH:
             raise Abort(TOO_DEEP)
         self._depth += 1
+        assumed_count = self.system.assumed_count
         try:
             self.status = self._dispatch(command, streams)
         except Unsupported as error:
@@ -180,6 +184,7 @@ class Shell:
         finally:
             self._depth -= 1
         if isinstance(command, Simple | Pipeline | Subshell | Test):
+            self.is_status_assumed = self.system.assumed_count > assumed_count
             self._check_status(self.status, streams)
         return self.status
 
@@ -213,8 +218,8 @@ class Shell:
                 return self._in_subshell(body, streams)
             case Background(body):
                 self._background(body, streams)
-            case If(condition, then, otherwise):
-                return self.run(otherwise if self._test(condition, streams) else then, streams)
+            case If():
+                return self._if(command, streams)
             case While():
                 return self._while(command, streams)
             case For():
@@ -270,10 +275,24 @@ class Shell:
         finally:
             self._is_tested = was_tested
 
+    def _report_assumed_branch(self, branch: Command, is_run: bool) -> None:
+        """Report that a skipped command has decided whether a branch runs, if it has just been the condition."""
+        if self.is_status_assumed:
+            words = first_words(branch)
+            name = f"the branch with {quoted(words)}" if words else "the next branch"
+            self.system.on_assumed_branch(f"{name} {'was' if is_run else 'was not'} run")
+
+    def _if(self, command: If, streams: Streams) -> int:
+        is_true = not self._test(command.condition, streams)
+        self._report_assumed_branch(command.then, is_run=is_true)
+        return self.run(command.then if is_true else command.otherwise, streams)
+
     def _and_or(self, command: AndOr, streams: Streams) -> int:
         status = self._test(command.first, streams)
         for number, (operator, each) in enumerate(command.rest, 1):
-            if (status == 0) == (operator == "&&"):
+            is_run = (status == 0) == (operator == "&&")
+            self._report_assumed_branch(each, is_run)
+            if is_run:
                 status = (self.run if number == len(command.rest) else self._test)(each, streams)
         return status
 
@@ -355,8 +374,10 @@ class Shell:
             before = self._progress()
             try:
                 with self._deferring_errors(), self.system.polling(), self.scope(0, self.can_return):
-                    if self._test(loop.condition, streams):
-                        return status
+                    has_ended = self._test(loop.condition, streams)
+                self._report_assumed_branch(loop.body, is_run=not has_ended)
+                if has_ended:
+                    return status
             except Unsupported as error:
                 if self.system.is_live or not names <= ONLY_WAITS:
                     raise

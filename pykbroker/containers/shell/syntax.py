@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import takewhile
 from typing import NamedTuple, TypeAlias
 
 
@@ -171,3 +172,12 @@ def command_names(node: object) -> Iterator[str | None]:
     if isinstance(node, tuple | list):
         for child in node:
             yield from command_names(child)
+
+
+def first_words(node: object) -> str:
+    """Return up to three words of the first simple command in a tree, to name it in a message. Options may be secret."""
+    if isinstance(node, Simple):
+        words = takewhile(lambda word: word and not word.startswith("-"), map(literal, node.words[:3]))
+        return " ".join(filter(None, words))
+    children = node if isinstance(node, tuple | list) else ()
+    return next(filter(None, map(first_words, children)), "")

@@ -188,6 +188,7 @@ class System(ABC):
         sources: The text of each script that was parsed.
         is_polling: Whether the condition of a loop is running. There, a missing file is one that is awaited.
         has_killed: Whether the script has run `kill`.
+        assumed_count: How often the script has got or read the exit status of a command that was skipped.
     """
 
     is_live = False
@@ -195,6 +196,7 @@ class System(ABC):
     def __init__(self, files: Files) -> None:
         self.files = files
         self.steps = 0
+        self.assumed_count = 0
         self.sources: list[str] = []
         self.is_polling = self.has_killed = False
 
@@ -213,6 +215,9 @@ class System(ABC):
     @abstractmethod
     def on_unsupported(self, error: Unsupported, streams: Streams) -> int:
         """Report a command that was not interpreted, and return the exit status to continue with."""
+
+    def on_assumed_branch(self, choice: str) -> None:  # noqa: B027
+        """Handle a condition that has depended on a skipped command. `choice` says what the script did then."""
 
     def on_unknown_output(self, error: Unsupported) -> None:  # noqa: B027
         """Handle a command substitution whose value became UNKNOWN."""

@@ -230,3 +230,43 @@ def test_tool_reaches_brokers_that_advertise_their_service_names(load: Load, tmp
     text += f"\ninit: {{{common}, command: kafka-topics.sh {options} --create --topic orders}}"
     with running(load, text, files=files) as stack:
         assert any("orders" in each.topics for each in stack.brokers.values())
+
+
+def test_rpk_describes_a_topic_and_fails_for_a_missing_one(load, caplog):
+    redpanda = """
+    redpanda:
+      image: redpandadata/redpanda:v24.3.5
+      command: redpanda start --advertise-kafka-addr redpanda:9092
+    """
+    init = """
+    export RPK_BROKERS=redpanda:9092
+    rpk topic describe in.voices >/dev/null 2>&1 || rpk topic create in.voices -p 6 -c cleanup.policy=compact
+    rpk topic describe in.voices >/dev/null 2>&1 || rpk topic create unwanted
+    if rpk topic describe in-voices; then rpk topic create unwanted; fi
+    rpk topic describe in.voices | grep -E '^PARTITIONS +6' && rpk topic create has-six
+    rpk topic describe in.voices | grep -E '^cleanup.policy +compact +DYNAMIC_TOPIC_CONFIG' && rpk topic create is-compact
+    """
+    with running(load, redpanda, script("init", init, "redpandadata/redpanda")) as stack:
+        assert [*stack.brokers["redpanda"].topics] == ["has-six", "in.voices", "is-compact"]
+    assert not [each for each in caplog.messages if each.startswith("init: ")]
+
+
+@pytest.mark.parametrize(
+    ("text", "choice"),
+    [
+        (f"my-probe || {CREATE} --topic a", "`kafka-topics` was not run"),
+        (f"my-probe && {CREATE} --topic a", "`kafka-topics` was run"),
+        (f"if ! my-probe | cat; then {CREATE} --topic a; fi", "`kafka-topics` was not run"),
+        (f"my-probe; if [ $? -ne 0 ]; then {CREATE} --topic a; fi", "`kafka-topics` was not run"),
+        (
+            f"has() {{ kafka-console-consumer; }}; until has; do {CREATE} --topic a; done",
+            "`kafka-topics` was not run",
+        ),
+        (f"my-probe; true && {CREATE} --topic a", None),
+    ],
+)
+def test_branch_that_a_skipped_command_decides_is_named(load, caplog, text, choice):
+    with running(load, KAFKA, script("init", text)):
+        pass
+    choices = [each for each in caplog.messages if "counted as a success in a condition" in each]
+    assert [f"so the branch with {choice}" in each for each in choices] == ([True] if choice else [])
