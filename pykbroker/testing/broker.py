@@ -95,7 +95,8 @@ class Broker(DataApi):
             broker does not have. It opens no controller listener either.
         port: The port for clients. The default picks a free one.
         data_dir: A directory for the data, which a later broker can open again. By default, the data is in memory.
-        sasl: Require authentication with this SASL mechanism: "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512" or "GSSAPI".
+        sasl: Require authentication with this SASL mechanism: "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER" or
+            "GSSAPI". "OAUTHBEARER" accepts unsigned tokens for any user, and `client_settings` creates them.
             "GSSAPI" starts a private Kerberos KDC, and points this process's environment to it until the broker stops. It
             needs the extra `kerberos` and MIT's KDC programs.
         tls: Require TLS, with generated certificates. This needs the extra `auth`. With the setting

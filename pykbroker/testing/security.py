@@ -13,18 +13,24 @@ from collections.abc import Callable, Mapping
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pykbroker.config.jaas import quote_value
+from pykbroker.config.jaas import OAUTH_MODULE, quote_value
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.listeners import broker_listeners
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.installation.install_commands import extra_install_command
+from pykbroker.testing.unsigned_tokens import (
+    TOKEN_LIFETIME_S,
+    aiokafka_provider,
+    kafka_python_provider,
+    login_options,
+)
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.testing.kerberos import Realm
     from pykbroker.tls.dev_certificates import DevCertificates
 
-MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "GSSAPI")
+MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "GSSAPI", "OAUTHBEARER")
 CLIENT_AUTH = "ssl.client.auth"
 USER = "tester"
 PASSWORD = "tester-secret"
@@ -84,6 +90,9 @@ class Security(NamedTuple):
             if self.uses_kerberos:
                 kerberos_realm().add_users(self.users)
                 settings |= kerberos_realm().broker_settings(self.protocol)
+            elif self.sasl == "OAUTHBEARER":
+                name = f"listener.name.{self.protocol.lower()}.oauthbearer.sasl.jaas.config"
+                settings[name] = unsigned_token_jaas(next(iter(self.users), USER))
             elif self.sasl == "PLAIN":
                 options = "".join(f" user_{user}" for user in users)
                 name = f"listener.name.{self.protocol.lower()}.plain.sasl.jaas.config"
@@ -91,6 +100,12 @@ class Security(NamedTuple):
             else:
                 settings["pykbroker.create.users"] = " ".join(users)
         return settings
+
+
+def unsigned_token_jaas(user: str) -> str:
+    """Return the JAAS configuration with which Kafka's classes create and accept unsigned tokens."""
+    options = " ".join(f"{name}={quote_value(value)}" for name, value in login_options(user).items())
+    return f"{OAUTH_MODULE} required {options};"
 
 
 def make_security(sasl: str | None, tls: bool, users: Mapping[str, str] | None) -> Security:
@@ -150,6 +165,10 @@ def librdkafka(client: ClientConfig) -> dict[str, Any]:
         settings |= {"sasl.mechanism": "GSSAPI", "sasl.kerberos.service.name": "kafka"}
         # The cache has a ticket, so do not run kinit.
         settings["sasl.kerberos.min.time.before.relogin"] = "0"
+    elif client.mechanism == "OAUTHBEARER":
+        # Unlike a callback, these also work for a client that never polls.
+        settings |= {"sasl.mechanism": "OAUTHBEARER", "enable.sasl.oauthbearer.unsecure.jwt": "true"}
+        settings["sasl.oauthbearer.config"] = f"principal={client.user} lifeSeconds={TOKEN_LIFETIME_S}"
     elif client.password is not None:
         settings |= {"sasl.mechanism": client.mechanism or ""}
         settings |= {"sasl.username": client.user, "sasl.password": client.password}
@@ -160,10 +179,13 @@ def librdkafka(client: ClientConfig) -> dict[str, Any]:
     return settings
 
 
-def kafka_python(client: ClientConfig) -> dict[str, Any]:
+def python_settings(client: ClientConfig) -> dict[str, Any]:
+    """Return the settings that kafka-python and aiokafka have in common."""
     settings = {"bootstrap_servers": client.bootstrap, "security_protocol": client.protocol}
     if client.mechanism == "GSSAPI":
         settings |= {"sasl_mechanism": "GSSAPI", "sasl_kerberos_service_name": "kafka"}
+    elif client.mechanism == "OAUTHBEARER":
+        settings["sasl_mechanism"] = "OAUTHBEARER"
     elif client.password is not None:
         settings |= {"sasl_mechanism": client.mechanism or ""}
         settings |= {"sasl_plain_username": client.user, "sasl_plain_password": client.password}
@@ -174,8 +196,17 @@ def kafka_python(client: ClientConfig) -> dict[str, Any]:
     return settings
 
 
+def kafka_python(client: ClientConfig) -> dict[str, Any]:
+    settings = python_settings(client)
+    if client.mechanism == "OAUTHBEARER":
+        settings["sasl_oauth_token_provider"] = kafka_python_provider(client.user)
+    return settings
+
+
 def aiokafka(client: ClientConfig) -> dict[str, Any]:
-    settings = kafka_python(client)
+    settings = python_settings(client)
+    if client.mechanism == "OAUTHBEARER":
+        settings["sasl_oauth_token_provider"] = aiokafka_provider(client.user)
     if client.ca is not None:
         settings["ssl_context"] = ssl.create_default_context(cafile=settings.pop("ssl_cafile"))
     if client.certificate is not None:
@@ -188,6 +219,8 @@ def java(client: ClientConfig) -> dict[str, Any]:
     if client.mechanism == "GSSAPI":
         settings |= {"sasl.mechanism": "GSSAPI", "sasl.kerberos.service.name": "kafka"}
         settings["sasl.jaas.config"] = kerberos_realm().client_jaas(client.user)
+    elif client.mechanism == "OAUTHBEARER":
+        settings |= {"sasl.mechanism": "OAUTHBEARER", "sasl.jaas.config": unsigned_token_jaas(client.user)}
     elif client.password is not None:
         module = "plain.Plain" if client.mechanism == "PLAIN" else "scram.Scram"
         credentials = f"username={quote_value(client.user)} password={quote_value(client.password)}"

@@ -17,7 +17,13 @@ from pykbroker.testing import Broker, Cluster, KafkaTestWarning
 from pykbroker_conformance.clients.drivers.asyncio_runner import run_program
 from tests.support.waiting import DEADLINE_S
 
-SECURITY_MODES = [(None, True), ("PLAIN", False), ("SCRAM-SHA-256", False), ("SCRAM-SHA-512", True)]
+SECURITY_MODES = [
+    (None, True),
+    ("PLAIN", False),
+    ("SCRAM-SHA-256", False),
+    ("SCRAM-SHA-512", True),
+    ("OAUTHBEARER", False),
+]
 
 
 def produce_with_confluent_kafka(settings: dict[str, Any]) -> None:
@@ -128,3 +134,23 @@ def test_kcat_authenticates_with_scram():
         options = [f"-X{name}={value}" for name, value in broker.client_settings().items()]
         subprocess.run(["kcat", "-P", "-t", "orders", *options], input=b"x\n", check=True, timeout=DEADLINE_S)
         assert [record.value for record in broker.records("orders")] == [b"x"]
+
+
+@pytest.mark.parametrize("library", PROGRAMS)
+def test_unsigned_token_names_its_user_and_outlives_an_advanced_clock(library):
+    settings = {
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users": "User:bob",
+    }
+    with Broker(settings, sasl="OAUTHBEARER", tls=True, users={"alice": "", "bob": ""}) as broker:
+        broker.clock.advance(days=3)
+        PROGRAMS[library](broker.client_settings(library, user="bob"))
+        assert len(broker.records("orders")) == 1
+
+
+def test_cluster_with_unsigned_tokens_serves_clients_and_its_registry():
+    with Cluster(2, sasl="OAUTHBEARER") as cluster:
+        produce_with_confluent_kafka(cluster.client_settings())
+        assert len(cluster.records("orders")) == 1
+        with SchemaRegistryClient({"url": cluster.schema_registry_url}) as registry:
+            assert registry.get_subjects() == []

@@ -52,14 +52,14 @@ def create_registry(
 ) -> tuple[Registry, str]:
     """Create a registry with the broker's authentication and TLS, and return it with its URL.
 
-    The URL contains the first user's password, except with Kerberos, where the registry needs no authentication.
-    `before_request` is called with each request's HTTP method.
+    The URL contains the first user's password, except with Kerberos and OAUTHBEARER, where the registry needs no
+    authentication. `before_request` is called with each request's HTTP method.
     """
     settings = client_settings(servers, security, "java", None)
     client = ClientSettings({name: str(value) for name, value in settings.items()})
     logins: BrokerAuthenticator | None = None
     user = ""
-    if security.sasl is not None and not security.uses_kerberos:
+    if security.sasl not in (None, "GSSAPI", "OAUTHBEARER"):
         logins = BrokerAuthenticator(servers, client)
         name, password = next(iter(security.users.items()))
         user = f"{quote(name, safe='')}:{quote(password, safe='')}@"

@@ -21,8 +21,6 @@ RELEASES = {
     "kafka-python==2.0.2": CODEC_PACKAGES,
     "aiokafka==0.8.1": ("kafka-python==2.0.2", "async-timeout==4.0.3", "packaging==23.2", *CODEC_PACKAGES),
 }
-OAUTH_MODULE = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"
-UNSIGNED_JAAS = f'{OAUTH_MODULE} required unsecuredLoginStringClaim_sub="broker";'
 
 
 @pytest.fixture(scope="module", params=RELEASES)
@@ -66,19 +64,7 @@ def test_administration_and_transactions_where_the_release_has_them(run_scenario
 
 
 @pytest.mark.parametrize("tls", [False, True])
-@pytest.mark.parametrize("sasl", [None, "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"])
-def test_password_authentication(run_scenario, sasl, tls):
+@pytest.mark.parametrize("sasl", [None, "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"])
+def test_authentication(run_scenario, sasl, tls):
     with Broker(sasl=sasl, tls=tls) as broker:
         run_scenario(broker, broker.client_settings())
-
-
-@pytest.mark.parametrize("tls", [False, True])
-def test_token_authentication(run_scenario, tls):
-    listener = "sasl_ssl" if tls else "sasl_plaintext"
-    settings = {
-        "sasl.enabled.mechanisms": "PLAIN,OAUTHBEARER",
-        f"listener.name.{listener}.oauthbearer.sasl.jaas.config": UNSIGNED_JAAS,
-    }
-    with Broker(settings, sasl="PLAIN", tls=tls) as broker:
-        token = {"enable.sasl.oauthbearer.unsecure.jwt": True, "sasl.oauthbearer.config": "principal=tester"}
-        run_scenario(broker, broker.client_settings() | token | {"sasl.mechanism": "OAUTHBEARER"})
