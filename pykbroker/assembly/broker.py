@@ -28,8 +28,13 @@ logger = get_logger(__name__)
 
 
 class Broker(BrokerComponents):
-    """One run of a broker, from startup to shutdown."""
+    """One run of a broker, from startup to shutdown.
 
+    Attributes:
+        is_loading_records: `pykbroker dev` is still writing the files of --records, so the broker does not report ready.
+    """
+
+    is_loading_records = False
     _is_ready = False
     _exit_code = 0
 
@@ -45,7 +50,7 @@ class Broker(BrokerComponents):
         if self._stopping.is_set():
             return "the broker is shutting down"
         if self._is_ready:
-            return None
+            return "the broker is loading its records" if self.is_loading_records else None
         if self._has_recovered_logs:
             return "the broker is about to serve clients"
         if self.local_commands.is_loaded:

@@ -16,7 +16,7 @@ import shutil
 from collections.abc import Sequence
 
 DEV = ("dev", "--control", "127.0.0.1:9090")
-DEV_OPTIONS = ("--console", "--control", "--env-file", "--kerberos", "--port")
+DEV_OPTIONS = ("--console", "--control", "--env-file", "--kerberos", "--port", "--records")
 """The options that `serve` lacks."""
 BROKER_VARIABLES = ("KAFKA_LISTENERS", "KAFKA_ADVERTISED_LISTENERS", "KAFKA_CFG_LISTENERS")
 

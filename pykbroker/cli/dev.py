@@ -11,7 +11,7 @@ import click
 from pykbroker import program_log
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import integer_range, option
-from pykbroker.cli.server_options import EMULATE, KERBEROS, RACES, READY_FD, with_emulation
+from pykbroker.cli.server_options import EMULATE, KERBEROS, RACES, READY_FD, RECORDS, with_emulation
 from pykbroker.console.listener import DEFAULT_PORT, ConsoleListener
 from pykbroker.errors import StartError
 from pykbroker.machine.localhost import LOCALHOST
@@ -35,7 +35,12 @@ def validate_address(context: click.Context, option: click.Parameter, value: str
     return value
 
 
-@command("pykbroker dev", "pykbroker dev --control", "pykbroker dev --set num.partitions=3")
+@command(
+    "pykbroker dev",
+    "pykbroker dev --control",
+    "pykbroker dev --records orders=orders.jsonl",
+    "pykbroker dev --set num.partitions=3",
+)
 def dev(
     port: int | None = option(
         "PORT", "Port for clients; 0 picks a free one. [from `listeners`, or 9092]", type=PORT
@@ -59,6 +64,7 @@ def dev(
         callback=validate_address,
     ),
     data_dir: str | None = option("DIR", "Store the data in this directory instead of in memory."),
+    records: tuple[str, ...] = RECORDS,
     sets: tuple[str, ...] = option("--set NAME=VALUE", "Set a Kafka setting."),
     config: str | None = option("FILE", "Read settings from a server.properties."),
     env_files: tuple[str, ...] = option(
@@ -77,7 +83,9 @@ def dev(
     gc.disable()  # until the broker is ready, as in `serve`
     program_log.configure(log_level)
     sets = with_emulation(sets, emulate, races)
-    plan = DevPlan(port, control, sets, data_dir, ready_fd, schema_registry, config, env_files, kerberos)
+    plan = DevPlan(
+        port, control, sets, data_dir, ready_fd, schema_registry, config, env_files, kerberos, records
+    )
     return run(plan, partial(open_console, console))
 
 

@@ -9,7 +9,7 @@ import click
 from pykbroker import program_log
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, flag, integer_range, option
-from pykbroker.cli.server_options import EMULATE, KERBEROS, RACES, READY_FD, with_emulation
+from pykbroker.cli.server_options import EMULATE, KERBEROS, RACES, READY_FD, RECORDS, with_emulation
 from pykbroker.machine.unix_sockets import HAS_UNIX_SOCKETS
 from pykbroker.processes.foreground import exit_by_interrupt
 from pykbroker.program_log import LEVELS
@@ -49,6 +49,7 @@ def run(
     exports: tuple[str, ...] = option(
         "--export NAME", "Also export the brokers' address as this environment variable."
     ),
+    records: tuple[str, ...] = RECORDS,
     emulate: str | None = EMULATE,
     races: bool = RACES,
     kerberos: str | None = KERBEROS,
@@ -99,6 +100,7 @@ def run(
         given_text = {
             "--config": config,
             "--export": exports,
+            "--records": records,
             "--env-file": env_files,
             "--compose": compose_files,
         }
@@ -153,6 +155,7 @@ def run(
         forward_to=forward_to,
         ready_fd=ready_fd,
         kerberos=kerberos,
+        records=records,
     )
     try:
         return running.run(plan)

@@ -15,6 +15,10 @@ KERBEROS = option(
     "Require Kerberos, with a private KDC that has these users. Without USER, one named tester.",
     bare_value="tester",
 )
+RECORDS = option(
+    "--records [TOPIC=]PATH",
+    "Load this file into the topic at startup; may be repeated. A folder loads each file into the topic of its name.",
+)
 RACES = flag(
     "For tests: make Kafka's races happen every time, to find missing waits (`pykbroker manual races`)."
 )

@@ -51,6 +51,10 @@ OPTION_HINTS = {
 }
 """Hints for options of other tools that have no equivalent."""
 
+LISTENERS_HINT = (
+    "To listen on all interfaces, as in a container, give --set listeners=PLAINTEXT://0.0.0.0:9092"
+)
+
 PAIR_METAVAR = "NAME=VALUE"
 
 DASHES = "-\N{HYPHEN}\N{NON-BREAKING HYPHEN}\N{EN DASH}\N{EM DASH}\N{MINUS SIGN}"
@@ -76,6 +80,14 @@ def option_hint(name: str, known: Collection[str], arguments: Collection[str] = 
         parent: The name of the command's group. In `topic create NAME`, it says what NAME is.
     """
     equivalent = EQUIVALENT_OPTIONS.get(name, "")
+    # `dev` has no --listen, and its --port cannot give an address.
+    if (
+        "--listen" in (name, equivalent)
+        and "--listen" not in known
+        and "--data-dir" in known
+        and "--port" in known
+    ):
+        return f"Did you mean '--port'? {LISTENERS_HINT}"
     if equivalent.partition(" ")[0] in known:
         return f"Did you mean '{equivalent}'?"
     metavar = (equivalent or name).lstrip("-").upper()

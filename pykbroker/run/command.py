@@ -21,7 +21,7 @@ from pykbroker.registry.settings import reject_security_variables
 from pykbroker.run.application_variables import application_variables
 from pykbroker.testing.cluster import inter_broker_settings
 from pykbroker.testing.control_port.control import ControlPort
-from pykbroker.testing.control_port.dev import load_settings, read_environment
+from pykbroker.testing.control_port.dev import load_settings, read_environment, read_records_option
 from pykbroker.testing.kerberos_option import kerberos_security, write_client_files
 from pykbroker.testing.security import Security
 from pykbroker.testing.stack.running import Stack
@@ -65,6 +65,7 @@ class RunPlan(NamedTuple):
     ready_fd: int | None = None
     forward_to: str | None = None
     kerberos: str | None = None
+    records: Sequence[str] = ()
 
 
 def report(line: str, prefix: str = "pykbroker: ") -> None:
@@ -90,12 +91,14 @@ def run(plan: RunPlan) -> int:
     spec, security = (compose.spec, Security()) if compose else _options_spec(plan)
     if plan.schema_registry is not None:
         spec.clusters[0].add_registry(plan.schema_registry)
+    load_records = read_records_option(plan.records)
     with ExitStack() as cleanup:
         cleanup.callback(security.hold_environment())
         stack = Stack(spec)
         cleanup.callback(stack.stop)
         if compose is not None:
             run_setup(compose, stack)
+        load_records(stack.brokers[spec.clusters[0].brokers[0].name])
         variables = dict.fromkeys((*BOOTSTRAP_VARIABLES, *plan.exports), stack.bootstrap_servers)
         if stack.registry_urls:
             variables[REGISTRY_VARIABLE] = stack.registry_urls.get("") or next(

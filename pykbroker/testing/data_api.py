@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from types import EllipsisType, TracebackType
@@ -210,18 +211,44 @@ class DataApi:
             self._create(contents.ensure_topic, topic)
         if key_hash is not None:
             partition = key_hash % len(router.image().topics[topic].partitions)
+        # The append is never repeated, because a failure could come after the records were written.
+        return self._leader(topic, partition).run(
+            contents.produce, topic, encoded_values, key_bytes, encoded_headers, partition, timestamp_ms
+        )
+
+    def load(self, topic: str, path: str | os.PathLike[str]) -> int:
+        """Append the records of a file, wait until they are committed, and return their number.
+
+        A missing topic is created with the partitions that the file needs. If the file has timestamps in the past, the
+        topic gets `retention.ms=-1`, unless it has its own retention. A bad file raises ValueError with its line, and
+        Kafka's errors are raised as `ApiError`.
+
+        Args:
+            path: Anything that `pykbroker import` reads, such as lines of `{"key": "42", "value": {"id": 42}}`.
+        """
+        __tracebackhide__ = True
+        from pykbroker.client.errors import CommandError  # noqa: PLC0415
+        from pykbroker.testing.data import loading  # noqa: PLC0415
+
+        now_ms = self._router.running()[0].server.clock.now_ms()
+        try:
+            records = loading.read_records(topic, [os.fspath(path)], now_ms)
+            loading.write_records(self, records)
+        except CommandError as error:
+            raise ValueError(str(error)) from None
+        return records.size
+
+    def _leader(self, topic: str, partition: int) -> Node:
+        """Wait until a partition has a leader that accepts records, and return it."""
+        __tracebackhide__ = True
 
         def find_leader() -> Node:
             __tracebackhide__ = True
-            leader = router.leader(topic, partition)
-            router.ask(leader, contents.check_leader, topic, partition)
+            leader = self._router.leader(topic, partition)
+            self._router.ask(leader, contents.check_leader, topic, partition)
             return leader
 
-        leader = router.retry(find_leader)
-        # The append is never repeated, because a failure could come after the records were written.
-        return leader.run(
-            contents.produce, topic, encoded_values, key_bytes, encoded_headers, partition, timestamp_ms
-        )
+        return self._router.retry(find_leader)
 
     @overload
     def records(

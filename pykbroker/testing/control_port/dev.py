@@ -17,6 +17,7 @@ from pykbroker.config.listeners import broker_listeners
 from pykbroker.config.loading import load
 from pykbroker.config.paths import from_data_dir
 from pykbroker.errors import ConfigError
+from pykbroker.machine.clock import SystemClock
 from pykbroker.machine.files import DiskFiles
 from pykbroker.machine.localhost import LOCALHOST
 from pykbroker.processes.ready_notification import print_status, report_ready
@@ -32,6 +33,7 @@ from pykbroker.text.addresses import parse_host_port
 from pykbroker.text.variables import read_env_file
 
 if TYPE_CHECKING:
+    from pykbroker.assembly.broker import Broker as Server
     from pykbroker.testing.control_port.broker_pool import BrokerPool
 
 logger = get_logger(__name__)
@@ -44,7 +46,17 @@ class DevBroker(Broker):
 
     def __init__(self, settings: Mapping[str, str], has_default_host: bool, **options: Any) -> None:
         self._has_default_host = has_default_host
+        self._is_loading_records = True
         super().__init__(settings, **options)
+
+    def _prepare(self, server: Server) -> None:
+        super()._prepare(server)
+        server.is_loading_records = self._is_loading_records
+
+    def report_loaded(self) -> None:
+        """Let the metrics port report that the broker is ready, also after a restart."""
+        self._is_loading_records = False
+        self._server.is_loading_records = False
 
 
 class DevPlan(NamedTuple):
@@ -58,6 +70,7 @@ class DevPlan(NamedTuple):
         config: The path of a server.properties.
         env_files: Files of further environment variables.
         kerberos: The comma-separated users of a private Kerberos realm, or None for no realm.
+        records: The values of --records.
     """
 
     port: int | None
@@ -69,6 +82,7 @@ class DevPlan(NamedTuple):
     config: str | None = None
     env_files: Sequence[str] = ()
     kerberos: str | None = None
+    records: Sequence[str] = ()
 
 
 def read_environment(env_files: Sequence[str], ignored: Collection[str] = ()) -> dict[str, str]:
@@ -191,6 +205,16 @@ def _start_broker(plan: DevPlan, settings: dict[str, str], security: Security) -
     )
 
 
+def read_records_option(values: Sequence[str], is_persistent: bool = False) -> Callable[[Broker], None]:
+    """Read the files of --records, and return a function that loads them into a broker. Both raise StartError."""
+    if not values:
+        return lambda _: None
+    from pykbroker.testing.data import loading  # noqa: PLC0415
+
+    topics = loading.read_option(values, SystemClock().now_ms())
+    return lambda broker: loading.load_at_startup(broker, topics, is_persistent)
+
+
 def run(plan: DevPlan, open_console: Callable[[Broker, BrokerPool | None], str]) -> int:
     """Serve until SIGTERM, Ctrl-C or SIGHUP, and return the exit code.
 
@@ -203,6 +227,7 @@ def run(plan: DevPlan, open_console: Callable[[Broker, BrokerPool | None], str])
     """
     raise_open_files_limit()
     settings = settings_of(plan)
+    load_records = read_records_option(plan.records, is_persistent=plan.data_dir is not None)
     data_dir = None
     if plan.data_dir is None:
         drop_root()
@@ -218,6 +243,8 @@ def run(plan: DevPlan, open_console: Callable[[Broker, BrokerPool | None], str])
         security = Security() if plan.kerberos is None else kerberos_security(plan.kerberos, settings)
         broker = _start_broker(plan, settings, security)
         stack.callback(broker.stop)  # The end of a `with` block would warn about unused faults.
+        load_records(broker)
+        broker.report_loaded()
         pool = None
         endpoints = ""
         if plan.schema_registry is not None:

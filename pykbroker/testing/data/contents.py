@@ -173,11 +173,15 @@ async def produce(
     index: int,
     timestamp_ms: int | None,
 ) -> int:
-    """Append the values in as many batches as the topic's size limit needs, and return the first offset."""
+    """Append a record for each value, and return the first offset."""
     now_ms = server.clock.now_ms() if timestamp_ms is None else timestamp_ms
+    return await append(server, topic, index, [Record(0, now_ms, key, value, headers) for value in values])
+
+
+async def append(server: Server, topic: str, index: int, new_records: Sequence[Record]) -> int:
+    """Append the records in as many batches as the topic's size limit needs, and return the first offset."""
     target = server.replicas.partition(topic, index)
     limit = min(target.settings.max_message_bytes, target.settings.segment_bytes)
-    new_records = [Record(0, now_ms, key, value, headers) for value in values]
     batches = [*build_batches(new_records, limit)]
     oversized = [each for each in batches if len(each) > limit]
     if oversized and len(batches) > 1:  # The log would reject it only after it has appended the earlier ones.

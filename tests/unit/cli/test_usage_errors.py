@@ -48,7 +48,7 @@ COMMAND_LINE_ERRORS = {
     "kafka-consumer-groups --describe readers": "Did you mean '--group readers'?",
     "fault add fail --api Produce": "Did you mean 'api=VALUE'?",
     "serve --port 9092": "Did you mean '--listen'?",
-    "dev --listen 9092": "Did you mean '--port'?",
+    "dev --listen 9092": "Did you mean '--port'? To listen on all interfaces, as in a container, give --set listeners=",
     "dev --port any": "'any' is not a valid integer.",
     "cluster three": "'three' is not a valid integer.",
     "start": "Did you mean 'pykbroker serve'?",

@@ -1,0 +1,198 @@
+"""Loads files of records into a test broker, for `Broker.load` and the option --records.
+
+Every file is read completely before anything is written, so a bad file changes nothing. The records keep the timestamps that
+the file gives them. Files in version control get old, so their topic gets unlimited retention.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
+
+from pykbroker.client.errors import CommandError, print_notice
+from pykbroker.client.record_chunks import RecordChunk
+from pykbroker.client.record_files.import_options import ImportOptions
+from pykbroker.client.record_files.import_source import read_source, spark_parts
+from pykbroker.client.record_files.partitioning import assign_partitions
+from pykbroker.client.record_files.segment_files import LOG_DIRECTORY, segments_in
+from pykbroker.core.cluster.topics import invalid_topic_name, is_internal
+from pykbroker.errors import ApiError, ExitCode, StartError
+from pykbroker.testing.data import contents
+from pykbroker.testing.data.reset import set_topic_config
+from pykbroker.text.paths import parse_path
+from pykbroker.text.words import pluralize
+
+if TYPE_CHECKING:
+    from pykbroker.assembly.broker import Broker as Server
+    from pykbroker.testing.data_api import DataApi
+
+RECORD_FILE = re.compile(r"(.+)\.(?:jsonl?|ndjson|csv|tsv|parquet)", re.IGNORECASE)
+NOT_DATA = re.compile(r"[._].*|README.*", re.IGNORECASE)
+"""The files in a folder that are skipped without a notice."""
+
+
+class TopicRecords(NamedTuple):
+    """The records for one topic. `read_ms` is the timestamp of those that have none in their file."""
+
+    topic: str
+    chunks: list[RecordChunk]
+    read_ms: int
+
+    @property
+    def size(self) -> int:
+        return sum(chunk.count for chunk in self.chunks)
+
+
+def read_records(topic: str, paths: Iterable[str], now_ms: int) -> TopicRecords:
+    """Read the files of one topic. Raise CommandError."""
+    if reason := invalid_topic_name(topic):
+        raise CommandError(reason)
+    if is_internal(topic):
+        raise CommandError(f"{topic} is internal: only the broker writes to it")
+    chunks = []
+    for path in paths:
+        options = ImportOptions(now_ms=now_ms)
+        chunks += [chunk for chunk in read_source(path, topic, options) if not chunk.is_aborted]
+    return TopicRecords(topic, chunks, now_ms)
+
+
+def write_records(api: DataApi, records: TopicRecords) -> None:
+    """Append the records, and create their topic if it is missing.
+
+    Raises:
+        CommandError: The topic exists, and does not suit the records.
+        ApiError: The broker rejected a record. A topic that was created for the records is deleted again.
+    """
+    name = records.topic
+    needed = 1 + max((chunk.partition or 0 for chunk in records.chunks), default=0)
+    is_new = name not in api.topics
+    if is_new:
+        default = api._router.running()[0].server.config.integer("num.partitions")
+        api.create_topic(name, max(needed, default))
+
+    try:
+        topic = api.topics[name]
+        if needed > topic.partitions:
+            raise CommandError(
+                f"the file has partition {needed - 1}, but topic {name} has {pluralize(topic.partitions, 'partition')}"
+            )
+        keep_old_records(api, topic, records)
+        for partition, chunk in assign_partitions(records.chunks, topic.partitions, False, name):
+            api._leader(name, partition).run(contents.append, name, partition, chunk.decode())
+    except BaseException:
+        # Otherwise the next startup with this data directory would take the topic for loaded.
+        if is_new:
+            api.delete_topic(name)
+        raise
+
+
+def keep_old_records(api: DataApi, topic: contents.Topic, records: TopicRecords) -> None:
+    """Turn retention off for past timestamps. Raise CommandError if the topic's own setting would delete the records."""
+    timestamps = (record.timestamp for chunk in records.chunks for record in chunk.decode())
+    age_ms = records.read_ms - min((each for each in timestamps if each >= 0), default=records.read_ms)
+    if age_ms <= 0 or "delete" not in topic.config.get("cleanup.policy", "delete"):
+        return
+    if "retention.ms" not in topic.config:
+        controller = api._router.retry(api._router.controller)
+        controller.run(set_topic_config, topic.name, {**topic.config, "retention.ms": "-1"})
+        api._router.wait_until_known(
+            f"the retention of {topic.name}", lambda image: "retention.ms" in image.topics[topic.name].config
+        )
+    elif 0 <= int(topic.config["retention.ms"]) < age_ms:
+        raise CommandError(
+            f"topic {topic.name} has retention.ms={topic.config['retention.ms']}, which would delete the oldest records of"
+            " the file; remove that setting, or the file's timestamps"
+        )
+
+
+# --- the option --records
+
+
+def read_option(values: Sequence[str], now_ms: int) -> list[TopicRecords]:
+    """Read the files that --records names, each as TOPIC=PATH or as a path whose names are the topics. Raise StartError."""
+    paths: dict[str, list[str]] = {}
+    try:
+        for value in values:
+            for topic, path in topic_paths(value):
+                paths.setdefault(topic, []).append(path)
+        return [read_records(topic, of_topic, now_ms) for topic, of_topic in paths.items()]
+    except CommandError as error:
+        raise StartError(f"--records: {error}", ExitCode.DATAERR) from None
+    except OSError as error:
+        raise StartError(f"--records: {error.filename}: {error.strerror}", ExitCode.NOINPUT) from None
+
+
+def topic_paths(value: str) -> list[tuple[str, str]]:
+    """Return the topics of one --records, each with its path. Raise CommandError or OSError."""
+    topic, equals, path = value.partition("=")
+    has_topic = equals and not os.path.exists(value)
+    path = parse_path(path if has_topic else value)
+    os.stat(path)
+    if has_topic:
+        return [(topic, path)]
+    if topic_of(path) is None and os.path.isdir(path):
+        found = list(dict.fromkeys(folder_topics(path)))
+        if not found:
+            raise CommandError(f"{path}: it has no files of records, such as orders.jsonl")
+        return found
+    if (named := topic_of(path)) is None:
+        raise CommandError(f"{path}: its name does not give a topic; write TOPIC={path}")
+    return [(named, path)]
+
+
+def topic_of(path: str) -> str | None:
+    """Return the topic that a file or a folder of Spark's parts is named after, or None for anything else."""
+    name = os.path.basename(os.path.abspath(path))
+    if os.path.isdir(path) and not spark_parts(path):
+        return None
+    if named := RECORD_FILE.fullmatch(name):
+        return named[1]
+    return name if os.path.isdir(path) else None
+
+
+def folder_topics(folder: str) -> Iterator[tuple[str, str]]:
+    """Yield the topic and the path of each entry of a folder. The path of exported segments is the folder itself."""
+    for name in sorted(os.listdir(folder)):
+        path = os.path.join(folder, name)
+        partition = LOG_DIRECTORY.fullmatch(name)
+        if partition and os.path.isdir(path) and segments_in(path):
+            yield partition[1], folder
+        elif not name.startswith(".") and (topic := topic_of(path)) is not None:
+            yield topic, path
+        elif not NOT_DATA.fullmatch(name):
+            print_notice(
+                f"--records: skipping {path}, which is not JSON, CSV, Parquet or a folder of parts or segments"
+            )
+
+
+def load_at_startup(api: DataApi, topics: Sequence[TopicRecords], is_persistent: bool) -> None:
+    """Write the records of --records. With a data directory, skip the topics that have records. Raise StartError."""
+    for records in topics:
+        try:
+            if is_persistent and (stored := count_stored(api, records.topic)):
+                print_notice(
+                    f"--records: not loading {records.topic} ({pluralize(records.size, 'record')}), because the topic"
+                    f" already has {stored}; delete the topic to load it at the next startup"
+                )
+            else:
+                write_records(api, records)
+        except (ApiError, CommandError) as error:
+            raise StartError(f"--records: cannot load {records.topic}: {error}", ExitCode.DATAERR) from None
+
+
+def count_stored(api: DataApi, name: str) -> int:
+    """Return the number of offsets that a topic's logs span, which is 0 for a missing topic."""
+
+    async def span(server: Server, index: int) -> int:
+        partition = contents.led_partition(server, name, index)
+        return partition.high_watermark - partition.log_start_offset
+
+    def span_on_leader(index: int) -> int:
+        return api._router.ask(api._router.leader(name, index), span, index)
+
+    topic = api.topics.get(name)
+    indexes = range(0 if topic is None else topic.partitions)
+    return sum(api._router.retry(partial(span_on_leader, index)) for index in indexes)
